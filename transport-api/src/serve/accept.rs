@@ -21,29 +21,15 @@ pub async fn accept_next<L: Listener>(
     listener: &mut L,
     backoff: &mut Backoff,
 ) -> Result<Conn<L::Reader, L::Writer>> {
-    // The system tells the limit only while there is a free descriptor.
-    descriptors::remember_limit();
     loop {
-        if let Some(until) = backoff.until {
-            tokio::time::sleep_until(until).await;
-        }
+        backoff.wait().await;
         match listener.accept().await {
             Ok(conn) => {
                 backoff.succeeded();
                 return Ok(conn);
             }
             Err(Error::Finished) => return Err(Error::Finished),
-            Err(error) => {
-                let now = Instant::now();
-                if !warn_if_descriptors_are_exhausted(&error)
-                    && let Some(unreported) = backoff.reports.admit(now)
-                {
-                    let error = with_causes(&error);
-                    let unreported = (0 < unreported).then_some(unreported);
-                    tracing::warn!(%error, unreported, "no conn can be accepted; trying again");
-                }
-                backoff.failed(now);
-            }
+            Err(error) => backoff.report(&error),
         }
     }
 }
@@ -64,6 +50,29 @@ impl Backoff {
         self.failures
     }
 
+    /// Waits until the next attempt is due. For sockets that are no [`Listener`], as are
+    /// [`report`](Self::report) and [`succeeded`](Self::succeeded). Cancel-safe.
+    pub async fn wait(&self) {
+        // The system tells the limit only while there is a free descriptor.
+        descriptors::remember_limit();
+        if let Some(until) = self.until {
+            tokio::time::sleep_until(until).await;
+        }
+    }
+
+    /// Notes that an attempt has failed, and logs it unless many have.
+    pub fn report(&mut self, error: &Error) {
+        let now = Instant::now();
+        if !warn_if_descriptors_are_exhausted(error)
+            && let Some(unreported) = self.reports.admit(now)
+        {
+            let error = with_causes(error);
+            let unreported = (0 < unreported).then_some(unreported);
+            tracing::warn!(%error, unreported, "no conn can be accepted; trying again");
+        }
+        self.failed(now);
+    }
+
     fn failed(&mut self, now: Instant) {
         let delay = backoff_delay(MIN_BACKOFF, MAX_BACKOFF, self.consecutive);
         self.until = Some(now + delay);
@@ -71,7 +80,8 @@ impl Backoff {
         self.failures += 1;
     }
 
-    fn succeeded(&mut self) {
+    /// Notes that an attempt has succeeded.
+    pub fn succeeded(&mut self) {
         (self.until, self.consecutive) = (None, 0);
     }
 }
