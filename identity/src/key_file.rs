@@ -10,17 +10,27 @@ use zeroize::Zeroizing;
 
 use crate::{Error, Result, private_file};
 
-/// Reads a file that contains a secret.
+/// Reads a file of secrets in UTF-8, of up to 256 KiB, which only its owner may access.
+///
+/// # Errors
+/// As for [`SecretKey::load`](crate::SecretKey::load); the error contains the path of the file.
+pub fn read_secret_text(path: &Path) -> Result<Zeroizing<String>> {
+    let (file, metadata) = open(path)?;
+    private_file::check_owner(path, &metadata)?;
+    text(path, file, "is not in UTF-8; save it as plain text, in UTF-8")
+}
+
+/// Reads a file in PEM that contains a secret.
 pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>> {
     let (file, metadata) = open(path)?;
     private_file::check_owner(path, &metadata)?;
-    text(path, file)
+    Ok(trimmed_lines(&text(path, file, NO_PEM)?))
 }
 
 /// Reads a file that may be public.
 #[cfg(feature = "tls")]
 pub(crate) fn read_public(path: &Path) -> Result<Zeroizing<String>> {
-    text(path, open(path)?.0)
+    Ok(trimmed_lines(&text(path, open(path)?.0, NO_PEM)?))
 }
 
 /// Creates a file that only its owner can read. If it cannot be written completely, it is removed.
@@ -64,7 +74,7 @@ fn check_kind(path: &Path, metadata: &Metadata) -> Result<()> {
     }
 }
 
-fn text(path: &Path, file: File) -> Result<Zeroizing<String>> {
+fn text(path: &Path, file: File, not_utf8: &'static str) -> Result<Zeroizing<String>> {
     // The full size at once, so that growing leaves no copy of the secret behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_FILE_LEN + 1));
     let read = file.take(MAX_FILE_LEN as u64 + 1).read_to_end(&mut bytes);
@@ -78,8 +88,8 @@ fn text(path: &Path, file: File) -> Result<Zeroizing<String>> {
     // Editors on Windows begin a text with a byte-order mark.
     let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
     match std::str::from_utf8(text) {
-        Ok(text) => Ok(trimmed_lines(text)),
-        Err(_) => Err(malformed(path, "is no text; keys and certificates are read in PEM")),
+        Ok(text) => Ok(Zeroizing::new(text.into())),
+        Err(_) => Err(malformed(path, not_utf8)),
     }
 }
 
@@ -130,6 +140,7 @@ pub(crate) fn pem_problem(text: &str, problem: &'static str) -> &'static str {
     }
 }
 
+const NO_PEM: &str = "is no text; keys and certificates are read in PEM";
 const BEGIN: &str = "-----BEGIN";
 const END: &str = "-----END";
 /// Bytes of a file, at most: room for many certificates, and little memory.

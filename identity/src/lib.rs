@@ -39,6 +39,7 @@ mod deprecated;
 
 pub use deprecated::*;
 pub use error::{Error, Result};
+pub use key_file::read_secret_text;
 pub use pki::PkiFiles;
 #[cfg(feature = "tls")]
 pub use pki::{read_certificate_key, read_certificates};

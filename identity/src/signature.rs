@@ -101,6 +101,13 @@ impl PublicKey {
         self.verify_message(&signed_bytes(side.tag(), transcript), signature)
     }
 
+    /// Whether the key has signed a message of another protocol, such as the nonce of a NATS server.
+    /// The verifier has to choose that message, so that it is none of ours.
+    #[must_use]
+    pub fn verifies_foreign(&self, message: &[u8], signature: &[u8; SIGNATURE_LEN]) -> bool {
+        self.verify_message(message, signature)
+    }
+
     /// Accepts what `verify_strict` of `ed25519-dalek` accepts, which takes 30 times as long in a
     /// debug build. ring refuses an `S` that is not below the order of the group, and an `R` in
     /// another encoding than the canonical one. It checks the order of no point; that of the key was

@@ -13,6 +13,7 @@ mod ecdsa_certificate;
 mod error;
 mod live_credentials;
 mod name_verifier;
+mod named_server;
 mod node_verifier;
 mod server_name;
 mod session_certificate;
@@ -41,6 +42,7 @@ pub use dtls_credentials::DtlsCredentials;
 pub use ecdsa_certificate::EcdsaCertificate;
 pub use error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, alert_error, handshake_error};
 pub use live_credentials::LiveCredentials;
+pub use named_server::NamedServer;
 
 use self::{
     authority_verifier::AuthorityVerifier, name_verifier::NameVerifier,

@@ -1,0 +1,61 @@
+//! A server for clients of other protocols, which know it by the name in its certificate.
+
+use std::{path::Path, sync::Arc};
+
+use rumormill_transport_api::{Credentials, Error, NodeId, PeerIdentity, Result, with_causes};
+use rustls::{
+    ServerConfig,
+    pki_types::CertificateDer,
+    server::{NoClientAuth, WebPkiClientVerifier, danger::ClientCertVerifier},
+};
+
+use super::{
+    certified, check_dates, name_verifier, provider, roots, server,
+    session_storage::NoSessionStorage, unusable,
+};
+use crate::{Timestamp, read_certificate_key, read_certificates};
+
+/// The TLS 1.3 configuration of a server for clients of other protocols. It resumes no sessions.
+#[derive(Clone, Debug)]
+pub struct NamedServer(Arc<ServerConfig>);
+
+impl NamedServer {
+    /// Reads the server's certificate and key. With `ca`, clients have to show a certificate of one of
+    /// the authorities in that file.
+    ///
+    /// # Errors
+    /// [`Error::Option`] for `cert`, `key` or `ca` if TLS cannot use that file.
+    pub fn load(cert: &Path, key: &Path, ca: Option<&Path>) -> Result<Self> {
+        let unreadable = |option| move |error| Error::option(option, with_causes(&error));
+        let credentials = Credentials {
+            node: NodeId([0; 32]),
+            chain: read_certificates(cert).map_err(unreadable("cert"))?,
+            key: read_certificate_key(key).map_err(unreadable("key"))?,
+            authorities: ca.map_or(Ok(Vec::new()), read_certificates).map_err(unreadable("ca"))?,
+        };
+        let verifier: Arc<dyn ClientCertVerifier> = match ca {
+            None => Arc::new(NoClientAuth),
+            Some(_) => {
+                WebPkiClientVerifier::builder_with_provider(roots(&credentials)?, provider())
+                    .build()
+                    .map_err(|error| unusable("ca", &error))?
+            }
+        };
+        let mut config = server(verifier, Arc::new(certified(&credentials)?))?;
+        check_dates(&credentials, Timestamp::now())?;
+        config.session_storage = Arc::new(NoSessionStorage);
+        config.send_tls13_tickets = 0;
+        Ok(Self(config.into()))
+    }
+
+    /// The configuration for accepting.
+    pub fn config(&self) -> &Arc<ServerConfig> {
+        &self.0
+    }
+
+    /// Returns the DNS name that a client has proven, if it has one. Call it after the handshake, with
+    /// the certificates that the client presented.
+    pub fn client_identity(certificates: &[CertificateDer<'_>]) -> Option<PeerIdentity> {
+        name_verifier::dns_name(certificates.first()?).map(PeerIdentity::Name)
+    }
+}
