@@ -17,7 +17,11 @@ use crate::{
 #[derive(Clone)]
 pub struct Broker(Arc<AbortOnDrop>);
 
-struct AbortOnDrop(Arc<BrokerInner>);
+struct AbortOnDrop {
+    inner: Arc<BrokerInner>,
+    #[cfg(feature = "nats")]
+    nats: Arc<crate::nats::Server>,
+}
 
 impl Broker {
     /// Starts a broker that does not listen yet. With a key it proves its identity to its clients.
@@ -51,10 +55,15 @@ impl Broker {
         validate(&config)?;
         let inner = Arc::new(BrokerInner::new(registry, key, config));
         inner.spawn(timer_loop(inner.clone()));
-        Ok(Self(Arc::new(AbortOnDrop(inner))))
+        Ok(Self(Arc::new(AbortOnDrop {
+            #[cfg(feature = "nats")]
+            nats: crate::nats::Server::new(&inner),
+            inner,
+        })))
     }
 
-    /// Listens at an address of any stream transport. Returns the bound address.
+    /// Listens at an address of any stream transport, or with the feature `nats` for NATS clients
+    /// (`nats://127.0.0.1:4222`). Returns the bound address.
     ///
     /// # Errors
     /// [`ListenError`]; nothing is bound then.
@@ -62,7 +71,18 @@ impl Broker {
     /// # Cancel safety
     /// Dropping the future binds nothing.
     pub async fn listen(&self, addr: &Addr) -> Result<Addr, ListenError> {
+        #[cfg(feature = "nats")]
+        if addr.scheme() == crate::nats::SCHEME {
+            return crate::nats::listen(&self.0.nats, addr).await;
+        }
         self.inner().listen(addr).await
+    }
+
+    /// Tells NATS clients at which brokers they may connect when they have lost this one: at those of
+    /// the addresses that begin with `nats://`, up to 64.
+    #[cfg(feature = "nats")]
+    pub fn set_connect_urls(&self, addrs: &[Addr]) {
+        self.0.nats.set_connect_urls(addrs);
     }
 
     /// Returns the addresses at which the broker listens.
@@ -110,7 +130,10 @@ impl Broker {
     /// # Errors
     /// If `config` is invalid or would need a restart. The old configuration stays in force.
     pub fn reload(&self, config: Config) -> Result<Changes, ConfigError> {
-        self.inner().reload(config)
+        let changes = self.inner().reload(config)?;
+        #[cfg(feature = "nats")]
+        self.0.nats.read_config();
+        Ok(changes)
     }
 
     /// Replaces which messages fanout topics keep for later subscribers, by the names of the topics
@@ -167,6 +190,9 @@ impl Broker {
     ///
     /// The broker does not wait for messages of a queue that has no consumers.
     ///
+    /// NATS clients get no receipts, so they are told first (lame duck mode). Until they have left,
+    /// the broker goes on as before, for a quarter of `deadline` at most.
+    ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};
     /// # use rumormill_broker::*;
@@ -189,18 +215,20 @@ impl Broker {
     /// If the future is dropped, the broker accepts nothing new and goes on delivering. If it was
     /// already closing its conns, they are cut. Another call continues the stop.
     pub async fn stop(&self, deadline: Duration) -> StopReport {
+        #[cfg(feature = "nats")]
+        let deadline = deadline.saturating_sub(self.0.nats.lame_duck(deadline / 4).await);
         self.inner().stop(deadline).await
     }
 
     fn inner(&self) -> &Arc<BrokerInner> {
-        &self.0.0
+        &self.0.inner
     }
 }
 
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         // Dropping the set aborts all tasks.
-        drop(self.0.take_tasks());
+        drop(self.inner.take_tasks());
     }
 }
 

@@ -37,9 +37,13 @@
 //! # }
 //! ```
 
+#![cfg_attr(not(feature = "nats"), expect(dead_code, reason = "only NATS clients have sinks"))]
+
 mod broker;
 mod client;
 
+#[cfg(feature = "nats")]
+pub mod nats;
 pub mod wire;
 
 mod config;

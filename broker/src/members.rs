@@ -4,21 +4,46 @@ use std::collections::VecDeque;
 
 use crate::ConnId;
 
-/// The members of a subscription to a pattern or of a group. `T` is a handle of a topic.
+/// The members of a subscription to a pattern or of a group. `T` is a handle of a topic, and `S` one
+/// of a sink.
 #[derive(Debug)]
-pub(crate) struct Members<T> {
-    members: Vec<Member<T>>,
+pub(crate) struct Members<T, S> {
+    members: Vec<Member<T, S>>,
     /// Topics with messages for which no member has room.
     waiting: Vec<T>,
     /// Where the search for the next member begins.
     cursor: usize,
 }
 
+/// How a member gets its messages.
+#[derive(Clone, Debug)]
+pub(crate) enum Intake<S> {
+    /// Its write loop takes them from the topics. So many bytes of frames may be sent and not acked.
+    Window(u32),
+    /// They are put into a sink when they are published.
+    Sink(S),
+}
+
+/// What members need to know of a sink.
+pub(crate) trait Waiting {
+    /// Returns the bytes that wait in it.
+    fn waiting(&self) -> usize;
+}
+
+/// The member that gets the next messages of a topic.
 #[derive(Debug)]
-struct Member<T> {
+pub(crate) enum Assigned<S> {
+    Member(ConnId, Intake<S>),
+    /// No member has room. The topic waits for an ack.
+    Waiting,
+    /// No member wants these messages.
+    Unwanted,
+}
+
+#[derive(Debug)]
+struct Member<T, S> {
     conn: ConnId,
-    /// Bytes of frames that may be sent and not acked.
-    window: u64,
+    intake: Intake<S>,
     /// Bytes of all frames that were sent, and of those that were acked.
     sent: u64,
     acked: u64,
@@ -44,7 +69,7 @@ pub(crate) struct Acked<T> {
     pub(crate) woken: Vec<T>,
 }
 
-impl<T: Clone + PartialEq> Members<T> {
+impl<T: Clone + PartialEq, S: Clone + Waiting> Members<T, S> {
     pub(crate) fn new() -> Self {
         Self { members: Vec::new(), waiting: Vec::new(), cursor: 0 }
     }
@@ -57,10 +82,18 @@ impl<T: Clone + PartialEq> Members<T> {
         self.members.iter().map(|member| member.conn)
     }
 
+    /// Returns the first member with a window.
+    pub(crate) fn first_with_window(&self) -> Option<ConnId> {
+        self.members.iter().find(|member| !member.is_sink()).map(|member| member.conn)
+    }
+
+    pub(crate) fn has_sink(&self) -> bool {
+        self.members.iter().any(Member::is_sink)
+    }
+
     /// Adds a member. Returns the topics that have waited for one with room.
-    pub(crate) fn join(&mut self, conn: ConnId, window: u32) -> Vec<T> {
-        let window = u64::from(window.clamp(1, MAX_WINDOW));
-        self.members.push(Member { conn, window, sent: 0, acked: 0, in_flight: VecDeque::new() });
+    pub(crate) fn join(&mut self, conn: ConnId, intake: Intake<S>) -> Vec<T> {
+        self.members.push(Member { conn, intake, sent: 0, acked: 0, in_flight: VecDeque::new() });
         std::mem::take(&mut self.waiting)
     }
 
@@ -71,23 +104,30 @@ impl<T: Clone + PartialEq> Members<T> {
         Some(sent.map(|sent| (sent.topic, sent.messages)).collect())
     }
 
-    /// Returns the member that gets the next messages of a topic: the one with the most room. If no
-    /// member has room, the topic waits for an ack.
-    pub(crate) fn assign(&mut self, topic: &T) -> Option<ConnId> {
-        let count = self.members.len();
-        let indexes = (0..count).map(|offset| (self.cursor + offset) % count);
-        let rooms = indexes.filter_map(|index| Some((index, self.members.get(index)?.room()?)));
-        let best = rooms.reduce(|best, next| if best.1 < next.1 { next } else { best });
-        match best {
-            Some((index, _)) => {
-                self.cursor = index + 1;
-                self.members.get(index).map(|member| member.conn)
+    /// Returns the member that gets the next messages of a topic: of those that want them and have
+    /// room, the one with the least in flight. A sink empties sooner than a client acks, so the two kinds
+    /// are not compared, but take turns.
+    pub(crate) fn assign(&mut self, topic: &T, wants: impl Fn(&Intake<S>) -> bool) -> Assigned<S> {
+        let (count, mut is_wanted) = (self.members.len(), false);
+        let in_turn = self.members.iter().enumerate().cycle().skip(self.cursor % count.max(1));
+        let wanting = in_turn.take(count).filter(|(_, member)| wants(&member.intake));
+        let mut free = wanting.inspect(|_| is_wanted = true).filter(|(_, it)| it.room().is_some());
+        let Some((index, mut best)) = free.next() else {
+            if !is_wanted && count != 0 {
+                return Assigned::Unwanted;
             }
-            None => {
-                self.waiting.push(topic.clone());
-                None
+            self.waiting.push(topic.clone());
+            return Assigned::Waiting;
+        };
+        while best.unacked() != 0
+            && let Some((_, other)) = free.next()
+        {
+            if other.is_sink() == best.is_sink() && other.unacked() < best.unacked() {
+                best = other;
             }
         }
+        self.cursor = index + 1;
+        Assigned::Member(best.conn, best.intake.clone())
     }
 
     /// Returns how many bytes a member may get now. `None` if it has no room, or is no member.
@@ -133,15 +173,28 @@ impl<T: Clone + PartialEq> Members<T> {
         Some(Acked { topics, woken })
     }
 
-    fn find(&mut self, conn: ConnId) -> Option<&mut Member<T>> {
+    fn find(&mut self, conn: ConnId) -> Option<&mut Member<T, S>> {
         self.members.iter_mut().find(|member| member.conn == conn)
     }
 }
 
-impl<T> Member<T> {
+impl<T, S: Waiting> Member<T, S> {
+    fn is_sink(&self) -> bool {
+        matches!(self.intake, Intake::Sink(_))
+    }
+
+    fn unacked(&self) -> u64 {
+        match &self.intake {
+            Intake::Window(_) => self.sent - self.acked,
+            Intake::Sink(sink) => sink.waiting() as u64,
+        }
+    }
+
     /// Returns how many bytes may be sent now. One frame may always be in flight.
     fn room(&self) -> Option<u64> {
-        self.window.checked_sub(self.sent - self.acked).filter(|room| *room != 0)
+        let Intake::Window(window) = self.intake else { return Some(u64::MAX) };
+        let window = u64::from(window.clamp(1, MAX_WINDOW));
+        window.checked_sub(self.unacked()).filter(|room| *room != 0)
     }
 }
 
@@ -155,14 +208,59 @@ mod tests {
     const A: ConnId = ConnId(1);
     const B: ConnId = ConnId(2);
 
+    impl Waiting for usize {
+        fn waiting(&self) -> usize {
+            *self
+        }
+    }
+
+    #[test]
+    fn a_sink_in_which_more_waits_gets_nothing() {
+        let mut members = Members::new();
+        members.join(A, Intake::Sink(100));
+        members.join(B, Intake::Sink(7));
+        assert_eq!([(); 3].map(|()| assign(&mut members, "t")), [Some(B); 3]);
+    }
+
+    fn assign(members: &mut Members<&'static str, usize>, topic: &'static str) -> Option<ConnId> {
+        match members.assign(&topic, |_| true) {
+            Assigned::Member(conn, _) => Some(conn),
+            Assigned::Waiting | Assigned::Unwanted => None,
+        }
+    }
+
+    #[test]
+    fn a_larger_window_or_a_sink_does_not_get_everything() {
+        for other in [Intake::Window(1 << 20), Intake::Sink(0)] {
+            let mut members = Members::new();
+            members.join(A, Intake::Window(1_000));
+            members.join(B, other);
+            let mut counts = [0, 0];
+            for round in 0..10 {
+                let conn = assign(&mut members, "t").expect("room");
+                assert!(members.on_sent(conn, &"t", (round, round), 10));
+                counts[usize::from(conn == B)] += 1;
+            }
+            assert_eq!(counts, [5, 5]);
+        }
+    }
+
+    #[test]
+    fn messages_that_no_member_wants_do_not_wait() {
+        let mut members = Members::new();
+        members.join(A, Intake::Sink(0));
+        assert!(matches!(members.assign(&"t", |_| false), Assigned::Unwanted));
+        assert_eq!(members.join(B, Intake::Sink(0)), [""; 0]);
+    }
+
     #[test]
     fn members_get_topics_in_turn_and_a_slow_one_gets_less() {
         let mut members = Members::new();
-        members.join(A, 100);
-        members.join(B, 100);
+        members.join(A, Intake::Window(100));
+        members.join(B, Intake::Window(100));
         let mut counts = [0, 0];
         for round in 0..100_u64 {
-            let Some(conn) = members.assign(&"t") else { panic!("no room in round {round}") };
+            let Some(conn) = assign(&mut members, "t") else { panic!("no room in round {round}") };
             assert!(members.on_sent(conn, &"t", (round, round), 10));
             counts[(conn == B) as usize] += 1;
             // The other one acks nothing.
@@ -176,12 +274,12 @@ mod tests {
     #[test]
     fn a_topic_waits_until_a_member_has_room() {
         let mut members = Members::new();
-        assert_eq!(members.assign(&"t"), None);
-        assert_eq!(members.join(A, 10), ["t"]);
+        assert_eq!(assign(&mut members, "t"), None);
+        assert_eq!(members.join(A, Intake::Window(10)), ["t"]);
         assert!(members.on_sent(A, &"t", (1, 2), 10) && members.on_sent(A, &"t", (3, 5), 20));
         assert!(members.on_sent(A, &"u", (1, 1), 10));
         assert!(members.on_sent(A, &"u", (3, 3), 10) && members.on_sent(A, &"u", (4, 4), 10));
-        assert_eq!((members.room(A), members.assign(&"u")), (None, None));
+        assert_eq!((members.room(A), assign(&mut members, "u")), (None, None));
         assert_eq!(members.ack(A, 61), None);
         let acked = Acked { topics: vec![("t", (1, 5))], woken: vec![] };
         assert_eq!(members.ack(A, 30), Some(acked));

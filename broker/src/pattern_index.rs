@@ -12,7 +12,7 @@ pub(crate) struct PatternIndex<T> {
     /// Values whose pattern goes on with `>`.
     rest: BTreeMap<ConnId, T>,
     any: Option<Box<Self>>,
-    exact: HashMap<Box<str>, Self>,
+    exact: HashMap<Box<str>, Box<Self>>,
 }
 
 impl<T> PatternIndex<T> {
@@ -72,7 +72,7 @@ impl<T> PatternIndex<T> {
         found.extend(self.rest.values());
         let (level, rest) =
             rest.split_once('.').map_or((rest, None), |(level, rest)| (level, Some(rest)));
-        let next = self.exact.get(level).into_iter().chain(self.any.as_deref());
+        let next = self.exact.get(level).into_iter().chain(&self.any);
         next.for_each(|next| next.find_below(rest, found));
     }
 

@@ -2,10 +2,11 @@
 //!
 //! Each topic has a lock of its own. The outputs of a topic are put into the conns' outboxes while
 //! that lock is held, so that every conn sees them in the same order. The write loops are woken
-//! after the lock is released. The lock order is: table of topics, topic, table of conns or of
-//! subscriptions to patterns, then a conn's outbox or its topics.
+//! after the lock is released. The lock order is: table of topics, topic, table of conns, table of
+//! subscriptions to patterns, the members of one, then a sink, a conn's outbox or its topics.
 
 mod accept;
+mod backlog;
 mod close_reason;
 mod conn;
 mod conn_guard;
@@ -25,14 +26,30 @@ mod rejections;
 mod reload;
 mod session;
 mod shared_topic;
+mod sink;
 mod stats;
 mod stop;
 mod timer;
 mod timer_loop;
+mod topic_lookup;
 mod topic_table;
 mod validate;
 mod write_loop;
 
+#[cfg(feature = "nats")]
+pub(crate) use self::{
+    accept::ListenerGuard,
+    close_reason::CloseReason,
+    conn::ClientConn,
+    conn_guard::ConnGuard,
+    deferred::Deferred,
+    outbox::WriteAction,
+    ready_topic::ReadyTopic,
+    session::LINGER_TIMEOUT,
+    shared_topic::SharedTopic,
+    sink::{Pushed, Sink},
+    topic_lookup::TopicLookup,
+};
 pub(crate) use inner::BrokerInner;
 pub(crate) use timer_loop::timer_loop;
 pub(crate) use validate::validate;

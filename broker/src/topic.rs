@@ -24,12 +24,15 @@ use bytes::Bytes;
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
-pub(crate) use self::limits::FetchLimit;
 use self::{
     context::TopicContext,
     limits::{Capacity, FetchRemaining},
     publishers::{Admitted, Publishers},
     routing::Router,
+};
+pub(crate) use self::{
+    fetch::{NextBlock, TakenBlock},
+    limits::FetchLimit,
 };
 pub(crate) use crate::stats::ConnId;
 use crate::{
@@ -162,7 +165,7 @@ impl Topic {
             None => self.router.split_excess(&self.context, &mut block),
             Some(_) => None,
         };
-        self.router.publish(&mut self.context, &block, out)?;
+        self.router.publish(&mut self.context, from, &block, out)?;
         self.publishers.on_accepted(&self.context, from, bytes, out);
         if let Some(rest) = rest {
             self.context.count_refused(RefusedWhy::Full, rest.count());
@@ -214,7 +217,7 @@ impl Topic {
         let Some(admitted) = self.publishers.admit(count, self.context.next) else { return };
         let Admitted { block, from, receipt } = admitted;
         let bytes = block.cost();
-        self.router.push(&mut self.context, block, out);
+        self.router.push(&mut self.context, from, block, out);
         self.publishers.on_accepted(&self.context, from, bytes, out);
         if let Some((receipt, first, count)) = receipt {
             let to = self.router.subscribers();
@@ -352,6 +355,36 @@ impl Topic {
         self.router.take(&mut self.context, (now, conn), limit.into(), into, out);
         self.admit_parked_if_room(now, out);
         self.router.is_ready(conn)
+    }
+
+    /// Returns the next messages for a subscriber of a fanout topic, whatever its window. Gaps before
+    /// them are sent. If there are none, an [`Output::Ready`] follows when there are.
+    pub(crate) fn peek(&mut self, conn: ConnId, out: &mut Vec<Output>) -> Option<NextBlock> {
+        let Router::Fanout(fanout) = &mut self.router else { return None };
+        let next = fanout.peek(&mut self.context, conn, out);
+        if next.is_none() {
+            fanout.is_ready(conn);
+        }
+        next
+    }
+
+    /// Takes up to `max` of the messages that [`peek`](Self::peek) has returned. They count as acked.
+    pub(crate) fn take_block(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        max: u64,
+        out: &mut Vec<Output>,
+    ) -> Option<TakenBlock> {
+        let Router::Fanout(fanout) = &mut self.router else { return None };
+        let taken = fanout.take_block(&mut self.context, conn, max);
+        self.admit_parked_if_room(now, out);
+        taken
+    }
+
+    /// Returns the number of subscribers. A subscription to a pattern or of a group counts once.
+    pub(crate) fn subscribers(&self) -> usize {
+        self.router.subscribers()
     }
 
     /// Returns when [`wake`](Self::wake) has to be called.

@@ -49,6 +49,21 @@ impl TopicName {
     /// The length of the longest name, in bytes.
     pub const MAX_LEN: usize = 255;
 
+    /// Parses a name of any length, as clients of another protocol may have them.
+    pub(crate) fn parse_long(text: &str) -> Option<Self> {
+        Self::problem(text).is_none().then(|| Self(text.into()))
+    }
+
+    /// Returns whether a text of any length is a name, and no pattern.
+    pub(crate) fn is_topic(text: &str) -> bool {
+        Self::problem(text).is_none() && !text.split('.').any(|level| matches!(level, "*" | ">"))
+    }
+
+    /// Returns whether the frames of our own clients have no room for this name.
+    pub(crate) fn is_long(&self) -> bool {
+        Self::MAX_LEN < self.0.len()
+    }
+
     /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -132,8 +147,6 @@ impl TopicName {
         let is_hidden = |letter: char| letter.is_whitespace() || letter.is_control();
         if text.is_empty() {
             Some("it is empty")
-        } else if Self::MAX_LEN < text.len() {
-            Some("it is longer than 255 bytes")
         } else if text.contains(is_hidden) {
             Some("it may hold no white space and no control characters")
         } else if text.split('.').any(str::is_empty) && !is_plain(text) {
@@ -156,7 +169,8 @@ impl FromStr for TopicName {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
-        match Self::problem(text) {
+        let too_long = (Self::MAX_LEN < text.len()).then_some("it is longer than 255 bytes");
+        match too_long.or_else(|| Self::problem(text)) {
             None => Ok(Self(text.into())),
             Some(problem) => Err(NameError { text: excerpt(text).into(), problem }),
         }

@@ -14,6 +14,8 @@ mod reason;
 mod start_at;
 
 pub use crate::deprecated::wire::*;
+#[cfg(feature = "nats")]
+pub(crate) use block::Original;
 pub(crate) use block::{Annotation, encoded_len, fitting, lengths, message_at};
 pub use block::{Block, BlockBuilder};
 pub use broker_frame::{BrokerFrame, Deliver, Subscribed, Welcome};

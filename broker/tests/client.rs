@@ -3,7 +3,7 @@
 mod batches;
 mod publishing;
 mod queue_consumer;
-mod scripted_broker;
+pub(crate) mod scripted_broker;
 mod subscription_limits;
 mod subscriptions;
 
@@ -12,4 +12,4 @@ mod patterns;
 mod random_patterns;
 mod requests;
 mod retention;
-mod test_broker;
+pub(crate) mod test_broker;

@@ -28,7 +28,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("registry", &["transport-api"]),
     ("endpoint", &["identity", "registry", "transport-api"]),
     ("gossip", &["endpoint", "identity", "transport-api"]),
-    ("broker", &["endpoint", "identity", "registry", "transport-api"]),
+    ("broker", &["endpoint", "identity", "registry", "tcp-socket", "transport-api"]),
     (
         "rumormill",
         &[
@@ -102,8 +102,8 @@ const NEWER_RUST: &[&str] = &["transport-dtls"];
 const FOUNDING: &str =
     "bytes ed25519-dalek inventory quinn rand rustls socket2 thiserror tokio tracing zeroize";
 /// The external crates that were added later. Each needs a sentence in docs/decisions.md.
-const ADDED: &str = "aes anstyle-query base64 bech32 blake3 clap clap_complete dimpl futures-core http-body-util \
-    humantime hyper hyper-util if-addrs interprocess listenfd nix percent-encoding quinn-proto quinn-udp \
+const ADDED: &str = "aes anstyle-query base64 bech32 blake3 clap clap_complete data-encoding dimpl futures-core \
+    http-body-util humantime hyper hyper-util if-addrs interprocess listenfd nix percent-encoding quinn-proto quinn-udp \
     ring rustix rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
     tungstenite url web-transport-proto widestring windows-service";
 /// The external crates that only tests may use. Each needs such a sentence, too.

@@ -24,8 +24,7 @@ impl BrokerInner {
         }
         let listener = transport.listen(addr).await.map_err(RegistryError::from)?;
         let bound = listener.addr().clone();
-        let guard = ListenerGuard { inner: self.clone(), id: self.next_id() };
-        self.addresses().insert(guard.id, bound.clone());
+        let guard = ListenerGuard::new(self, bound.clone());
         self.spawn(accept_all(guard, listener)).map(|_| bound).ok_or(ListenError::Stopped)
     }
 
@@ -38,22 +37,27 @@ impl BrokerInner {
         if self.is_stopping() {
             return Err(ServeError::Stopped);
         }
+        let Some(guard) = self.add_conn(&info.remote) else {
+            self.reject(reader, writer, self.limits().max_conns);
+            return Err(ServeError::TooManyConns);
+        };
+        let runtime = reader.runtime().cloned();
+        let session = session::run(guard, info, reader, writer);
+        self.spawn_on(runtime.as_ref(), session).map(drop).ok_or(ServeError::Stopped)
+    }
+
+    /// Adds a conn to the table, unless there are too many. Counts either.
+    pub(crate) fn add_conn(self: &Arc<Self>, remote: &Addr) -> Option<ConnGuard> {
         let (max_conns, now) = (self.limits().max_conns, Instant::now());
-        let insert = || self.conns.insert(info.remote.clone(), max_conns, now);
+        let insert = || self.conns.insert(remote.clone(), max_conns, now);
         let inserted = insert().or_else(|| {
             self.conns.remove_stalled(now)?.outbox.wake();
             insert()
         });
-        let Some(conn) = inserted else {
-            self.counters.refused.add(1);
-            self.reject(reader, writer, max_conns);
-            return Err(ServeError::TooManyConns);
-        };
-        self.counters.accepted.add(1);
-        let guard = ConnGuard { inner: self.clone(), conn };
-        let runtime = reader.runtime().cloned();
-        let session = session::run(guard, info, reader, writer);
-        self.spawn_on(runtime.as_ref(), session).map(drop).ok_or(ServeError::Stopped)
+        let counter =
+            if inserted.is_some() { &self.counters.accepted } else { &self.counters.refused };
+        counter.add(1);
+        Some(ConnGuard { inner: self.clone(), conn: inserted? })
     }
 
     /// Refuses a conn in the background.
@@ -68,9 +72,17 @@ impl BrokerInner {
 }
 
 /// A bound address. Dropping this removes it from the broker's addresses.
-struct ListenerGuard {
+pub(crate) struct ListenerGuard {
     inner: Arc<BrokerInner>,
     id: u64,
+}
+
+impl ListenerGuard {
+    pub(crate) fn new(inner: &Arc<BrokerInner>, bound: Addr) -> Self {
+        let id = inner.next_id();
+        inner.addresses().insert(id, bound);
+        Self { inner: inner.clone(), id }
+    }
 }
 
 impl Drop for ListenerGuard {

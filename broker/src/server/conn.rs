@@ -14,7 +14,10 @@ use std::{
 use rumormill_transport_api::{Addr, PeerIdentity};
 use tokio::time::Instant;
 
-use super::{outbox::Outbox, pattern_subscription::PatternSubscription, shared_topic::SharedTopic};
+use super::{
+    backlog::Backlog, outbox::Outbox, pattern_subscription::PatternSubscription,
+    shared_topic::SharedTopic,
+};
 use crate::{ConnId, TopicName, report::ConnStats};
 
 /// The state of a conn that other tasks can see.
@@ -27,6 +30,7 @@ pub(crate) struct ClientConn {
     /// What the handshake has proven. Empty until then.
     identities: OnceLock<Box<[PeerIdentity]>>,
     pub(crate) outbox: Outbox,
+    pub(crate) backlog: Backlog,
     topics: Mutex<Topics>,
 }
 
@@ -94,6 +98,7 @@ impl ClientConn {
             received_at: AtomicU64::new(0),
             identities: OnceLock::new(),
             outbox: Outbox::default(),
+            backlog: Backlog::default(),
             topics: Mutex::default(),
         }
     }
@@ -139,9 +144,7 @@ impl ClientConn {
             age,
             silent: age.saturating_sub(Duration::from_millis(self.received_at.load(Relaxed))),
             subscriptions: self.subscriptions(),
-            waiting: self
-                .outbox
-                .bytes()
+            waiting: (self.outbox.bytes() + self.backlog.bytes())
                 .saturating_add(usize::try_from(queued).unwrap_or(usize::MAX)),
         }
     }
@@ -238,7 +241,8 @@ impl ClientConn {
         if let Some(known) = topics.known.remove(&topic.name) {
             topics.subscriptions -= usize::from(known.is_subscribed);
         }
-        if bytes == 0 {
+        // Only our own clients count credit, and they have no long names.
+        if bytes == 0 || topic.name.is_long() {
             return;
         }
         if topics.unknown.len() < MAX_UNKNOWN_TOPICS {

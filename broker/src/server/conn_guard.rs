@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{BrokerInner, conn::ClientConn, deferred::Deferred};
+use super::{BrokerInner, close_reason::CloseReason, conn::ClientConn, deferred::Deferred};
 use crate::CutReason;
 
 /// An admitted conn. Dropping this removes the conn from all topics and from the table of conns.
@@ -27,6 +27,16 @@ impl ConnGuard {
         drop(deferred);
         for topic in topics {
             topic.wait_until(|state| !state.topic.has_parked_from(id)).await;
+        }
+    }
+
+    /// Counts how the conn has ended.
+    pub(crate) fn count_end(&self, reason: CloseReason) {
+        match reason {
+            CloseReason::Closed => self.inner.counters.closed.add(1),
+            CloseReason::CutAfterFlush(reason) | CloseReason::Cut(reason) => {
+                self.inner.counters.cut(reason);
+            }
         }
     }
 

@@ -23,7 +23,7 @@ impl BrokerInner {
         if let Some(topic) = self.topics.get(name) {
             return Ok(topic);
         }
-        let name = name.parse::<TopicName>().ok().filter(|name| !name.is_pattern());
+        let name = TopicName::parse_long(name).filter(|name| !name.is_pattern());
         let name = name.ok_or(RefusedWhy::BadName)?;
         let mut topics = self.topics.write();
         let config = self.current_config();
@@ -82,20 +82,37 @@ impl BrokerInner {
         name: &TopicName,
         config: &CurrentConfig,
     ) -> Option<MemoryPermit> {
-        let len = TOPIC_LEN + SUBSCRIBER_LEN * topics.subscriptions.find(name).len();
-        if topics.by_name.len() < topics.max_len
+        let subscribers = topics.subscriptions.find(name).len();
+        let len = TOPIC_LEN + name.as_str().len() + SUBSCRIBER_LEN * subscribers;
+        if topics.by_name.len() < (2 * topics.kept).max(Topics::MIN_CHECKED_LEN)
             && let Some(permit) = self.topic_memory.try_acquire(len)
         {
             return Some(permit);
         }
+        self.remove_unused_if_due(topics, config);
+        self.topic_memory.try_acquire(len)
+    }
+
+    /// Removes unused topics, unless that was done just now and few have begun since.
+    fn remove_unused_if_due(&self, topics: &mut Topics, config: &CurrentConfig) {
         let now = Instant::now();
-        if topics.max_len <= topics.by_name.len()
+        if topics.kept + topics.kept / 4 < topics.by_name.len()
             || topics.checked.is_none_or(|checked| checked + MIN_CHECK_INTERVAL <= now)
         {
             self.remove_unused_topics(topics, config);
             topics.checked = Some(now);
         }
-        self.topic_memory.try_acquire(len)
+    }
+
+    /// Returns how many topics a new subscription has to pay for. Many unused ones are removed first.
+    pub(crate) fn count_covered(&self, pattern: &TopicName) -> usize {
+        let count = self.topics.covered_by(pattern).len();
+        if count <= MAX_COVERED_UNCHECKED {
+            return count;
+        }
+        let mut topics = self.topics.write();
+        self.remove_unused_if_due(&mut topics, &self.current_config());
+        topics.covered_by(pattern).len()
     }
 
     fn insert_topic(
@@ -126,7 +143,7 @@ impl BrokerInner {
         by_name.retain(|name, topic| {
             config.get().topics.contains_key(name) || !self.remove_if_unused(topic, config)
         });
-        topics.max_len = (2 * by_name.len()).max(Topics::MIN_CHECKED_LEN);
+        topics.kept = by_name.len();
         topics.by_name = by_name;
     }
 
@@ -154,5 +171,7 @@ impl BrokerInner {
 /// What a topic and a subscriber of it cost in memory, in bytes.
 const TOPIC_LEN: usize = 2_048;
 pub(super) const SUBSCRIBER_LEN: usize = 256;
-/// How often unused topics are removed at most, while there is no memory for new ones.
+/// With more covered topics, a new subscription has unused ones removed.
+const MAX_COVERED_UNCHECKED: usize = 64;
+/// How often unused topics are removed at most, while few new ones begin.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -14,10 +14,12 @@ use super::{
     pattern_subscription::PatternSubscription,
     ready_topic::ReadyTopic,
     shared_topic::{SharedTopic, TopicState},
+    sink::{Pushed, Sink},
 };
 use crate::{
     ConnId, TopicName,
-    topic::Output,
+    members::{Assigned, Intake},
+    topic::{NextBlock, Output},
     wire::{Block, BrokerFrame},
 };
 
@@ -28,6 +30,13 @@ pub(crate) struct Deferred {
     outputs: Vec<Output>,
     sleeping: Vec<Arc<ClientConn>>,
     dead_letters: Vec<(TopicName, Block)>,
+    /// Subscriptions that have messages of the locked topic, and may have to take them at once.
+    ready: Vec<Arc<PatternSubscription>>,
+    /// Conns with sinks whose write loop has to be woken, and whose backlog a publisher has to wait for.
+    woken: Vec<ConnId>,
+    congested: Vec<ConnId>,
+    /// How often messages were for a subscription of which no member wanted them.
+    pub(crate) unwanted: usize,
 }
 
 impl Deferred {
@@ -37,6 +46,10 @@ impl Deferred {
             outputs: Vec::new(),
             sleeping: Vec::new(),
             dead_letters: Vec::new(),
+            ready: Vec::new(),
+            woken: Vec::new(),
+            congested: Vec::new(),
+            unwanted: 0,
         }
     }
 
@@ -51,8 +64,18 @@ impl Deferred {
         if !topic.is_live() {
             return None;
         }
-        let result = work(&mut state, Instant::now(), &mut self.outputs);
-        self.dispatch(topic);
+        let now = Instant::now();
+        let result = work(&mut state, now, &mut self.outputs);
+        while !self.outputs.is_empty() {
+            self.dispatch(topic);
+            while let Some(subscription) = self.ready.pop() {
+                let member = self.serve(&subscription, topic, &mut state, now);
+                if let Some(conn) = member.and_then(|id| self.inner.conns.get(id)) {
+                    let writer = conn.outbox.ready(ReadyTopic::new(topic, Some(&subscription)));
+                    self.wake_later(&conn, writer);
+                }
+            }
+        }
         self.inner.after_topic_change(topic, &mut state);
         topic.notify_waiters();
         Some(result)
@@ -78,7 +101,24 @@ impl Deferred {
                 self.dead_letter(&name, block);
             }
         }
-        self.sleeping.drain(..).for_each(|conn| conn.outbox.wake());
+        let woken = self.woken.drain(..).filter_map(|id| self.inner.conns.get(id));
+        self.sleeping.drain(..).chain(woken).for_each(|conn| conn.outbox.wake());
+        self.congested.clear();
+    }
+
+    /// Returns whether a publisher has to call [`run_and_wait`](Self::run_and_wait) before it goes on.
+    pub(crate) fn must_wait(&self) -> bool {
+        !self.congested.is_empty()
+    }
+
+    /// Does what [`run`](Self::run) does, and waits briefly for conns with a long backlog. Cancel-safe.
+    pub(crate) async fn run_and_wait(&mut self) {
+        let congested = mem::take(&mut self.congested);
+        self.run();
+        let mut since = None;
+        for conn in congested.into_iter().filter_map(|id| self.inner.conns.get(id)) {
+            conn.backlog.wait(&self.inner.memory, *since.get_or_insert_with(Instant::now)).await;
+        }
     }
 
     fn dead_letter(&mut self, name: &TopicName, block: Block) {
@@ -101,27 +141,60 @@ impl Deferred {
         subscription: &Arc<PatternSubscription>,
         topic: &Arc<SharedTopic>,
     ) {
-        let Some(id) = subscription.members().assign(topic) else { return };
-        if let Some(conn) = self.inner.conns.get(id) {
-            let writer = conn.outbox.ready(ReadyTopic::new(topic, Some(subscription)));
-            self.wake_later(&conn, writer);
+        self.with(topic, |_, _, out| out.push(Output::Ready(subscription.id)));
+    }
+
+    /// Gives the messages of a locked topic to the sinks of a subscription. Returns the member whose
+    /// write loop has to take the rest.
+    fn serve(
+        &mut self,
+        subscription: &PatternSubscription,
+        topic: &Arc<SharedTopic>,
+        state: &mut TopicState,
+        now: Instant,
+    ) -> Option<ConnId> {
+        let (id, mut members) = (subscription.id, subscription.members());
+        if !members.has_sink() && !topic.name.is_long() {
+            let Assigned::Member(conn, _) = members.assign(topic, |_| true) else { return None };
+            return Some(conn);
+        }
+        loop {
+            let NextBlock { publisher, count } = state.topic.peek(id, &mut self.outputs)?;
+            let wants = |intake: &Intake<Arc<dyn Sink>>| match intake {
+                Intake::Window(_) => !topic.name.is_long(),
+                Intake::Sink(sink) => 0 < sink.wanted(publisher),
+            };
+            match members.assign(topic, wants) {
+                Assigned::Member(conn, Intake::Sink(sink)) => {
+                    let max = share(count, members.len()).min(sink.wanted(publisher));
+                    let block = state.topic.take_block(now, id, max, &mut self.outputs)?;
+                    let Pushed { must_wake, must_wait } = sink.push(&topic.name, block);
+                    self.woken.extend(must_wake.then_some(conn));
+                    self.congested.extend(must_wait.then_some(conn));
+                }
+                Assigned::Member(conn, Intake::Window(_)) => return Some(conn),
+                Assigned::Waiting => return None,
+                Assigned::Unwanted => {
+                    state.topic.take_block(now, id, count, &mut self.outputs)?;
+                    self.unwanted += 1;
+                }
+            }
         }
     }
 
     /// Puts the outputs of a topic into the conns' outboxes. The caller holds the topic's lock.
     fn dispatch(&mut self, topic: &Arc<SharedTopic>) {
-        if self.outputs.is_empty() {
-            return;
-        }
-        let Self { inner, outputs, sleeping, dead_letters } = self;
+        let Self { inner, outputs, sleeping, dead_letters, ready, .. } = self;
         let table = inner.conns.view();
         for output in outputs.drain(..) {
             let (id, push): (_, &dyn Fn(&ClientConn) -> WriterState) = match &output {
-                Output::Ready(id) | Output::Send(id, _) | Output::Cut(id)
-                    if id.is_subscription() =>
-                {
+                Output::Ready(id) if id.is_subscription() => {
+                    ready.extend(inner.patterns.get(*id));
+                    continue;
+                }
+                Output::Send(id, _) | Output::Cut(id) if id.is_subscription() => {
                     if let Some(subscription) = inner.patterns.get(*id) {
-                        dispatch_to_member(&subscription, topic, &output, &table, sleeping);
+                        dispatch_to_member(&subscription, &output, &table, sleeping);
                     }
                     continue;
                 }
@@ -154,22 +227,23 @@ impl Drop for Deferred {
     }
 }
 
+/// Returns how many of `count` messages one of the members gets at once: so few that each gets some.
+fn share(count: u64, members: usize) -> u64 {
+    if members == 1 { count } else { (count / (4 * members as u64)).max(1) }
+}
+
 /// Puts an output of a topic for a subscription to a pattern into the outbox of a member. Adds the
 /// conn to `sleeping` if its write loop has to be woken.
 fn dispatch_to_member(
     subscription: &Arc<PatternSubscription>,
-    topic: &Arc<SharedTopic>,
     output: &Output,
     conns: &ConnTableView<'_>,
     sleeping: &mut Vec<Arc<ClientConn>>,
 ) {
     let (members, push): (Vec<_>, &dyn Fn(&ClientConn) -> WriterState) = match output {
-        Output::Ready(_) => (subscription.members().assign(topic).into_iter().collect(), &|conn| {
-            conn.outbox.ready(ReadyTopic::new(topic, Some(subscription)))
-        }),
         // Subscriptions to patterns do not get the other frames: they may have many topics.
         Output::Send(_, frame) if BrokerFrame::is_gap(frame) => {
-            (subscription.members().conns().take(1).collect(), &|conn| {
+            (subscription.members().first_with_window().into_iter().collect(), &|conn| {
                 conn.outbox.push_control([&*subscription.head, frame].concat().into())
             })
         }

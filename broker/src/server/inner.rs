@@ -29,7 +29,7 @@ use super::{
     timer::Timer,
     topic_table::TopicTable,
 };
-use crate::{Config, Limits, Retention, TopicName, memory::MemoryLimiter};
+use crate::{Config, Limits, Retention, TopicName, Undelivered, memory::MemoryLimiter};
 
 /// The state that all tasks of a broker share.
 pub(crate) struct BrokerInner {
@@ -54,6 +54,8 @@ pub(crate) struct BrokerInner {
     pub(crate) stopping: watch::Sender<bool>,
     /// Notified when a topic may have drained, while the broker stops.
     pub(crate) progress: Notify,
+    /// What waited in sinks whose conns have ended while the broker stops.
+    pub(crate) unwritten: Mutex<Vec<Undelivered>>,
     /// `None` after the broker was stopped or dropped.
     tasks: Mutex<Option<JoinSet<()>>>,
     runtime: Handle,
@@ -82,6 +84,7 @@ impl BrokerInner {
             rejections: Rejections::default(),
             stopping: watch::Sender::new(false),
             progress: Notify::new(),
+            unwritten: Mutex::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
             runtime: Handle::current(),
         };

@@ -2,15 +2,15 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard},
+    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock, RwLockWriteGuard},
 };
 
 use bytes::Bytes;
 
-use super::shared_topic::SharedTopic;
+use super::{shared_topic::SharedTopic, sink::Sink};
 use crate::{
     ConnId, TopicName,
-    members::Members,
+    members::{Intake, Members},
     memory::MemoryPermit,
     wire::{Matched, SubscriptionName},
 };
@@ -25,12 +25,14 @@ pub(crate) struct PatternSubscription {
     pub(crate) name: Box<str>,
     /// What comes before the frames of topics.
     pub(crate) head: Bytes,
-    members: Mutex<Members<Arc<SharedTopic>>>,
+    members: Mutex<Members<Arc<SharedTopic>, Arc<dyn Sink>>>,
+    /// Adds it to the topics that it covers, when it has its first member.
+    pub(crate) added: Once,
     _permit: MemoryPermit,
 }
 
 impl PatternSubscription {
-    pub(crate) fn members(&self) -> MutexGuard<'_, Members<Arc<SharedTopic>>> {
+    pub(crate) fn members(&self) -> MutexGuard<'_, Members<Arc<SharedTopic>, Arc<dyn Sink>>> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -84,6 +86,7 @@ impl PatternSubscriptions {
             name: name.text.into(),
             head: Matched::head(name.text),
             members: Mutex::new(Members::new()),
+            added: Once::new(),
             _permit: permit,
         });
         subscriptions.by_id.insert(subscription.id, subscription.clone());
@@ -99,11 +102,11 @@ impl PatternSubscriptions {
         &self,
         subscription: &PatternSubscription,
         conn: ConnId,
-        window: u32,
+        intake: Intake<Arc<dyn Sink>>,
     ) -> Option<Vec<Arc<SharedTopic>>> {
         let subscriptions = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let is_open = subscriptions.by_id.contains_key(&subscription.id);
-        is_open.then(|| subscription.members().join(conn, window))
+        is_open.then(|| subscription.members().join(conn, intake))
     }
 
     /// Removes a member. Returns what it has not acked: topics, with the first and last number. `None`
@@ -116,7 +119,8 @@ impl PatternSubscriptions {
         let mut subscriptions = self.write();
         let mut members = subscription.members();
         let unacked = members.leave(conn);
-        let has_ended = unacked.is_some() && members.len() == 0;
+        let is_open = subscriptions.by_id.contains_key(&subscription.id);
+        let has_ended = (unacked.is_some() || !is_open) && members.len() == 0;
         if has_ended {
             subscriptions.by_id.remove(&subscription.id);
             if subscriptions.groups.get(&subscription.name) == Some(&subscription.id) {

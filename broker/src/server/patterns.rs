@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use super::{
     BrokerInner, conn::ClientConn, created_topics::SUBSCRIBER_LEN, deferred::Deferred,
-    pattern_subscription::PatternSubscription,
+    pattern_subscription::PatternSubscription, sink::Sink,
 };
 use crate::{
-    Access, ConnId, Routing,
+    Access, ConnId, Routing, TopicName,
+    members::Intake,
     wire::{
         BrokerFrame, Deliver, EndReason, LENGTH_PREFIX_LEN, RefusedWhy, Subscribe, Subscribed,
         SubscriptionName,
@@ -34,13 +35,12 @@ impl BrokerInner {
         if self.limits().max_subscriptions <= conn.subscriptions() {
             return Err(RefusedWhy::TooManySubscriptions);
         }
-        let max_message = self.check_pattern(&name, conn)?;
+        let max_message = self.check_pattern(&name.pattern, conn)?;
         let head_len = 2 + name.text.len() + Deliver::head_len("") + usize::from(u8::MAX);
         if max_frame < head_len + LENGTH_PREFIX_LEN + max_message {
             return Err(RefusedWhy::TooLarge);
         }
-        let (mut subscription, covered) = self.open_pattern(&name, deferred)?;
-        // Before any message: without a member, topics wait.
+        let subscription = self.open_pattern(&name)?;
         let subscribed = Subscribed {
             topic: name.text,
             epoch: self.epoch,
@@ -49,55 +49,81 @@ impl BrokerInner {
             max_message: u32::try_from(max_message).unwrap_or(u32::MAX),
         };
         deferred.send(conn, BrokerFrame::Subscribed(subscribed).encode());
+        self.join_pattern(conn, &name, subscription, &Intake::Window(subscribe.window), deferred)
+    }
+
+    /// Subscribes a conn to any name with a sink. Returns how many topics are covered.
+    pub(crate) fn subscribe_sink(
+        &self,
+        conn: &Arc<ClientConn>,
+        name: &SubscriptionName<'_>,
+        sink: Arc<dyn Sink>,
+        deferred: &mut Deferred,
+    ) -> Result<usize, RefusedWhy> {
+        self.check_pattern(&name.pattern, conn)?;
+        self.join_pattern(conn, name, self.open_pattern(name)?, &Intake::Sink(sink), deferred)
+    }
+
+    /// Returns the group of this name, or a new subscription that has no topics yet.
+    fn open_pattern(
+        &self,
+        name: &SubscriptionName<'_>,
+    ) -> Result<Arc<PatternSubscription>, RefusedWhy> {
+        if let Some(group) = self.patterns.group(name) {
+            return Ok(group);
+        }
+        let count = self.count_covered(&name.pattern);
+        let levels = name.pattern.levels().count();
+        let len = SUBSCRIBER_LEN * (1 + count) + LEVEL_LEN * levels + 4 * name.text.len();
+        let permit = self.topic_memory.try_acquire(len).ok_or(RefusedWhy::Memory)?;
+        Ok(self.patterns.insert(name, permit))
+    }
+
+    /// Makes a conn a member of a subscription, and adds that to the topics that it covers. Returns
+    /// how many these are.
+    fn join_pattern(
+        &self,
+        conn: &Arc<ClientConn>,
+        name: &SubscriptionName<'_>,
+        mut subscription: Arc<PatternSubscription>,
+        intake: &Intake<Arc<dyn Sink>>,
+        deferred: &mut Deferred,
+    ) -> Result<usize, RefusedWhy> {
         let woken = loop {
             conn.add_pattern(&subscription);
-            match self.patterns.join(&subscription, conn.id, subscribe.window) {
+            match self.patterns.join(&subscription, conn.id, intake.clone()) {
                 Some(woken) => break woken,
                 // The last member of the group has just left.
                 None => {
                     conn.remove_pattern(name.text);
-                    (subscription, _) = self.open_pattern(&name, deferred)?;
+                    subscription = self.open_pattern(name)?;
                 }
             }
         };
         woken.iter().for_each(|topic| deferred.assign(&subscription, topic));
-        // A reload in the meantime has not seen the new member.
-        if self.check_pattern(&name, conn) == Err(RefusedWhy::NotAllowed) {
+        let mut topics = Vec::new();
+        // Further members wait here, so that no message after their subscription is missed.
+        subscription.added.call_once(|| {
+            topics = self.topics.subscribe(&subscription);
+            for topic in &topics {
+                let id = subscription.id;
+                deferred.with(topic, |state, now, _| state.topic.add_subscription(now, id));
+            }
+        });
+        // A reload in the meantime has not seen the new member, or has removed it too early.
+        if conn.pattern(name.text).is_none() {
+            self.leave(&subscription, conn.id, deferred);
+        } else if self.check_pattern(&name.pattern, conn) == Err(RefusedWhy::NotAllowed) {
             self.unsubscribe_pattern(conn, name.text, EndReason::NotAllowed, deferred)?;
         }
-        Ok(covered)
-    }
-
-    /// Returns the group of this name, or a new subscription of all topics that the pattern covers.
-    /// Returns the number of topics that were added.
-    fn open_pattern(
-        &self,
-        name: &SubscriptionName<'_>,
-        deferred: &mut Deferred,
-    ) -> Result<(Arc<PatternSubscription>, usize), RefusedWhy> {
-        if let Some(group) = self.patterns.group(name) {
-            return Ok((group, 0));
-        }
-        let count = self.topics.covered_by(&name.pattern).len();
-        let permit = self.topic_memory.try_acquire(SUBSCRIBER_LEN * (1 + count));
-        let subscription = self.patterns.insert(name, permit.ok_or(RefusedWhy::Memory)?);
-        let topics = self.topics.subscribe(&subscription);
-        for topic in &topics {
-            deferred
-                .with(topic, |state, now, _| state.topic.add_subscription(now, subscription.id));
-        }
-        Ok((subscription, topics.len()))
+        Ok(topics.len())
     }
 
     /// Checks whether a conn may subscribe to all topics of a pattern. Returns the length of their
     /// longest message.
-    fn check_pattern(
-        &self,
-        name: &SubscriptionName<'_>,
-        conn: &ClientConn,
-    ) -> Result<usize, RefusedWhy> {
+    fn check_pattern(&self, pattern: &TopicName, conn: &ClientConn) -> Result<usize, RefusedWhy> {
         let config = self.current_config();
-        let entries = config.entries(&name.pattern).into_iter();
+        let entries = config.entries(pattern).into_iter();
         let mut longest = None;
         for config in entries.filter(|config| config.routing == Routing::Fanout) {
             if !config.subscribe.admits(conn.identities()) {
@@ -189,11 +215,10 @@ impl BrokerInner {
         for subscription in self.patterns.all() {
             let conns: Vec<_> = subscription.members().conns().collect();
             for conn in conns.into_iter().filter_map(|id| self.conns.get(id)) {
-                let name = SubscriptionName::parse(&subscription.name);
-                let reason = match name.map(|name| self.check_pattern(&name, &conn)) {
-                    Some(Err(RefusedWhy::NotAllowed)) => EndReason::NotAllowed,
-                    Some(Err(_)) => EndReason::Removed,
-                    _ => continue,
+                let reason = match self.check_pattern(&subscription.pattern, &conn) {
+                    Err(RefusedWhy::NotAllowed) => EndReason::NotAllowed,
+                    Err(_) => EndReason::Removed,
+                    Ok(_) => continue,
                 };
                 // It may have left in the meantime.
                 let _ = self.unsubscribe_pattern(&conn, &subscription.name, reason, deferred);
@@ -212,3 +237,6 @@ impl BrokerInner {
         }
     }
 }
+
+/// What a level of a pattern costs in the index, in bytes.
+const LEVEL_LEN: usize = 256;

@@ -15,6 +15,7 @@ use super::{
     conn::ClientConn,
     deferred::Deferred,
     shared_topic::{SharedTopic, TopicState},
+    topic_lookup::TopicLookup,
 };
 use crate::{
     CutReason, Stats, TopicName,
@@ -35,8 +36,7 @@ pub(crate) struct ReadLoop<'a> {
     transport_max_frame: usize,
     /// The length of the longest frame that the broker accepts.
     max_frame: usize,
-    /// The topic of the last frame.
-    last_topic: Option<Arc<SharedTopic>>,
+    topics: TopicLookup,
     /// Whether the conn may publish to a topic: the topic's id and version, and the result.
     may_publish: Option<((u64, u32), bool)>,
     blocks: u32,
@@ -58,7 +58,7 @@ impl<'a> ReadLoop<'a> {
             idle,
             transport_max_frame: info.caps.max_message,
             max_frame: inner.limits().max_frame(),
-            last_topic: None,
+            topics: TopicLookup::new(inner, conn),
             may_publish: None,
             blocks: 0,
             extra_cost: 0,
@@ -89,8 +89,8 @@ impl<'a> ReadLoop<'a> {
                     processed = 0;
                     yield_now().await;
                 }
-                if !self.conn.outbox.has_room(capacity) {
-                    self.deferred.run();
+                if self.deferred.must_wait() || !self.conn.outbox.has_room(capacity) {
+                    self.deferred.run_and_wait().await;
                     self.conn.outbox.room(capacity).await;
                     last_received = Instant::now();
                 }
@@ -321,50 +321,7 @@ impl<'a> ReadLoop<'a> {
             &mut Vec<Output>,
         ) -> Result<(), RefusedWhy>,
     ) -> Result<(), RefusedWhy> {
-        let mut work = Some(work);
-        loop {
-            let topic = self.find(name)?;
-            let result = self.deferred.with(&topic, |state, now, out| {
-                work.take().map_or(Ok(()), |work| work(&topic, state, now, out))
-            });
-            if let Some(result) = result {
-                return result;
-            }
-            // The topic was removed. There may be a new one of the same name.
-            self.conn.forget_topic(&topic, 0);
-            self.last_topic = None;
-        }
-    }
-
-    /// Returns the topic of this name, and adds it to the known topics of the conn.
-    fn find(&mut self, name: &str) -> Result<Arc<SharedTopic>, RefusedWhy> {
-        if let Some(last_topic) = &self.last_topic
-            && last_topic.name.as_str() == name
-        {
-            return Ok(last_topic.clone());
-        }
-        let topic = match self.conn.known_topic(name) {
-            Some(topic) => topic,
-            None => {
-                let topic = self.inner.open_topic(name, self.conn)?;
-                if !topic.is_live() {
-                    return Err(if self.inner.is_stopping() {
-                        RefusedWhy::Stopping
-                    } else {
-                        RefusedWhy::UnknownTopic
-                    });
-                }
-                let (id, before) = (self.conn.id, self.conn.add_topic(&topic));
-                if before != 0 {
-                    self.deferred.with(&topic, |state, _, out| {
-                        state.topic.carry_over_credit(id, before, out)
-                    });
-                }
-                topic
-            }
-        };
-        self.last_topic = Some(topic.clone());
-        Ok(topic)
+        self.topics.with(name, &mut self.deferred, work)
     }
 
     fn refuse(&mut self, why: RefusedWhy, name: &str, receipt: Option<u64>, messages: u32) {

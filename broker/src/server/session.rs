@@ -20,12 +20,7 @@ use crate::{
 
 /// Runs a conn to its end, and counts how it ended.
 pub(crate) async fn run(guard: ConnGuard, info: Info, reader: AnyReader, writer: AnyWriter) {
-    match run_conn(&guard, info, reader, writer).await {
-        CloseReason::Closed => guard.inner.counters.closed.add(1),
-        CloseReason::CutAfterFlush(reason) | CloseReason::Cut(reason) => {
-            guard.inner.counters.cut(reason)
-        }
-    }
+    guard.count_end(run_conn(&guard, info, reader, writer).await);
 }
 
 async fn run_conn(

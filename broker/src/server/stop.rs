@@ -1,13 +1,20 @@
 //! Stops a broker.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
 
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    BrokerInner, close_reason::CloseReason, deferred::Deferred, shared_topic::SharedTopic,
+    BrokerInner, close_reason::CloseReason, conn::ClientConn, deferred::Deferred,
+    shared_topic::SharedTopic,
 };
-use crate::{ConnId, StopReport, Undelivered, stats::UndeliveredRange, wire::EndReason};
+use crate::{
+    ConnId, StopReport, TopicName, Undelivered, UndeliveredState, stats::UndeliveredRange,
+    wire::EndReason,
+};
 
 impl BrokerInner {
     /// Drains the topics and closes the conns within the deadline.
@@ -30,6 +37,7 @@ impl BrokerInner {
         drop(timeout_at(end, all_closed).await);
         report.aborted = self.conns.len();
         tasks.shutdown().await;
+        report.left.append(&mut self.unwritten.lock().unwrap_or_else(PoisonError::into_inner));
         report
     }
 
@@ -56,6 +64,29 @@ impl BrokerInner {
         self.end_patterns(&mut deferred);
         self.conns.all().iter().for_each(|conn| deferred.close(conn, CloseReason::Closed));
         left
+    }
+
+    /// Adds to the report what waited in the sinks of a conn: topics, each with the numbers of the
+    /// first and the last message. The client may have got some of them.
+    pub(crate) fn report_unwritten(
+        &self,
+        conn: &ClientConn,
+        messages: impl Iterator<Item = (TopicName, (u64, u64))>,
+    ) {
+        let mut messages: Vec<_> = messages.collect();
+        messages.sort_unstable();
+        messages.dedup_by(|(topic, (from, to)), (before, (_, end))| {
+            let is_adjacent = topic == before && *from <= *end + 1;
+            *end = if is_adjacent { (*end).max(*to) } else { *end };
+            is_adjacent
+        });
+        let (label, state) = (conn.label(), UndeliveredState::Unconfirmed);
+        let ranges = messages.into_iter().map(|(topic, (from, to))| {
+            let (conn, messages) = (Some(conn.id), to + 1 - from);
+            let left = UndeliveredRange { topic, conn, from, to, messages, state };
+            Undelivered { conn: Some(label.clone()), left }
+        });
+        self.unwritten.lock().unwrap_or_else(PoisonError::into_inner).extend(ranges);
     }
 
     pub(crate) fn undelivered(&self, left: UndeliveredRange) -> Undelivered {

@@ -15,12 +15,13 @@ use crate::{TopicName, pattern_index::PatternIndex};
 #[derive(Default)]
 pub(crate) struct TopicTable(RwLock<Topics>);
 
+#[derive(Default)]
 pub(crate) struct Topics {
     pub(crate) by_name: BTreeMap<TopicName, Arc<SharedTopic>>,
     pub(crate) subscriptions: PatternIndex<Arc<PatternSubscription>>,
-    /// At this number of topics, unused ones are removed.
-    pub(crate) max_len: usize,
-    /// When that was done last.
+    /// How many topics were left when unused ones were removed last. At twice as many, that is done again.
+    pub(crate) kept: usize,
+    /// When that was.
     pub(crate) checked: Option<Instant>,
 }
 
@@ -72,21 +73,13 @@ impl Topics {
     pub(crate) const MIN_CHECKED_LEN: usize = 1_024;
 
     pub(crate) fn covered_by(&self, pattern: &TopicName) -> Vec<Arc<SharedTopic>> {
+        if !pattern.is_pattern() {
+            return self.by_name.get(pattern).into_iter().cloned().collect();
+        }
         let prefix = pattern.literal_prefix();
         let from = (Bound::Included(prefix), Bound::Unbounded);
         let near = self.by_name.range::<str, _>(from);
         let near = near.take_while(|(name, _)| name.as_str().starts_with(prefix));
         near.filter(|(name, _)| pattern.covers(name)).map(|(_, topic)| topic.clone()).collect()
-    }
-}
-
-impl Default for Topics {
-    fn default() -> Self {
-        Self {
-            by_name: BTreeMap::new(),
-            subscriptions: PatternIndex::default(),
-            max_len: Self::MIN_CHECKED_LEN,
-            checked: None,
-        }
     }
 }

@@ -1,5 +1,7 @@
 //! The state that all parts of a topic use.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::{Capacity, ConnId};
@@ -17,8 +19,8 @@ pub(super) struct Frame {
     pub(super) bytes: Bytes,
     /// The length of what comes before the block. With 0, there is no Deliver.
     pub(super) head: usize,
-    /// Whether headers are a part of the head.
-    pub(super) has_headers: bool,
+    /// What is a part of the head, too.
+    pub(super) annotation: Option<Arc<Annotation>>,
 }
 
 /// The name, configuration, numbering and counters of a topic.
@@ -45,14 +47,20 @@ impl TopicContext {
     /// Copies a block, so that it keeps no other memory alive. The copy has a memory permit.
     pub(super) fn copy_block(&self, block: &Block) -> Result<Block, RefusedWhy> {
         let bytes = block.bytes();
-        let permit = self.memory.try_acquire_buffer(block.cost()).ok_or(RefusedWhy::Memory)?;
+        let len = bytes.len() + block.annotation().map_or(0, |it| it.stored_len());
+        let permit = self.memory.try_acquire_buffer(len).ok_or(RefusedWhy::Memory)?;
         let mut copy = PooledBuffer::with_capacity(bytes.len());
         copy.extend_from_slice(bytes);
         Ok(block.moved_to(permit.attach(copy)))
     }
 
+    /// Returns the bytes that the [`frame`](Self::frame) of a block takes in memory.
+    pub(super) fn stored_len(&self, block: &Block) -> usize {
+        self.frame_len(block) + block.annotation().map_or(0, |it| it.stored_len())
+    }
+
     /// Returns the length of the Deliver of a block.
-    pub(super) fn frame_len(&self, block: &Block) -> usize {
+    fn frame_len(&self, block: &Block) -> usize {
         let reply_len = block.annotation().map_or(0, |annotation| 1 + annotation.reply_to.len());
         Deliver::head_len(self.name.as_str()) + reply_len + block.cost()
     }
@@ -62,7 +70,9 @@ impl TopicContext {
     pub(super) fn frame(&self, block: &Block, permit: MemoryPermit) -> Frame {
         let (name, len) = (self.name.as_str(), self.frame_len(block));
         let mut frame = PooledBuffer::with_capacity(len);
-        if let Some(Annotation { reply_to, headers }) = block.annotation().map(|it| &**it) {
+        if let Some(Annotation { reply_to, headers, .. }) = block.annotation().map(|it| &**it)
+            && name.len() + reply_to.len() < TopicName::MAX_LEN
+        {
             Deliver::put_head(&format!("{name} {reply_to}"), self.next, 0, &mut *frame);
             frame.extend_from_slice(&(headers.len() as u32).to_be_bytes());
             frame.extend_from_slice(headers);
@@ -71,7 +81,7 @@ impl TopicContext {
         }
         let head = frame.len();
         frame.extend_from_slice(block.bytes());
-        Frame { bytes: permit.attach(frame), head, has_headers: block.annotation().is_some() }
+        Frame { bytes: permit.attach(frame), head, annotation: block.annotation().cloned() }
     }
 
     pub(super) fn count_refused(&mut self, why: RefusedWhy, messages: u32) {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{
     Capacity, ConnId, FetchRemaining, Output, TopicContext,
     context::Frame,
-    fetch::Fetch,
+    fetch::{self, Fetch, NextBlock, TakenBlock},
     log::{Log, Position},
     retention::Retained,
     slab::Slab,
@@ -97,13 +97,14 @@ impl Fanout {
     pub(super) fn push(
         &mut self,
         context: &mut TopicContext,
+        from: ConnId,
         frame: Frame,
         count: u32,
         out: &mut Vec<Output>,
     ) {
         context.next += u64::from(count);
         let readers = self.subscribers.len() + usize::from(self.retained.is_some());
-        self.log.push(frame, count, readers);
+        self.log.push(from, frame, count, readers);
         if !self.has_room_for(context.limits(), 0, 0) {
             self.enforce(context, out);
         }
@@ -156,8 +157,10 @@ impl Fanout {
     /// Brings the queues of all subscribers within the limits, by the policy.
     fn enforce(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
         let (limits, end) = (context.limits(), self.log.end());
+        // A subscription that had everything may take all of the new block at once.
+        let is_exempt = |it: &Subscriber| it.conn.is_subscription() && it.idle_index.is_some();
         let exceeding =
-            self.subscribers.iter_mut().filter(|subscriber| subscriber.is_over(end, limits));
+            self.subscribers.iter_mut().filter(|it| it.is_over(end, limits) && !is_exempt(it));
         match context.config.policy {
             // Parked messages are not queued. Queued ones stay if a limit gets smaller.
             OverflowPolicy::Block => (),
@@ -340,6 +343,32 @@ impl Fanout {
         Fetch::new(&mut self.log, context, remaining, into).run(subscriber);
         self.log.prune();
         self.unmark_full_if_room(context, index);
+    }
+
+    /// Returns the next messages for a subscriber, whatever its window. Gaps before them are sent.
+    pub(super) fn peek(
+        &mut self,
+        context: &mut TopicContext,
+        conn: ConnId,
+        out: &mut Vec<Output>,
+    ) -> Option<NextBlock> {
+        let subscriber = self.subscribers.get_mut(self.subscribers.find(conn)?)?;
+        fetch::peek(&self.log, context, subscriber, out)
+    }
+
+    /// Takes up to `max` of the messages that [`peek`](Self::peek) has returned.
+    pub(super) fn take_block(
+        &mut self,
+        context: &mut TopicContext,
+        conn: ConnId,
+        max: u64,
+    ) -> Option<TakenBlock> {
+        let index = self.subscribers.find(conn)?;
+        let taken =
+            fetch::take_block(&mut self.log, context, self.subscribers.get_mut(index)?, max);
+        self.log.prune();
+        self.unmark_full_if_room(context, index);
+        taken
     }
 
     /// Returns whether a subscriber may get more at once. If not, it is notified later.

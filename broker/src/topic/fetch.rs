@@ -1,14 +1,83 @@
 //! Fetches the frames for a subscriber of a fanout topic.
 
-use bytes::BytesMut;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
 use rumormill_transport_api::Batch;
 
 use super::{
-    FetchRemaining, TopicContext,
+    ConnId, FetchRemaining, Output, TopicContext,
     log::Log,
     subscriber::{NextItem, Subscriber},
 };
-use crate::wire::{Deliver, GapReason};
+use crate::wire::{Annotation, Deliver, GapReason};
+
+/// The next messages for a subscriber, which were published together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NextBlock {
+    pub(crate) publisher: ConnId,
+    pub(crate) count: u64,
+}
+
+/// Messages without a frame around them.
+#[derive(Clone, Debug)]
+pub(crate) struct TakenBlock {
+    /// The number of the first one.
+    pub(crate) first: u64,
+    pub(crate) count: u32,
+    /// Each with its length before it.
+    pub(crate) bytes: Bytes,
+    pub(crate) annotation: Option<Arc<Annotation>>,
+}
+
+impl TakenBlock {
+    /// Returns the numbers of the first and the last message.
+    pub(crate) fn numbers(&self) -> (u64, u64) {
+        (self.first, self.first + u64::from(self.count) - 1)
+    }
+}
+
+/// Returns the next messages for a subscriber, after it has sent the gaps before them.
+pub(super) fn peek(
+    log: &Log,
+    context: &mut TopicContext,
+    subscriber: &mut Subscriber,
+    out: &mut Vec<Output>,
+) -> Option<NextBlock> {
+    loop {
+        match subscriber.next(log) {
+            NextItem::Nothing => return None,
+            NextItem::Gap { from, to } => {
+                context.stats.gaps += 1;
+                out.push(Output::Send(subscriber.conn, context.gap(from, to, GapReason::Dropped)));
+                subscriber.skip_gap();
+            }
+            NextItem::Messages { index, end } => {
+                let publisher = log.entry(index)?.publisher;
+                return Some(NextBlock { publisher, count: end - subscriber.at().seq });
+            }
+        }
+    }
+}
+
+/// Takes up to `max` of the next messages for a subscriber, at least one. They count as acked.
+pub(super) fn take_block(
+    log: &mut Log,
+    context: &mut TopicContext,
+    subscriber: &mut Subscriber,
+    max: u64,
+) -> Option<TakenBlock> {
+    let NextItem::Messages { index, end } = subscriber.next(log) else { return None };
+    let (entry, from) = (log.entry(index)?, subscriber.at());
+    let to = entry.after(from, (end - from.seq).min(max.max(1)), u64::MAX);
+    let bytes = entry.frame.slice(entry.offset(from)..entry.offset(to));
+    let (count, annotation) = ((to.seq - from.seq) as u32, entry.annotation.clone());
+    context.stats.delivered.add(count, (to.bytes - from.bytes) as usize);
+    context.stats.confirmed += u64::from(count);
+    subscriber.in_flight.on_handed_over(to.seq - 1);
+    subscriber.advance(log, index, to, end);
+    Some(TakenBlock { first: from.seq, count, bytes, annotation })
+}
 
 /// One fetch of a subscriber.
 pub(super) struct Fetch<'a> {
@@ -68,7 +137,7 @@ impl<'a> Fetch<'a> {
         if !subscriber.in_flight.admits(len) || !self.remaining.admits(len) {
             return false;
         }
-        let is_known = !entry.has_headers || subscriber.conn.is_subscription();
+        let is_known = entry.annotation.is_none() || subscriber.conn.is_subscription();
         let is_whole = entry.head != 0 && messages == u64::from(entry.count) && is_known;
         if is_whole {
             self.into.push(entry.frame.clone())

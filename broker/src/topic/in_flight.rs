@@ -61,6 +61,11 @@ impl InFlight {
         }
     }
 
+    /// Notes that messages up to this one were sent that need no ack.
+    pub(super) fn on_handed_over(&mut self, to: u64) {
+        (self.last, self.last_sent) = (to, to);
+    }
+
     /// Notes that a gap up to this message was sent.
     pub(super) fn skip_through(&mut self, through: u64) {
         self.last = through;

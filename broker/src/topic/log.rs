@@ -1,11 +1,11 @@
 //! The log of a fanout topic. It holds each block once, until no subscriber waits for it.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 
-use super::context::Frame;
-use crate::wire::{LENGTH_PREFIX_LEN, fitting, lengths};
+use super::{ConnId, context::Frame};
+use crate::wire::{Annotation, LENGTH_PREFIX_LEN, fitting, lengths};
 
 /// The blocks that subscribers wait for, in the order of the topic.
 #[derive(Debug, Default)]
@@ -37,8 +37,9 @@ pub(super) struct LogEntry {
     /// Bytes of `frame` before the block. If 0, the frame is the block alone, without a Deliver
     /// header.
     pub(super) head: u32,
-    /// Whether those bytes have headers, which only some subscribers know.
-    pub(super) has_headers: bool,
+    /// What those bytes have, too. Only some subscribers know it.
+    pub(super) annotation: Option<Arc<Annotation>>,
+    pub(super) publisher: ConnId,
     pub(super) frame: Bytes,
 }
 
@@ -67,10 +68,11 @@ impl Log {
     }
 
     /// Appends a block that `waiting` subscribers wait for, at least one.
-    pub(super) fn push(&mut self, frame: Frame, count: u32, waiting: usize) {
+    pub(super) fn push(&mut self, publisher: ConnId, frame: Frame, count: u32, waiting: usize) {
         let (start, waiting) = (self.end, waiting as u32);
-        let Frame { bytes: frame, head, has_headers } = frame;
-        let entry = LogEntry { start, count, waiting, head: head as u32, has_headers, frame };
+        let Frame { bytes: frame, head, annotation } = frame;
+        let entry =
+            LogEntry { start, count, waiting, head: head as u32, annotation, publisher, frame };
         self.skip(count, entry.payload());
         self.entries.push_back(entry);
     }
@@ -112,7 +114,7 @@ impl Log {
         if let Some(entry) = self.entries.get_mut(index) {
             entry.waiting -= 1;
             if entry.waiting == 0 {
-                entry.frame = Bytes::new();
+                (entry.frame, entry.annotation) = (Bytes::new(), None);
                 self.unneeded += 1;
             }
         }

@@ -100,6 +100,7 @@ impl Router {
     pub(super) fn publish(
         &mut self,
         context: &mut TopicContext,
+        from: ConnId,
         block: &Block,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
@@ -107,9 +108,9 @@ impl Router {
         match self {
             Self::Fanout(fanout) if !fanout.needs_log() => fanout.skip(context, count, payload),
             Self::Fanout(fanout) => {
-                let len = context.frame_len(block);
+                let len = context.stored_len(block);
                 let permit = context.memory.try_acquire_buffer(len).ok_or(RefusedWhy::Memory)?;
-                fanout.push(context, context.frame(block, permit), count, out);
+                fanout.push(context, from, context.frame(block, permit), count, out);
             }
             Self::Queue(queue) => {
                 queue.admits(context, block)?;
@@ -151,19 +152,25 @@ impl Router {
     }
 
     /// Numbers and queues a block that has its memory permit already.
-    pub(super) fn push(&mut self, context: &mut TopicContext, block: Block, out: &mut Vec<Output>) {
+    pub(super) fn push(
+        &mut self,
+        context: &mut TopicContext,
+        from: ConnId,
+        block: Block,
+        out: &mut Vec<Output>,
+    ) {
         let (count, payload) = (block.count(), block.payload());
         match self {
             Self::Fanout(fanout) if !fanout.needs_log() => fanout.skip(context, count, payload),
             Self::Fanout(fanout) => {
                 let frame = match block.annotation() {
                     Some(_) => {
-                        let permit = context.memory.acquire_copy(context.frame_len(&block));
+                        let permit = context.memory.acquire_copy(context.stored_len(&block));
                         context.frame(&block, permit)
                     }
-                    None => Frame { bytes: block.into_bytes(), head: 0, has_headers: false },
+                    None => Frame { bytes: block.into_bytes(), head: 0, annotation: None },
                 };
-                fanout.push(context, frame, count, out);
+                fanout.push(context, from, frame, count, out);
             }
             Self::Queue(queue) => queue.push(context, block, out),
         }

@@ -24,6 +24,23 @@ pub(crate) struct Annotation {
     /// The topic for replies, or empty.
     pub(crate) reply_to: Box<str>,
     pub(crate) headers: Bytes,
+    /// Both as a client of another protocol has sent them, for the subscribers of that protocol.
+    pub(crate) original: Option<Original>,
+}
+
+/// A topic for replies and headers in the form of another protocol. Either may be empty.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Original {
+    pub(crate) reply_to: Bytes,
+    pub(crate) headers: Bytes,
+}
+
+impl Annotation {
+    /// Returns the bytes that it takes in memory.
+    pub(crate) fn stored_len(&self) -> usize {
+        let original = self.original.as_ref().map(|it| it.reply_to.len() + it.headers.len());
+        size_of::<Self>() + self.reply_to.len() + original.unwrap_or(self.headers.len())
+    }
 }
 
 impl Block {
@@ -73,9 +90,14 @@ impl Block {
         }
         // A copy, so that it does not keep what came with it.
         let headers = Bytes::copy_from_slice(&self.pop()?);
-        self.largest = u32::try_from(headers.len() + self.payload()).ok()?;
-        self.annotation = Some(Arc::new(Annotation { reply_to: reply_to.into(), headers }));
-        Some(self)
+        self.with_annotation(Annotation { reply_to: reply_to.into(), headers, original: None })
+    }
+
+    /// Annotates the only message of a block. `None` if they have 4 GiB together.
+    pub(crate) fn with_annotation(self, annotation: Annotation) -> Option<Self> {
+        let headers = annotation.original.as_ref().map_or(&annotation.headers, |it| &it.headers);
+        let largest = u32::try_from(headers.len() + self.payload()).ok()?;
+        Some(Self { largest, annotation: Some(Arc::new(annotation)), ..self })
     }
 
     pub(crate) fn annotation(&self) -> Option<&Arc<Annotation>> {

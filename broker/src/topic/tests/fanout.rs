@@ -131,7 +131,7 @@ fn a_block_longer_than_the_window_goes_alone() {
     harness.publish(9, one_byte_messages(1)).expect("accepted");
     assert_eq!(harness.numbers(1).len(), 9);
     harness.seen(1, 5).expect("subscribed");
-    assert_eq!(harness.numbers(1), []);
+    assert_eq!(harness.numbers(1), [0; 0]);
     harness.seen(1, 9).expect("subscribed");
     assert_eq!(harness.numbers(1), [10]);
 }

@@ -41,7 +41,7 @@ fn shares(blocks: &[usize], ack_batch: usize) -> Vec<usize> {
             }
         }
     }
-    assert_eq!(counts.iter().sum::<usize>(), blocks.iter().sum());
+    assert_eq!(counts.iter().sum::<usize>(), blocks.iter().sum::<usize>());
     counts[1..].to_vec()
 }
 
@@ -130,7 +130,7 @@ fn unacked_messages_are_redelivered_after_the_ack_timeout() {
     assert_eq!(harness.topic.deadline(), Some(harness.now + TIMEOUT));
     harness.advance(TIMEOUT - Duration::from_nanos(1));
     harness.wake();
-    assert_eq!(harness.numbers(2), []);
+    assert_eq!(harness.numbers(2), [0; 0]);
     harness.advance(Duration::from_nanos(1));
     harness.take_outputs();
     harness.wake();

@@ -1,0 +1,65 @@
+//! What the read loop and the write loop of a NATS client share.
+
+use std::{
+    fmt::Display,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use super::{
+    connect::ClientOptions, outbox::Outbox, server::Server, subscription::Ack,
+    subscriptions::Subscriptions,
+};
+use crate::server::ClientConn;
+
+/// What the read loop and the write loop of a NATS client share.
+pub(super) struct NatsConn {
+    pub(super) server: Arc<Server>,
+    /// The conn as the broker knows it.
+    pub(super) client: Arc<ClientConn>,
+    pub(super) outbox: Arc<Outbox<Ack>>,
+    subscriptions: Mutex<Subscriptions>,
+    options: Mutex<ClientOptions>,
+}
+
+impl NatsConn {
+    pub(super) fn new(server: &Arc<Server>, client: &Arc<ClientConn>) -> Self {
+        let outbox = Arc::new(Outbox::new(client, &server.inner.memory));
+        Self {
+            subscriptions: Mutex::new(Subscriptions::new(&server.inner, client, &outbox)),
+            server: server.clone(),
+            client: client.clone(),
+            outbox,
+            options: Mutex::default(),
+        }
+    }
+
+    pub(super) fn subscriptions(&self) -> MutexGuard<'_, Subscriptions> {
+        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn options(&self) -> ClientOptions {
+        *self.options.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_options(&self, options: ClientOptions) {
+        *self.options.lock().unwrap_or_else(PoisonError::into_inner) = options;
+    }
+
+    /// Logs that messages of the client were refused. Its protocol has no reply for most reasons.
+    pub(super) fn warn_of_drop(&self, reason: impl Display) {
+        self.server.warn(&self.client, "messages of a NATS client are dropped", reason);
+    }
+
+    /// Tells the client that it may not do something. It stays connected after this error alone.
+    pub(super) fn deny(&self, operation: &str, subject: &str) {
+        let error = format!("-ERR 'Permissions Violation for {operation} to \"{subject}\"'\r\n");
+        self.outbox.push_line(error);
+    }
+}
+
+impl Drop for NatsConn {
+    fn drop(&mut self) {
+        // Items and subscriptions refer to each other.
+        self.outbox.take(&mut Default::default());
+    }
+}

@@ -1,0 +1,119 @@
+//! Listens for NATS clients.
+
+use std::{sync::Arc, time::Duration};
+
+use rumormill_registry::Error as RegistryError;
+use rumormill_tcp_socket::{Connected, ListeningSocket};
+use rumormill_transport_api::{Addr, Backoff, Error, with_causes};
+use tokio::{
+    sync::watch,
+    time::{MissedTickBehavior, interval},
+};
+
+use super::{
+    secrets::{FileVersions, Secrets},
+    server::Server,
+    session::{self, Context},
+    settings::{SCHEME, Settings},
+};
+use crate::{ListenError, server::ListenerGuard};
+
+struct Listener {
+    socket: ListeningSocket,
+    context: Context,
+    secrets: watch::Sender<Arc<Secrets>>,
+    versions: FileVersions,
+}
+
+/// Listens at an address and serves its conns. Cancel-safe: nothing is bound unless it returns.
+pub(crate) async fn listen(server: &Arc<Server>, addr: &Addr) -> Result<Addr, ListenError> {
+    if server.state.borrow().is_lame_duck {
+        return Err(ListenError::Stopped);
+    }
+    let listener = Listener::bind(server, addr).await.map_err(RegistryError::from)?;
+    let bound = listener.socket.addr().clone();
+    let guard = ListenerGuard::new(&server.inner, bound.clone());
+    server.inner.spawn(listener.run(guard)).map(|_| bound).ok_or(ListenError::Stopped)
+}
+
+impl Listener {
+    async fn bind(server: &Arc<Server>, addr: &Addr) -> Result<Self, Error> {
+        let settings = Settings::of(addr.options())?;
+        let versions = FileVersions::of(&settings);
+        let secrets = watch::Sender::new(Arc::new(Secrets::load_first(&settings)?));
+        let socket = ListeningSocket::bind(SCHEME, addr, settings.tcp, Arc::default()).await?;
+        let socket = socket.with_event_loops(settings.event_loops)?;
+        let context = Context {
+            server: server.clone(),
+            settings: settings.into(),
+            secrets: secrets.subscribe(),
+            state: server.state.subscribe(),
+        };
+        Ok(Self { socket, context, secrets, versions })
+    }
+
+    /// Admits conns until the broker is about to stop.
+    async fn run(mut self, _guard: ListenerGuard) {
+        let (mut backoff, mut state) = (Backoff::default(), self.context.state.clone());
+        let has_files = self.context.settings.files().next().is_some();
+        let mut checks = interval(FILE_CHECK_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let accept = async {
+                backoff.wait().await;
+                self.socket.accept().await
+            };
+            // Cancel-safe: all three are.
+            let accepted = tokio::select! {
+                biased;
+                _ = state.wait_for(|state| state.is_lame_duck) => return,
+                _ = checks.tick(), if has_files => None,
+                accepted = accept => Some(accepted),
+            };
+            match accepted {
+                None => self.reload_changed_files(),
+                Some(Ok(connected)) => {
+                    backoff.succeeded();
+                    self.admit(connected);
+                }
+                Some(Err(error)) => {
+                    self.context.server.inner.counters.failed_accepts.add(1);
+                    backoff.report(&error);
+                }
+            }
+        }
+    }
+
+    fn admit(&self, connected: Connected) {
+        let (inner, context) = (&self.context.server.inner, self.context.clone());
+        let runtime = connected.event_loop.as_ref().map(|event_loop| event_loop.runtime().clone());
+        let remote = Addr::new(SCHEME, &connected.peer.to_string());
+        match remote.ok().and_then(|remote| inner.add_conn(&remote)) {
+            Some(guard) => {
+                drop(inner.spawn_on(runtime.as_ref(), session::run(context, guard, connected)))
+            }
+            None => {
+                let task = inner.spawn(session::refuse(context, connected));
+                task.into_iter().for_each(|task| inner.rejections.push(task));
+            }
+        }
+    }
+
+    fn reload_changed_files(&mut self) {
+        let versions = FileVersions::of(&self.context.settings);
+        if versions == self.versions {
+            return;
+        }
+        match Secrets::load(&self.context.settings) {
+            Ok(secrets) => drop(self.secrets.send_replace(secrets.into())),
+            Err(error) => {
+                let (addr, problem) = (self.socket.addr(), with_causes(&error));
+                tracing::warn!(%addr, problem, "the earlier accounts and certificate stay in use");
+            }
+        }
+        self.versions = versions;
+    }
+}
+
+/// How often the files of the options are looked at.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,208 @@
+//! Publishes the messages of a NATS client.
+
+use std::{mem, sync::Arc};
+
+use bytes::Bytes;
+use rumormill_transport_api::excerpt;
+
+use super::{
+    conn::NatsConn,
+    connect::ClientOptions,
+    headers,
+    op::{ParseError, Publish},
+    subscriptions,
+};
+use crate::{
+    TopicName,
+    server::{Deferred, SharedTopic, TopicLookup},
+    topic::TakenBlock,
+    wire::{Block, BlockBuilder, RefusedWhy},
+};
+
+/// Publishes the messages of a NATS client. Those that follow each other to one subject become one
+/// block.
+pub(super) struct Publisher {
+    conn: Arc<NatsConn>,
+    topics: TopicLookup,
+    pub(super) deferred: Deferred,
+    /// The valid subject of the last message, or empty.
+    subject: String,
+    /// Messages for it that are not published yet.
+    block: BlockBuilder,
+    /// A topic that had no room. Until it has, no further message is published.
+    parked_in: Option<Arc<SharedTopic>>,
+    /// What it has done beyond reading bytes, in bytes that take as long.
+    pub(super) extra_cost: usize,
+}
+
+impl Publisher {
+    pub(super) fn new(conn: &Arc<NatsConn>) -> Self {
+        Self {
+            conn: conn.clone(),
+            topics: TopicLookup::new(&conn.server.inner, &conn.client),
+            deferred: Deferred::new(&conn.server.inner),
+            subject: String::new(),
+            block: BlockBuilder::default(),
+            parked_in: None,
+            extra_cost: 0,
+        }
+    }
+
+    /// Appends a message to the block, if it fits there. Otherwise the caller has to
+    /// [`flush`](Self::flush) and [`publish`](Self::publish).
+    #[inline]
+    pub(super) fn try_append(&mut self, message: &Publish<'_>) -> bool {
+        let fits = message.subject == self.subject.as_bytes()
+            && is_plain(message)
+            && !self.block.is_empty()
+            && self.block.len() + message.payload.len() < MAX_BLOCK_LEN;
+        if fits {
+            self.block.push(message.payload);
+        }
+        fits
+    }
+
+    /// Publishes a message, or begins a block with it. `following` bytes have come after it.
+    pub(super) fn publish(
+        &mut self,
+        message: &Publish<'_>,
+        following: usize,
+        options: ClientOptions,
+    ) -> Result<(), ParseError> {
+        let is_valid = self.set_subject(message.subject, options);
+        if options.verbose {
+            self.conn.outbox.push_line("+OK\r\n");
+        }
+        if is_valid && is_plain(message) {
+            self.begin_block(message, following);
+            return Ok(());
+        }
+        let wants_status = options.no_responders && !message.reply_to.is_empty();
+        let published = if is_valid { self.publish_annotated(message) } else { Ok(0) };
+        match published {
+            Ok(0) | Err(RefusedWhy::UnknownTopic) if wants_status => {
+                self.no_responders(message.reply_to)
+            }
+            Ok(_) => (),
+            Err(why) => self.report(why)?,
+        }
+        Ok(())
+    }
+
+    /// Publishes the block.
+    pub(super) fn flush(&mut self) -> Result<(), ParseError> {
+        if self.block.is_empty() {
+            return Ok(());
+        }
+        let block = self.block.take();
+        self.publish_block(block).map(drop).or_else(|why| self.report(why))
+    }
+
+    /// Returns whether the caller has to [`wait`](Self::wait) before the next operation.
+    pub(super) fn must_wait(&self) -> bool {
+        self.parked_in.is_some() || self.deferred.must_wait()
+    }
+
+    /// Wakes the subscribers, and waits until there is room for further messages. Cancel-safe.
+    pub(super) async fn wait(&mut self) {
+        self.deferred.run_and_wait().await;
+        if let Some(topic) = &self.parked_in {
+            topic.wait_until(|state| !state.topic.has_parked_from(self.conn.client.id)).await;
+            self.parked_in = None;
+        }
+    }
+
+    /// Returns whether the subject is valid.
+    fn set_subject(&mut self, subject: &[u8], options: ClientOptions) -> bool {
+        if subject == self.subject.as_bytes() {
+            return true;
+        }
+        let is_valid =
+            |text: &&str| TopicName::is_topic(text) && !text.split('.').any(str::is_empty);
+        self.subject.clear();
+        self.subject.push_str(str::from_utf8(subject).ok().filter(is_valid).unwrap_or_default());
+        if self.subject.is_empty() {
+            let subject = excerpt(&String::from_utf8_lossy(subject));
+            self.conn.warn_of_drop(format_args!("'{subject}' is a pattern, or no valid subject"));
+            if options.pedantic {
+                self.conn.outbox.push_line("-ERR 'Invalid Publish Subject'\r\n");
+            }
+        }
+        !self.subject.is_empty()
+    }
+
+    /// Makes room for as many messages as may follow to the same subject.
+    fn begin_block(&mut self, message: &Publish<'_>, following: usize) {
+        self.block = BlockBuilder::with_capacity(
+            (message.payload.len() + following).min(MAX_BLOCK_LEN).max(message.payload.len()) + 4,
+        );
+        self.block.push(message.payload);
+    }
+
+    fn publish_annotated(&mut self, message: &Publish<'_>) -> Result<usize, RefusedWhy> {
+        let headers = message.headers.unwrap_or_default();
+        let annotation = headers::annotation(&self.subject, message.reply_to, headers);
+        let block = Block::of(message.payload).with_annotation(annotation);
+        self.publish_block(block.ok_or(RefusedWhy::TooLarge)?)
+    }
+
+    /// Returns the number of subscribers that get the messages.
+    fn publish_block(&mut self, block: Block) -> Result<usize, RefusedWhy> {
+        let Self { conn, topics, deferred, subject, parked_in, .. } = self;
+        let conn = &conn.client;
+        deferred.unwanted = 0;
+        let subscribers = topics.with(subject, deferred, |topic, state, now, out| {
+            if !state.publish.admits(conn.identities()) {
+                state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
+                return Err(RefusedWhy::NotAllowed);
+            }
+            state.topic.publish(now, conn.id, None, block, out)?;
+            *parked_in = state.topic.has_parked_from(conn.id).then(|| topic.clone());
+            Ok(state.topic.subscribers())
+        })?;
+        self.extra_cost += BLOCK_COST * (1 + subscribers);
+        Ok(subscribers.saturating_sub(mem::take(&mut self.deferred.unwanted)))
+    }
+
+    /// Tells the client, as far as its protocol can, that messages were refused.
+    fn report(&self, why: RefusedWhy) -> Result<(), ParseError> {
+        let subject = excerpt(&self.subject);
+        match why {
+            RefusedWhy::TooLarge => return Err(ParseError::PayloadTooLong),
+            RefusedWhy::UnknownTopic => {
+                self.conn.warn_of_drop(format_args!(
+                    "no topic covers '{subject}'; add one, or the topic '>'"
+                ));
+            }
+            _ => self.conn.warn_of_drop(format_args!("'{subject}': {why}")),
+        }
+        if matches!(why, RefusedWhy::NotAllowed | RefusedWhy::UnknownTopic) {
+            self.conn.deny("Publish", &self.subject);
+        }
+        Ok(())
+    }
+
+    /// Sends the status 503 to the client's own subscription for the reply.
+    fn no_responders(&mut self, reply_to: &[u8]) {
+        let Some(subject) = subscriptions::subject(reply_to) else { return };
+        let (sid, compared) = self.conn.subscriptions().find_sid(&subject);
+        self.extra_cost += BLOCK_COST + compared * COMPARISON_COST;
+        let Some(sid) = sid else { return };
+        let annotation = Some(headers::annotation("", b"", b"NATS/1.0 503\r\n\r\n").into());
+        let block =
+            TakenBlock { first: 0, count: 1, bytes: Bytes::from_static(&[0; 4]), annotation };
+        if self.conn.outbox.push_messages(&subject, &sid, block, None).must_wake {
+            self.conn.client.outbox.wake();
+        }
+    }
+}
+
+fn is_plain(message: &Publish<'_>) -> bool {
+    message.reply_to.is_empty() && message.headers.is_none_or(<[u8]>::is_empty)
+}
+
+/// The length of the longest block of several messages, in bytes.
+const MAX_BLOCK_LEN: usize = 64 << 10;
+/// What it costs to give a block to a subscriber, and to compare a pattern, in bytes.
+const BLOCK_COST: usize = 512;
+const COMPARISON_COST: usize = 32;

@@ -1,0 +1,203 @@
+//! The read loop of a NATS client, which handles its operations.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use rumormill_transport_api::excerpt;
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep_until},
+};
+
+use super::{
+    client_error::ClientError,
+    conn::NatsConn,
+    connect::{ClientOptions, Connect},
+    input::Input,
+    op::{Op, parse},
+    publisher::Publisher,
+    subscriptions::Request,
+};
+use crate::wire::RefusedWhy;
+
+/// The read loop of a NATS client.
+pub(super) struct ReadLoop {
+    conn: Arc<NatsConn>,
+    publisher: Publisher,
+    options: ClientOptions,
+    ping_interval: Duration,
+}
+
+/// Why the operations that have arrived are not handled further.
+#[derive(PartialEq, Eq)]
+enum Pause {
+    /// The next one is not complete.
+    Incomplete,
+    /// Other tasks have to go first.
+    Busy,
+}
+
+impl ReadLoop {
+    pub(super) fn new(conn: &Arc<NatsConn>, ping_interval: Duration) -> Self {
+        let (publisher, options) = (Publisher::new(conn), ClientOptions::default());
+        Self { conn: conn.clone(), publisher, options, ping_interval }
+    }
+
+    /// Handles the client's operations until it closes the conn.
+    pub(super) async fn run(&mut self, input: &mut Input) -> Result<(), ClientError> {
+        let mut last_received = Instant::now();
+        let mut ping_timer = pin!(sleep_until(last_received + self.ping_interval));
+        let mut pings = 0;
+        loop {
+            self.handle_all(input).await?;
+            tokio::select! {
+                biased;
+                // Cancel-safe: what has arrived is in `input`.
+                len = input.read() => {
+                    if len? == 0 {
+                        return Ok(());
+                    }
+                    (last_received, pings) = (Instant::now(), 0);
+                    self.conn.client.set_received_at(last_received);
+                }
+                () = &mut ping_timer => {
+                    let now = Instant::now();
+                    if last_received + self.ping_interval <= now {
+                        self.ping(&mut pings)?;
+                        last_received = now;
+                        input.shrink();
+                    }
+                    ping_timer.as_mut().reset(last_received + self.ping_interval);
+                }
+            }
+        }
+    }
+
+    fn ping(&self, unanswered: &mut u32) -> Result<(), ClientError> {
+        if MAX_PINGS <= *unanswered {
+            return Err(ClientError::Stale);
+        }
+        *unanswered += 1;
+        self.conn.outbox.push_line("PING\r\n");
+        Ok(())
+    }
+
+    /// Handles all complete operations.
+    async fn handle_all(&mut self, input: &mut Input) -> Result<(), ClientError> {
+        loop {
+            let (mut rest, len) = (input.bytes(), input.bytes().len());
+            let pause = self.handle_some(&mut rest);
+            let consumed = len - rest.len();
+            input.consume(consumed);
+            // What came before an error is published.
+            let flushed = self.publisher.flush();
+            self.publisher.wait().await;
+            let pause = flushed.map_err(ClientError::from).and(pause)?;
+            self.conn.outbox.room().await;
+            if MAX_COST_PER_TURN <= self.publisher.extra_cost + consumed {
+                self.publisher.extra_cost = 0;
+                yield_now().await;
+            } else {
+                self.publisher.extra_cost += consumed;
+            }
+            if pause == Pause::Incomplete {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Handles operations from the front of `rest`, and removes them.
+    fn handle_some(&mut self, rest: &mut &[u8]) -> Result<Pause, ClientError> {
+        let max_payload = self.conn.server.state.borrow().max_payload;
+        while let Some((op, len)) = parse(rest, max_payload)? {
+            let following = rest.get(len..).unwrap_or_default();
+            let is_appended = matches!(&op, Op::Publish(message)
+                if !self.options.verbose && message.headers.is_none() && self.publisher.try_append(message));
+            if !is_appended {
+                self.publisher.flush()?;
+                if self.is_busy() {
+                    return Ok(Pause::Busy);
+                }
+                self.handle(op, following.len())?;
+            }
+            *rest = following;
+        }
+        Ok(Pause::Incomplete)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.publisher.must_wait()
+            || !self.conn.outbox.has_room()
+            || MAX_COST_PER_TURN <= self.publisher.extra_cost
+    }
+
+    /// Handles an operation after which `following` bytes have come.
+    fn handle(&mut self, op: Op<'_>, following: usize) -> Result<(), ClientError> {
+        match op {
+            Op::Connect(json) => self.connect(&Connect::parse(json)?)?,
+            Op::Ping => self.conn.outbox.push_line("PONG\r\n"),
+            Op::Pong => (),
+            Op::Publish(message) if message.headers.is_some() && !self.options.headers => {
+                return Err(ClientError::Headers);
+            }
+            Op::Publish(message) => self.publisher.publish(&message, following, self.options)?,
+            Op::Subscribe { subject, group, sid } => {
+                let excluded = (!self.options.echo).then_some(self.conn.client.id);
+                self.subscribe(&Request { subject, group, sid, excluded });
+            }
+            Op::Unsubscribe { sid, max } => {
+                self.conn.subscriptions().unsubscribe(sid, max, &mut self.publisher.deferred);
+                self.publisher.extra_cost += SUBSCRIPTION_COST;
+                self.confirm();
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over the options. The handshake has checked the credentials of the first `CONNECT`.
+    fn connect(&mut self, connect: &Connect) -> Result<(), ClientError> {
+        self.options = connect.options(self.options)?;
+        self.conn.set_options(self.options);
+        self.confirm();
+        Ok(())
+    }
+
+    fn subscribe(&mut self, request: &Request<'_>) {
+        let subscribed = self.conn.subscriptions().subscribe(request, &mut self.publisher.deferred);
+        self.publisher.extra_cost += SUBSCRIPTION_COST + TOPIC_COST * subscribed.unwrap_or(0);
+        let Err(why) = subscribed else { return self.confirm() };
+        let (conn, subject) = (&self.conn, String::from_utf8_lossy(request.subject));
+        let remedy = match why {
+            RefusedWhy::BadName => {
+                conn.outbox.push_line("-ERR 'Invalid Subject'\r\n");
+                ""
+            }
+            RefusedWhy::Memory | RefusedWhy::TooManySubscriptions => {
+                conn.outbox.push_line("-ERR 'maximum subscriptions exceeded'\r\n");
+                "; raise max_subscriptions or memory"
+            }
+            _ => {
+                conn.deny("Subscription", &subject);
+                if why == RefusedWhy::UnknownTopic { "; add it, or the topic '>'" } else { "" }
+            }
+        };
+        let what = "a subscription of a NATS client is refused";
+        conn.server.warn(
+            &conn.client,
+            what,
+            format_args!("'{}': {why}{remedy}", excerpt(&subject)),
+        );
+    }
+
+    fn confirm(&self) {
+        if self.options.verbose {
+            self.conn.outbox.push_line("+OK\r\n");
+        }
+    }
+}
+
+/// A client that has not answered so many `PING`s is cut.
+const MAX_PINGS: u32 = 2;
+/// After this much work, in bytes that take as long, the read loop yields to other tasks.
+const MAX_COST_PER_TURN: usize = 256 << 10;
+const SUBSCRIPTION_COST: usize = 2_048;
+const TOPIC_COST: usize = 512;

@@ -1,0 +1,97 @@
+//! What all NATS listeners and conns of a broker share.
+
+use std::{
+    fmt::Display,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use data_encoding::BASE32_NOPAD;
+use rumormill_transport_api::{Addr, LogLimiter};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+
+use super::settings::SCHEME;
+use crate::server::{BrokerInner, ClientConn};
+
+/// What all NATS listeners and conns of a broker share.
+pub(crate) struct Server {
+    pub(super) inner: Arc<BrokerInner>,
+    /// Identifies this run of the broker.
+    pub(super) id: String,
+    /// Each listener and each conn has a receiver.
+    pub(super) state: watch::Sender<State>,
+    warnings: Mutex<LogLimiter<&'static str>>,
+}
+
+/// What clients are told whenever it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct State {
+    /// The longest message of any topic, in bytes.
+    pub(super) max_payload: usize,
+    /// Hosts and ports of the brokers to which clients may connect.
+    pub(super) connect_urls: Vec<Box<str>>,
+    /// The broker is about to stop.
+    pub(super) is_lame_duck: bool,
+}
+
+impl Server {
+    pub(crate) fn new(inner: &Arc<BrokerInner>) -> Arc<Self> {
+        let server = Self {
+            inner: inner.clone(),
+            id: BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()),
+            state: watch::Sender::default(),
+            warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
+        };
+        server.read_config();
+        server.into()
+    }
+
+    /// Takes over the broker's current configuration.
+    pub(crate) fn read_config(&self) {
+        self.change(|state| {
+            let config = self.inner.current_config();
+            let sizes = config.get().topics.values().map(|topic| topic.max_message_size);
+            state.max_payload = sizes.max().unwrap_or(0);
+        });
+    }
+
+    pub(crate) fn set_connect_urls(&self, addrs: &[Addr]) {
+        let of_nats = addrs.iter().filter(|addr| addr.scheme() == SCHEME).take(MAX_CONNECT_URLS);
+        self.change(|state| state.connect_urls = of_nats.map(|addr| addr.rest().into()).collect());
+    }
+
+    /// Closes the listeners and tells the clients that the broker will stop. Serves them until they
+    /// have left, for `grace` at most. Returns how long that took. Cancel-safe.
+    pub(crate) async fn lame_duck(&self, grace: Duration) -> Duration {
+        let started = Instant::now();
+        self.change(|state| state.is_lame_duck = true);
+        if !self.state.is_closed() {
+            drop(timeout(grace, self.state.closed()).await);
+        }
+        started.elapsed()
+    }
+
+    /// Logs what has gone wrong for a client, unless much of this kind was logged.
+    pub(super) fn warn(&self, conn: &ClientConn, what: &'static str, reason: impl Display) {
+        let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(unlogged) = warnings.admit(what, Instant::now()) {
+            drop(warnings);
+            tracing::warn!(conn = %conn.label(), %reason, "{what}{unlogged}");
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        self.state.send_if_modified(|state| {
+            let before = state.clone();
+            change(state);
+            before != *state
+        });
+    }
+}
+
+const MAX_WARNING_KINDS: usize = 32;
+/// Further brokers are left out.
+const MAX_CONNECT_URLS: usize = 64;

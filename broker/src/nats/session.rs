@@ -1,0 +1,229 @@
+//! Runs the conn of a NATS client from its `INFO` to its end.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use data_encoding::BASE64URL_NOPAD;
+use rumormill_tcp_socket::Connected;
+use rumormill_transport_api::{PeerIdentity, with_causes};
+use tokio::{
+    io::AsyncWriteExt,
+    net::TcpStream,
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
+
+use super::{
+    accounts::Credentials,
+    client_error::ClientError,
+    conn::NatsConn,
+    handshake,
+    info::Info,
+    input::Input,
+    read_loop::ReadLoop,
+    secrets::Secrets,
+    server::{Server, State},
+    settings::Settings,
+    stream::{Stream, WriteHalf},
+    write_loop::WriteLoop,
+};
+use crate::{
+    CutReason,
+    server::{CloseReason, ConnGuard, Deferred, LINGER_TIMEOUT},
+};
+
+/// What a conn has from its listener.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) server: Arc<Server>,
+    pub(super) settings: Arc<Settings>,
+    pub(super) secrets: watch::Receiver<Arc<Secrets>>,
+    pub(super) state: watch::Receiver<State>,
+}
+
+struct Session {
+    context: Context,
+    guard: ConnGuard,
+    info: Info,
+}
+
+/// A client that was admitted.
+struct Admitted {
+    input: Input,
+    writer: WriteHalf,
+    login: Login,
+}
+
+/// What a client has shown, and the identities that this has proven.
+type Login = (Credentials, Vec<PeerIdentity>);
+
+/// Runs a conn to its end, and counts how it ended.
+pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected) {
+    let Connected { stream, local, peer, event_loop: _event_loop, .. } = connected;
+    let info = Info::new(&context.server, &context.settings, guard.conn.id, (local, peer));
+    let mut session = Session { context, guard, info };
+    let (conn, mut state) = (session.guard.conn.clone(), session.context.state.clone());
+    let admitted = tokio::select! {
+        biased;
+        // Another conn has taken the place of this one.
+        () = conn.outbox.woken() => Ok(None),
+        _ = state.wait_for(|state| state.is_lame_duck) => Ok(None),
+        admitted = session.admit(stream) => admitted,
+    };
+    let ended = match admitted {
+        Ok(Some(admitted)) => session.serve(admitted).await,
+        Ok(None) if session.guard.inner.conns.get(conn.id).is_none() => {
+            Ok(CloseReason::Cut(CutReason::Handshake))
+        }
+        Ok(None) => Ok(CloseReason::Closed),
+        Err(error) => Err(error),
+    };
+    session.guard.count_end(ended.unwrap_or_else(|error| CloseReason::Cut(error.cut_reason())));
+}
+
+/// Tells a client that the broker has too many conns.
+pub(super) async fn refuse(mut context: Context, connected: Connected) {
+    let Connected { stream, local, peer, event_loop: _event_loop, .. } = connected;
+    let info = Info::new(&context.server, &context.settings, crate::ConnId::BROKER, (local, peer));
+    let info = info.encode(&context.state.borrow(), None);
+    let secrets = context.secrets.borrow_and_update().clone();
+    if let Ok(Ok(stream)) = timeout(LINGER_TIMEOUT, handshake::open(stream, &info, &secrets)).await
+    {
+        let line = "-ERR 'maximum connections exceeded'\r\n";
+        close_with(line, Input::new(stream.reader), stream.writer).await;
+    }
+}
+
+impl Session {
+    /// Performs the handshake. Returns `None` if the client has left.
+    async fn admit(&mut self, stream: TcpStream) -> Result<Option<Admitted>, ClientError> {
+        let nonce = BASE64URL_NOPAD.encode(&rand::random::<[u8; 16]>());
+        let info = self.info.encode(&self.context.state.borrow_and_update(), Some(&nonce));
+        let secrets = self.context.secrets.borrow_and_update().clone();
+        let deadline = Instant::now() + self.guard.inner.limits().handshake;
+        let opened = timeout_at(deadline, handshake::open(stream, &info, &secrets)).await;
+        let opened = opened.unwrap_or(Err(ClientError::AuthenticationTimeout));
+        let Stream { reader, writer, proof } = opened.inspect_err(|error| self.log(error))?;
+        let mut input = Input::new(reader);
+        // Without accounts, a person may take long to type the first operation.
+        let (deadline, late) = match secrets.accounts {
+            Some(_) => (deadline, ClientError::AuthenticationTimeout),
+            None => (deadline + MAX_SILENT_PINGS * self.ping_interval(), ClientError::Stale),
+        };
+        let shown = timeout_at(deadline, handshake::credentials(&mut input, &nonce)).await;
+        let checked = shown.unwrap_or(Err(late)).and_then(|credentials| {
+            let check =
+                |it: Credentials| it.check(secrets.accounts.as_ref()).map(|proven| (it, proven));
+            credentials.map(check).transpose()
+        });
+        match checked {
+            Ok(Some(login)) => {
+                self.guard.conn.set_identities(login.1.iter().cloned().chain(proof).collect());
+                let is_in_table = self.guard.inner.conns.get(self.guard.conn.id).is_some();
+                Ok(is_in_table.then_some(Admitted { input, writer, login }))
+            }
+            Ok(None) => Ok(None),
+            Err(error) => {
+                self.log(&error);
+                close_with(error.reply().unwrap_or_default(), input, writer).await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Runs both loops, and closes the conn.
+    async fn serve(&mut self, admitted: Admitted) -> Result<CloseReason, ClientError> {
+        let Admitted { mut input, writer, login } = admitted;
+        let conn = Arc::new(NatsConn::new(&self.context.server, &self.guard.conn));
+        let mut writing = pin!(WriteLoop::new(&conn, writer).run());
+        let (ended, is_writing) = tokio::select! {
+            ended = &mut writing => (ended, false),
+            ended = self.read(&conn, &mut input, &login) => (ended, true),
+        };
+        self.guard.remove_from_topics();
+        if let Err(error) = &ended {
+            self.log(error);
+            error.reply().into_iter().for_each(|line| conn.outbox.push_line(line));
+        }
+        if !matches!(ended, Err(ClientError::Io(_) | ClientError::SlowConsumer)) {
+            Deferred::new(&self.guard.inner).close(&self.guard.conn, CloseReason::Closed);
+            let write_rest = async {
+                if is_writing {
+                    drop(writing.await)
+                }
+            };
+            let finish = async { tokio::join!(input.discard_rest(), write_rest) };
+            drop(timeout(LINGER_TIMEOUT, finish).await);
+        }
+        ended
+    }
+
+    /// Runs the read loop until the client has closed the conn, or has to be cut.
+    async fn read(
+        &mut self,
+        conn: &Arc<NatsConn>,
+        input: &mut Input,
+        login: &Login,
+    ) -> Result<CloseReason, ClientError> {
+        let mut read_loop = ReadLoop::new(conn, self.ping_interval());
+        tokio::select! {
+            // The options of the `CONNECT` are known before the first change.
+            biased;
+            () = conn.outbox.overflowed() => Err(ClientError::SlowConsumer),
+            ended = read_loop.run(input) => ended.map(|()| CloseReason::Closed),
+            error = self.follow_changes(conn, login) => Err(error),
+        }
+    }
+
+    /// Sends an `INFO` whenever it has changed, until the credentials are not valid any more.
+    async fn follow_changes(
+        &mut self,
+        conn: &NatsConn,
+        (credentials, proven): &Login,
+    ) -> ClientError {
+        let Context { state, secrets, .. } = &mut self.context;
+        loop {
+            tokio::select! {
+                Ok(()) = state.changed() => if conn.options().updates {
+                    conn.outbox.push_line(self.info.encode(&state.borrow_and_update(), None));
+                },
+                Ok(()) = secrets.changed() => {
+                    let checked = credentials.check(secrets.borrow_and_update().accounts.as_ref());
+                    if !checked.is_ok_and(|identities| identities == *proven) {
+                        return ClientError::Authorization;
+                    }
+                }
+                else => return std::future::pending().await,
+            }
+        }
+    }
+
+    fn ping_interval(&self) -> Duration {
+        self.context.settings.ping_interval
+    }
+
+    fn log(&self, error: &ClientError) {
+        let (conn, reason) = (&self.guard.conn, with_causes(error));
+        let what = match error.cut_reason() {
+            CutReason::Broken => {
+                return tracing::debug!(conn = %conn.label(), reason, "a conn ends");
+            }
+            CutReason::Handshake | CutReason::Unproven => "a NATS client is refused",
+            CutReason::Idle | CutReason::Lagging => "a slow NATS client is cut",
+            _ => "a NATS client that breaks the protocol is cut",
+        };
+        self.context.server.warn(conn, what, reason);
+    }
+}
+
+/// Sends a last line, and waits a short time until the client has closed the conn, too.
+async fn close_with(line: &str, input: Input, mut writer: WriteHalf) {
+    let close = async {
+        if writer.write_all(line.as_bytes()).await.is_ok() && writer.shutdown().await.is_ok() {
+            input.discard_rest().await;
+        }
+    };
+    drop(timeout(LINGER_TIMEOUT, close).await);
+}
+
+/// For so many intervals of `PING`s, a client that needs no credentials may send nothing.
+const MAX_SILENT_PINGS: u32 = 3;

@@ -1,0 +1,179 @@
+//! The subscriptions of a NATS client by sid, and how they begin and end in the broker.
+
+use std::{collections::HashMap, sync::Arc};
+
+use super::{
+    outbox::Outbox,
+    subscription::{Ack, Subscription},
+};
+use crate::{
+    ConnId, Routing, TopicName,
+    memory::MemoryPermit,
+    server::{BrokerInner, ClientConn, Deferred, TopicLookup},
+    wire::{RefusedWhy, SubscriptionName},
+};
+
+/// The subscriptions of a NATS client. Their lock is taken before any of the broker.
+pub(super) struct Subscriptions {
+    inner: Arc<BrokerInner>,
+    conn: Arc<ClientConn>,
+    outbox: Arc<Outbox<Ack>>,
+    by_sid: HashMap<Arc<[u8]>, (Arc<Subscription>, MemoryPermit)>,
+    by_name: HashMap<Box<str>, Arc<Subscription>>,
+}
+
+/// What a client asks for with `SUB`.
+pub(super) struct Request<'a> {
+    pub(super) subject: &'a [u8],
+    pub(super) group: Option<&'a [u8]>,
+    pub(super) sid: &'a [u8],
+    /// The conn, if it does not want its own messages.
+    pub(super) excluded: Option<ConnId>,
+}
+
+impl Subscriptions {
+    pub(super) fn new(
+        inner: &Arc<BrokerInner>,
+        conn: &Arc<ClientConn>,
+        outbox: &Arc<Outbox<Ack>>,
+    ) -> Self {
+        let (inner, conn, outbox) = (inner.clone(), conn.clone(), outbox.clone());
+        Self { inner, conn, outbox, by_sid: HashMap::new(), by_name: HashMap::new() }
+    }
+
+    /// Adds a sid, unless it is there. Returns how many topics were subscribed to.
+    pub(super) fn subscribe(
+        &mut self,
+        request: &Request<'_>,
+        deferred: &mut Deferred,
+    ) -> Result<usize, RefusedWhy> {
+        if let Some((subscription, _)) = self.by_sid.get(request.sid) {
+            self.remove_expired(&subscription.clone(), deferred);
+        }
+        if self.by_sid.contains_key(request.sid) {
+            return Ok(0);
+        }
+        if self.inner.limits().max_subscriptions <= self.by_sid.len() {
+            return Err(RefusedWhy::TooManySubscriptions);
+        }
+        let pattern = subject(request.subject).ok_or(RefusedWhy::BadName)?;
+        let routing = self.routing(&pattern);
+        let group =
+            request.group.filter(|_| routing == Routing::Fanout).map(String::from_utf8_lossy);
+        let text =
+            group.as_ref().map_or_else(|| pattern.to_string(), |it| format!("{pattern} {it}"));
+        let name = SubscriptionName { text: &text, pattern, group: group.as_deref() };
+        let permit = self.inner.topic_memory.try_acquire(SID_LEN + request.sid.len() + text.len());
+        let (permit, sid) = (permit.ok_or(RefusedWhy::Memory)?, Arc::<[u8]>::from(request.sid));
+        let known = self.by_name.get(&*text).cloned();
+        let subscription = known
+            .clone()
+            .unwrap_or_else(|| Subscription::new(&name, routing, request.excluded, &self.outbox));
+        subscription.add(sid.clone());
+        let topics = match known {
+            Some(_) => 0,
+            None => self.begin(&name, &subscription, deferred)?,
+        };
+        self.by_name.insert(name.text.into(), subscription.clone());
+        self.by_sid.insert(sid, (subscription, permit));
+        Ok(topics)
+    }
+
+    /// Removes a sid once it has got `max` messages in all, which may be at once.
+    pub(super) fn unsubscribe(&mut self, sid: &[u8], max: u64, deferred: &mut Deferred) {
+        let Some((subscription, _)) = self.by_sid.get(sid) else { return };
+        let (subscription, shared) = (subscription.clone(), self.conn.pattern(&subscription.name));
+        // No publisher is between asking what the sid wants and pushing it.
+        let members = shared.as_ref().map(|shared| shared.members());
+        subscription.limit(sid, max);
+        drop(members);
+        self.remove_expired(&subscription, deferred);
+    }
+
+    /// Removes the sids of a subscription that have expired, and the subscription with the last one.
+    pub(super) fn remove_expired(&mut self, subscription: &Subscription, deferred: &mut Deferred) {
+        let (expired, are_others_left) = subscription.take_expired();
+        expired.iter().for_each(|sid| drop(self.by_sid.remove(sid)));
+        if !are_others_left && !subscription.has_ended() {
+            self.remove(subscription, deferred);
+        }
+    }
+
+    /// Removes the subscriptions that a reload has ended. Returns their subjects.
+    pub(super) fn remove_ended(&mut self, deferred: &mut Deferred) -> Vec<TopicName> {
+        let has_ended = |it: &&Arc<Subscription>| match it.routing {
+            Routing::Fanout => self.conn.pattern(&it.name).is_none(),
+            Routing::Queue => !self
+                .conn
+                .known_topic(&it.name)
+                .is_some_and(|topic| self.conn.is_subscribed(&topic)),
+        };
+        let ended: Vec<_> = self.by_name.values().filter(has_ended).cloned().collect();
+        ended.iter().for_each(|subscription| self.remove(subscription, deferred));
+        ended.iter().map(|subscription| subscription.subject.clone()).collect()
+    }
+
+    /// Returns the subscription to a queue.
+    pub(super) fn of_queue(&self, name: &TopicName) -> Option<Arc<Subscription>> {
+        self.by_name.get(name.as_str()).filter(|it| it.routing == Routing::Queue).cloned()
+    }
+
+    /// Returns a sid that gets the messages of a subject, and how many subscriptions were compared.
+    pub(super) fn find_sid(&self, subject: &TopicName) -> (Option<Arc<[u8]>>, usize) {
+        if let Some(sid) = self.by_name.get(subject.as_str()).and_then(|it| it.any_sid()) {
+            return (Some(sid), 0);
+        }
+        let mut covering = self.by_name.values().filter(|it| it.subject.covers(subject));
+        (covering.find_map(|it| it.any_sid()), self.by_name.len())
+    }
+
+    /// Returns whether a subject is the name of a queue.
+    fn routing(&self, subject: &TopicName) -> Routing {
+        let config = self.inner.current_config();
+        let entry = config.entry(subject).filter(|_| !subject.is_pattern());
+        entry.map_or(Routing::Fanout, |(_, entry)| entry.routing)
+    }
+
+    fn begin(
+        &self,
+        name: &SubscriptionName<'_>,
+        subscription: &Arc<Subscription>,
+        deferred: &mut Deferred,
+    ) -> Result<usize, RefusedWhy> {
+        let conn = &self.conn;
+        if subscription.routing == Routing::Fanout {
+            return self.inner.subscribe_sink(conn, name, subscription.clone(), deferred);
+        }
+        TopicLookup::new(&self.inner, conn).with(name.text, deferred, |topic, state, now, out| {
+            if !state.subscribe.admits(conn.identities()) {
+                return Err(RefusedWhy::NotAllowed);
+            }
+            state.topic.subscribe(now, conn.id, QUEUE_WINDOW, None, out)?;
+            conn.set_subscribed(topic, true);
+            Ok(1)
+        })
+    }
+
+    fn remove(&mut self, subscription: &Subscription, deferred: &mut Deferred) {
+        let (conn, name) = (&self.conn, &*subscription.name);
+        if let Some(shared) = conn.remove_pattern(name) {
+            self.inner.leave(&shared, conn.id, deferred);
+        } else if let Some(topic) = conn.known_topic(name) {
+            deferred.with(&topic, |state, now, out| state.topic.unsubscribe(now, conn.id, out));
+            conn.set_subscribed(&topic, false);
+        }
+        subscription.end().iter().for_each(|sid| drop(self.by_sid.remove(sid)));
+        self.by_name.remove(name);
+    }
+}
+
+/// Parses the subject of a subscription. NATS allows no empty levels.
+pub(super) fn subject(bytes: &[u8]) -> Option<TopicName> {
+    let text = str::from_utf8(bytes).ok().filter(|text| !text.split('.').any(str::is_empty));
+    TopicName::parse_long(text?)
+}
+
+/// What a sid costs in memory, in bytes.
+const SID_LEN: usize = 384;
+/// The bytes of a queue's messages that may wait for a consumer's write loop.
+const QUEUE_WINDOW: u32 = 64 << 10;

@@ -1,0 +1,44 @@
+//! Members of subscriptions that get messages at the moment at which they are published.
+
+use std::{ops::BitOrAssign, sync::Arc};
+
+use crate::{ConnId, TopicName, members::Waiting, topic::TakenBlock};
+
+/// A member whose conn has one queue for all topics. So it gets the messages of a publisher in their
+/// order, whatever their topics, and its limit is that of its [`Backlog`](super::backlog::Backlog).
+///
+/// Its methods are called under the locks of a topic and of the members. For the topic, what it gets
+/// is acked at once, so a slow sink keeps no topic alive.
+pub(crate) trait Sink: Send + Sync {
+    /// Returns the bytes that wait in it.
+    fn waiting(&self) -> usize;
+
+    /// Returns how many more messages of a publisher it takes.
+    fn wanted(&self, publisher: ConnId) -> u64;
+
+    /// Queues messages, no more than it wants.
+    fn push(&self, topic: &TopicName, block: TakenBlock) -> Pushed;
+}
+
+impl Waiting for Arc<dyn Sink> {
+    fn waiting(&self) -> usize {
+        Sink::waiting(&**self)
+    }
+}
+
+/// What a publisher has to do after it has pushed messages into a [`Sink`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub(crate) struct Pushed {
+    /// Wake the write loop of the conn.
+    pub(crate) must_wake: bool,
+    /// Wait for the conn's backlog before it publishes more.
+    pub(crate) must_wait: bool,
+}
+
+impl BitOrAssign for Pushed {
+    fn bitor_assign(&mut self, other: Self) {
+        self.must_wake |= other.must_wake;
+        self.must_wait |= other.must_wait;
+    }
+}

@@ -1,0 +1,10 @@
+//! Tests of the listener for NATS clients, together with our own clients. `compat/nats` compares its
+//! replies with those of nats-server.
+
+#[cfg(unix)]
+mod accounts;
+mod limits;
+mod mixed;
+mod order;
+mod raw_client;
+mod reload_and_stop;

@@ -1,0 +1,157 @@
+//! Accounts of NATS clients, and their access to topics.
+
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+
+use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
+use ed25519_dalek::{Signer, SigningKey};
+use rumormill_broker::{Access, Config, Limits, Principal, TopicConfig, nats::check_addr};
+use rumormill_transport_api::{NodeId, with_causes};
+use tempfile::TempDir;
+
+use super::raw_client::{RawClient, any_topic, config, publish, start};
+
+/// Replaces the file of accounts. Returns the options that name it.
+fn write(folder: &Path, bytes: impl AsRef<[u8]>, mode: u32) -> String {
+    format!("?{}", write_as(folder, "auth", bytes, mode))
+}
+
+/// Replaces the file of an option in one step. Returns the option with its value.
+fn write_as(folder: &Path, option: &str, bytes: impl AsRef<[u8]>, mode: u32) -> String {
+    let (path, beside) = (folder.join(option), folder.join("beside"));
+    fs::write(&beside, bytes).expect("a file");
+    fs::set_permissions(&beside, fs::Permissions::from_mode(mode)).expect("our own file");
+    fs::rename(beside, &path).expect("a file in its place");
+    format!("{option}={}", path.display())
+}
+
+fn login(user: &str, password: &str) -> String {
+    format!("CONNECT {{\"verbose\":false,\"user\":\"{user}\",\"pass\":\"{password}\"}}\r\n")
+}
+
+fn only_for(client: Principal) -> Config {
+    let access = Access::Only(vec![client]);
+    config([(
+        "a",
+        TopicConfig { publish: access.clone(), subscribe: access, ..TopicConfig::default() },
+    )])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_admits_a_user_by_name() {
+    let folder = TempDir::new().expect("a folder");
+    let options = write(folder.path(), "\u{feff}user alice one\r\nuser bob two'\r\n", 0o600);
+    let (_test, addr) = start(only_for(Principal::Name("alice".into())), &options).await;
+    let ops = format!("SUB a 1\r\n{}", publish("a", "x"));
+    let (mut alice, mut bob) = (RawClient::open(&addr).await, RawClient::open(&addr).await);
+    assert_eq!(alice.exchange(&(login("alice", "one") + &ops)).await, "MSG a 1 1\r\nx\r\n");
+    let refused = bob.exchange(&(login("bob", "two'") + &ops)).await;
+    assert_eq!(refused.matches("Permissions Violation").count(), 2, "{refused}");
+    // A later CONNECT proves nothing.
+    assert_eq!(bob.exchange(&(login("alice", "") + &ops)).await, refused);
+    assert_eq!(alice.exchange("").await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_nkey_proves_the_node_of_its_key_for_one_conn() {
+    // The example of NATS's documentation.
+    let nkey = "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4";
+    let seed = BASE32_NOPAD.decode(b"SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY");
+    let key = SigningKey::try_from(&seed.expect("base32")[2..34]).expect("a key");
+    let node = Principal::Node(NodeId(key.verifying_key().to_bytes()));
+    let (_test, addr) = start(only_for(node), "").await;
+    let mut client = RawClient::open(&addr).await;
+    let info: serde_json::Value = serde_json::from_str(&client.info[5..]).expect("JSON");
+    let signature = key.sign(info["nonce"].as_str().expect("a nonce").as_bytes());
+    let signature = BASE64URL_NOPAD.encode(&signature.to_bytes());
+    let connect = format!("CONNECT {{\"nkey\":\"{nkey}\",\"sig\":\"{signature}\"}}\r\n");
+    assert_eq!(client.exchange(&format!("{connect}SUB a 1\r\n")).await, "+OK\r\n+OK\r\n");
+    let mut replaying = RawClient::open(&addr).await;
+    replaying.send(&connect).await;
+    assert_eq!(replaying.rest().await, "-ERR 'Authorization Violation'\r\n");
+}
+
+#[cfg(feature = "nats-tls")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_is_required_and_proves_its_name() {
+    use std::sync::Arc;
+
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio_rustls::{
+        TlsConnector,
+        rustls::{ClientConfig, RootCertStore, pki_types::PrivateKeyDer},
+    };
+
+    // Each certificate is its own authority.
+    let [server, known, stranger] = ["localhost", "billing.example", "billing.example"]
+        .map(|name| rcgen::generate_simple_self_signed([name.into()]).expect("a certificate"));
+    let folder = TempDir::new().expect("a folder");
+    let files = [
+        ("ca", known.cert.pem()),
+        ("cert", server.cert.pem()),
+        ("key", server.signing_key.serialize_pem()),
+    ];
+    let options = files.map(|(option, pem)| write_as(folder.path(), option, pem, 0o600)).join("&");
+    let only = only_for(Principal::Name("billing.example".into()));
+    let (_test, addr) = start(only, &format!("?{options}")).await;
+    for (shown, wanted) in [(Some(&known), Some("+OK")), (Some(&stranger), None), (None, None)] {
+        let mut roots = RootCertStore::empty();
+        roots.add(server.cert.der().clone()).expect("a certificate");
+        let builder = ClientConfig::builder_with_provider(rumormill_identity::tls::provider());
+        let builder = builder.with_safe_default_protocol_versions().expect("TLS 1.3");
+        let builder = builder.with_root_certificates(roots);
+        let config = match shown {
+            Some(it) => {
+                let key = PrivateKeyDer::try_from(it.signing_key.serialize_der()).expect("a key");
+                builder.with_client_auth_cert(vec![it.cert.der().clone()], key).expect("a pair")
+            }
+            None => builder.with_no_client_auth(),
+        };
+        let stream = RawClient::open(&addr).await.stream.into_inner();
+        let name = "localhost".try_into().expect("a name");
+        let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        let mut tls = connecting.await.expect("the client's part ends first");
+        drop(tls.write_all(b"SUB a 1\r\n").await);
+        let reply = BufReader::new(tls).lines().next_line().await.ok().flatten();
+        assert_eq!(reply.as_deref(), wanted);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_whose_account_is_removed_is_cut() {
+    let folder = TempDir::new().expect("a folder");
+    let options = write(folder.path(), "user alice one\nuser bob two\n", 0o600);
+    let (_test, addr) = start(any_topic(Limits::default()), &options).await;
+    let (mut alice, mut bob) = (RawClient::open(&addr).await, RawClient::open(&addr).await);
+    alice.exchange(&login("alice", "one")).await;
+    bob.exchange(&login("bob", "two")).await;
+    write(folder.path(), "user alice one\nuser carol three\n", 0o600);
+    assert_eq!(bob.rest().await, "-ERR 'Authorization Violation'\r\n");
+    assert_eq!(alice.exchange("").await, "");
+    assert_eq!(RawClient::open(&addr).await.exchange(&login("carol", "three")).await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_has_to_show_its_credentials_in_time() {
+    let folder = TempDir::new().expect("a folder");
+    let limits = Limits { handshake: Duration::from_millis(200), ..Limits::default() };
+    let (_test, addr) = start(any_topic(limits), &write(folder.path(), "token t", 0o600)).await;
+    assert_eq!(RawClient::open(&addr).await.rest().await, "-ERR 'Authentication Timeout'\r\n");
+}
+
+#[test]
+fn an_address_that_cannot_be_used_names_the_cause() {
+    let folder = TempDir::new().expect("a folder");
+    let check = |options: &str, wanted: &str| {
+        let addr = format!("nats://127.0.0.1:0{options}").parse().expect("an address");
+        let error = with_causes(&check_addr(&addr).expect_err(wanted));
+        assert!(error.contains(wanted), "{error}");
+    };
+    check(&write(folder.path(), "token t", 0o644), "chmod 600");
+    check(&write(folder.path(), "# none\n", 0o600), "lists no client");
+    check(&write(folder.path(), b"\xff\xfet\0", 0o600), "UTF-16");
+    check(&write(folder.path(), b"token \xe4", 0o600), "not in UTF-8");
+    check(&write(folder.path(), "token t\n\npassword p", 0o600), "auth: line 3 is none of");
+    check("?auth=", "is empty");
+    check("?cert=a.pem", "cert needs it");
+    check("?token=secret", "auth");
+}

@@ -1,0 +1,114 @@
+//! NATS clients that are slow, silent or want too much are bounded, and disturb no others.
+
+use std::fmt::Write;
+
+use rumormill_broker::{CutReason, Limits, TopicConfig};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+
+use super::raw_client::{CONNECT, RawClient, any_topic, config, publish, start};
+use crate::client::scripted_broker::{wait_until, within};
+
+const TOO_MANY: &str = "-ERR 'maximum subscriptions exceeded'\r\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_consumer_is_cut_and_the_others_get_everything() {
+    let (test, addr) = start(any_topic(Limits { memory: 16 << 20, ..Limits::default() }), "").await;
+    let slow = RawClient::with(&addr, "SUB a 1\r\n").await;
+    let mut other = RawClient::with(&addr, "SUB a 1\r\n").await;
+    let payload = "x".repeat(256 << 10);
+    while !test.broker.stats().cut.contains_key(&CutReason::Lagging) {
+        other.send(&publish("a", &payload)).await;
+        assert!(other.message().await.2 == payload);
+        assert!(test.broker.stats().memory_used < 6 << 20);
+    }
+    // An error would keep most clients from connecting again.
+    assert!(!slow.rest().await.contains("-ERR"));
+    wait_until(|| test.broker.stats().memory_used == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_that_lags_keeps_no_topics_alive() {
+    // There is memory for 8,000 topics.
+    const SUBJECTS: usize = 20_000;
+    let (_test, addr) =
+        start(any_topic(Limits { memory: 72 << 20, ..Limits::default() }), "").await;
+    let (mut lagging, payload) = (RawClient::with(&addr, "SUB a.* 1\r\n").await, "x".repeat(200));
+    let messages: String = (0..SUBJECTS).map(|it| publish(&format!("a.{it}"), &payload)).collect();
+    RawClient::with(&addr, &messages).await;
+    for number in 0..SUBJECTS {
+        assert_eq!(lagging.message().await.0, format!("a.{number}"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unused_topics_take_no_memory_from_many_subscriptions() {
+    let (_test, addr) = start(any_topic(Limits { memory: 4 << 20, ..Limits::default() }), "").await;
+    let messages: String = (0..300).map(|it| publish(&format!("a.{it}"), "")).collect();
+    let groups: String = (0..50).map(|it| format!("SUB a.* g{it} {it}\r\n")).collect();
+    let mut client = RawClient::with(&addr, &format!("{messages}{groups}")).await;
+    assert_eq!(client.exchange(&messages).await.matches("MSG").count(), 50 * 300);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_million_subscriptions_are_refused_beyond_the_limit() {
+    const SUBSCRIPTIONS: usize = 1_000_000;
+    let (test, addr) = start(any_topic(Limits::default()), "").await;
+    let (reader, mut writer) = RawClient::with(&addr, "").await.stream.into_inner().into_split();
+    let mut ops = String::new();
+    (0..SUBSCRIPTIONS).for_each(|sid| write!(ops, "SUB a.{sid} {sid}\r\n").expect("room"));
+    let flood =
+        tokio::spawn(async move { writer.write_all(ops.as_bytes()).await.map(|()| writer) });
+    let mut other = RawClient::with(&addr, "SUB b 1\r\n").await;
+    assert_eq!(other.exchange(&publish("b", "x")).await, "MSG b 1 1\r\nx\r\n");
+    let mut lines = BufReader::new(reader).lines();
+    for _ in Limits::default().max_subscriptions..SUBSCRIPTIONS {
+        let line = within(lines.next_line()).await.expect("the conn is open");
+        assert_eq!(line.as_deref(), Some(TOO_MANY.trim_end()));
+    }
+    let _writer = flood.await.expect("no panic").expect("all is read");
+    assert_eq!(test.broker.conns()[0].subscriptions, Limits::default().max_subscriptions);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscriptions_count_for_the_memory_by_their_levels() {
+    let (test, addr) = start(any_topic(Limits { memory: 4 << 20, ..Limits::default() }), "").await;
+    let levels = ["a"; 99].join(".");
+    let ops: String = (0..100).map(|sid| format!("SUB {sid}.{levels} {sid}\r\n")).collect();
+    let mut greedy = RawClient::with(&addr, "").await;
+    let refused = greedy.exchange(&ops).await.matches(TOO_MANY).count();
+    assert!((50..90).contains(&refused), "{refused}");
+    drop(greedy);
+    wait_until(|| test.broker.stats().conns == 0).await;
+    assert_eq!(
+        RawClient::with(&addr, "").await.exchange(&ops).await.matches(TOO_MANY).count(),
+        refused
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_is_too_long_for_its_topic_ends_the_conn() {
+    let topic = |max_message_size| TopicConfig { max_message_size, ..TopicConfig::default() };
+    let (_test, addr) = start(config([("short", topic(2)), ("long", topic(9))]), "").await;
+    let mut client = RawClient::with(&addr, &publish("long", "abc")).await;
+    assert!(client.info.contains("\"max_payload\":9"), "{}", client.info);
+    client.send(&publish("short", "abc")).await;
+    assert_eq!(client.rest().await, "-ERR 'Maximum Payload Violation'\r\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_answers_no_pings_is_cut() {
+    let (test, addr) = start(any_topic(Limits::default()), "?ping_interval=50ms").await;
+    let mut client = RawClient::open(&addr).await;
+    client.send(CONNECT).await;
+    assert_eq!(client.rest().await, "PING\r\nPING\r\n-ERR 'Stale Connection'\r\n");
+    wait_until(|| test.broker.stats().cut.contains_key(&CutReason::Idle)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conns_of_both_protocols_count_for_the_limit() {
+    let (test, addr) = start(any_topic(Limits { max_conns: 2, ..Limits::default() }), "").await;
+    let _both = (test.client().await, RawClient::with(&addr, "").await);
+    let refused = RawClient::open(&addr).await.rest().await;
+    assert_eq!(refused, "-ERR 'maximum connections exceeded'\r\n");
+    assert_eq!(test.broker.stats().refused, 1);
+}
