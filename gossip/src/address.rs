@@ -13,26 +13,38 @@ pub const MAX_ADDRESS: usize = 128;
 const TEXT: u8 = 0;
 const V4: u8 = 4;
 const V6: u8 = 6;
+/// Added to the kind of an address of a broker. Older nodes ignore such a kind.
+const OF_BROKER: u8 = 0x80;
 
 /// Encodes an address for a record. Options are left out, since the dialer chooses them. Returns
 /// `None` if it takes more than [`MAX_ADDRESS`] bytes.
 pub fn pack(addr: &Addr) -> Option<Bytes> {
+    pack_as(addr, 0)
+}
+
+/// Encodes an address of the broker that a member hosts, as [`pack`] does. No member dials it to
+/// reach the node.
+pub fn pack_broker(addr: &Addr) -> Option<Bytes> {
+    pack_as(addr, OF_BROKER)
+}
+
+fn pack_as(addr: &Addr, flag: u8) -> Option<Bytes> {
     let mut buf = BytesMut::with_capacity(32);
     buf.put_u8(u8::try_from(addr.scheme().len()).ok()?);
     buf.put_slice(addr.scheme().as_bytes());
     match plain_socket(addr.rest()) {
         Some(SocketAddr::V4(socket)) => {
-            buf.put_u8(V4);
+            buf.put_u8(V4 | flag);
             buf.put_slice(&socket.ip().octets());
             buf.put_u16(socket.port());
         }
         Some(SocketAddr::V6(socket)) => {
-            buf.put_u8(V6);
+            buf.put_u8(V6 | flag);
             buf.put_slice(&socket.ip().octets());
             buf.put_u16(socket.port());
         }
         None => {
-            buf.put_u8(TEXT);
+            buf.put_u8(TEXT | flag);
             buf.put_slice(addr.rest().as_bytes());
         }
     }
@@ -54,10 +66,22 @@ fn has_scope(socket: &SocketAddr) -> bool {
 /// # Errors
 /// [`Malformed`], also for kinds that this version does not know. The other addresses of the record
 /// may still be good.
-pub fn unpack(mut bytes: &[u8]) -> Result<Addr, Malformed> {
+pub fn unpack(bytes: &[u8]) -> Result<Addr, Malformed> {
+    unpack_as(bytes, 0)
+}
+
+/// Decodes an address of the broker that a member hosts.
+///
+/// # Errors
+/// [`Malformed`], also for the addresses of the node itself.
+pub fn unpack_broker(bytes: &[u8]) -> Result<Addr, Malformed> {
+    unpack_as(bytes, OF_BROKER)
+}
+
+fn unpack_as(mut bytes: &[u8], flag: u8) -> Result<Addr, Malformed> {
     let scheme = text(short_slice(&mut bytes, Addr::MAX_SCHEME)?)?;
     let socket = |ip: std::net::IpAddr, port| SocketAddr::new(ip, port).to_string();
-    let rest = match bytes.try_get_u8()? {
+    let rest = match bytes.try_get_u8()? ^ flag {
         TEXT => text(std::mem::take(&mut bytes))?.to_owned(),
         V4 => socket(array::<4>(&mut bytes)?.into(), bytes.try_get_u16()?),
         V6 => socket(array::<16>(&mut bytes)?.into(), bytes.try_get_u16()?),
@@ -81,6 +105,9 @@ mod tests {
         let packed = pack(&addr).unwrap();
         assert_eq!(packed.len(), len, "{text}");
         assert_eq!(unpack(&packed).unwrap(), addr);
+        let of_broker = pack_broker(&addr).unwrap();
+        assert_eq!(unpack_broker(&of_broker).unwrap(), addr);
+        assert!(unpack(&of_broker).is_err() && unpack_broker(&packed).is_err());
         for_each_corruption(&packed, |bytes| drop(unpack(bytes)));
     }
 

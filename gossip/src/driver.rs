@@ -59,6 +59,7 @@ pub struct Gossip {
     members: watch::Receiver<Vec<MemberInfo>>,
     /// Since when each member has its status, by id.
     status_times: watch::Receiver<Vec<(NodeId, Time)>>,
+    brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
     events: broadcast::Sender<Event>,
     rumor_channel: Arc<RumorChannel>,
     counters: watch::Receiver<Counters>,
@@ -182,6 +183,7 @@ impl Gossip {
         let (commands, command_receiver) = mpsc::channel(MAX_COMMANDS);
         let (members_sender, members) = watch::channel(Vec::new());
         let (status_times_sender, status_times) = watch::channel(Vec::new());
+        let (brokers_sender, brokers) = watch::channel(Vec::new());
         let (events, unsent) = (broadcast::Sender::new(MAX_EVENTS), Arc::default());
         let (rumor_channel, (counters_sender, counters)) =
             (Arc::<RumorChannel>::default(), watch::channel(swim.counters()));
@@ -196,6 +198,7 @@ impl Gossip {
             swim,
             members_sender,
             status_times_sender,
+            brokers_sender,
             events: events.clone(),
             rumor_sender: RumorSender(Arc::clone(&rumor_channel)),
             counters_sender,
@@ -214,6 +217,7 @@ impl Gossip {
             commands,
             members,
             status_times,
+            brokers,
             events,
             rumor_channel,
             counters,
@@ -262,6 +266,12 @@ impl Gossip {
     pub fn live_members(&self) -> Vec<MemberInfo> {
         let members = self.members.borrow();
         members.iter().filter(|member| member.standing.is_live()).cloned().collect()
+    }
+
+    /// The addresses that other live members announce for their brokers
+    /// ([`pack_broker`](crate::pack_broker)), by id. Whether they may be dialled is not checked.
+    pub fn brokers(&self) -> watch::Receiver<Vec<(NodeId, Addr)>> {
+        self.brokers.clone()
     }
 
     /// How long a member has had its status, as far as this node knows; `None` if it knows no such
@@ -398,6 +408,7 @@ struct Driver {
     swim: Swim<EndpointSigner>,
     members_sender: watch::Sender<Vec<MemberInfo>>,
     status_times_sender: watch::Sender<Vec<(NodeId, Time)>>,
+    brokers_sender: watch::Sender<Vec<(NodeId, Addr)>>,
     events: broadcast::Sender<Event>,
     rumor_sender: RumorSender,
     counters_sender: watch::Sender<Counters>,

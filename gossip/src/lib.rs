@@ -114,7 +114,7 @@ mod signer;
 
 mod deprecated;
 
-pub use address::{MAX_ADDRESS, pack, unpack};
+pub use address::{MAX_ADDRESS, pack, pack_broker, unpack, unpack_broker};
 pub use config::{Config, Dissemination, Lifeguard};
 pub use counters::Counters;
 pub use cursor::Malformed;

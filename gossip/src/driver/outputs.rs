@@ -10,7 +10,7 @@ use tracing::{trace, warn};
 use crate::{
     Member, Output, Via,
     driver::{Driver, KeyConflict, MemberInfo, RumorEvent},
-    unpack,
+    unpack, unpack_broker,
 };
 
 impl Driver {
@@ -43,6 +43,7 @@ impl Driver {
             self.status_times_sender.send_replace(times.collect());
             self.members_sender
                 .send_replace(self.swim.members().map(|member| self.info(member)).collect());
+            self.publish_brokers();
         }
         if let Some(record) = self.swim.successor() {
             let (addresses, session) = (unpack_all(&record.addresses), record.session);
@@ -75,6 +76,17 @@ impl Driver {
         match self.endpoint.set_advertised_addrs(node, unpack_all(addresses)) {
             Ok(excluded) => self.report_excluded(node, &excluded),
             Err(error) => warn!(%node, %error, "a member cannot be reached"),
+        }
+    }
+
+    fn publish_brokers(&self) {
+        let live = self.swim.members().filter(|member| member.standing().is_live());
+        let brokers = live.map(Member::record).flat_map(|record| {
+            record.addresses.iter().filter_map(|it| Some((record.node, unpack_broker(it).ok()?)))
+        });
+        let brokers: Vec<_> = brokers.collect();
+        if *self.brokers_sender.borrow() != brokers {
+            self.brokers_sender.send_replace(brokers);
         }
     }
 
