@@ -15,6 +15,7 @@ mod framing;
 mod gossip;
 mod handshakes;
 mod key_files;
+mod nats_ops;
 mod relay;
 mod tickets;
 mod web_sockets;
@@ -32,6 +33,7 @@ pub use framing::framing;
 pub use gossip::gossip;
 pub use handshakes::handshakes;
 pub use key_files::key_files;
+pub use nats_ops::nats_ops;
 pub use relay::relay;
 pub use tickets::tickets;
 pub use web_sockets::web_sockets;
@@ -57,6 +59,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "gossip", run: gossip },
     Target { name: "handshakes", run: handshakes },
     Target { name: "key_files", run: key_files },
+    Target { name: "nats_ops", run: nats_ops },
     Target { name: "relay", run: relay },
     Target { name: "tickets", run: tickets },
     Target { name: "web_sockets", run: web_sockets },

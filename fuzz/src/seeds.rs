@@ -56,6 +56,7 @@ pub fn seeds() -> Vec<Seed> {
     add("web_sockets", "frames", frames.to_vec());
     add("web_sockets", "too-long", b"\0\x82\xff\0\0\0\0\xff\xff\xff\xff\0\0\0\0".to_vec());
     add("web_sockets", "request", [b"\0", UPGRADE].concat());
+    add("nats_ops", "session", NATS_SESSION.into());
     for (name, body) in RELAYED {
         let head = [b"R\x02", &[2; 32][..], &7_u64.to_be_bytes()].concat();
         add("relay", name, [&head, *body].concat());
@@ -109,6 +110,9 @@ const ADDRESSES: &[(&str, &str)] = &[
     ("node", "node1qyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqsnp67e9"),
     ("socket-file", "unix:///run/a%3Fb%20c.sock?mode=0660"),
 ];
+
+const NATS_SESSION: &str = "CONNECT {}\r\nSUB a.* q 1\r\nPUB a.b r 2\r\nhi\r\n\
+    HPUB a.c 12 13\r\nNATS/1.0\r\n\r\nx\r\nUNSUB 1 2\r\nPING\r\nPONG\r\n";
 
 /// The request of a browser.
 const UPGRADE: &[u8] = b"GET / HTTP/1.1\r\nHost: a\r\nOrigin: http://127.0.0.1\r\nConnection: Upgrade\r\n\
