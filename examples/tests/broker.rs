@@ -1,7 +1,12 @@
 //! Tests of the examples about topics and queues, and of the broker client in Python.
 #![cfg(all(feature = "mem", feature = "quic", feature = "tcp", feature = "tls"))]
 
-use std::process::{Command, Output};
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+    process::{ChildStdout, Command, Output, Stdio},
+    time::Duration,
+};
 
 fn run(program: &str, args: &[&str]) -> Output {
     Command::new(program).args(args).output().expect("the example starts")
@@ -32,6 +37,24 @@ fn a_late_subscriber_is_shown_a_gap() {
         assert!(slow.contains(&last.join("\n")), "{out}");
         assert!(out.trim_end().ends_with("the publisher leaves 0 unsent, 0 uncertain"), "{out}");
     }
+}
+
+#[test]
+fn the_embedded_server_answers_a_nats_client() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_embedded-nats"));
+    let mut child =
+        command.arg("nats://127.0.0.1:0").stdout(Stdio::piped()).spawn().expect("it starts");
+    let ask = |out: ChildStdout| {
+        let first = BufReader::new(out).lines().next()?.ok()?;
+        let mut stream = TcpStream::connect(first.rsplit('/').next()?).ok()?;
+        stream.set_read_timeout(Some(Duration::from_secs(60))).ok()?;
+        stream.write_all(b"SUB back 1\r\nPUB upper back 5\r\nhello\r\n").ok()?;
+        let lines = BufReader::new(stream).lines().map_while(Result::ok);
+        lines.skip_while(|line| !line.starts_with("MSG back 1 ")).nth(1)
+    };
+    let reply = child.stdout.take().and_then(ask);
+    child.kill().and_then(|()| child.wait()).expect("it ends");
+    assert_eq!(reply.as_deref(), Some("HELLO"));
 }
 
 #[test]

@@ -18,6 +18,7 @@
 //! | `GET /process` | version, uptime and memory of the process, and what the last reload has changed, or why it was refused |
 //! | `GET /topics` | the topics of the broker, or of the hosted one |
 //! | `GET /conns` | the conns of that broker, oldest first |
+//! | `GET /brokers` | `node` and `address` for each address of the brokers that live members host |
 //! | `GET /events?history=0` | the node with its members, the last events if `history` asks for some, then events as they happen, one object a line, until the node leaves; `&max_payload=N` cuts the payloads |
 //! | `POST /broadcast` | the id of the rumor; the body is the rumor |
 //! | `POST /send?to=NODE` | the id of the node; the body is the message |

@@ -5,6 +5,8 @@ mod address_watcher;
 #[cfg(feature = "admin")]
 mod admin;
 mod advertise;
+#[cfg(feature = "broker")]
+mod brokers;
 mod deprecated;
 mod error;
 mod interfaces;
@@ -116,11 +118,10 @@ pub struct ShutdownReport {
     pub broker: Option<StopReport>,
 }
 
-/// A broker that a node hosts, and its addresses as bound.
+/// A broker that a node hosts.
 #[cfg(feature = "broker")]
 struct HostedBroker {
     broker: Broker,
-    addresses: Vec<Addr>,
     /// The certificates with which it listens.
     certificates: Option<crate::live_certificates::LiveCertificates>,
 }
@@ -131,13 +132,15 @@ struct Inner {
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
     addresses: Vec<Addr>,
+    broker_addresses: Vec<Addr>,
     registry: Arc<Registry>,
     config: Mutex<Config>,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
     profile: tokio::sync::Mutex<OwnProfile>,
-    /// The addresses of that profile.
+    /// The addresses of that profile: those of the node, and those of its broker.
     advertised: watch::Sender<Vec<Addr>>,
+    announced: watch::Sender<Vec<Addr>>,
     token: RwLock<Option<Token>>,
     join_addrs: watch::Sender<Vec<Addr>>,
     is_ready: watch::Receiver<bool>,
@@ -190,7 +193,7 @@ impl Node {
     /// The addresses at which that broker listens, as bound; empty if there is none.
     #[cfg(feature = "broker")]
     pub fn broker_addresses(&self) -> Vec<Addr> {
-        self.0.broker.as_ref().map_or_else(Vec::new, |hosted| hosted.addresses.clone())
+        self.0.broker_addresses.clone()
     }
 
     /// The configuration that is in force.

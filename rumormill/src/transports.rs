@@ -57,6 +57,7 @@ pub(crate) const OTHER_SYSTEMS: &[(&str, &str, &str)] =
 #[cfg(feature = "node")]
 pub(crate) const PROTOCOLS: &[(&str, &str)] = &[
     ("dtls", "udp"),
+    ("nats", "tcp"),
     ("quic", "udp"),
     ("tcp", "tcp"),
     ("tls", "tcp"),

@@ -60,6 +60,6 @@ const OTHER_SYSTEM: &str = if cfg!(unix) { "pipe" } else { "unix" };
 
 /// Every other feature of this crate.
 const LAYERS: &[&str] = &[
-    "default", "admin", "broker", "cli", "demo", "endpoint", "gossip", "identity", "keys", "node",
-    "serde", "stream",
+    "default", "admin", "broker", "cli", "demo", "endpoint", "gossip", "identity", "keys", "nats",
+    "nats-tls", "node", "serde", "stream",
 ];

@@ -6,11 +6,18 @@ use rumormill_broker::{
     ConnStats, Dropped, OverflowPolicy, Routing, Stats, StopReport, TopicStats, Traffic,
     Undelivered,
 };
+use rumormill_transport_api::{Addr, NodeId};
 use serde_json::{Map, Value, json};
 
 /// The topics, by name.
 pub(super) fn topics(stats: &Stats) -> Value {
     stats.topics.iter().map(|(name, stats)| topic(name.as_str(), stats)).collect()
+}
+
+/// The addresses of the brokers of a cluster.
+pub(super) fn brokers(brokers: &[(NodeId, Addr)]) -> Value {
+    let row = |(node, addr): &(NodeId, Addr)| json!({ "node": node.to_string(), "address": addr.to_string() });
+    brokers.iter().map(row).collect()
 }
 
 fn topic(name: &str, stats: &TopicStats) -> Value {

@@ -163,6 +163,10 @@ impl<A: AdminTarget> Handler<A> {
         match route {
             Route::Node => Ok(json_response(&json::node(&node.info()))),
             Route::Members => self.page(|| json_response(&self.members(node))).await,
+            #[cfg(feature = "broker")]
+            Route::Brokers => {
+                self.page(|| json_response(&broker_json::brokers(&node.brokers()))).await
+            }
             Route::Status => self.page(|| json_response(&status(node))).await,
             Route::Events { history, max_payload } => self.events(node, history, max_payload),
             Route::Join(addr) => {

@@ -50,6 +50,11 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     fn broker(&self) -> Option<rumormill_broker::Broker> {
         None
     }
+    /// The addresses of the brokers that live members host.
+    #[cfg(feature = "broker")]
+    fn brokers(&self) -> Vec<(NodeId, Addr)> {
+        Vec::new()
+    }
     /// Checks that the node can dial an address, without dialling it.
     fn check_addr(&self, addr: &Addr) -> Result<(), RegistryError>;
     fn join(&self, addr: &Addr) -> impl Future<Output = Result<NodeId, JoinError>> + Send;
@@ -111,6 +116,11 @@ impl NodeApi for Node {
     fn reach(&self, member: NodeId) -> MemberReach {
         let peer = self.endpoint().peer_status(member);
         MemberReach { peer, status_age: self.gossip().status_since(member), reported_by: None }
+    }
+
+    #[cfg(feature = "broker")]
+    fn brokers(&self) -> Vec<(NodeId, Addr)> {
+        self.brokers()
     }
 
     fn metrics(&self) -> Metrics {

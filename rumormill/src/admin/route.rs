@@ -11,6 +11,8 @@ use rumormill_transport_api::{Addr, Options, excerpt};
 pub(super) enum Route {
     Broadcast,
     #[cfg(feature = "broker")]
+    Brokers,
+    #[cfg(feature = "broker")]
     Conns,
     /// The last events, as many as `history` says, and those to come, each with at most so many
     /// bytes of its payload.
@@ -73,6 +75,8 @@ const ROUTES: &[Row] = &[
     ("/topics", "GET", "", |_| Ok(Route::Topics)),
     #[cfg(feature = "broker")]
     ("/conns", "GET", "", |_| Ok(Route::Conns)),
+    #[cfg(feature = "broker")]
+    ("/brokers", "GET", "", |_| Ok(Route::Brokers)),
     ("/events", "GET", "?history=0", |query| {
         let history = query.number("history", 0)?;
         Ok(Route::Events { history, max_payload: query.number("max_payload", usize::MAX)? })

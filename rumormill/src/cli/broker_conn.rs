@@ -1,6 +1,6 @@
 //! The client with which commands connect to a broker.
 
-use std::{sync::Arc, time::Duration};
+use std::{slice, sync::Arc, time::Duration};
 
 use rumormill::{
     Addr, Registry,
@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    Result,
+    Error, Result,
     certificate_help::with_options,
     identity::{Identity, PrintNodeId},
     output,
@@ -25,10 +25,20 @@ use super::{
 /// The options for the conn to a broker.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConnectArgs {
-    /// The address of the broker
+    /// The address of the broker [default: tcp://127.0.0.1:4322, then the brokers of the cluster of a node
+    /// on this machine]
     // The aliases are the names of the first release, in `pub` and in `sub`.
-    #[arg(long, value_name = "ADDR", default_value = DEFAULT_ADDRESS, aliases = ["to", "from"])]
-    broker: Addr,
+    #[arg(long, value_name = "ADDR", aliases = ["to", "from"])]
+    broker: Option<Addr>,
+    /// Use the brokers of the cluster of the node with this admin address: the path of its socket, or
+    /// tcp://HOST:PORT
+    #[cfg(feature = "admin")]
+    #[arg(long, value_name = "ADDR", conflicts_with = "broker")]
+    admin: Option<rumormill::admin::AdminAddr>,
+    /// The file of the token, which --admin tcp:// needs
+    #[cfg(feature = "admin")]
+    #[arg(long, value_name = "FILE", conflicts_with = "broker")]
+    token: Option<std::path::PathBuf>,
     #[command(flatten)]
     timeout_args: TimeoutArgs,
     /// The id that the broker must prove to have [default: any]
@@ -44,34 +54,71 @@ pub(crate) struct EventPrinter(JoinHandle<()>);
 impl ConnectArgs {
     /// Connects to the broker. The client connects again whenever it loses the broker.
     pub(crate) async fn client(&self, config: ClientConfig) -> Result<Client> {
-        let registry = long_message_registry(&self.broker)?;
-        let registry = self.identity.add_credentials(
-            registry,
-            std::slice::from_ref(&self.broker),
-            PrintNodeId::IfGenerated,
-        )?;
+        if let Some(addr) = &self.broker {
+            return self.connect(slice::from_ref(addr), config).await;
+        }
+        #[cfg(feature = "admin")]
+        if self.admin.is_some() {
+            return self.connect(&self.cluster_brokers().await?, config).await;
+        }
+        let connected = self.connect(&[DEFAULT_ADDRESS.parse()?], config.clone()).await;
+        #[cfg(feature = "admin")]
+        if connected.is_err()
+            && let Ok(addrs) = self.cluster_brokers().await
+        {
+            return self.connect(&addrs, config).await;
+        }
+        connected
+    }
+
+    /// Returns the addresses of the brokers that a node knows, as far as this program can dial them.
+    #[cfg(feature = "admin")]
+    async fn cluster_brokers(&self) -> Result<Vec<Addr>> {
+        let default = rumormill::admin::default_socket;
+        let node = super::admin::client(self.admin.as_ref(), self.token.as_deref(), default)?;
+        let (brokers, registry) = (node.get_json("/brokers").await?, rumormill::registry()?);
+        // An address that comes from another program never starts one.
+        let is_remote = |addr: &Addr| {
+            registry.factories().any(|it| it.scheme == addr.scheme() && !it.caps.local_only)
+        };
+        let rows = brokers.as_array().into_iter().flatten();
+        let addrs = rows.filter_map(|row| row["address"].as_str()?.parse().ok());
+        let addrs: Vec<_> = addrs.map(Addr::without_options).filter(is_remote).collect();
+        if addrs.is_empty() {
+            return Err(Error::NoClusterBroker { addr: node.addr().clone() });
+        }
+        Ok(addrs)
+    }
+
+    /// Connects to the first broker that answers.
+    async fn connect(&self, addrs: &[Addr], config: ClientConfig) -> Result<Client> {
+        if let Some(addr) = addrs.iter().find(|addr| addr.scheme() == "nats") {
+            return Err(Error::NatsAddress { addr: addr.clone() });
+        }
+        let registry = long_message_registry(addrs)?;
+        let registry = self.identity.add_credentials(registry, addrs, PrintNodeId::IfGenerated)?;
         let config = ClientConfig {
             key: self.identity.named_key()?,
             expect_broker: self.expect,
             timeouts: self.timeout_args.timeouts(),
             ..config
         };
-        Ok(Client::connect(Arc::new(registry), [self.broker.clone()], config).await?)
+        Ok(Client::connect(Arc::new(registry), addrs.iter().cloned(), config).await?)
     }
 }
 
-/// Returns the transports, of which that of `addr` carries the longest message that a topic may
+/// Returns the transports, of which those of `addrs` carry the longest message that a topic may
 /// take.
-pub(crate) fn long_message_registry(addr: &Addr) -> Result<Registry> {
+pub(crate) fn long_message_registry(addrs: &[Addr]) -> Result<Registry> {
     let registry = rumormill::registry()?;
-    let has_limit = registry.factories().any(|factory| {
-        factory.scheme == addr.scheme()
+    let limited = registry.factories().filter(|factory| {
+        addrs.iter().any(|addr| factory.scheme == addr.scheme())
             && factory.options.iter().any(|option| option.name == MAX_MESSAGE)
     });
-    if has_limit {
+    for factory in limited {
         let limits = Limits { publish_window: MAX_TOPIC_MESSAGE_LEN, ..Limits::default() };
         let options = [(MAX_MESSAGE, &*limits.max_frame().to_string())].into_iter().collect();
-        registry.configure(addr.scheme(), Context { options, ..Context::default() })?;
+        registry.configure(factory.scheme, Context { options, ..Context::default() })?;
     }
     Ok(registry)
 }

@@ -75,6 +75,12 @@ pub(crate) enum Error {
     #[cfg(feature = "admin")]
     #[error("standard input is longer than {max} bytes, the limit of every node")]
     LongInput { max: usize },
+    /// A command was given an address for NATS clients.
+    #[cfg(feature = "broker")]
+    #[error(
+        "{addr} is for NATS clients; name another address of the broker, as in tcp://127.0.0.1:4322"
+    )]
+    NatsAddress { addr: Addr },
     /// The node could not start, or could not go on.
     #[cfg(feature = "node")]
     #[error(transparent)]
@@ -88,6 +94,12 @@ pub(crate) enum Error {
         "{addr} names a node, which needs its cluster; add --cluster NAME, or remove the node id"
     )]
     NoCluster { addr: String },
+    /// No live member of a node's cluster announces a broker that this program can dial.
+    #[cfg(all(feature = "admin", feature = "broker"))]
+    #[error(
+        "the node at {addr} knows no member with a broker; set broker.listen of one to a tcp:// address"
+    )]
+    NoClusterBroker { addr: rumormill::admin::AdminAddr },
     /// The peer sent a message that is no echo.
     #[error("{addr} does not echo; run `rumormill serve` there")]
     NoEcho { addr: Addr },
@@ -233,7 +245,7 @@ impl Error {
             | Self::LongInput { .. }
             | Self::NoToken { .. } => true,
             #[cfg(all(feature = "admin", feature = "broker"))]
-            Self::NoBroker { .. } => false,
+            Self::NoBroker { .. } | Self::NoClusterBroker { .. } => false,
             #[cfg(feature = "admin")]
             Self::Dashboard { .. } | Self::NodeClosed { .. } | Self::File { .. } => false,
             #[cfg(any(feature = "admin", feature = "broker"))]
@@ -241,16 +253,17 @@ impl Error {
             Self::Transport(error) => is_transport_usage(error),
             Self::Registry(error) => is_registry_usage(error),
             #[cfg(feature = "broker")]
-            Self::NothingArrives { .. } => false,
-            #[cfg(feature = "broker")]
             Self::Connect(error) => is_connect_usage(error),
             #[cfg(feature = "broker")]
-            Self::PatternStart { .. } | Self::RepeatedTopic { .. } => true,
+            Self::NatsAddress { .. } | Self::PatternStart { .. } | Self::RepeatedTopic { .. } => {
+                true
+            }
             #[cfg(feature = "broker")]
             Self::InterruptedConnect { .. }
             | Self::Publish(_)
             | Self::MessageFile { .. }
             | Self::NoGroups { .. }
+            | Self::NothingArrives { .. }
             | Self::Replies { .. }
             | Self::Reply(_)
             | Self::Subscribe { .. } => false,

@@ -65,7 +65,7 @@ impl Peer {
         use rumormill::broker::{Client, ClientConfig};
 
         let registry = self.identity.add_credentials(
-            super::broker_conn::long_message_registry(addr)?,
+            super::broker_conn::long_message_registry(std::slice::from_ref(addr))?,
             std::slice::from_ref(addr),
             PrintNodeId::IfGenerated,
         )?;

@@ -18,7 +18,7 @@ use tracing::{debug, info, warn};
 use super::{
     Node, WeakNode,
     address_conflicts::AddressConflicts,
-    advertise::{self, unspecified},
+    advertise,
     interfaces::{self, InterfaceAddress},
     lost_addresses::LostAddresses,
     own_addresses::OwnAddressReader,
@@ -39,8 +39,12 @@ impl Node {
         if !bound.is_empty() {
             tasks.spawn(conflicts.run());
         }
-        if bound.iter().any(|addr| unspecified(addr).is_some()) {
+        if self.bound().has_unspecified() {
             tasks.spawn(follow_addresses(self.downgrade(), SteadyInterfaces::new(interfaces)));
+        }
+        #[cfg(feature = "nats")]
+        if self.broker().is_some() {
+            tasks.spawn(self.follow_brokers());
         }
         let lost = LostAddresses::new(bound);
         if !lost.is_empty() {
@@ -65,7 +69,7 @@ impl Node {
         if current.usable_ips == usable_ips {
             return;
         }
-        let addresses = packed_addresses(&self.config(), &self.0.addresses, &usable_ips);
+        let addresses = packed_addresses(&self.config(), self.bound(), &usable_ips);
         let before = mem::replace(&mut current.usable_ips, usable_ips);
         let lost: Vec<_> =
             before.into_iter().filter(|ip| !current.usable_ips.contains(ip)).collect();

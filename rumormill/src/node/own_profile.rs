@@ -3,11 +3,21 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use rumormill_gossip::{Profile, ProfileError, pack, unpack};
-use rumormill_transport_api::Addr;
+use rumormill_gossip::{Profile, ProfileError, pack, pack_broker, unpack, unpack_broker};
+use rumormill_transport_api::{Addr, HostPort};
 
-use super::{Node, StartError, advertise::advertised};
+use super::{
+    Node, StartError,
+    advertise::{advertised, unspecified},
+};
 use crate::config::Config;
+
+/// The addresses at which a node and its broker listen, as bound.
+#[derive(Clone, Copy)]
+pub(super) struct Bound<'a> {
+    pub(super) node: &'a [Addr],
+    pub(super) broker: &'a [Addr],
+}
 
 /// What a node advertises of itself, and the state of its machine from which that follows.
 #[derive(Debug)]
@@ -23,7 +33,7 @@ impl OwnProfile {
     /// Returns what a node with this configuration advertises if it listens at `bound`.
     pub(super) fn new(
         config: &Config,
-        bound: &[Addr],
+        bound: Bound<'_>,
         usable_ips: Vec<IpAddr>,
         metadata: Bytes,
     ) -> Result<Self, StartError> {
@@ -37,9 +47,25 @@ impl OwnProfile {
     pub(super) fn addresses(&self) -> Vec<Addr> {
         self.profile.addresses.iter().filter_map(|address| unpack(address).ok()).collect()
     }
+
+    /// The addresses that it announces for its broker.
+    pub(super) fn broker_addresses(&self) -> Vec<Addr> {
+        self.profile.addresses.iter().filter_map(|address| unpack_broker(address).ok()).collect()
+    }
+}
+
+impl Bound<'_> {
+    /// Whether the addresses of the machine stand for one of them.
+    pub(super) fn has_unspecified(self) -> bool {
+        self.node.iter().chain(self.broker).any(|addr| unspecified(addr).is_some())
+    }
 }
 
 impl Node {
+    pub(super) fn bound(&self) -> Bound<'_> {
+        Bound { node: &self.0.addresses, broker: &self.0.broker_addresses }
+    }
+
     /// Has gossip advertise another profile. The caller holds the lock of the current one, so that
     /// all changes take effect in the same order everywhere.
     pub(super) async fn change_profile(
@@ -50,18 +76,92 @@ impl Node {
         self.0.gossip.change(profile.clone()).await?;
         current.profile = profile;
         self.0.advertised.send_replace(current.addresses());
+        self.0.announced.send_replace(current.broker_addresses());
         Ok(())
     }
 }
 
-/// Returns the addresses for a node's record: the configured ones, or else where it listens.
+/// Returns the addresses for a node's record: the configured ones, or else where it listens, and then
+/// those of its broker as far as there is room.
 pub(super) fn packed_addresses(
     config: &Config,
-    bound: &[Addr],
+    bound: Bound<'_>,
     usable_ips: &[IpAddr],
 ) -> Vec<Bytes> {
-    match &*config.advertise {
-        [] => advertised(bound, usable_ips).iter().filter_map(pack).collect(),
-        configured => configured.iter().filter_map(pack).collect(),
+    let (mut own, needed): (Vec<_>, _) = match &*config.advertise {
+        [] => {
+            (advertised(bound.node, usable_ips).iter().filter_map(pack).collect(), bound.node.len())
+        }
+        configured => (configured.iter().filter_map(pack).collect(), configured.len()),
+    };
+    let announced =
+        bound.broker.iter().filter_map(|addr| announced(addr, &config.advertise, usable_ips));
+    let of_broker: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
+    let fits = |own: &[Bytes], of_broker: &[Bytes]| {
+        Profile { addresses: [own, of_broker].concat(), ..Profile::default() }.check().is_ok()
+    };
+    // Further IPs of the machine make way for the broker.
+    while needed.max(MIN_OWN_ADDRESSES) < own.len() && !fits(&own, &of_broker) {
+        own.pop();
+    }
+    for address in of_broker {
+        if fits(&own, std::slice::from_ref(&address)) {
+            own.push(address);
+        }
+    }
+    own
+}
+
+/// Returns where clients reach a broker that listens at `bound`, unless that has no host and port. An
+/// unspecified IP stands for the host that the node advertises first.
+fn announced(bound: &Addr, advertise: &[Addr], usable_ips: &[IpAddr]) -> Option<Addr> {
+    let port = HostPort::parse(bound).ok()?.port();
+    let configured = advertise.iter().find(|addr| HostPort::parse(addr).is_ok());
+    match configured.and_then(|addr| addr.rest().rsplit_once(':')) {
+        Some((host, _)) if unspecified(bound).is_some() => {
+            Addr::new(bound.scheme(), &format!("{host}:{port}")).ok()
+        }
+        _ => advertised(std::slice::from_ref(bound), usable_ips).into_iter().next(),
+    }
+}
+
+/// So many of its own addresses a node keeps, whatever its broker has.
+const MIN_OWN_ADDRESSES: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Admission, Preset};
+
+    /// Returns how many addresses the node advertises, and those of its broker.
+    fn record(advertise: &str, node: &str, broker: &str) -> (usize, String) {
+        let parse = |text: &str| -> Vec<Addr> {
+            text.split_whitespace().map(|addr| addr.parse().unwrap()).collect()
+        };
+        let config = Config {
+            advertise: parse(advertise),
+            ..Config::preset("c", Admission::Open, Preset::Lan)
+        };
+        let ips = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
+        let bound = Bound { node: &parse(node), broker: &parse(broker) };
+        let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
+        let of_broker: Vec<_> = own.broker_addresses().iter().map(Addr::to_string).collect();
+        (own.addresses().len(), of_broker.join(" "))
+    }
+
+    #[test]
+    fn a_broker_is_announced_at_the_best_address_of_its_node() {
+        let broker = "tcp://0.0.0.0:2 unix:///b.sock nats://10.0.0.9:3";
+        assert_eq!(record("", "tcp://0.0.0.0:1", ""), (8, String::new()));
+        let wanted = "tcp://10.0.0.1:2 nats://10.0.0.9:3";
+        assert_eq!(record("", "tcp://0.0.0.0:1", broker), (6, wanted.into()));
+        let wanted = "tcp://a.example:2 nats://10.0.0.9:3";
+        assert_eq!(record("tcp://a.example:7", "tcp://0.0.0.0:1", broker), (1, wanted.into()));
+    }
+
+    #[test]
+    fn configured_addresses_do_not_make_way_for_a_broker() {
+        let advertise: String = (1..=8).map(|port| format!("tcp://10.0.0.1:{port} ")).collect();
+        assert_eq!(record(&advertise, "tcp://0.0.0.0:1", "tcp://0.0.0.0:2"), (8, String::new()));
     }
 }

@@ -58,7 +58,7 @@ impl Node {
             Bytes::copy_from_slice(metadata(config))
         };
         let ips = current.usable_ips.clone();
-        let OwnProfile { profile, .. } = OwnProfile::new(config, &self.0.addresses, ips, metadata)?;
+        let OwnProfile { profile, .. } = OwnProfile::new(config, self.bound(), ips, metadata)?;
         #[cfg(feature = "broker")]
         if let Some(HostedBroker { broker, certificates, .. }) = &self.0.broker {
             broker.reload(crate::running_broker::keep_publish_window(

@@ -20,12 +20,12 @@ use tracing::warn;
 use super::HostedBroker;
 use super::{
     Inner, Node, StartError,
-    advertise::{self, is_loopback, unspecified},
+    advertise::{self, is_loopback},
     interfaces::{self, InterfaceAddress},
     join_loop::JoinLoop,
     join_status::JoinStatus,
     own_addresses::OwnAddressReader,
-    own_profile::OwnProfile,
+    own_profile::{Bound, OwnProfile},
     reload_status::ReloadStatus,
 };
 use crate::config::{Config, Loaded};
@@ -61,10 +61,13 @@ impl Node {
         let Loaded { config, files, .. } = loaded;
         let addresses = listen(&endpoint, &config.listen).await?;
         #[cfg(feature = "broker")]
-        let broker = start_hosted_broker(&registry, loaded).await?;
-        let interfaces = read_interfaces(&addresses);
+        let (broker, broker_addresses) = start_hosted_broker(&registry, loaded).await?;
+        #[cfg(not(feature = "broker"))]
+        let broker_addresses = Vec::new();
+        let bound = Bound { node: &addresses, broker: &broker_addresses };
+        let interfaces = read_interfaces(bound);
         let metadata = Bytes::copy_from_slice(metadata(config));
-        let own = OwnProfile::new(config, &addresses, advertise::usable(&interfaces), metadata)?;
+        let own = OwnProfile::new(config, bound, advertise::usable(&interfaces), metadata)?;
         warn_of_loopback(config, &addresses, &own);
         let Inboxes { control, gossip, bulk } = inboxes;
         let gossip = Gossip::start(
@@ -101,9 +104,11 @@ impl Node {
             #[cfg(feature = "broker")]
             broker,
             addresses,
+            broker_addresses,
             registry,
             config: Mutex::new(config.clone()),
             advertised,
+            announced: watch::Sender::new(own.broker_addresses()),
             profile: tokio::sync::Mutex::new(own),
             token: RwLock::new(files.token.clone()),
             join_addrs,
@@ -140,8 +145,8 @@ async fn listen(endpoint: &Endpoint, addrs: &[Addr]) -> Result<Vec<Addr>, StartE
 }
 
 /// Returns the addresses of this machine, if the node listens at an unspecified one.
-fn read_interfaces(bound: &[Addr]) -> Vec<InterfaceAddress> {
-    if !bound.iter().any(|addr| unspecified(addr).is_some()) {
+fn read_interfaces(bound: Bound<'_>) -> Vec<InterfaceAddress> {
+    if !bound.has_unspecified() {
         return Vec::new();
     }
     interfaces::read().unwrap_or_else(|error| {
@@ -167,21 +172,21 @@ fn warn_of_loopback(config: &Config, bound: &[Addr], own: &OwnProfile) {
     }
 }
 
-/// Starts the broker that the node hosts, if the configuration has one.
+/// Starts the broker that the node hosts, if the configuration has one. Returns its addresses as bound.
 #[cfg(feature = "broker")]
 async fn start_hosted_broker(
     registry: &Registry,
     loaded: &Loaded,
-) -> Result<Option<HostedBroker>, StartError> {
+) -> Result<(Option<HostedBroker>, Vec<Addr>), StartError> {
     let Loaded { config, files, .. } = loaded;
     if config.broker.listen.is_empty() {
-        return Ok(None);
+        return Ok((None, Vec::new()));
     }
     let registry = crate::broker_transports::of_hosted_broker(registry, loaded)?;
     let broker = Broker::start(registry, Some(files.key.clone()), config.broker.config.clone())?;
     broker.set_retention(config.topic_retention());
     let addresses = crate::running_broker::listen(&broker, &config.broker.listen).await?;
-    Ok(Some(HostedBroker { broker, addresses, certificates: loaded.certificates.clone() }))
+    Ok((Some(HostedBroker { broker, certificates: loaded.certificates.clone() }), addresses))
 }
 
 pub(super) fn metadata(config: &Config) -> &[u8] {

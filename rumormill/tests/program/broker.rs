@@ -3,6 +3,8 @@
 mod certificates;
 mod clients;
 mod hosted;
+#[cfg(feature = "nats")]
+mod nats;
 mod shutdown;
 
 use std::{fs, path::Path};

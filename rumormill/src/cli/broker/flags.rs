@@ -19,6 +19,7 @@ invalid.
 
 Example: rumormill broker --topic events --topic tasks:queue
          rumormill broker --topic events --set topics.events.policy=block
+         rumormill broker --topic '>' --listen nats://127.0.0.1:4222
          rumormill broker --config /etc/rumormill/broker.toml")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -37,7 +38,7 @@ struct KeyFlags {
     /// Add a topic to those of the file (topics); NAME:queue adds a queue; repeatable
     #[arg(long, value_name = "NAME[:queue]")]
     topic: Vec<String>,
-    /// An address to listen at (server.listen), of any stream transport; repeatable
+    /// An address to listen at (server.listen), of any stream transport, or nats://HOST:PORT; repeatable
     #[arg(long, value_name = "ADDR")]
     listen: Vec<Addr>,
     /// The file of its key, from `keygen` (server.identity)

@@ -11,8 +11,11 @@ impl<K: ConfigKind> Checks<'_, K> {
     /// Checks that the transports can listen at all addresses of a list.
     pub(in crate::config) fn check_listen_addresses(&mut self, key: &'static str, addrs: &[Addr]) {
         for (index, addr) in addrs.iter().enumerate() {
-            let fault = self.options_fault(addr);
-            let fault = fault.or_else(|| self.address_fault(addr, AddrUse::Listen));
+            let fault = if self.is_nats(addr) && key != "listen" {
+                nats_fault(addr)
+            } else {
+                self.options_fault(addr).or_else(|| self.address_fault(addr, AddrUse::Listen))
+            };
             if let Some(fault) = fault {
                 self.reject_item(key, index, addr, fault);
             }
@@ -22,8 +25,17 @@ impl<K: ConfigKind> Checks<'_, K> {
     /// Returns why the registry has no such transport, or why the transport refuses the options of
     /// the address.
     pub(super) fn options_fault(&self, addr: &Addr) -> Option<Fault> {
+        if self.is_nats(addr) {
+            let problem = "is for the clients of a broker; write it into broker.listen";
+            return Some(Fault::Refused { problem: problem.into() });
+        }
         let problem = self.options_problem(addr.scheme(), addr.options())?;
         Some(Fault::Transport { problem: problem.into() })
+    }
+
+    /// Whether an address is that of a broker's listener for NATS clients, which is no transport.
+    pub(in crate::config) fn is_nats(&self, addr: &Addr) -> bool {
+        addr.scheme() == "nats" && !self.registry.contains("nats")
     }
 
     /// Returns why the transport cannot use the address for this purpose.
@@ -66,4 +78,18 @@ impl<K: ConfigKind> Checks<'_, K> {
         let location = found.map(|found| found.items.get(index).unwrap_or(&found.location).clone());
         location.unwrap_or_else(SourceLocation::unset)
     }
+}
+
+/// Returns why a broker cannot listen for NATS clients at an address.
+#[cfg(feature = "nats")]
+fn nats_fault(addr: &Addr) -> Option<Fault> {
+    Some(match rumormill_broker::nats::check_addr(addr).err()? {
+        Error::Address { problem, .. } => Fault::Refused { problem },
+        error => Fault::Transport { problem: error.to_string().into() },
+    })
+}
+
+#[cfg(not(feature = "nats"))]
+fn nats_fault(_: &Addr) -> Option<Fault> {
+    Some(Fault::Refused { problem: "is for NATS clients; build with the feature nats".into() })
 }

@@ -44,7 +44,7 @@ const SERVER: &[Key<Draft>] = keys! {
     "server.socket_path", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/broker.sock")), |c| c.config.server.socket_path,
         "A Unix socket at which the broker listens. Users who may write to its file can connect (mode 0660; unix:///PATH?mode=0600 in server.listen sets another one). Its directory has to belong to this user or root, and no other user may write to it, unless it is sticky as /tmp is.";
     "server.listen", Restart list(address()), |c| c.config.server.listen,
-        "Further addresses at which the broker listens, over any transport that delivers a stream, as in \"quic://0.0.0.0:4322\".";
+        "Further addresses at which the broker listens, over any transport that delivers a stream, as in \"quic://0.0.0.0:4322\", or for NATS clients, as in \"nats://127.0.0.1:4222\".";
     "server.identity", Restart OrKeyword(OFF, file("the path of a key's file", "/etc/rumormill/broker.key")), |c| c.config.server.identity,
         "The file of the broker's key, which `rumormill keygen` makes. Clients can require this key. \"off\": a fresh key at each start, if a transport needs one.";
 };

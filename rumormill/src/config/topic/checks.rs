@@ -130,8 +130,11 @@ impl<K: ConfigKind> Checks<'_, K> {
             let credentials = self.registry.context(addr.scheme()).ok()?.credentials?;
             Some(!credentials.authorities.is_empty())
         };
+        let has_users = |addr: &Addr| {
+            self.is_nats(addr) && ["auth", "ca"].iter().any(|key| addr.options().get(key).is_some())
+        };
         let names = certificates.files().is_some() && self.is_any(addrs, |caps| caps.secure)
-            || addrs.iter().any(|addr| has_authorities(addr) == Some(true));
+            || addrs.iter().any(|addr| has_authorities(addr) == Some(true) || has_users(addr));
         let processes = self.is_any(addrs, |caps| caps.local_only);
         let CertificateKeys { ca, cert, key, listen } = keys;
         let no_names = format!(

@@ -71,6 +71,11 @@ fn parse(text: &str) -> Result<Principal, String> {
         Some(("uid", uid)) => number(uid).map(Principal::Uid),
         Some(("gid", gid)) => number(gid).map(Principal::Gid),
         None if text.starts_with("node1") => (node().parse)(text).map(Principal::Node),
+        #[cfg(feature = "nats")]
+        None if text.starts_with('U') && text.len() == NKEY_LEN => {
+            let key = rumormill_broker::nats::parse_nkey(text).map(Principal::Node);
+            key.ok_or_else(|| "is no valid nkey; copy it again".into())
+        }
         Some(_) | None => {
             Err("names no client; write a node id, \"name:NAME\", \"uid:1000\" or \"gid:100\""
                 .into())
@@ -90,4 +95,6 @@ pub(in crate::config) fn show(principal: &Principal) -> String {
 const PRINCIPAL: ValueParser<Principal> =
     ValueParser { one: "a client", many: "clients", example: "uid:1000", parse, show };
 const ANYBODY: &str = "anybody";
+#[cfg(feature = "nats")]
+const NKEY_LEN: usize = 56;
 const MAX_PRINCIPALS: usize = 1_024;

@@ -1,0 +1,48 @@
+//! A NATS server inside a program, which answers the requests of NATS clients itself.
+//!
+//! `cargo run -p rumormill-examples --bin embedded-nats -- nats://127.0.0.1:4222`
+//!
+//! Any NATS client can connect, as in `nats request upper hello`. The program runs until Ctrl-C.
+#![expect(clippy::print_stdout, reason = "a program shows what it did")]
+
+use std::{env, process::ExitCode, sync::Arc};
+
+use rumormill::broker::{
+    Broker, Client, ClientConfig, Config, Message, SubscribeOptions, SubscriptionEvent, TopicConfig,
+};
+use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code};
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    exit_code(run(env::args().nth(1).as_deref().unwrap_or("nats://127.0.0.1:4222")).await)
+}
+
+async fn run(addr: &str) -> Outcome<()> {
+    let registry = Arc::new(rumormill::registry()?);
+    // With this pattern, clients may use any subject.
+    let topics = [(">".parse()?, TopicConfig::default())].into();
+    let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
+
+    let own = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
+    let client = Client::connect(registry, [own], ClientConfig::default()).await?;
+    let options = SubscribeOptions::default();
+    let mut requests = client.subscribe_group("upper".parse()?, "service", options).await?;
+    println!("NATS clients connect to {}", broker.listen(&addr.parse()?).await?);
+
+    let respond = async {
+        while let Some(event) = requests.next().await {
+            let SubscriptionEvent::Message(request) = event else { continue };
+            let Some(reply_to) = request.reply_to() else { continue };
+            let reply = Message::new(reply_to, request.payload.to_ascii_uppercase());
+            // The receipt is not needed.
+            drop(client.publish(&reply)?);
+        }
+        Outcome::Ok(())
+    };
+    tokio::select! {
+        ended = respond => ended?,
+        signal = tokio::signal::ctrl_c() => signal?,
+    }
+    broker.stop(CLOSE_TIMEOUT).await;
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! The brokers that the members of a cluster host.
+
+use rumormill_endpoint::DialPolicy;
+use rumormill_transport_api::{Addr, AddrUse, Caps, NodeId, Transport};
+
+use super::Node;
+
+impl Node {
+    /// The addresses of the brokers that live members host, this node included, each with its member
+    /// and in the order of their ids. Left out are addresses of other members that `reach` in the
+    /// configuration does not allow.
+    ///
+    /// Brokers do not share messages. Clients that try the addresses in this order meet at the same
+    /// one. Those that begin with `nats://` are for NATS clients.
+    ///
+    /// ```no_run
+    /// # use std::sync::Arc;
+    /// # use rumormill::{Node, broker::{Client, ClientConfig}};
+    /// # async fn connect(node: &Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let addrs = node.brokers().into_iter().map(|(_, addr)| addr);
+    /// let addrs = addrs.filter(|addr| addr.scheme() != "nats");
+    /// let registry = Arc::new(rumormill::registry()?);
+    /// let client = Client::connect(registry, addrs, ClientConfig::default()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn brokers(&self) -> Vec<(NodeId, Addr)> {
+        let policy = DialPolicy { schemes: None, ..self.0.config().reach.clone() };
+        let mut brokers = self.0.gossip.brokers().borrow().clone();
+        brokers.retain(|(_, addr)| self.may_dial_broker(&policy, addr));
+        brokers.extend(self.0.announced.borrow().iter().map(|addr| (self.id(), addr.clone())));
+        brokers.sort_by_key(|(node, _)| *node);
+        brokers
+    }
+
+    /// Whether clients may dial an address that another member has announced.
+    fn may_dial_broker(&self, policy: &DialPolicy, addr: &Addr) -> bool {
+        match self.0.registry.transport(addr.scheme()) {
+            Ok(transport) => {
+                policy.allows(addr, &transport.caps()).is_ok()
+                    && transport.check_addr(addr, AddrUse::DialReceived).is_ok()
+            }
+            Err(_) => addr.scheme() == "nats" && policy.allows(addr, &Caps::STREAM).is_ok(),
+        }
+    }
+
+    /// Returns a task that tells the NATS clients of the hosted broker where the brokers are.
+    #[cfg(feature = "nats")]
+    pub(super) fn follow_brokers(&self) -> impl Future<Output = ()> + use<> {
+        let (mut others, mut own) = (self.0.gossip.brokers(), self.0.announced.subscribe());
+        let node = self.downgrade();
+        self.set_connect_urls();
+        async move {
+            loop {
+                let changed = tokio::select! {
+                    changed = others.changed() => changed,
+                    changed = own.changed() => changed,
+                };
+                let Some(node) = changed.ok().and_then(|()| node.upgrade()) else { return };
+                node.set_connect_urls();
+            }
+        }
+    }
+
+    #[cfg(feature = "nats")]
+    fn set_connect_urls(&self) {
+        let addrs: Vec<_> = self.brokers().into_iter().map(|(_, addr)| addr).collect();
+        self.broker().inspect(|broker| broker.set_connect_urls(&addrs));
+    }
+}

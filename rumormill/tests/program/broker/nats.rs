@@ -1,0 +1,106 @@
+//! The listener for NATS clients in the program, and how the brokers of a cluster are found.
+
+use std::{
+    io::{BufRead, BufReader, Lines, Write},
+    net::TcpStream,
+    time::Duration,
+};
+
+use serde_json::Value;
+
+use super::Folder;
+use crate::program::{
+    node::daemon::{Daemon, DaemonCommand},
+    process::run,
+};
+
+/// Connects, and subscribes to `events`.
+fn subscribe(addr: &str) -> Lines<BufReader<TcpStream>> {
+    let mut stream = TcpStream::connect(addr).expect("a listener");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
+    let ops = "CONNECT {\"verbose\":false,\"protocol\":1}\r\nSUB events 1\r\nPING\r\n";
+    stream.write_all(ops.as_bytes()).expect("the conn is open");
+    BufReader::new(stream).lines()
+}
+
+fn wait_for(lines: &mut Lines<BufReader<TcpStream>>, is_it: impl Fn(&str) -> bool) {
+    assert!(lines.any(|line| is_it(&line.expect("a line in time"))), "the conn is closed");
+}
+
+fn has_urls(line: &str, wanted: &[&str]) -> bool {
+    let info: Value = serde_json::from_str(line.trim_start_matches("INFO ")).unwrap_or_default();
+    let urls = info["connect_urls"].as_array().cloned().unwrap_or_default();
+    urls.len() == wanted.len() && wanted.iter().all(|url| urls.contains(&(*url).into()))
+}
+
+fn node(args: &[&str]) -> Daemon {
+    let node = DaemonCommand::new()
+        .args(&["--cluster", "c", "--open", "--preset", "local", "--listen", "tcp://127.0.0.1:0"])
+        .args(args)
+        .start();
+    node.wait_for_line("ready");
+    node
+}
+
+/// Starts a node with a broker. Returns it with the host and port for NATS clients.
+fn host(args: &[&str]) -> (Daemon, String) {
+    let listen = "broker.listen=tcp://127.0.0.1:0,nats://127.0.0.1:0";
+    let node =
+        node(&[args, &["--admin", "off", "--set", listen, "--set", "topics=events"]].concat());
+    let line = node.wait_for_stderr(|line| line.starts_with("its broker listens on nats://"));
+    let addr = line.rsplit('/').next().expect("an address").into();
+    (node, addr)
+}
+
+#[test]
+fn clients_find_the_broker_that_lives() {
+    let folder = Folder::new();
+    let admin = folder.path("admin.sock");
+    let plain = node(&["--admin", &admin]);
+    let publish = || run(&["pub", "events", "hello", "--ack", "--admin", &admin]);
+    let none = publish();
+    assert!(
+        none.code == Some(1) && none.stderr.contains("knows no member with a broker"),
+        "{}",
+        none.stderr
+    );
+
+    let seed = plain.address();
+    let (first, first_addr) = host(&["--join", &seed]);
+    let (_second, second_addr) = host(&["--join", &seed]);
+    plain.wait_for_stdout(|line| line.starts_with("joined"));
+    plain.wait_for_stdout(|line| line.starts_with("joined"));
+    wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&first_addr, &second_addr]));
+    let mut client = subscribe(&second_addr);
+    wait_for(&mut client, |line| line == "PONG");
+
+    first.kill();
+    let published = publish();
+    assert_eq!(published.code, Some(0), "{}", published.stderr);
+    wait_for(&mut client, |line| line == "hello");
+    wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&second_addr]));
+}
+
+#[test]
+fn a_wrong_place_for_such_an_address_is_named() {
+    let addr = "nats://127.0.0.1:4222";
+    let node = ["node", "--cluster", "c", "--open", "--admin", "off"];
+    let broker = ["broker", "--topic", ">", "--admin", "off", "--listen"];
+    for (args, wanted) in [
+        ([&node[..], &["--listen", addr]].concat(), "write it into broker.listen"),
+        ([&node[..], &["--join", addr]].concat(), "write it into broker.listen"),
+        (vec!["pub", "a", "x", "--broker", addr], "is for NATS clients"),
+        (
+            [&broker[..], &[addr, "--listen", "tcp://127.0.0.1:4222"]].concat(),
+            "choose another port",
+        ),
+        ([&broker[..], &["nats://127.0.0.1:0?auth=/no/such/file"]].concat(), "/no/such/file"),
+    ] {
+        let output = run(&args);
+        assert!(
+            output.code == Some(2) && output.stderr.contains(wanted),
+            "{args:?}: {}",
+            output.stderr
+        );
+    }
+}
