@@ -1,4 +1,4 @@
-//! A minimal client of nats-server, as fast as possible.
+//! A minimal NATS client, as fast as possible.
 
 use std::{io, net::SocketAddr};
 
@@ -10,6 +10,7 @@ use tokio::{
 use crate::{
     Outcome,
     progress::{Consumer, put_head},
+    serve::FANOUT,
     workload::{Subscribers, Workload},
 };
 
@@ -26,7 +27,7 @@ pub(crate) struct Publisher {
 impl Publisher {
     pub(crate) async fn connect(server: SocketAddr, workload: Workload) -> Outcome<Self> {
         let stream = connect(server).await?;
-        let before = format!("PUB {SUBJECT} {}\r\n", workload.size);
+        let before = format!("PUB {FANOUT} {}\r\n", workload.size);
         let message = [before.as_bytes(), &vec![b'.'; workload.size], b"\r\n"].concat();
         Ok(Self {
             stream,
@@ -68,7 +69,7 @@ impl Subscriber {
             Subscribers::Fanout(_) => "",
             Subscribers::Queue(_) => " takers",
         };
-        stream.write_all(format!("SUB {SUBJECT}{group} 1\r\n").as_bytes()).await?;
+        stream.write_all(format!("SUB {FANOUT}{group} 1\r\n").as_bytes()).await?;
         await_pong(&mut stream).await?;
         Ok(Self { stream, buffer: vec![0; BUFFER].into(), begin: 0, end: 0 })
     }
@@ -99,7 +100,7 @@ impl Subscriber {
             return Ok(Some(line + 1));
         }
         if !head.starts_with(b"MSG ") {
-            return Err(format!("nats-server said {}", head.escape_ascii()).into());
+            return Err(format!("the server said {}", head.escape_ascii()).into());
         }
         let size = trailing_number(head);
         let Some(payload) = payload.get(..size + 2) else { return Ok(None) };
@@ -128,7 +129,7 @@ async fn await_pong(stream: &mut TcpStream) -> Outcome<()> {
         }
         let lines: Vec<_> = said.split_inclusive(|&byte| byte == b'\n').collect();
         if lines.iter().any(|line| line.starts_with(b"-ERR")) {
-            return Err(format!("nats-server said {}", said.escape_ascii()).into());
+            return Err(format!("the server said {}", said.escape_ascii()).into());
         }
         if lines.contains(&&b"PONG\r\n"[..]) {
             return Ok(());
@@ -141,6 +142,5 @@ fn trailing_number(head: &[u8]) -> usize {
     digits.iter().fold(0, |number, digit| 10 * number + usize::from(digit.wrapping_sub(b'0')))
 }
 
-const SUBJECT: &str = "load";
 /// The length of a subscriber's buffer.
 const BUFFER: usize = 256 << 10;

@@ -118,7 +118,7 @@ usage: broker [PART..] [--only FILTER] [--rival NAME,..] [--rounds N] [--seconds
   memory     bytes of the broker's process for each subscriber
   stopped    what 99 subscribers notice of one that has stopped reading, by policy (9 rounds)
   --only     cells of `speed` whose name contains FILTER: 64B/1-to-1, 1KiB/queue-of-4, ...
-  --rival    nats, tcp, unix, and bare-tcp, bare-unix: a relay of bare sockets
+  --rival    nats; tcp, unix and ours-nats: our broker; bare-tcp and bare-unix: a relay of bare sockets
   --rounds   rounds over all rivals, of which the table shows the medians (5)
   --seconds  how long each run counts (1)
   --quick    one short round of few cells, to see that everything works

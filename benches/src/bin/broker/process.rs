@@ -40,6 +40,7 @@ pub(crate) struct RumormillServer {
     pub(crate) server: ServerProcess,
     pub(crate) tcp: Addr,
     pub(crate) unix: Addr,
+    pub(crate) nats: SocketAddr,
 }
 
 impl ServerProcess {
@@ -111,10 +112,12 @@ impl BareServer {
 impl RumormillServer {
     pub(crate) fn start(temp_dir: &Path) -> Outcome<Self> {
         let unix = format!("unix://{}/broker.sock", temp_dir.display());
-        let mut server = ServerProcess::start(&[SERVE, "tcp://127.0.0.1:0", &unix])?;
+        let mut server =
+            ServerProcess::start(&[SERVE, "tcp://127.0.0.1:0", &unix, "nats://127.0.0.1:0"])?;
         let tcp = server.line()?.parse()?;
         let unix = server.line()?.parse()?;
-        Ok(Self { server, tcp, unix })
+        let nats = server.line()?.parse::<Addr>()?.rest().parse()?;
+        Ok(Self { server, tcp, unix, nats })
     }
 }
 

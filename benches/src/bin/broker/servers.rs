@@ -78,6 +78,9 @@ impl Servers {
                 let nats = self.nats.as_ref()?;
                 Some(ServerAddr::Nats { addr: nats.addr, process: nats.server.process() })
             }
+            Rival::OursNats => {
+                Some(ServerAddr::Nats { addr: self.ours.nats, process: self.ours.server.process() })
+            }
             Rival::Tcp => ours(&self.ours.tcp, Calls::Single),
             Rival::Unix => ours(&self.ours.unix, Calls::Single),
             Rival::TcpBatch => ours(&self.ours.tcp, Calls::Batches),

@@ -34,26 +34,40 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
     summarise(&all, options)
 }
 
-/// Prints the mean and the minimum of all ratios.
+/// Prints the tables that compare the broker with a bare relay, and its listener for NATS clients with
+/// nats-server.
 fn summarise(all: &[Rounds], options: &Options) -> Outcome<()> {
+    print_mean(all, Rival::Tcp, options)?;
+    if !options.is_json {
+        print_table(&Rounds::bare_head(), all.iter().filter_map(Rounds::bare_line))?;
+        print_table(&Rounds::nats_head(), all.iter().filter_map(Rounds::nats_line))?;
+    }
+    print_mean(all, Rival::OursNats, options)
+}
+
+fn print_table(head: &str, lines: impl Iterator<Item = String>) -> Outcome<()> {
+    let mut lines = lines.peekable();
+    if lines.peek().is_some() {
+        print_line(&head)?;
+    }
+    lines.try_for_each(|line| print_line(&line))
+}
+
+/// Prints the mean and the minimum of all ratios of a rival to nats-server.
+fn print_mean(all: &[Rounds], rival: Rival, options: &Options) -> Outcome<()> {
     let ratios: Vec<f64> =
-        all.iter().filter_map(|rounds| rounds.ratio(Rival::Tcp, Rival::Nats)).collect();
-    let mean = geometric_mean(&ratios);
+        all.iter().filter_map(|rounds| rounds.ratio(rival, Rival::Nats)).collect();
+    let (name, mean) = (rival.name(), geometric_mean(&ratios));
     let least = ratios.iter().copied().reduce(f64::min);
     if options.is_json {
         return print_line(&format!(
-            "{{\"part\":\"speed\",\"geometric_mean\":{},\"least\":{}}}",
+            "{{\"part\":\"speed\",\"rival\":\"{name}\",\"geometric_mean\":{},\"least\":{}}}",
             json(mean),
             json(least)
         ));
     }
     let shown = |figure: Option<f64>| or_none(figure, |it| format!("{it:.2}"));
-    print_line(&format!("tcp ÷ nats: geometric mean {}, least {}", shown(mean), shown(least)))?;
-    let lines: Vec<String> = all.iter().filter_map(Rounds::bare_line).collect();
-    if !lines.is_empty() {
-        print_line(&Rounds::bare_head())?;
-    }
-    lines.iter().try_for_each(|line| print_line(line))
+    print_line(&format!("{name} ÷ nats: geometric mean {}, least {}", shown(mean), shown(least)))
 }
 
 impl Rounds {
@@ -98,6 +112,27 @@ impl Rounds {
             cpu(Rival::Tcp),
             cpu(Rival::Unix)
         )
+    }
+
+    fn nats_head() -> String {
+        format!(
+            "{:<18}{:>13}{:>13}{:>7}   {:>8}{:>8}",
+            "NATS clients", "nats", "ours", "ratio", "nats ns", "ours ns"
+        )
+    }
+
+    /// Returns the line of the table for NATS clients. `None` if they were not measured with our broker.
+    fn nats_line(&self) -> Option<String> {
+        let cpu = |rival| or_none(self.median(rival, |it| it.cpu), |it| format!("{it:.0}"));
+        Some(format!(
+            "{:<18}{:>13}{:>13}{:>7}   {:>8}{:>8}",
+            self.workload.to_string(),
+            or_none(self.rate(Rival::Nats), grouped),
+            grouped(self.rate(Rival::OursNats)?),
+            or_none(self.ratio(Rival::OursNats, Rival::Nats), |it| format!("{it:.2}")),
+            cpu(Rival::Nats),
+            cpu(Rival::OursNats)
+        ))
     }
 
     fn bare_head() -> String {

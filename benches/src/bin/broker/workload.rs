@@ -24,6 +24,8 @@ pub(crate) enum Subscribers {
 pub(crate) enum Rival {
     /// nats-server over TCP.
     Nats,
+    /// rumormill's broker, with the same client as nats-server.
+    OursNats,
     /// rumormill's broker over TCP.
     Tcp,
     /// rumormill's broker over a Unix socket.
@@ -83,8 +85,9 @@ impl fmt::Display for Workload {
 }
 
 impl Rival {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Nats,
+        Self::OursNats,
         Self::Tcp,
         Self::Unix,
         Self::TcpBatch,
@@ -96,7 +99,9 @@ impl Rival {
     /// Returns the bare relay over the same transport.
     pub(crate) fn bare(self) -> Self {
         match self {
-            Self::Nats | Self::Tcp | Self::TcpBatch | Self::BareTcp => Self::BareTcp,
+            Self::Nats | Self::OursNats | Self::Tcp | Self::TcpBatch | Self::BareTcp => {
+                Self::BareTcp
+            }
             Self::Unix | Self::UnixBatch | Self::BareUnix => Self::BareUnix,
         }
     }
@@ -104,6 +109,7 @@ impl Rival {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Nats => "nats",
+            Self::OursNats => "ours-nats",
             Self::Tcp => "tcp",
             Self::Unix => "unix",
             Self::TcpBatch => "tcp-batch",
