@@ -9,7 +9,7 @@ use tracing::debug;
 use crate::{
     key_conflict::Resolution,
     member_table::Freshness,
-    message::{Body, encode_record},
+    message::{Body, Update, encode_record},
     output::{Event, Output, Via},
     record::{Record, RecordState, Version},
     rumor::Rumor,
@@ -92,6 +92,13 @@ impl<S: Signer> Swim<S> {
             let record = encode_record(&known.record);
             self.send_record(sender, Via::Packet, &Body::Gossip, &record);
         }
+    }
+
+    /// Whether a message has only a record of this node's key, as those of
+    /// [`inform_other_session`](Self::inform_other_session) and
+    /// [`answer_rejected`](Self::answer_rejected) do.
+    pub(super) fn is_returned_record(&self, body: &Body, updates: &[Update]) -> bool {
+        matches!((body, updates), (Body::Gossip, [Update::Record(it)]) if it.node == self.node())
     }
 
     /// Helps a live node whose record was rejected: its clock may be wrong, or was when it started before.

@@ -40,6 +40,7 @@ impl<S: Signer> Swim<S> {
         self.owes_record = false;
         self.known_forgotten.clear();
         let known = self.prober.order().len();
+        let is_returned_record = self.is_returned_record(&body, &updates);
         match &body {
             Body::State { .. } => self.take_state(from, updates, now, rng),
             _ => self.take_updates(from, updates, now, rng),
@@ -53,7 +54,10 @@ impl<S: Signer> Swim<S> {
         if self.owes_record {
             self.send_own_record(from, Via::Packet, &Body::Gossip);
         }
-        self.inform_other_session(from);
+        // Two restarted nodes may each know the other's former record, and would reply in turns.
+        if !is_returned_record {
+            self.inform_other_session(from);
+        }
         self.answer_forgotten(from);
         self.handle_body(now, from, body, rng);
         self.request_rumors(now);

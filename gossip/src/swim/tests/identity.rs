@@ -501,3 +501,32 @@ fn the_first_node_of_a_cluster_is_found_again_after_it_has_left() {
         world.assert_stable();
     }
 }
+
+#[test]
+fn two_restarted_nodes_do_not_send_each_other_their_former_records_without_end() {
+    let mut world = World::new(2, Config::lan(), 1);
+    let former = [0, 1].map(|at| world.processes[at].swim.own().clone());
+    let [one, other] = [0, 1].map(|at| world.restart(at, 0));
+    // Each learns of the other's former start from a third member, and then they meet.
+    world.replay(one, node(2), &former[1..]);
+    world.replay(other, node(2), &former[..1]);
+    world.connect(one, other);
+    world.in_flight.clear();
+    let before = world.sent;
+    world.send(one, node(1), encode_body(&Body::Gossip).freeze());
+    (0..100).for_each(|_| world.deliver_next());
+    assert_eq!(world.sent - before, 2, "the first message, and one former record in reply");
+    world.pass(5 * SECOND);
+    world.assert_stable();
+}
+
+#[test]
+fn two_nodes_whose_clocks_were_set_back_learn_their_former_records_from_each_other() {
+    let mut world = World::new(2, Config::lan(), 1);
+    let former = [0, 1].map(|at| world.processes[at].swim.own().clone());
+    let [one, other] = [0, 1].map(|at| world.restart(at, -2 * HOUR));
+    world.replay(one, node(2), &former[1..]);
+    world.replay(other, node(2), &former[..1]);
+    world.pass(5 * SECOND);
+    world.assert_stable();
+}
