@@ -65,7 +65,6 @@ impl<S: Signer> Swim<S> {
     /// Signs a new record if this node was forgotten while it was unreachable: the others accept
     /// only a higher version.
     fn refute_forget(&mut self, from: NodeId, forgotten: Forgotten, now: Time) {
-        self.owes_record |= forgotten.version <= self.own.version;
         if forgotten.version != self.own.version || self.own.state != RecordState::Alive {
             self.counters.stale += 1;
         } else if self.is_excessive(from, now) {
@@ -74,6 +73,8 @@ impl<S: Signer> Swim<S> {
             debug!(by = %from, "this node was forgotten; it signs a new record");
             self.reissue(RecordState::Alive, now);
         }
+        // The forgotten version itself would only cause the same statement again.
+        self.owes_record |= forgotten.version < self.own.version;
     }
 
     /// Lets a live member know that another one has forgotten it. An accusation does that, which nodes

@@ -160,6 +160,38 @@ fn a_node_that_starts_again_or_was_unreachable_is_no_longer_forgotten() {
 }
 
 #[test]
+fn a_node_that_is_forgotten_while_it_leaves_does_not_send_its_record_without_end() {
+    let mut cluster = Cluster::new(2);
+    let leaver = &mut cluster.nodes[1];
+    leaver.swim.handle(leaver.now, Input::Leave(SECOND), &mut leaver.rng);
+    let record = encode_record(leaver.swim.own());
+    cluster.deliver();
+    assert_eq!(cluster.forget(0, 1), Ok(()));
+    cluster.deliver();
+
+    cluster.sent.clear();
+    cluster.nodes[0].learn(1, &[record]);
+    (0..100).for_each(|_| cluster.deliver());
+    assert_eq!(cluster.sent, [(1, 1)].into(), "it is informed once, and does not reply");
+}
+
+#[test]
+fn a_forgotten_node_replies_only_with_a_newer_record() {
+    let mut local = TestNode::new(3, probes());
+    let mut replies = |version| {
+        local.receive(1, &Body::Forget, &[Forgotten { node: node(0), version }.encode()]);
+        local.sent().len()
+    };
+    assert_eq!(replies(FIRST), 1, "it signs one");
+    assert_eq!(replies(FIRST), 1, "it has one");
+    let count: usize = (2..200).map(|n| replies(Version { epoch: 1, n })).sum();
+    let own = local.swim.own().version;
+    assert_eq!(count, own.n as usize - 2, "one for each record that it has signed");
+    local.receive(1, &Body::Forget, &[Forgotten { node: node(0), version: own }.encode()]);
+    assert!(local.sent().is_empty(), "it signs no more for this member");
+}
+
+#[test]
 fn members_that_may_be_alive_cannot_be_forgotten() {
     let mut local = TestNode::new(3, probes());
     let forget = |local: &mut TestNode, byte| local.swim.forget(local.now, node(byte));
