@@ -12,5 +12,7 @@ pub(super) struct InFlightMessage {
     pub(super) to: usize,
     pub(super) from: usize,
     pub(super) is_packet: bool,
+    /// The number of messages that led to it, each in reply to the one before.
+    pub(super) depth: usize,
     pub(super) bytes: Bytes,
 }

@@ -74,6 +74,17 @@ pub enum Observation {
         /// The maximum length of a packet in bytes.
         limit: usize,
     },
+    /// A message is about to be put in flight.
+    InFlight {
+        /// The sender.
+        host: usize,
+        /// The number of messages that led to it, each in reply to the one before.
+        depth: usize,
+        /// The number of messages that are in flight already, between all hosts.
+        messages: usize,
+        /// The maximum number of messages in flight.
+        limit: usize,
+    },
     /// A host's core was woken at its deadline.
     Woken {
         /// The host.
@@ -152,6 +163,10 @@ pub enum InvariantViolation {
     MemberMissing,
     /// A core was woken more often than its timers can explain.
     TooManyWakes,
+    /// More messages are in flight than the hosts have reasons to send.
+    TooManyMessages,
+    /// Cores reply to each other's replies for longer than any exchange of the protocol takes.
+    EndlessExchange,
     /// A host has confirmed a leave that it does not know of.
     UnknownLeaveConfirmed,
     /// A version has decreased.
@@ -201,6 +216,10 @@ struct View {
     own: Version,
 }
 
+/// The maximum number of replies in a row. More are an [`InvariantViolation::EndlessExchange`].
+/// Members with wrong clocks contact each other one after the other, which takes three for each.
+pub(super) const MAX_DEPTH: usize = 64;
+
 impl InvariantChecker {
     /// Forgets what a host has shown, because it starts again.
     pub fn restart(&mut self, host: usize) {
@@ -235,6 +254,10 @@ impl InvariantChecker {
             }
             Observation::Sent { via, len, limit, .. } => {
                 ensure(via != Via::Packet || len <= limit, InvariantViolation::PacketTooLong)
+            }
+            Observation::InFlight { depth, messages, limit, .. } => {
+                ensure(depth <= MAX_DEPTH, InvariantViolation::EndlessExchange)?;
+                ensure(messages < limit, InvariantViolation::TooManyMessages)
             }
             Observation::Woken { times, limit, .. } => {
                 ensure(times <= limit, InvariantViolation::TooManyWakes)

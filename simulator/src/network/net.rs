@@ -73,6 +73,8 @@ pub struct Net {
     pub(super) deadlines: BTreeSet<(Time, usize)>,
     pub(super) in_flight: BinaryHeap<Reverse<InFlightMessage>>,
     pub(super) sends: u64,
+    /// The depth of the messages that are sent now: 0, unless a core handles one that has just arrived.
+    pub(super) depth: usize,
     /// The highest number of a packet that arrived between two hosts. Only kept while packets are
     /// reordered.
     pub(super) latest: BTreeMap<(usize, usize), u64>,
@@ -141,6 +143,7 @@ impl Net {
             deadlines: BTreeSet::new(),
             in_flight: BinaryHeap::new(),
             sends: 0,
+            depth: 0,
             latest: BTreeMap::new(),
         };
         (0..size).for_each(|_| _ = net.add());

@@ -10,7 +10,7 @@ use crate::{
     network::{
         host::Host,
         in_flight::InFlightMessage,
-        invariants::Observation,
+        invariants::{MAX_DEPTH, Observation},
         keys::{host_index, id},
         link::{PartitionKind, happens},
         net::{LoggedEvent, Net},
@@ -26,6 +26,8 @@ const MAX_RECORDS: usize = 4096;
 /// The maximum number and length of the messages that are kept for replays.
 const MAX_CAPTURED: usize = 10_000;
 const MAX_CAPTURED_LEN: usize = 4096;
+/// The maximum number of messages in flight, for each host. More violate an invariant.
+const MAX_IN_FLIGHT: usize = 2 * MAX_SOCKET_QUEUE;
 const LEAVE_ACK: u8 = 7;
 
 impl Net {
@@ -76,7 +78,7 @@ impl Net {
             self.coverage.add("overtaken", u64::from(message.number < *latest));
             *latest = message.number.max(*latest);
         }
-        let InFlightMessage { to, from, bytes, .. } = message;
+        let InFlightMessage { to, from, depth, bytes, .. } = message;
         if self.hosts[from].is_up {
             self.connect(from, to);
         }
@@ -85,7 +87,11 @@ impl Net {
             Some(waiting) if waiting.len() < MAX_SOCKET_QUEUE => waiting.push((from, bytes)),
             Some(_) => self.undelivered += 1,
             None if is_busy => self.queue_for_turn(to, from, bytes),
-            None => self.receive(to, from, bytes),
+            None => {
+                self.depth = depth + 1;
+                self.receive(to, from, bytes);
+                self.depth = 0;
+            }
         }
     }
 
@@ -202,6 +208,14 @@ impl Net {
     }
 
     fn put_in_flight(&mut self, from: usize, to: usize, is_packet: bool, bytes: Bytes) {
+        let (depth, messages) = (self.depth, self.in_flight.len());
+        let limit = MAX_IN_FLIGHT * self.hosts.len();
+        self.see(Observation::InFlight { host: from, depth, messages, limit });
+        // A run has to end also if its violations are only collected.
+        if limit <= messages || MAX_DEPTH < depth {
+            self.undelivered += 1;
+            return;
+        }
         let extra =
             if is_packet { self.link.sample_reorder_delay(&mut self.rng) } else { Duration::ZERO };
         let arrives = self.now + self.link.sample_delay(&mut self.rng) + extra;
@@ -213,6 +227,7 @@ impl Net {
             to,
             from,
             is_packet,
+            depth,
             bytes,
         }));
     }
@@ -273,7 +288,7 @@ mod tests {
             (net.hosts[1].partition, net.partition_kind) = (1, kind);
             let message = |from, to, is_packet| {
                 let (arrives, bytes) = (Time::default(), Bytes::new());
-                InFlightMessage { arrives, number: 0, to, from, is_packet, bytes }
+                InFlightMessage { arrives, number: 0, to, from, is_packet, depth: 0, bytes }
             };
             let blocked = [(1, 0, true), (0, 1, true)]
                 .map(|(from, to, is_packet)| net.is_blocked(&message(from, to, is_packet)));

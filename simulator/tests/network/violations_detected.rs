@@ -80,6 +80,26 @@ fn too_many_wakes_are_detected() {
 }
 
 #[test]
+fn too_many_messages_in_flight_are_detected() {
+    check(InvariantViolation::TooManyMessages, |mut observation| {
+        if let Observation::InFlight { messages, limit, .. } = &mut observation {
+            *messages *= *limit;
+        }
+        Some(observation)
+    });
+}
+
+#[test]
+fn an_endless_exchange_is_detected() {
+    check(InvariantViolation::EndlessExchange, |mut observation| {
+        if let Observation::InFlight { depth, .. } = &mut observation {
+            *depth *= 100;
+        }
+        Some(observation)
+    });
+}
+
+#[test]
 fn a_confirmation_of_an_unknown_leave_is_detected() {
     check(InvariantViolation::UnknownLeaveConfirmed, |mut observation| {
         if let Observation::LeaveConfirmed { knows, .. } = &mut observation {
