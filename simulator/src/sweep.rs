@@ -33,14 +33,16 @@ pub fn sweep(seeds: &[u64], run: impl Fn(u64) -> Counts + Sync) -> Counts {
     counts.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the seeds that the environment names: `SEED=7` is one, `SEEDS=500` are the first 500.
+/// Returns the seeds that the environment names: `SEED=7` is one, `SEEDS=500` are 500 in a row,
+/// from `FIRST_SEED` or else from 0.
 ///
 /// # Panics
 /// If a variable is no number.
 #[must_use]
 pub fn requested_seeds() -> Option<Vec<u64>> {
     let one = number("SEED").map(|seed| vec![seed]);
-    one.or_else(|| Some((0..number("SEEDS")?).collect()))
+    let first = number("FIRST_SEED").unwrap_or(0);
+    one.or_else(|| Some((first..first.saturating_add(number("SEEDS")?)).collect()))
 }
 
 /// Returns how many times the usual number of seeds a test runs: 5 with `SEED_FACTOR=5`, or else 1.

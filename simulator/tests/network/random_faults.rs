@@ -5,10 +5,16 @@ use rumormill_simulator::{
     requested_seeds, seed_factor, sweep,
 };
 
-/// The number of seeds that are the same in every run, and of those that are new. `SEED_FACTOR` raises
+/// The number of seeds, from 0, with faults of the network and with all kinds. `SEED_FACTOR` raises
 /// both.
-const FIXED: u64 = 100;
-const FRESH: u64 = 200;
+const NETWORK_SEEDS: u64 = 295;
+const MACHINE_SEEDS: u64 = 100;
+/// Seeds that have failed with faults of the network.
+const REGRESSIONS: [u64; 4] = [
+    // Two restarted nodes send each other their former records in turns: until gossip brings the new
+    // ones or, where duplicates outweigh losses, until memory is exhausted.
+    1_000_478, 1_001_787, 1_002_035, 1_004_577,
+];
 /// What has to happen in each sweep.
 const NETWORK_FAULTS: &[&str] = &[
     "changed",
@@ -29,13 +35,11 @@ const NETWORK_FAULTS: &[&str] = &[
 /// What happens only with all kinds of faults.
 const MACHINE_FAULTS: &[&str] = &["clocks set", "drifted", "replayed", "slept", "turns"];
 
-/// Runs the fixed seeds and some new ones, or those that the environment names, and checks that each
+/// Runs these seeds, or those that the environment names, and checks that each
 /// of these faults happened often enough.
-fn check(fresh: u64, kinds: FaultKinds, faults: &[&str], min: u64) {
+fn check(seeds: Vec<u64>, kinds: FaultKinds, faults: &[&str], min: u64) {
     let requested = requested_seeds();
-    let (first, factor) = (u64::from(rand::random::<u32>()), seed_factor());
-    let seeds = || (0..FIXED * factor).chain(first..first + fresh * factor).collect();
-    let counts = sweep(&requested.clone().unwrap_or_else(seeds), |seed| run_seed(seed, kinds));
+    let counts = sweep(requested.as_ref().unwrap_or(&seeds), |seed| run_seed(seed, kinds));
     for fault in faults.iter().filter(|_| requested.is_none()) {
         let count = counts.get(fault);
         assert!(min <= count, "{fault} has happened {count} times only");
@@ -44,11 +48,12 @@ fn check(fresh: u64, kinds: FaultKinds, faults: &[&str], min: u64) {
 
 #[test]
 fn invariants_hold_under_random_faults() {
-    check(FRESH, FaultKinds::Network, NETWORK_FAULTS, FIXED);
+    let seeds = (0..NETWORK_SEEDS * seed_factor()).chain(REGRESSIONS).collect();
+    check(seeds, FaultKinds::Network, NETWORK_FAULTS, 100);
 }
 
 #[test]
 fn invariants_hold_while_clocks_are_wrong_and_machines_sleep() {
     let faults = [NETWORK_FAULTS, MACHINE_FAULTS].concat();
-    check(0, FaultKinds::All, &faults, FIXED / 2);
+    check((0..MACHINE_SEEDS * seed_factor()).collect(), FaultKinds::All, &faults, 50);
 }

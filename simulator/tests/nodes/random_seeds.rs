@@ -1,4 +1,4 @@
-//! Random scenarios: fixed seeds, and new ones in each run.
+//! Random scenarios: the same seeds in each run.
 
 use rumormill_simulator::{
     Counts,
@@ -8,10 +8,8 @@ use rumormill_simulator::{
 
 use crate::nodes::coverage;
 
-/// The number of fixed seeds, from 0, and of those that follow a random one. `SEED_FACTOR` raises both,
-/// and the next one.
-const FIXED: u64 = 48;
-const FRESH: u64 = 12;
+/// The number of fixed seeds, from 0. `SEED_FACTOR` raises it, and the next one.
+const FIXED: u64 = 60;
 /// The number of fixed seeds with clocks that are set and keys that are copied.
 const FIXED_CLOCKS: u64 = 8;
 /// Seeds that have failed, each for a reason of its own.
@@ -49,9 +47,7 @@ const REPEATED_EVERY: u64 = 20;
 
 #[test]
 fn all_checks_hold_for_every_seed() {
-    let (first, factor) = (u64::from(rand::random::<u32>()), seed_factor());
-    let fresh = first..first + FRESH * factor;
-    let seeds: Vec<u64> = (0..FIXED * factor).chain(REGRESSIONS).chain(fresh).collect();
+    let seeds: Vec<u64> = (0..FIXED * seed_factor()).chain(REGRESSIONS).collect();
     let count = seeds.len() as u64;
     let counts = run_all(random_scenario, seeds);
     counts.into_iter().for_each(|counts| coverage::check(&counts, count));
