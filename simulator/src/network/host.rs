@@ -120,8 +120,8 @@ impl Host {
     pub(super) fn member_view(&self, node: NodeId) -> Option<MemberView> {
         let member = self.swim.member(node)?;
         let record = member.record();
-        let (standing, version) = (member.standing(), record.version);
-        Some(MemberView { node, standing, version, bytes: record.whole().clone() })
+        let (standing, version, session) = (member.standing(), record.version, record.session);
+        Some(MemberView { node, standing, version, session, bytes: record.whole().clone() })
     }
 
     /// Returns an observation of its own record.

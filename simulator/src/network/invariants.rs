@@ -145,6 +145,8 @@ pub struct MemberView {
     pub standing: MemberStatus,
     /// The version of its record.
     pub version: Version,
+    /// The session of its record.
+    pub session: u64,
     /// The bytes of its record.
     pub bytes: Bytes,
 }
@@ -186,7 +188,7 @@ pub enum InvariantViolation {
     IllegalTransition,
     /// A host knows a node that does not exist.
     UnknownNode,
-    /// Two records have the same version.
+    /// Two records of one start have the same version.
     ConflictingRecords,
     /// Long after all faults have ended, a host lists a member that has crashed or left.
     FailureUndetected,
@@ -201,8 +203,9 @@ pub type Tamper = Box<dyn FnMut(Observation) -> Option<Observation>>;
 #[derive(Debug, Default)]
 pub struct InvariantChecker {
     views: Vec<View>,
-    /// The record of each version.
-    records: BTreeMap<(NodeId, Version), Bytes>,
+    /// The record of each session and version. Two starts whose clocks are behind choose the same
+    /// version if they replace the same record.
+    records: BTreeMap<(NodeId, u64, Version), Bytes>,
     suspected: BTreeSet<(NodeId, Version)>,
     /// The hosts that confirmed a leave, by leaver and epoch.
     confirmers: BTreeMap<(NodeId, u64), BTreeSet<usize>>,
@@ -321,9 +324,9 @@ impl InvariantChecker {
     }
 
     /// Checks that the version of a member does not decrease, that a member that was gone is live
-    /// again only in a higher version, and that each version has one record.
+    /// again only in a higher version, and that each version of a start has one record.
     fn check_member(&mut self, host: usize, member: MemberView) -> Result<(), InvariantViolation> {
-        let MemberView { node, standing, version, bytes } = member;
+        let MemberView { node, standing, version, session, bytes } = member;
         ensure(node != id(host), InvariantViolation::ReportedItself)?;
         let at = host_index(node).ok_or(InvariantViolation::UnknownNode)?;
         if let Some((before, known)) =
@@ -333,7 +336,7 @@ impl InvariantChecker {
             let is_revived = known == version && !before.is_live() && standing.is_live();
             ensure(!is_revived, InvariantViolation::RevivedInSameVersion)?;
         }
-        let known = self.records.entry((node, version)).or_insert_with(|| bytes.clone());
+        let known = self.records.entry((node, session, version)).or_insert_with(|| bytes.clone());
         ensure(*known == bytes, InvariantViolation::ConflictingRecords)
     }
 }

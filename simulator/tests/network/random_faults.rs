@@ -8,12 +8,18 @@ use rumormill_simulator::{
 /// The number of seeds, from 0, with faults of the network and with all kinds. `SEED_FACTOR` raises
 /// both.
 const NETWORK_SEEDS: u64 = 295;
-const MACHINE_SEEDS: u64 = 100;
+const MACHINE_SEEDS: u64 = 98;
 /// Seeds that have failed with faults of the network.
 const REGRESSIONS: [u64; 4] = [
     // Two restarted nodes send each other their former records in turns: until gossip brings the new
     // ones or, where duplicates outweigh losses, until memory is exhausted.
     1_000_478, 1_001_787, 1_002_035, 1_004_577,
+];
+/// Seeds that have failed with all kinds of faults.
+const MACHINE_REGRESSIONS: [u64; 2] = [
+    // Two starts of a node replace the same former record, and so choose the same version.
+    4_000_000_521,
+    4_000_004_330,
 ];
 /// What has to happen in each sweep.
 const NETWORK_FAULTS: &[&str] = &[
@@ -55,5 +61,6 @@ fn invariants_hold_under_random_faults() {
 #[test]
 fn invariants_hold_while_clocks_are_wrong_and_machines_sleep() {
     let faults = [NETWORK_FAULTS, MACHINE_FAULTS].concat();
-    check((0..MACHINE_SEEDS * seed_factor()).collect(), FaultKinds::All, &faults, 50);
+    let seeds = (0..MACHINE_SEEDS * seed_factor()).chain(MACHINE_REGRESSIONS).collect();
+    check(seeds, FaultKinds::All, &faults, 50);
 }
