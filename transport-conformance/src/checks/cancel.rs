@@ -135,9 +135,10 @@ pub(crate) async fn dropped_closes_lose_nothing(fixture: Fixture) -> Applicable 
             assert!(matches!(sent, Err(Error::Closed)), "send during close gave {sent:?}");
             assert_eq!(late.len(), 1, "a closing writer took a message");
             yield_now().await;
-            if let Some(received) = poll_recv(&mut accepted.reader, &mut arrived).await {
-                received.expect("receiving before the close is done");
-            }
+            // The end may arrive before its ack has reached the writer.
+            let received = poll_recv(&mut accepted.reader, &mut arrived).await;
+            let is_well = matches!(received, None | Some(Ok(()) | Err(Error::Closed)));
+            assert!(is_well, "receiving before the close is done: {received:?}");
         }
     };
     soon("closing in pieces", closing).await;
