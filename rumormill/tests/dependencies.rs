@@ -97,7 +97,7 @@ fn packages(features: &str) -> BTreeSet<Package> {
 fn tree(options: &[&str]) -> String {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
-    cargo.args(["tree", "--locked", "--offline", "--color", "never", "--package", "rumormill"]);
+    cargo.args(["tree", "--locked", "--color", "never", "--package", "rumormill"]);
     let output = cargo.args(["--prefix", "none"]).args(options).output();
     let output = output.expect("cargo runs, since it runs this test");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

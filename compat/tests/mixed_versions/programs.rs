@@ -111,7 +111,7 @@ fn build(source: &Path, program: &str) -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
     let target = target.expect("invariant: the folder for temporary files is in the build's");
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["build", "--locked", "--offline", "--workspace", "--examples", "--bin", program]);
+    cargo.args(["build", "--locked", "--workspace", "--examples", "--bin", program]);
     // Those that cargo has set for this test would make it run the build scripts of dependencies again.
     let is_set = |name: &str| name.starts_with("CARGO_MANIFEST_") || name.starts_with("CARGO_PKG_");
     for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
