@@ -26,7 +26,8 @@ async fn run(addr: &str) -> Outcome<()> {
     let own = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     let client = Client::connect(registry, [own], ClientConfig::default()).await?;
     let options = SubscribeOptions::default();
-    let mut requests = client.subscribe_group("upper".parse()?, "service", options).await?;
+    let mut requests =
+        client.subscribe_group("upper".parse()?, "service".parse()?, options).await?;
     println!("NATS clients connect to {}", broker.listen(&addr.parse()?).await?);
 
     let respond = async {
