@@ -78,6 +78,8 @@ impl<K: ConfigKind> Checks<'_, K> {
     pub(in crate::config) fn scheme_problem(&self, scheme: &str) -> Option<String> {
         if self.registry.contains(scheme) {
             None
+        } else if scheme == "nats" {
+            Some("nats is no transport; write its options into the address of the broker".into())
         } else {
             // This builds no transport, since there is none.
             self.registry.transport(scheme).err().map(|error| error.for_operators())

@@ -89,6 +89,7 @@ fn a_wrong_place_for_such_an_address_is_named() {
     for (args, wanted) in [
         ([&node[..], &["--listen", addr]].concat(), "write it into broker.listen"),
         ([&node[..], &["--join", addr]].concat(), "write it into broker.listen"),
+        ([&broker[..], &[addr, "--set", "transports.nats.auth=a"]].concat(), "into the address"),
         (vec!["pub", "a", "x", "--broker", addr], "is for NATS clients"),
         (
             [&broker[..], &[addr, "--listen", "tcp://127.0.0.1:4222"]].concat(),
