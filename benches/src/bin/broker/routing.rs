@@ -21,7 +21,10 @@ use crate::{
 };
 
 pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome<()> {
-    for case in CASES {
+    for mut case in CASES {
+        if options.is_quick {
+            case.patterns /= 100;
+        }
         // Each run has its own runtime, so that nothing of the broker is left afterwards.
         let run_once = |addr: &Addr| {
             Builder::new_current_thread().enable_all().build()?.block_on(case.run(addr, options))
