@@ -23,11 +23,12 @@ fn main() -> ExitCode {
     cli::main()
 }
 
-/// Whether the arguments are those of a command that may run as a service.
+/// Whether the arguments are those of a command that may run as a service. One that listens at
+/// `stdio://` was started by a program that waits for it, and asking the service manager may take seconds.
 #[cfg(windows)]
 fn is_service_command() -> bool {
-    std::env::args_os()
-        .any(|argument| ["broker", "node", "serve"].map(Into::into).contains(&argument))
+    let has = |text: &str| std::env::args_os().any(|argument| argument == text);
+    ["broker", "node", "serve"].into_iter().any(has) && !has("stdio://")
 }
 
 /// Raises the soft limit of open file descriptors to the hard one.
