@@ -9,8 +9,9 @@ use crate::support::{
     soon,
 };
 
-/// Returns the first two datagrams of a dialer: without a cookie, and with one.
-async fn hellos(to: &rumormill_transport_api::Addr, version: &str) -> [Vec<u8>; 2] {
+/// Returns the first two datagrams of a dialer: without a cookie, and with one. The cookie is for the
+/// port of the relay, which no other socket gets while that is kept.
+async fn hellos(to: &rumormill_transport_api::Addr, version: &str) -> ([Vec<u8>; 2], Relay) {
     let relay = Relay::to(to).await;
     let (sender, mut sent) = tokio::sync::mpsc::channel(8);
     relay.set(move |direction, datagram| {
@@ -32,7 +33,7 @@ async fn hellos(to: &rumormill_transport_api::Addr, version: &str) -> [Vec<u8>; 
             hello = soon(sent.recv()) => hellos.push(hello.expect("a datagram")),
         }
     }
-    hellos.try_into().expect("two datagrams")
+    (hellos.try_into().expect("two datagrams"), relay)
 }
 
 #[tokio::test]
@@ -41,7 +42,7 @@ async fn nothing_is_kept_for_peers_without_a_cookie_and_no_reply_is_longer() {
     let mut listener = listen(&alice).await;
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     for version in ["1.2", "1.3"] {
-        let [first, second] = hellos(listener.addr(), version).await;
+        let ([first, second], _relay) = hellos(listener.addr(), version).await;
         let before = tasks();
         for _ in 0..500 {
             let peer = UdpSocket::bind("127.0.0.1:0").await.unwrap();
