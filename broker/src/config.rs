@@ -27,8 +27,9 @@ pub struct Limits {
     /// are refused.
     pub max_subscriptions: usize,
     /// Bytes of messages that the broker holds in all; 256 MiB by default. A message counts once,
-    /// however many subscribers wait for it. Messages beyond the limit are refused. Topics that
-    /// clients create, and their subscriptions to patterns, may take a quarter of it in addition.
+    /// however many subscribers wait for it. Messages beyond the limit are refused. In addition,
+    /// topics that clients create may take a quarter of it, and subscriptions to patterns, of groups
+    /// and of NATS clients three quarters.
     pub memory: usize,
     /// How long a client may send nothing, and how long its transport may accept no bytes, before
     /// the conn is cut; 30 s by default, at least 100 ms. Clients send something three times as
@@ -159,9 +160,14 @@ impl Limits {
         self.initial_credit().saturating_add(MAX_HEADER_LEN)
     }
 
-    /// Returns the bytes that topics and subscriptions may take that clients create by naming them.
+    /// Returns the bytes that topics may take that clients create by naming them.
     pub(crate) fn topic_memory(&self) -> usize {
         self.memory / 4
+    }
+
+    /// Returns the bytes that subscriptions to patterns, of groups and of NATS clients may take.
+    pub(crate) fn subscription_memory(&self) -> usize {
+        self.memory - self.topic_memory()
     }
 
     /// Returns the bytes of blocks that a conn may publish to a topic before it gets more credit.

@@ -63,8 +63,9 @@ impl Subscriptions {
         let text =
             group.as_ref().map_or_else(|| pattern.to_string(), |it| format!("{pattern} {it}"));
         let name = SubscriptionName { text: &text, pattern, group: group.as_deref() };
-        let permit = self.inner.topic_memory.try_acquire(SID_LEN + request.sid.len() + text.len());
-        let (permit, sid) = (permit.ok_or(RefusedWhy::Memory)?, Arc::<[u8]>::from(request.sid));
+        let len = SID_LEN + request.sid.len() + text.len();
+        let permit = self.inner.subscription_permit(self.by_sid.len(), len)?;
+        let sid = Arc::<[u8]>::from(request.sid);
         let known = self.by_name.get(&*text).cloned();
         let subscription = known
             .clone()

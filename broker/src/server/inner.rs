@@ -46,8 +46,10 @@ pub(crate) struct BrokerInner {
     addresses: Mutex<BTreeMap<u64, Addr>>,
     pub(crate) conns: ConnTable,
     pub(crate) memory: MemoryLimiter,
-    /// The limit for what clients create by naming it: topics, and subscriptions to patterns.
+    /// The limit for the topics that clients create by naming them.
     pub(crate) topic_memory: MemoryLimiter,
+    /// A limit of their own, so that messages find their topics however many subscriptions there are.
+    pub(crate) subscription_memory: MemoryLimiter,
     pub(crate) timer: Timer,
     pub(crate) counters: BrokerCounters,
     pub(crate) rejections: Rejections,
@@ -79,6 +81,7 @@ impl BrokerInner {
             conns: ConnTable::default(),
             memory,
             topic_memory,
+            subscription_memory: MemoryLimiter::new(config.limits.subscription_memory()),
             timer: Timer::default(),
             counters: BrokerCounters::default(),
             rejections: Rejections::default(),

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     Access, ConnId, Routing, TopicName,
     members::Intake,
+    memory::MemoryPermit,
     wire::{
         BrokerFrame, Deliver, EndReason, LENGTH_PREFIX_LEN, RefusedWhy, Subscribe, Subscribed,
         SubscriptionName,
@@ -40,7 +41,7 @@ impl BrokerInner {
         if max_frame < head_len + LENGTH_PREFIX_LEN + max_message {
             return Err(RefusedWhy::TooLarge);
         }
-        let subscription = self.open_pattern(&name)?;
+        let subscription = self.open_pattern(conn, &name)?;
         let subscribed = Subscribed {
             topic: name.text,
             epoch: self.epoch,
@@ -61,12 +62,13 @@ impl BrokerInner {
         deferred: &mut Deferred,
     ) -> Result<usize, RefusedWhy> {
         self.check_pattern(&name.pattern, conn)?;
-        self.join_pattern(conn, name, self.open_pattern(name)?, &Intake::Sink(sink), deferred)
+        self.join_pattern(conn, name, self.open_pattern(conn, name)?, &Intake::Sink(sink), deferred)
     }
 
     /// Returns the group of this name, or a new subscription that has no topics yet.
     fn open_pattern(
         &self,
+        conn: &ClientConn,
         name: &SubscriptionName<'_>,
     ) -> Result<Arc<PatternSubscription>, RefusedWhy> {
         if let Some(group) = self.patterns.group(name) {
@@ -75,8 +77,21 @@ impl BrokerInner {
         let count = self.count_covered(&name.pattern);
         let levels = name.pattern.levels().count();
         let len = SUBSCRIBER_LEN * (1 + count) + LEVEL_LEN * levels + 4 * name.text.len();
-        let permit = self.topic_memory.try_acquire(len).ok_or(RefusedWhy::Memory)?;
-        Ok(self.patterns.insert(name, permit))
+        Ok(self.patterns.insert(name, self.subscription_permit(conn.subscriptions(), len)?))
+    }
+
+    /// Acquires the memory for another subscription of a conn that has `count`. The last eighth is for
+    /// conns that have few, so that others cannot keep new clients from subscribing.
+    pub(crate) fn subscription_permit(
+        &self,
+        count: usize,
+        len: usize,
+    ) -> Result<MemoryPermit, RefusedWhy> {
+        let memory = &self.subscription_memory;
+        if FEW_SUBSCRIPTIONS <= count && memory.limit() / 8 * 7 < memory.used() + len {
+            return Err(RefusedWhy::Memory);
+        }
+        memory.try_acquire(len).ok_or(RefusedWhy::Memory)
     }
 
     /// Makes a conn a member of a subscription, and adds that to the topics that it covers. Returns
@@ -96,7 +111,7 @@ impl BrokerInner {
                 // The last member of the group has just left.
                 None => {
                     conn.remove_pattern(name.text);
-                    subscription = self.open_pattern(name)?;
+                    subscription = self.open_pattern(conn, name)?;
                 }
             }
         };
@@ -238,5 +253,7 @@ impl BrokerInner {
     }
 }
 
+/// So many subscriptions of a conn may use the last of the memory.
+const FEW_SUBSCRIPTIONS: usize = 8;
 /// What a level of a pattern costs in the index, in bytes.
 const LEVEL_LEN: usize = 256;

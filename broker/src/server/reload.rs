@@ -34,6 +34,7 @@ impl BrokerInner {
         let mut changes = differences(&old, &config)?;
         self.memory.set_limit(config.limits.memory);
         self.topic_memory.set_limit(config.limits.topic_memory());
+        self.subscription_memory.set_limit(config.limits.subscription_memory());
         // From here on, new topics have the new configuration.
         self.set_config(config);
         let (old, mut deferred) = (CurrentConfig::from(old), Deferred::new(self));

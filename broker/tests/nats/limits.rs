@@ -71,7 +71,7 @@ async fn a_million_subscriptions_are_refused_beyond_the_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriptions_count_for_the_memory_by_their_levels() {
-    let (test, addr) = start(any_topic(Limits { memory: 4 << 20, ..Limits::default() }), "").await;
+    let (test, addr) = start(any_topic(Limits { memory: 1 << 20, ..Limits::default() }), "").await;
     let levels = ["a"; 99].join(".");
     let ops: String = (0..100).map(|sid| format!("SUB {sid}.{levels} {sid}\r\n")).collect();
     let mut greedy = RawClient::with(&addr, "").await;
@@ -83,6 +83,21 @@ async fn subscriptions_count_for_the_memory_by_their_levels() {
         RawClient::with(&addr, "").await.exchange(&ops).await.matches(TOO_MANY).count(),
         refused
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscriptions_of_many_conns_leave_memory_for_topics_and_new_clients() {
+    let (_test, addr) = start(any_topic(Limits { memory: 4 << 20, ..Limits::default() }), "").await;
+    let ops: String = (0..1_000).map(|sid| format!("SUB a.{sid} {sid}\r\n")).collect();
+    let (mut greedy, mut refused) = (Vec::new(), 0);
+    for _ in 0..5 {
+        let mut client = RawClient::with(&addr, "").await;
+        refused += client.exchange(&ops).await.matches(TOO_MANY).count();
+        greedy.push(client);
+    }
+    assert!(2_000 < refused, "{refused}");
+    let mut other = RawClient::with(&addr, "SUB b.* 1\r\n").await;
+    assert_eq!(other.exchange(&publish("b.c", "x")).await, "MSG b.c 1 1\r\nx\r\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
