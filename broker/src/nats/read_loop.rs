@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use rumormill_transport_api::excerpt;
 use tokio::{
     task::yield_now,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{
@@ -90,7 +90,10 @@ impl ReadLoop {
             input.consume(consumed);
             // What came before an error is published.
             let flushed = self.publisher.flush();
-            self.publisher.wait().await;
+            // Nothing is read while a topic blocks, so only a write shows that the client has left.
+            while timeout(self.ping_interval, self.publisher.wait()).await.is_err() {
+                self.conn.outbox.push_line("PING\r\n");
+            }
             let pause = flushed.map_err(ClientError::from).and(pause)?;
             self.conn.outbox.room().await;
             if MAX_COST_PER_TURN <= self.publisher.extra_cost + consumed {

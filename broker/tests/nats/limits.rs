@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use rumormill_broker::{CutReason, Limits, TopicConfig};
+use rumormill_broker::{CutReason, Limits, OverflowPolicy, Routing, TopicConfig};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::raw_client::{CONNECT, RawClient, any_topic, config, publish, start};
@@ -117,6 +117,20 @@ async fn a_client_that_answers_no_pings_is_cut() {
     client.send(CONNECT).await;
     assert_eq!(client.rest().await, "PING\r\nPING\r\n-ERR 'Stale Connection'\r\n");
     wait_until(|| test.broker.stats().cut.contains_key(&CutReason::Idle)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_publisher_that_leaves_while_a_queue_blocks_is_removed() {
+    let (routing, policy) = (Routing::Queue, OverflowPolicy::Block);
+    let full = TopicConfig { routing, policy, max_messages: 1, ..TopicConfig::default() };
+    let (test, addr) = start(config([("a", full)]), "?ping_interval=200ms").await;
+    let mut client = RawClient::open(&addr).await;
+    client.send(&format!("{CONNECT}{}", publish("a", "x").repeat(2))).await;
+    let stats = || test.broker.stats().topics.into_values().next().expect("the queue");
+    wait_until(|| stats().parked.messages == 1).await;
+    drop(client);
+    wait_until(|| test.broker.stats().conns == 0).await;
+    assert_eq!((stats().queued.messages, stats().dropped.abandoned), (1, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
