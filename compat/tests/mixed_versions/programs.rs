@@ -1,11 +1,14 @@
 //! The program of the last release and that of this commit, as cargo builds them.
 
 use std::{
+    collections::BTreeSet,
     env, fs,
     path::{Path, PathBuf},
     process::{self, Command, Stdio},
     sync::LazyLock,
 };
+
+use serde_json::Value;
 
 /// The paths of the programs.
 #[derive(Debug)]
@@ -21,6 +24,15 @@ pub(crate) enum Version {
     Last,
     /// That of this commit.
     Current,
+}
+
+/// What cargo has built.
+struct Build {
+    program: PathBuf,
+    /// The files of all crates, the program among them.
+    used: BTreeSet<String>,
+    /// Those of them that this build has written.
+    written: BTreeSet<String>,
 }
 
 impl Programs {
@@ -42,8 +54,8 @@ impl Programs {
             eprintln!("skipped: {missing}");
             return None;
         }
-        let current = build(Path::new(REPOSITORY), "rumormill");
-        Some(Self { last: release(), current })
+        let current = build(cargo(Path::new(REPOSITORY)), "rumormill");
+        Some(Self { last: release(&current), current: current.program })
     }
 
     pub(crate) fn path(&self, version: Version) -> &Path {
@@ -69,16 +81,22 @@ fn has_release() -> bool {
 }
 
 /// Returns the program of the last release, which is built only if no earlier run has done it.
-fn release() -> PathBuf {
+fn release(current: &Build) -> PathBuf {
     let name = format!("rumormill-{}", &RELEASE[..7]);
     let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&name);
     if !program.exists() {
         let source = program.with_extension(process::id().to_string());
         check_out(&source);
         rename_program(&source.join("rumormill/Cargo.toml"), &name);
-        let built = build(&source, &name);
+        // Cargo names files by a crate's version and its path in the workspace, which both commits
+        // may share. A wrapper is part of these names, for the workspace's crates alone.
+        let mut cargo = cargo(&source);
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", "env");
+        let built = build(cargo, &name);
         fs::remove_dir_all(&source).expect("the build's folder is writable");
-        fs::rename(built, &program).expect("the build's folder is writable");
+        let replaced: Vec<_> = built.written.intersection(&current.used).collect();
+        assert!(replaced.is_empty(), "the last release has replaced {replaced:?}");
+        fs::rename(built.program, &program).expect("the build's folder is writable");
     }
     program
 }
@@ -103,15 +121,33 @@ fn rename_program(manifest: &Path, name: &str) {
     fs::write(manifest, renamed).expect("the build's folder is writable");
 }
 
-/// Builds a program of the workspace in `source`, and returns its path.
+/// Builds a program of a workspace.
 ///
 /// It is built beside the workspace of this commit, which has compiled most of the dependencies
 /// already: with the features that `cargo test --workspace` selects, as `--examples` does, too.
-fn build(source: &Path, program: &str) -> PathBuf {
+fn build(mut cargo: Command, program: &str) -> Build {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
     let target = target.expect("invariant: the folder for temporary files is in the build's");
-    let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--locked", "--workspace", "--examples", "--bin", program]);
+    cargo.arg("--message-format=json-render-diagnostics").arg("--target-dir").arg(target);
+    let messages = run(&mut cargo);
+    let (mut used, mut written) = (BTreeSet::new(), BTreeSet::new());
+    for line in messages.lines() {
+        let message: Value = serde_json::from_str(line).expect("cargo prints JSON");
+        for file in message["filenames"].as_array().into_iter().flatten().filter_map(Value::as_str)
+        {
+            used.insert(file.to_owned());
+            if message["fresh"] != true {
+                written.insert(file.to_owned());
+            }
+        }
+    }
+    assert!(!used.is_empty(), "cargo has named no file: {messages}");
+    Build { program: target.join("debug").join(program), used, written }
+}
+
+fn cargo(source: &Path) -> Command {
+    let mut cargo = Command::new(env!("CARGO"));
     // Those that cargo has set for this test would make it run the build scripts of dependencies again.
     let is_set = |name: &str| name.starts_with("CARGO_MANIFEST_") || name.starts_with("CARGO_PKG_");
     for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
@@ -119,8 +155,8 @@ fn build(source: &Path, program: &str) -> PathBuf {
             cargo.env_remove(name);
         }
     }
-    run(cargo.arg("--target-dir").arg(target).current_dir(source));
-    target.join("debug").join(program)
+    cargo.current_dir(source);
+    cargo
 }
 
 fn git(arguments: &[&str]) -> Command {
@@ -129,9 +165,11 @@ fn git(arguments: &[&str]) -> Command {
     git
 }
 
-fn run(command: &mut Command) {
+/// Runs a command that has to succeed, and returns its output.
+fn run(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output().expect("cargo and git run");
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// The commit of the last release.
