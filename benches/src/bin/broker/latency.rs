@@ -13,7 +13,7 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
     let mut samples = Vec::new();
     for _ in 0..options.rounds {
         for &rival in &options.rivals {
-            if let Some(server) = servers.addr(rival, WORKLOAD.subscribers) {
+            if let Some(server) = servers.addr(rival, WORKLOAD) {
                 let latencies =
                     load::latencies(WORKLOAD, &server, options.span, RATE, load::WARM_UP)?;
                 samples.push((rival, latencies.permille(500), latencies.permille(990)));
@@ -41,6 +41,6 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
     Ok(())
 }
 
-const WORKLOAD: Workload = Workload { size: 1 << 10, subscribers: Subscribers::Fanout(1) };
+const WORKLOAD: Workload = Workload::plain(1 << 10, Subscribers::Fanout(1));
 /// Messages per second.
 const RATE: u32 = 10_000;

@@ -216,7 +216,7 @@ async fn subscribe(
         let progress = progress.clone();
         match &server {
             ServerAddr::Nats { addr, .. } => {
-                let subscriber = nats::Subscriber::connect(*addr, subscribers).await?;
+                let subscriber = nats::Subscriber::connect(*addr, progress.workload).await?;
                 tasks.spawn(async move {
                     let mut consumer = Consumer::new(&progress, number, is_timed);
                     tokio::select! {

@@ -1,6 +1,6 @@
 //! A minimal NATS client, as fast as possible.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, ops::Range};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -11,10 +11,10 @@ use crate::{
     Outcome,
     progress::{Consumer, put_head},
     serve::FANOUT,
-    workload::{Subscribers, Workload},
+    workload::{Envelope, Subscribers, Workload},
 };
 
-/// Publishes prepared chunks of messages, in which only the head of each payload changes.
+/// Publishes prepared chunks of messages, in which only numbers change.
 pub(crate) struct Publisher {
     stream: TcpStream,
     chunk: Box<[u8]>,
@@ -22,19 +22,32 @@ pub(crate) struct Publisher {
     before: usize,
     whole: usize,
     size: usize,
+    /// Where a subject has the last digits of the message's number.
+    digits: Range<usize>,
 }
 
 impl Publisher {
     pub(crate) async fn connect(server: SocketAddr, workload: Workload) -> Outcome<Self> {
         let stream = connect(server).await?;
-        let before = format!("PUB {FANOUT} {}\r\n", workload.size);
+        let size = workload.size;
+        let before = match workload.envelope {
+            Envelope::Plain => format!("PUB {FANOUT} {size}\r\n"),
+            Envelope::Headers => {
+                format!("HPUB {FANOUT} {} {}\r\n{HEADERS}", HEADERS.len(), HEADERS.len() + size)
+            }
+            Envelope::Request => format!("PUB {FANOUT} {INBOX}.######## {size}\r\n"),
+            Envelope::Reply => format!("PUB {INBOX}.######## {size}\r\n"),
+            Envelope::Subjects => format!("PUB orders.eu.### {size}\r\n"),
+        };
+        let digits = before.find('#').unwrap_or(0)..before.rfind('#').map_or(0, |last| last + 1);
         let message = [before.as_bytes(), &vec![b'.'; workload.size], b"\r\n"].concat();
         Ok(Self {
             stream,
             chunk: message.repeat(workload.chunk() as usize).into(),
             before: before.len(),
             whole: message.len(),
-            size: workload.size,
+            size,
+            digits,
         })
     }
 
@@ -42,6 +55,10 @@ impl Publisher {
     pub(crate) async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome<()> {
         let messages = &mut self.chunk[..count as usize * self.whole];
         for (message, seq) in messages.chunks_exact_mut(self.whole).zip(first..) {
+            let mut number = seq;
+            for digit in message[self.digits.clone()].iter_mut().rev() {
+                (*digit, number) = (b'0' + (number % 10) as u8, number / 10);
+            }
             put_head(&mut message[self.before..][..self.size], seq, due);
         }
         Ok(self.stream.write_all(messages).await?)
@@ -63,13 +80,18 @@ pub(crate) struct Subscriber {
 }
 
 impl Subscriber {
-    pub(crate) async fn connect(server: SocketAddr, subscribers: Subscribers) -> Outcome<Self> {
+    pub(crate) async fn connect(server: SocketAddr, workload: Workload) -> Outcome<Self> {
         let mut stream = connect(server).await?;
-        let group = match subscribers {
+        let subject = match workload.envelope {
+            Envelope::Plain | Envelope::Headers | Envelope::Request => FANOUT.into(),
+            Envelope::Reply => format!("{INBOX}.*"),
+            Envelope::Subjects => "orders.>".into(),
+        };
+        let group = match workload.subscribers {
             Subscribers::Fanout(_) => "",
             Subscribers::Queue(_) => " takers",
         };
-        stream.write_all(format!("SUB {FANOUT}{group} 1\r\n").as_bytes()).await?;
+        stream.write_all(format!("SUB {subject}{group} 1\r\n").as_bytes()).await?;
         await_pong(&mut stream).await?;
         Ok(Self { stream, buffer: vec![0; BUFFER].into(), begin: 0, end: 0 })
     }
@@ -99,12 +121,14 @@ impl Subscriber {
             self.stream.write_all(b"PONG\r\n").await?;
             return Ok(Some(line + 1));
         }
-        if !head.starts_with(b"MSG ") {
-            return Err(format!("the server said {}", head.escape_ascii()).into());
-        }
+        let headers_len = match head {
+            [b'M', b'S', b'G', b' ', ..] => 0,
+            [b'H', b'M', b'S', b'G', b' ', ..] => HEADERS.len(),
+            _ => return Err(format!("the server said {}", head.escape_ascii()).into()),
+        };
         let size = trailing_number(head);
         let Some(payload) = payload.get(..size + 2) else { return Ok(None) };
-        consumer.record(&payload[..size]);
+        consumer.record(payload.get(headers_len..size).unwrap_or_default());
         Ok(Some(line + 1 + size + 2))
     }
 }
@@ -113,7 +137,7 @@ impl Subscriber {
 async fn connect(server: SocketAddr) -> Outcome<TcpStream> {
     let mut stream = TcpStream::connect(server).await?;
     stream.set_nodelay(true)?;
-    let options = r#"CONNECT {"verbose":false,"pedantic":false,"name":"benches","lang":"rust","version":"0","protocol":1}"#;
+    let options = r#"CONNECT {"verbose":false,"pedantic":false,"headers":true,"name":"benches","lang":"rust","version":"0","protocol":1}"#;
     stream.write_all(format!("{options}\r\n").as_bytes()).await?;
     await_pong(&mut stream).await?;
     Ok(stream)
@@ -142,5 +166,8 @@ fn trailing_number(head: &[u8]) -> usize {
     digits.iter().fold(0, |number, digit| 10 * number + usize::from(digit.wrapping_sub(b'0')))
 }
 
+const HEADERS: &str = "NATS/1.0\r\nTrace-Id: 4bf92f3577b34da6\r\n\r\n";
+/// As clients name the subjects for the replies to their requests.
+const INBOX: &str = "_INBOX.Xk3vQ9rT1mWz7LcYp0aBdE";
 /// The length of a subscriber's buffer.
 const BUFFER: usize = 256 << 10;

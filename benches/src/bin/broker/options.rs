@@ -72,7 +72,9 @@ impl Options {
     fn hurry(&mut self) {
         (self.is_quick, self.rounds, self.span) = (true, 1, Duration::from_millis(100));
         self.workloads.retain(|workload| {
-            workload.size == 1 << 10 && workload.subscribers != Subscribers::Fanout(8)
+            let is_kept =
+                workload.size == 1 << 10 && workload.subscribers != Subscribers::Fanout(8);
+            is_kept || !workload.is_plain()
         });
     }
 

@@ -34,8 +34,8 @@ async fn serve(addrs: &[String]) -> Outcome<Broker> {
     Ok(broker)
 }
 
-/// Returns the default configuration with more conns, a large topic for each kind of routing, and a
-/// small topic for each overflow policy.
+/// Returns the default configuration with more conns, a large topic for each kind of routing, a
+/// small topic for each overflow policy, and any other topic.
 fn config() -> Outcome<Config> {
     let limits = Limits { max_conns: 100_000, ..Limits::default() };
     let mut config = Config { limits, ..Config::default() };
@@ -59,6 +59,7 @@ fn config() -> Outcome<Config> {
         };
         config.topics.insert(name.parse()?, small);
     }
+    config.topics.insert(">".parse()?, TopicConfig::default());
     Ok(config)
 }
 

@@ -11,7 +11,7 @@ use crate::{
     process::{BareServer, NatsServer, RumormillServer},
     serve::{FANOUT, QUEUE},
     usage::Usage,
-    workload::{Rival, Subscribers},
+    workload::{Rival, Subscribers, Workload},
 };
 
 /// The servers. All run at the same time; an idle one uses no CPU time.
@@ -61,9 +61,13 @@ impl Servers {
         })
     }
 
-    /// Returns the address of `rival` for these subscribers; `None` if it is not installed or
-    /// cannot serve them.
-    pub(crate) fn addr(&self, rival: Rival, subscribers: Subscribers) -> Option<ServerAddr> {
+    /// Returns the address of `rival` for a workload; `None` if it is not installed or cannot serve
+    /// it.
+    pub(crate) fn addr(&self, rival: Rival, workload: Workload) -> Option<ServerAddr> {
+        if !workload.is_plain() && !matches!(rival, Rival::Nats | Rival::OursNats) {
+            return None;
+        }
+        let subscribers = workload.subscribers;
         let topic = match subscribers {
             Subscribers::Fanout(_) => FANOUT,
             Subscribers::Queue(_) => QUEUE,

@@ -26,7 +26,7 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
         let rounds = Rounds::of(workload, servers, options)?;
         if options.is_json {
             print_line(&rounds.json())?
-        } else {
+        } else if workload.is_plain() {
             print_line(&rounds.line())?
         }
         all.push(rounds);
@@ -53,10 +53,10 @@ fn print_table(head: &str, lines: impl Iterator<Item = String>) -> Outcome<()> {
     lines.try_for_each(|line| print_line(&line))
 }
 
-/// Prints the mean and the minimum of all ratios of a rival to nats-server.
+/// Prints the mean and the minimum of the ratios of a rival to nats-server, for plain messages.
 fn print_mean(all: &[Rounds], rival: Rival, options: &Options) -> Outcome<()> {
-    let ratios: Vec<f64> =
-        all.iter().filter_map(|rounds| rounds.ratio(rival, Rival::Nats)).collect();
+    let plain = all.iter().filter(|rounds| rounds.workload.is_plain());
+    let ratios: Vec<f64> = plain.filter_map(|rounds| rounds.ratio(rival, Rival::Nats)).collect();
     let (name, mean) = (rival.name(), geometric_mean(&ratios));
     let least = ratios.iter().copied().reduce(f64::min);
     if options.is_json {
@@ -76,7 +76,7 @@ impl Rounds {
         let mut samples = Vec::new();
         for _ in 0..options.rounds {
             for &rival in &options.rivals {
-                if let Some(server) = servers.addr(rival, workload.subscribers) {
+                if let Some(server) = servers.addr(rival, workload) {
                     let throughput = load::throughput(workload, &server, options.span)
                         .map_err(|error| format!("{workload} through {}: {error}", rival.name()))?;
                     samples.push((rival, throughput));

@@ -117,7 +117,7 @@ impl Stopped {
 }
 
 /// The other subscribers.
-const WORKLOAD: Workload = Workload { size: 1 << 10, subscribers: Subscribers::Fanout(99) };
+const WORKLOAD: Workload = Workload::plain(1 << 10, Subscribers::Fanout(99));
 /// Messages per second.
 const RATE: u32 = 400;
 /// The bytes that may be in flight to the stopped subscriber before messages wait at the broker.

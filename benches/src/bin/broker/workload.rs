@@ -1,4 +1,4 @@
-//! The workloads: the length of a message, and its subscribers.
+//! The workloads: the length of a message, its subject, and its subscribers.
 
 use std::fmt;
 
@@ -8,6 +8,22 @@ pub(crate) struct Workload {
     /// The length of a message in bytes.
     pub(crate) size: usize,
     pub(crate) subscribers: Subscribers,
+    pub(crate) envelope: Envelope,
+}
+
+/// What a message has beside its payload. All but the first are measured with NATS clients only.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Envelope {
+    /// The same subject as all others.
+    Plain,
+    /// The same subject, and a header.
+    Headers,
+    /// The same subject, and a new one for replies.
+    Request,
+    /// A new subject.
+    Reply,
+    /// The next of 1,000 subjects.
+    Subjects,
 }
 
 /// The subscribers that receive a message.
@@ -42,11 +58,19 @@ pub(crate) enum Rival {
 
 impl Workload {
     pub(crate) fn all() -> Vec<Self> {
-        let sizes = [64, 1 << 10, 16 << 10];
-        sizes
-            .iter()
-            .flat_map(|&size| Subscribers::ALL.map(|subscribers| Self { size, subscribers }))
-            .collect()
+        let of_size = |size| Subscribers::ALL.map(|subscribers| Self::plain(size, subscribers));
+        let envelopes = [Envelope::Headers, Envelope::Request, Envelope::Reply, Envelope::Subjects];
+        let others =
+            envelopes.map(|envelope| Self { envelope, ..Self::plain(64, Subscribers::Fanout(1)) });
+        [64, 1 << 10, 16 << 10].into_iter().flat_map(of_size).chain(others).collect()
+    }
+
+    pub(crate) const fn plain(size: usize, subscribers: Subscribers) -> Self {
+        Self { size, subscribers, envelope: Envelope::Plain }
+    }
+
+    pub(crate) fn is_plain(self) -> bool {
+        self.envelope == Envelope::Plain
     }
 
     /// Returns the number of messages that are published at once, which is 64 KiB.
@@ -77,9 +101,13 @@ impl fmt::Display for Workload {
             size if size.is_multiple_of(1 << 10) => write!(f, "{}KiB/", size >> 10)?,
             size => write!(f, "{size}B/")?,
         }
-        match self.subscribers {
-            Subscribers::Fanout(count) => write!(f, "1-to-{count}"),
-            Subscribers::Queue(count) => write!(f, "queue-of-{count}"),
+        match (self.envelope, self.subscribers) {
+            (Envelope::Plain, Subscribers::Fanout(count)) => write!(f, "1-to-{count}"),
+            (Envelope::Plain, Subscribers::Queue(count)) => write!(f, "queue-of-{count}"),
+            (Envelope::Headers, _) => f.write_str("headers"),
+            (Envelope::Request, _) => f.write_str("requests"),
+            (Envelope::Reply, _) => f.write_str("replies"),
+            (Envelope::Subjects, _) => f.write_str("1000-subjects"),
         }
     }
 }
