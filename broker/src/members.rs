@@ -91,6 +91,10 @@ impl<T: Clone + PartialEq, S: Clone + Waiting> Members<T, S> {
         self.members.iter().any(Member::is_sink)
     }
 
+    pub(crate) fn has_window(&self) -> bool {
+        self.first_with_window().is_some()
+    }
+
     /// Adds a member. Returns the topics that have waited for one with room.
     pub(crate) fn join(&mut self, conn: ConnId, intake: Intake<S>) -> Vec<T> {
         self.members.push(Member { conn, intake, sent: 0, acked: 0, in_flight: VecDeque::new() });

@@ -376,8 +376,22 @@ impl Topic {
         max: u64,
         out: &mut Vec<Output>,
     ) -> Option<TakenBlock> {
+        let taken = self.skip_block(now, conn, max, out)?;
+        self.context.stats.delivered.add(taken.count, taken.payload());
+        self.context.stats.confirmed += u64::from(taken.count);
+        Some(taken)
+    }
+
+    /// Does the same for messages that the subscriber is not to get. They do not count.
+    pub(crate) fn skip_block(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        max: u64,
+        out: &mut Vec<Output>,
+    ) -> Option<TakenBlock> {
         let Router::Fanout(fanout) = &mut self.router else { return None };
-        let taken = fanout.take_block(&mut self.context, conn, max);
+        let taken = fanout.take_block(&self.context, conn, max);
         self.admit_parked_if_room(now, out);
         taken
     }

@@ -241,6 +241,7 @@ def main() -> None:
     run(port, SEVERAL_SIDS, sort=True)
     for check in (endless_control_line, max_payload, fragments, mixed_headers_support, intended_differences):
         check(port)
+    group_on_two_patterns(port)
     port = control.start("token")
     show_info(port, "INFO with a token")
     run(port, TOKEN)
@@ -336,6 +337,9 @@ def mixed_headers_support(port: int) -> None:
 def intended_differences(port: int) -> None:
     with case(port, "PUB to wildcards and empty levels, with a subscriber") as conn:
         conn.exchange(QUIET + b"SUB a.> 1\r\nPUB a.* 1\r\nx\r\nPUB a.> 1\r\nx\r\nPUB a..b 1\r\nx\r\n")
+
+
+def group_on_two_patterns(port: int) -> None:
     with case(port, "queue groups of one name on two patterns") as conn:
         data = QUIET + b"SUB a.b q 1\r\nSUB a.* q 2\r\nPUB a.b 1\r\nx\r\n" + PING
         conn.show_sent(data)

@@ -1,10 +1,13 @@
 //! Work that is done after the locks of topics are released.
 
+mod serve;
+
 use std::{mem, sync::Arc};
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use self::serve::LockedTopic;
 use super::{
     BrokerInner,
     close_reason::CloseReason,
@@ -14,12 +17,10 @@ use super::{
     pattern_subscription::PatternSubscription,
     ready_topic::ReadyTopic,
     shared_topic::{SharedTopic, TopicState},
-    sink::{Pushed, Sink},
 };
 use crate::{
     ConnId, TopicName,
-    members::{Assigned, Intake},
-    topic::{NextBlock, Output},
+    topic::Output,
     wire::{Block, BrokerFrame},
 };
 
@@ -68,13 +69,7 @@ impl Deferred {
         let result = work(&mut state, now, &mut self.outputs);
         while !self.outputs.is_empty() {
             self.dispatch(topic);
-            while let Some(subscription) = self.ready.pop() {
-                let member = self.serve(&subscription, topic, &mut state, now);
-                if let Some(conn) = member.and_then(|id| self.inner.conns.get(id)) {
-                    let writer = conn.outbox.ready(ReadyTopic::new(topic, Some(&subscription)));
-                    self.wake_later(&conn, writer);
-                }
-            }
+            self.serve_ready(&mut LockedTopic { shared: topic, state: &mut state, now });
         }
         self.inner.after_topic_change(topic, &mut state);
         topic.notify_waiters();
@@ -144,44 +139,6 @@ impl Deferred {
         self.with(topic, |_, _, out| out.push(Output::Ready(subscription.id)));
     }
 
-    /// Gives the messages of a locked topic to the sinks of a subscription. Returns the member whose
-    /// write loop has to take the rest.
-    fn serve(
-        &mut self,
-        subscription: &PatternSubscription,
-        topic: &Arc<SharedTopic>,
-        state: &mut TopicState,
-        now: Instant,
-    ) -> Option<ConnId> {
-        let (id, mut members) = (subscription.id, subscription.members());
-        if !members.has_sink() && !topic.name.is_long() {
-            let Assigned::Member(conn, _) = members.assign(topic, |_| true) else { return None };
-            return Some(conn);
-        }
-        loop {
-            let NextBlock { publisher, count } = state.topic.peek(id, &mut self.outputs)?;
-            let wants = |intake: &Intake<Arc<dyn Sink>>| match intake {
-                Intake::Window(_) => !topic.name.is_long(),
-                Intake::Sink(sink) => 0 < sink.wanted(publisher),
-            };
-            match members.assign(topic, wants) {
-                Assigned::Member(conn, Intake::Sink(sink)) => {
-                    let max = share(count, members.len()).min(sink.wanted(publisher));
-                    let block = state.topic.take_block(now, id, max, &mut self.outputs)?;
-                    let Pushed { must_wake, must_wait } = sink.push(&topic.name, block);
-                    self.woken.extend(must_wake.then_some(conn));
-                    self.congested.extend(must_wait.then_some(conn));
-                }
-                Assigned::Member(conn, Intake::Window(_)) => return Some(conn),
-                Assigned::Waiting => return None,
-                Assigned::Unwanted => {
-                    state.topic.take_block(now, id, count, &mut self.outputs)?;
-                    self.unwanted += 1;
-                }
-            }
-        }
-    }
-
     /// Puts the outputs of a topic into the conns' outboxes. The caller holds the topic's lock.
     fn dispatch(&mut self, topic: &Arc<SharedTopic>) {
         let Self { inner, outputs, sleeping, dead_letters, ready, .. } = self;
@@ -225,11 +182,6 @@ impl Drop for Deferred {
     fn drop(&mut self) {
         self.run();
     }
-}
-
-/// Returns how many of `count` messages one of the members gets at once: so few that each gets some.
-fn share(count: u64, members: usize) -> u64 {
-    if members == 1 { count } else { (count / (4 * members as u64)).max(1) }
 }
 
 /// Puts an output of a topic for a subscription to a pattern into the outbox of a member. Adds the

@@ -23,6 +23,7 @@ pub(crate) struct PatternSubscription {
     pub(crate) pattern: TopicName,
     /// As clients name the subscription.
     pub(crate) name: Box<str>,
+    pub(crate) group: Option<Box<str>>,
     /// What comes before the frames of topics.
     pub(crate) head: Bytes,
     members: Mutex<Members<Arc<SharedTopic>, Arc<dyn Sink>>>,
@@ -84,6 +85,7 @@ impl PatternSubscriptions {
             id: ConnId::of_subscription(subscriptions.serial),
             pattern: name.pattern.clone(),
             name: name.text.into(),
+            group: name.group.map(Box::from),
             head: Matched::head(name.text),
             members: Mutex::new(Members::new()),
             added: Once::new(),

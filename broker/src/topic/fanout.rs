@@ -359,13 +359,12 @@ impl Fanout {
     /// Takes up to `max` of the messages that [`peek`](Self::peek) has returned.
     pub(super) fn take_block(
         &mut self,
-        context: &mut TopicContext,
+        context: &TopicContext,
         conn: ConnId,
         max: u64,
     ) -> Option<TakenBlock> {
         let index = self.subscribers.find(conn)?;
-        let taken =
-            fetch::take_block(&mut self.log, context, self.subscribers.get_mut(index)?, max);
+        let taken = fetch::take_block(&mut self.log, self.subscribers.get_mut(index)?, max);
         self.log.prune();
         self.unmark_full_if_room(context, index);
         taken

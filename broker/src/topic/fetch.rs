@@ -10,12 +10,14 @@ use super::{
     log::Log,
     subscriber::{NextItem, Subscriber},
 };
-use crate::wire::{Annotation, Deliver, GapReason};
+use crate::wire::{Annotation, Deliver, GapReason, LENGTH_PREFIX_LEN};
 
 /// The next messages for a subscriber, which were published together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NextBlock {
     pub(crate) publisher: ConnId,
+    /// The number of the first one.
+    pub(crate) first: u64,
     pub(crate) count: u64,
 }
 
@@ -35,6 +37,11 @@ impl TakenBlock {
     pub(crate) fn numbers(&self) -> (u64, u64) {
         (self.first, self.first + u64::from(self.count) - 1)
     }
+
+    /// Returns the bytes of the messages without their length prefixes.
+    pub(crate) fn payload(&self) -> usize {
+        self.bytes.len() - LENGTH_PREFIX_LEN * self.count as usize
+    }
 }
 
 /// Returns the next messages for a subscriber, after it has sent the gaps before them.
@@ -53,17 +60,16 @@ pub(super) fn peek(
                 subscriber.skip_gap();
             }
             NextItem::Messages { index, end } => {
-                let publisher = log.entry(index)?.publisher;
-                return Some(NextBlock { publisher, count: end - subscriber.at().seq });
+                let (publisher, first) = (log.entry(index)?.publisher, subscriber.at().seq);
+                return Some(NextBlock { publisher, first, count: end - first });
             }
         }
     }
 }
 
-/// Takes up to `max` of the next messages for a subscriber, at least one. They count as acked.
+/// Takes up to `max` of the next messages for a subscriber, at least one. They need no ack.
 pub(super) fn take_block(
     log: &mut Log,
-    context: &mut TopicContext,
     subscriber: &mut Subscriber,
     max: u64,
 ) -> Option<TakenBlock> {
@@ -72,8 +78,6 @@ pub(super) fn take_block(
     let to = entry.after(from, (end - from.seq).min(max.max(1)), u64::MAX);
     let bytes = entry.frame.slice(entry.offset(from)..entry.offset(to));
     let (count, annotation) = ((to.seq - from.seq) as u32, entry.annotation.clone());
-    context.stats.delivered.add(count, (to.bytes - from.bytes) as usize);
-    context.stats.confirmed += u64::from(count);
     subscriber.in_flight.on_handed_over(to.seq - 1);
     subscriber.advance(log, index, to, end);
     Some(TakenBlock { first: from.seq, count, bytes, annotation })

@@ -1,9 +1,10 @@
 //! NATS clients and our own ones get each other's messages.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_broker::{
-    Limits, Message, RequestError, Routing, SubscribeOptions, SubscriptionEvent, TopicConfig,
+    Limits, Message, OverflowPolicy, RequestError, Routing, SubscribeOptions, SubscriptionEvent,
+    TopicConfig,
 };
 
 use super::raw_client::{RawClient, any_topic, config, publish, start};
@@ -74,6 +75,45 @@ async fn a_group_has_members_of_both_protocols() {
         counts[member] += 1;
     }
     assert!(counts.iter().all(|count| MESSAGES / 10 < *count), "{counts:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_of_one_name_on_different_patterns_share_their_messages() {
+    const MESSAGES: usize = 2_000;
+    // With `block`, taking a message admits further ones.
+    let small =
+        TopicConfig { policy: OverflowPolicy::Block, max_messages: 7, ..TopicConfig::default() };
+    for topic in [TopicConfig::default(), small] {
+        let (test, addr) = start(config([("a.b", topic), (">", TopicConfig::default())]), "").await;
+        let subs = "SUB a.b q 1\r\nSUB a.* other 2\r\nSUB a.* q 3\r\nSUB > 4\r\nSUB a.> q 5\r\nUNSUB 5 3\r\n";
+        let mut nats = RawClient::with(&addr, subs).await;
+        let messages: String = (0..MESSAGES).map(|it| publish("a.b", &it.to_string())).collect();
+        nats.send(&messages).await;
+        let mut by_sid = BTreeMap::<_, Vec<usize>>::new();
+        for _ in 0..3 * MESSAGES {
+            let (_, sid, number) = nats.message().await;
+            by_sid.entry(sid).or_default().push(number.parse().expect("a number"));
+        }
+        assert_eq!(nats.exchange("").await, "");
+        let mut shared = [&*by_sid["1"], &by_sid["3"], &by_sid["5"]].concat();
+        shared.sort_unstable();
+        let all: Vec<_> = (0..MESSAGES).collect();
+        assert!(shared == all && by_sid["2"] == all && by_sid["4"] == all);
+        assert_eq!(by_sid["5"].len(), 3);
+        assert_eq!(
+            test.broker.stats().topics[&name("a.b")].delivered.messages,
+            3 * MESSAGES as u64
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_is_not_echoed_is_not_counted_as_delivered() {
+    let (test, addr) = start(config([("a", TopicConfig::default())]), "").await;
+    let ops = format!("CONNECT {{\"echo\":false}}\r\nSUB a 1\r\n{}", publish("a", "x"));
+    let _nats = RawClient::with(&addr, &ops).await;
+    let stats = &test.broker.stats().topics[&name("a")];
+    assert_eq!((stats.published.messages, stats.delivered.messages, stats.confirmed), (1, 0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
