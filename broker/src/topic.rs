@@ -396,6 +396,11 @@ impl Topic {
         taken
     }
 
+    /// Counts messages that were taken for a subscriber that has left before it got them.
+    pub(crate) fn count_dropped(&mut self, messages: u64) {
+        self.context.stats.dropped.ended += messages;
+    }
+
     /// Returns the number of subscribers. A subscription to a pattern or of a group counts once.
     pub(crate) fn subscribers(&self) -> usize {
         self.router.subscribers()

@@ -1,15 +1,20 @@
 //! What the read loop and the write loop of a NATS client share.
 
 use std::{
+    collections::VecDeque,
     fmt::Display,
+    iter,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use super::{
-    connect::ClientOptions, outbox::Outbox, server::Server, subscription::Ack,
+    connect::ClientOptions,
+    outbox::{Item, Messages, Outbox},
+    server::Server,
+    subscription::Ack,
     subscriptions::Subscriptions,
 };
-use crate::server::ClientConn;
+use crate::{Routing, server::ClientConn};
 
 /// What the read loop and the write loop of a NATS client share.
 pub(super) struct NatsConn {
@@ -55,11 +60,30 @@ impl NatsConn {
         let error = format!("-ERR 'Permissions Violation for {operation} to \"{subject}\"'\r\n");
         self.outbox.push_line(error);
     }
+
+    /// Counts the messages that will not be written, those in the outbox too. Reports them if the
+    /// broker stops. Queues take their own messages back.
+    pub(super) fn drop_unwritten(&self, taken: impl Iterator<Item = Item<Ack>>) {
+        let (inner, mut later) = (&self.server.inner, VecDeque::new());
+        self.outbox.take(&mut later);
+        let is_of_fanout = |it: &Messages<Ack>| {
+            it.block.first != 0 && it.ack.as_ref().is_none_or(|ack| ack.routing == Routing::Fanout)
+        };
+        let messages = taken.chain(later).filter_map(|item| match item {
+            Item::Messages(it) if is_of_fanout(&it) => Some((it.subject, it.block.numbers())),
+            _ => None,
+        });
+        let messages: Vec<_> = messages.collect();
+        messages.iter().for_each(|(name, (from, to))| inner.count_dropped(name, to + 1 - from));
+        if inner.is_stopping() {
+            inner.report_unwritten(&self.client, messages.into_iter());
+        }
+    }
 }
 
 impl Drop for NatsConn {
     fn drop(&mut self) {
         // Items and subscriptions refer to each other.
-        self.outbox.take(&mut Default::default());
+        self.drop_unwritten(iter::empty());
     }
 }

@@ -79,7 +79,7 @@ impl<A> Outbox<A> {
         }
     }
 
-    /// Appends messages, unless the client is too slow: then its conn is cut.
+    /// Appends messages. If too much waits already, the conn is cut.
     pub(super) fn push_messages(
         &self,
         subject: &TopicName,
@@ -88,10 +88,9 @@ impl<A> Outbox<A> {
         ack: Option<A>,
     ) -> Pushed {
         let backlog = &self.conn.backlog;
-        if self.has_overflowed.load(SeqCst) || backlog.is_excessive(&self.memory) {
+        if backlog.is_excessive(&self.memory) {
             self.has_overflowed.store(true, SeqCst);
             self.overflow.notify_one();
-            return Pushed::default();
         }
         let (subject, sid, _permit) = (subject.clone(), sid.clone(), self.memory.acquire_copy(0));
         let annotation = block.annotation.as_ref().map_or(0, |it| it.stored_len());
@@ -101,6 +100,11 @@ impl<A> Outbox<A> {
         let mut items = self.items();
         items.push_back(Item::Messages(messages));
         Pushed { must_wake: items.len() == 1, must_wait: backlog.max_wait(&self.memory).is_some() }
+    }
+
+    /// Returns whether the conn is about to be cut, and takes no further messages.
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.has_overflowed.load(SeqCst)
     }
 
     /// Exchanges all items for an empty queue.
@@ -138,7 +142,7 @@ impl<A> Outbox<A> {
         }
     }
 
-    /// Waits until messages were dropped because the client is too slow. Cancel-safe.
+    /// Waits until the client is too slow. Cancel-safe.
     pub(super) async fn overflowed(&self) {
         self.overflow.notified().await;
     }

@@ -134,7 +134,7 @@ impl Sink for Subscription {
     }
 
     fn wanted(&self, publisher: ConnId) -> u64 {
-        if self.excluded == Some(publisher) {
+        if self.excluded == Some(publisher) || self.outbox.has_overflowed() {
             return 0;
         }
         let state = self.state();

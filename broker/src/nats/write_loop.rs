@@ -207,22 +207,9 @@ impl WriteLoop {
 }
 
 impl Drop for WriteLoop {
-    /// Reports what is not written, if the broker stops. Queues report their own messages.
     fn drop(&mut self) {
-        let (inner, mut later) = (&self.conn.server.inner, VecDeque::new());
-        if !inner.is_stopping() {
-            return;
-        }
-        self.conn.outbox.take(&mut later);
-        let queued = self.items.drain(..).chain(later).filter_map(|item| match item {
-            Item::Messages(messages) => Some(messages),
-            Item::Line(..) => None,
-        });
-        let is_of_fanout = |it: &Messages<Ack>| {
-            it.block.first != 0 && it.ack.as_ref().is_none_or(|ack| ack.routing == Routing::Fanout)
-        };
-        let all = self.encoded.drain(..).chain(queued).filter(is_of_fanout);
-        inner.report_unwritten(&self.conn.client, all.map(|it| (it.subject, it.block.numbers())));
+        let encoded = self.encoded.drain(..).map(Item::Messages);
+        self.conn.drop_unwritten(encoded.chain(self.items.drain(..)));
     }
 }
 

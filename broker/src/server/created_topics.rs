@@ -9,7 +9,8 @@ use super::{
     topic_table::Topics,
 };
 use crate::{
-    TopicConfig, TopicName, TopicStats, memory::MemoryPermit, topic::Topic, wire::RefusedWhy,
+    Dropped, TopicConfig, TopicName, TopicStats, memory::MemoryPermit, topic::Topic,
+    wire::RefusedWhy,
 };
 
 impl BrokerInner {
@@ -73,6 +74,20 @@ impl BrokerInner {
             }
         }
         sums
+    }
+
+    /// Counts messages that waited in the sink of a conn that has ended. Their topic may be gone.
+    pub(crate) fn count_dropped(&self, name: &TopicName, messages: u64) {
+        if let Some(topic) = self.topics.get(name.as_str()) {
+            let mut state = topic.lock();
+            if topic.is_live() {
+                return state.topic.count_dropped(messages);
+            }
+        }
+        if let Some((entry, _)) = self.current_config().entry(name).filter(|it| it.0.is_pattern()) {
+            let dropped = Dropped { ended: messages, ..Dropped::default() };
+            self.counters.topic_removed(entry, &TopicStats { dropped, ..TopicStats::default() });
+        }
     }
 
     /// Acquires the memory for a topic. Removes unused topics if there may be many of them.

@@ -2,11 +2,14 @@
 
 use std::fmt::Write;
 
-use rumormill_broker::{CutReason, Limits, OverflowPolicy, Routing, TopicConfig};
+use rumormill_broker::{CutReason, Limits, OverflowPolicy, Routing, TopicConfig, TopicStats};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::raw_client::{CONNECT, RawClient, any_topic, config, publish, start};
-use crate::client::scripted_broker::{wait_until, within};
+use crate::client::{
+    scripted_broker::{wait_until, within},
+    test_broker::name,
+};
 
 const TOO_MANY: &str = "-ERR 'maximum subscriptions exceeded'\r\n";
 
@@ -22,8 +25,18 @@ async fn a_slow_consumer_is_cut_and_the_others_get_everything() {
         assert!(test.broker.stats().memory_used < 6 << 20);
     }
     // An error would keep most clients from connecting again.
-    assert!(!slow.rest().await.contains("-ERR"));
+    let got = slow.rest().await;
+    assert!(!got.contains("-ERR"));
     wait_until(|| test.broker.stats().memory_used == 0).await;
+    let missed = |stats: &TopicStats| {
+        stats.delivered.messages - stats.published.messages - got.matches("x\r\n").count() as u64
+    };
+    wait_until(|| {
+        let stats = &test.broker.stats().topics[&name(">")];
+        // A quarter of the memory has waited for it.
+        15 <= missed(stats) && stats.dropped.ended == missed(stats)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
