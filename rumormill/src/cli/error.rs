@@ -81,6 +81,11 @@ pub(crate) enum Error {
         "{addr} is for NATS clients; name another address of the broker, as in tcp://127.0.0.1:4322"
     )]
     NatsAddress { addr: Addr },
+    /// A command that needs a transport was given the scheme for NATS clients.
+    #[error(
+        "nats is no transport: only a broker listens at nats://, for NATS clients (cargo feature 'nats')"
+    )]
+    NatsScheme,
     /// The node could not start, or could not go on.
     #[cfg(feature = "node")]
     #[error(transparent)]
@@ -155,7 +160,7 @@ pub(crate) enum Error {
     ReadTimeout { file: Option<std::path::PathBuf>, within: std::time::Duration },
     /// The registry or a transport failed before a conn was open.
     #[error(transparent)]
-    Registry(#[from] RegistryError),
+    Registry(RegistryError),
     /// A request has no reply, and will have none.
     #[cfg(feature = "endpoint")]
     #[error(transparent)]
@@ -283,7 +288,7 @@ impl Error {
             Self::Ticket(error) => error.is_usage(),
             #[cfg(feature = "keys")]
             Self::NothingProven { .. } => true,
-            Self::NoCluster { .. } | Self::TooLong { .. } => true,
+            Self::NatsScheme | Self::NoCluster { .. } | Self::TooLong { .. } => true,
             #[cfg(feature = "demo")]
             Self::Demo(error) => error.is_usage(),
             #[cfg(feature = "endpoint")]
@@ -303,6 +308,15 @@ impl Error {
             | Self::Output { .. }
             | Self::NoReply { .. }
             | Self::Start { .. } => false,
+        }
+    }
+}
+
+impl From<RegistryError> for Error {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Unknown { scheme, .. } if &*scheme == "nats" => Self::NatsScheme,
+            error => Self::Registry(error),
         }
     }
 }

@@ -9,7 +9,7 @@ use rumormill::{
 use serde_json::{Value, json};
 
 use super::{
-    Result,
+    Error, Result,
     columns::{Style, align, wrap},
     output, quantity,
 };
@@ -50,7 +50,7 @@ fn list(registry: &Registry, as_json: bool) -> Result<ExitCode> {
 fn explain(registry: &Registry, name: &str, as_json: bool) -> Result<ExitCode> {
     let (is_linked, why) = match registry.transport(name) {
         Err(error @ (RegistryError::OtherSystem { .. } | RegistryError::Unknown { .. })) => {
-            (false, with_causes(&error))
+            (false, with_causes(&Error::from(error)))
         }
         // Whether it can be built depends on its settings, for instance on an identity.
         Ok(_) | Err(_) => (true, linked(registry, name)),

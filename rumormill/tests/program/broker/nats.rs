@@ -91,6 +91,8 @@ fn a_wrong_place_for_such_an_address_is_named() {
         ([&node[..], &["--join", addr]].concat(), "write it into broker.listen"),
         ([&broker[..], &[addr, "--set", "transports.nats.auth=a"]].concat(), "into the address"),
         (vec!["pub", "a", "x", "--broker", addr], "is for NATS clients"),
+        (vec!["ping", addr], "only a broker listens at nats://"),
+        (vec!["serve", addr], "only a broker listens at nats://"),
         (
             [&broker[..], &[addr, "--listen", "tcp://127.0.0.1:4222"]].concat(),
             "choose another port",
@@ -104,4 +106,10 @@ fn a_wrong_place_for_such_an_address_is_named() {
             output.stderr
         );
     }
+    let why = run(&["transports", "--why", "nats"]);
+    assert!(
+        why.code == Some(1) && why.stdout.concat().contains("only a broker"),
+        "{:?}",
+        why.stdout
+    );
 }
