@@ -21,33 +21,24 @@ use crate::{
 };
 
 pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome<()> {
-    for mut case in CASES {
-        if options.is_quick {
-            case.patterns /= 100;
+    let addr = format!("unix://{}/routing.sock", temp_dir.display()).parse()?;
+    // Each run has its own runtime, so that nothing of the broker is left afterwards.
+    let run_once = |case: Case| {
+        Builder::new_current_thread().enable_all().build()?.block_on(case.run(&addr, options))
+    };
+    let patterns = if options.is_quick { PATTERNS / 100 } else { PATTERNS };
+    for plain in CASES {
+        let by_pattern = (plain.messages == 1).then_some(Case { patterns, ..plain });
+        let (mut plain_nanos, mut pattern_nanos) = (Vec::new(), Vec::new());
+        for _ in 0..options.rounds {
+            plain_nanos.push(run_once(plain)?);
+            pattern_nanos.extend(by_pattern.map(run_once).transpose()?);
         }
-        // Each run has its own runtime, so that nothing of the broker is left afterwards.
-        let run_once = |addr: &Addr| {
-            Builder::new_current_thread().enable_all().build()?.block_on(case.run(addr, options))
-        };
-        let addr = format!("unix://{}/routing.sock", temp_dir.display()).parse()?;
-        let rounds: Outcome<Vec<f64>> = (0..options.rounds).map(|_| run_once(&addr)).collect();
-        let nanos = median(rounds?);
-        let Case { size, messages, subscribers, patterns } = case;
-        let each = nanos / f64::from(messages);
-        if options.is_json {
-            print_line(&format!(
-                "{{\"part\":\"routing\",\"bytes\":{size},\"messages\":{messages},\
-                 \"subscribers\":{subscribers},\"patterns\":{patterns},\"block_ns\":{},\
-                 \"message_ns\":{}}}",
-                json(Some(nanos)),
-                json(Some(each))
-            ))?
-        } else {
-            let among = if patterns == 0 { "" } else { " by pattern" };
-            print_line(&format!(
-                "routing blocks of {messages:>2} × {size:>4} B to {subscribers:>3}   \
-                 {nanos:>7.0} ns   {each:>7.1} ns a message{among}"
-            ))?
+        let ratios: Vec<_> =
+            pattern_nanos.iter().zip(&plain_nanos).map(|(one, other)| one / other).collect();
+        plain.print(median(plain_nanos), None, options)?;
+        if let Some(case) = by_pattern {
+            case.print(median(pattern_nanos), Some(median(ratios)), options)?;
         }
     }
     Ok(())
@@ -65,6 +56,27 @@ struct Case {
 }
 
 impl Case {
+    /// Prints the time of a block, and its ratio to that of a plain topic.
+    fn print(self, nanos: f64, ratio: Option<f64>, options: &Options) -> Outcome<()> {
+        let Self { size, messages, subscribers, patterns } = self;
+        let each = nanos / f64::from(messages);
+        if options.is_json {
+            return print_line(&format!(
+                "{{\"part\":\"routing\",\"bytes\":{size},\"messages\":{messages},\
+                 \"subscribers\":{subscribers},\"patterns\":{patterns},\"block_ns\":{},\
+                 \"message_ns\":{},\"vs_plain\":{}}}",
+                json(Some(nanos)),
+                json(Some(each)),
+                json(ratio)
+            ));
+        }
+        let among = ratio.map(|it| format!(" by pattern, ratio {it:.2}")).unwrap_or_default();
+        print_line(&format!(
+            "routing blocks of {messages:>2} × {size:>4} B to {subscribers:>3}   \
+             {nanos:>7.0} ns   {each:>7.1} ns a message{among}"
+        ))
+    }
+
     /// Returns the median time of a block, in nanoseconds.
     async fn run(self, addr: &Addr, options: &Options) -> Outcome<f64> {
         let (publish_window, memory) = (MAX_PUBLISHED_BYTES, 1 << 30);
@@ -123,10 +135,13 @@ impl Case {
         let publish = Publish { topic: FANOUT, receipt: None, block: self.block() };
         let frame = ClientFrame::Publish(publish).encode();
         let until = Instant::now() + options.span.min(Duration::from_millis(500));
+        let min_blocks = if options.is_quick || 1 < self.messages { 0 } else { MIN_BLOCKS };
         let mut sent = 0;
         // The permits that the broker grants are not read, so the publish window covers the whole
         // run.
-        while Instant::now() < until && sent < MAX_PUBLISHED_BYTES / 2 {
+        while (Instant::now() < until || sent < min_blocks * frame.len())
+            && sent < MAX_PUBLISHED_BYTES / 2
+        {
             let frames = (16 << 10) / frame.len() + 1;
             let mut batch: Batch = std::iter::repeat_n(frame.clone(), frames).collect();
             sent += frames * frame.len();
@@ -153,15 +168,18 @@ async fn handshake(addr: &Addr) -> Outcome<AnyConn> {
 
 /// The publish window in bytes.
 const MAX_PUBLISHED_BYTES: usize = 1 << 30;
+/// So many blocks of one message are published at least. The first few thousand of them are slower in
+/// a broker with many subscriptions, with or without a pattern, and are not to decide the median.
+const MIN_BLOCKS: usize = 40_000;
+/// The number of subscriptions to patterns.
+const PATTERNS: usize = 100_000;
 /// The number of topics that patterns cover beside the measured one.
 const TOPICS: usize = 10_000;
 /// The number of subscriptions of a conn.
 const MAX_SUBSCRIPTIONS: usize = 1_000;
-const CASES: [Case; 8] = [
+const CASES: [Case; 6] = [
     Case { size: 64, messages: 1, subscribers: 1, patterns: 0 },
-    Case { size: 64, messages: 1, subscribers: 1, patterns: 100_000 },
     Case { size: 64, messages: 1, subscribers: 100, patterns: 0 },
-    Case { size: 64, messages: 1, subscribers: 100, patterns: 100_000 },
     Case { size: 64, messages: 64, subscribers: 1, patterns: 0 },
     Case { size: 64, messages: 64, subscribers: 100, patterns: 0 },
     Case { size: 1 << 10, messages: 60, subscribers: 1, patterns: 0 },
