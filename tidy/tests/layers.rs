@@ -103,8 +103,8 @@ const FOUNDING: &str =
     "bytes ed25519-dalek inventory quinn rand rustls socket2 thiserror tokio tracing zeroize";
 /// The external crates that were added later. Each needs a sentence in docs/decisions.md.
 const ADDED: &str = "aes anstyle-query base64 bech32 blake3 clap clap_complete data-encoding dimpl futures-core \
-    http-body-util humantime hyper hyper-util if-addrs interprocess listenfd nix percent-encoding quinn-proto quinn-udp \
-    ring rustix rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
+    http-body-util humantime hyper hyper-util if-addrs interprocess itoa listenfd memchr nix percent-encoding \
+    quinn-proto quinn-udp ring rustix rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
     tungstenite url web-transport-proto widestring windows-service";
 /// The external crates that only tests may use. Each needs such a sentence, too.
 const TESTS: &str = "allocation-counter cargo_metadata curve25519-dalek futures-util \

@@ -1,5 +1,7 @@
 //! The operations that NATS clients send, and their parser.
 
+use memchr::{memchr, memchr3};
+
 /// An operation of a client. Its parts are slices of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op<'a> {
@@ -140,7 +142,7 @@ fn kind(input: &[u8]) -> Result<Option<(Kind, &[u8])>, ParseError> {
 fn line_len(input: &[u8]) -> Result<Option<usize>, ParseError> {
     // With a space before the arguments, and CR LF.
     let max_len = MAX_CONTROL_LINE + 3;
-    match input.iter().take(max_len).position(|byte| *byte == b'\n') {
+    match memchr(b'\n', input.get(..max_len).unwrap_or(input)) {
         Some(end) => Ok(Some(end + 1)),
         None if max_len <= input.len() => Err(ParseError::LineTooLong),
         None => Ok(None),
@@ -185,12 +187,20 @@ fn publish<'a>(
 
 /// Returns up to four arguments, and their number.
 #[inline]
-fn split(arguments: &[u8]) -> Result<([&[u8]; 4], usize), ParseError> {
+fn split(mut arguments: &[u8]) -> Result<([&[u8]; 4], usize), ParseError> {
     let (mut all, mut count): ([&[u8]; 4], _) = Default::default();
-    let parts = arguments.split(|byte| matches!(byte, b' ' | b'\t' | b'\r'));
-    for part in parts.filter(|part| !part.is_empty()) {
-        *all.get_mut(count).ok_or(ParseError::Arguments)? = part;
-        count += 1;
+    while !arguments.is_empty() {
+        // A call costs more than a loop over a few bytes.
+        let len = match arguments.len() {
+            ..16 => arguments.iter().position(|byte| matches!(byte, b' ' | b'\t' | b'\r')),
+            _ => memchr3(b' ', b'\t', b'\r', arguments),
+        };
+        let len = len.unwrap_or(arguments.len());
+        if len != 0 {
+            *all.get_mut(count).ok_or(ParseError::Arguments)? = &arguments[..len];
+            count += 1;
+        }
+        arguments = arguments.get(len + 1..).unwrap_or_default();
     }
     Ok((all, count))
 }
