@@ -32,8 +32,8 @@ pub(crate) trait Waiting {
 
 /// The member that gets the next messages of a topic.
 #[derive(Debug)]
-pub(crate) enum Assigned<S> {
-    Member(ConnId, Intake<S>),
+pub(crate) enum Assigned<'a, S> {
+    Member(ConnId, &'a Intake<S>),
     /// No member has room. The topic waits for an ack.
     Waiting,
     /// No member wants these messages.
@@ -69,7 +69,7 @@ pub(crate) struct Acked<T> {
     pub(crate) woken: Vec<T>,
 }
 
-impl<T: Clone + PartialEq, S: Clone + Waiting> Members<T, S> {
+impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
     pub(crate) fn new() -> Self {
         Self { members: Vec::new(), waiting: Vec::new(), cursor: 0 }
     }
@@ -108,30 +108,22 @@ impl<T: Clone + PartialEq, S: Clone + Waiting> Members<T, S> {
         Some(sent.map(|sent| (sent.topic, sent.messages)).collect())
     }
 
-    /// Returns the member that gets the next messages of a topic: of those that want them and have
-    /// room, the one with the least in flight. A sink empties sooner than a client acks, so the two kinds
-    /// are not compared, but take turns.
-    pub(crate) fn assign(&mut self, topic: &T, wants: impl Fn(&Intake<S>) -> bool) -> Assigned<S> {
-        let (count, mut is_wanted) = (self.members.len(), false);
-        let in_turn = self.members.iter().enumerate().cycle().skip(self.cursor % count.max(1));
-        let wanting = in_turn.take(count).filter(|(_, member)| wants(&member.intake));
-        let mut free = wanting.inspect(|_| is_wanted = true).filter(|(_, it)| it.room().is_some());
-        let Some((index, mut best)) = free.next() else {
-            if !is_wanted && count != 0 {
-                return Assigned::Unwanted;
-            }
+    /// Returns the member that gets the next messages of a topic. If none has room, the topic waits.
+    pub(crate) fn assign(
+        &mut self,
+        topic: &T,
+        wants: impl Fn(&Intake<S>) -> bool,
+    ) -> Assigned<'_, S> {
+        let assigned = choose(&self.members, &mut self.cursor, wants);
+        if matches!(assigned, Assigned::Waiting) {
             self.waiting.push(topic.clone());
-            return Assigned::Waiting;
-        };
-        while best.unacked() != 0
-            && let Some((_, other)) = free.next()
-        {
-            if other.is_sink() == best.is_sink() && other.unacked() < best.unacked() {
-                best = other;
-            }
         }
-        self.cursor = index + 1;
-        Assigned::Member(best.conn, best.intake.clone())
+        assigned
+    }
+
+    /// Returns the member that gets a message which cannot wait.
+    pub(crate) fn choose(&mut self, wants: impl Fn(&Intake<S>) -> bool) -> Assigned<'_, S> {
+        choose(&self.members, &mut self.cursor, wants)
     }
 
     /// Returns how many bytes a member may get now. `None` if it has no room, or is no member.
@@ -200,6 +192,33 @@ impl<T, S: Waiting> Member<T, S> {
         let window = u64::from(window.clamp(1, MAX_WINDOW));
         window.checked_sub(self.unacked()).filter(|room| *room != 0)
     }
+}
+
+/// Chooses among the members that want the next messages and have room the one with the least in
+/// flight. A sink empties sooner than a client acks, so the two kinds are not compared, but take turns.
+fn choose<'a, T, S: Waiting>(
+    members: &'a [Member<T, S>],
+    cursor: &mut usize,
+    wants: impl Fn(&Intake<S>) -> bool,
+) -> Assigned<'a, S> {
+    let (count, mut is_wanted) = (members.len(), false);
+    let first = if *cursor < count { *cursor } else { 0 };
+    let in_turn = (first..count).chain(0..first).map(|index| (index, &members[index]));
+    let wanting = in_turn.filter(|(_, member)| wants(&member.intake));
+    let mut free = wanting.inspect(|_| is_wanted = true).filter(|(_, it)| it.room().is_some());
+    let Some((index, mut best)) = free.next() else {
+        return if is_wanted || count == 0 { Assigned::Waiting } else { Assigned::Unwanted };
+    };
+    while 1 < count
+        && best.unacked() != 0
+        && let Some((_, other)) = free.next()
+    {
+        if other.is_sink() == best.is_sink() && other.unacked() < best.unacked() {
+            best = other;
+        }
+    }
+    *cursor = index + 1;
+    Assigned::Member(best.conn, &best.intake)
 }
 
 /// The largest window that a member gets, in bytes. It bounds the list of what is in flight.

@@ -39,6 +39,11 @@ impl MemoryLimiter {
         self.0.used.load(Ordering::Relaxed)
     }
 
+    /// Returns whether more than three quarters are used.
+    pub(crate) fn is_short(&self) -> bool {
+        self.limit() / 4 * 3 < self.used()
+    }
+
     /// Changes the limit. If more is used than a smaller limit allows, it stays, and new permits
     /// are refused.
     pub(crate) fn set_limit(&self, limit: usize) {
@@ -75,6 +80,11 @@ pub(crate) struct MemoryPermit {
 }
 
 impl MemoryPermit {
+    /// Takes over the bytes of another permit of the same limiter.
+    pub(crate) fn merge(&mut self, mut other: Self) {
+        self.bytes += std::mem::take(&mut other.bytes);
+    }
+
     /// Ties the permit to a buffer. It is released when the last clone or slice of the buffer is
     /// dropped.
     pub(crate) fn attach(self, buffer: PooledBuffer) -> Bytes {

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::{ConnId, TopicName, topic_name::Level};
+use crate::{
+    ConnId, TopicName,
+    topic_name::{Level, split_level},
+};
 
 /// Values by pattern. A lookup visits the levels of a name, not all patterns.
 #[derive(Debug)]
@@ -61,17 +64,21 @@ impl<T> PatternIndex<T> {
     }
 
     /// Returns the values of all patterns that cover a name.
-    pub(crate) fn find(&self, name: &TopicName) -> Vec<&T> {
+    pub(crate) fn find(&self, name: &str) -> Vec<&T> {
         let mut found = Vec::new();
-        self.find_below(Some(name.as_str()), &mut found);
+        self.find_below(Some(name), &mut found);
         found
     }
 
     fn find_below<'a>(&'a self, rest: Option<&str>, found: &mut Vec<&'a T>) {
-        let Some(rest) = rest else { return found.extend(self.here.values()) };
-        found.extend(self.rest.values());
-        let (level, rest) =
-            rest.split_once('.').map_or((rest, None), |(level, rest)| (level, Some(rest)));
+        let values = if rest.is_some() { &self.rest } else { &self.here };
+        if !values.is_empty() {
+            found.extend(values.values());
+        }
+        let Some(rest) = rest.filter(|_| self.any.is_some() || !self.exact.is_empty()) else {
+            return;
+        };
+        let (level, rest) = split_level(rest);
         let next = self.exact.get(level).into_iter().chain(&self.any);
         next.for_each(|next| next.find_below(rest, found));
     }
@@ -120,7 +127,7 @@ mod tests {
                 assert!(removed.is_none_or(|removed| removed == old));
             }
             let name = random_name(&mut rng, &["a", "b", "c"]);
-            let mut found: Vec<_> = index.find(&name).into_iter().copied().collect();
+            let mut found: Vec<_> = index.find(name.as_str()).into_iter().copied().collect();
             found.sort_unstable();
             let wanted = all.iter().filter(|(_, pattern)| pattern.covers(&name));
             assert_eq!(found, wanted.map(|(id, _)| *id).collect::<Vec<_>>(), "{name}");

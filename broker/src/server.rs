@@ -2,8 +2,8 @@
 //!
 //! Each topic has a lock of its own. The outputs of a topic are put into the conns' outboxes while
 //! that lock is held, so that every conn sees them in the same order. The write loops are woken
-//! after the lock is released. The lock order is: table of topics, topic, table of conns, table of
-//! subscriptions to patterns, the members of one, then a sink, a conn's outbox or its topics.
+//! after the lock is released. The lock order is: table of topics, configuration, topic, table of conns,
+//! table of subscriptions to patterns, the members of one, then a sink, a conn's outbox or its topics.
 
 mod accept;
 mod backlog;
@@ -14,6 +14,7 @@ mod conn_table;
 mod created_topics;
 mod current_config;
 mod deferred;
+mod direct;
 mod fragment;
 mod handshake;
 mod inner;
@@ -47,7 +48,7 @@ pub(crate) use self::{
     ready_topic::ReadyTopic,
     session::LINGER_TIMEOUT,
     shared_topic::SharedTopic,
-    sink::{Pushed, Sink},
+    sink::{DirectMessage, Pushed, Sink},
     topic_lookup::TopicLookup,
 };
 pub(crate) use inner::BrokerInner;

@@ -109,6 +109,13 @@ impl TopicStats {
         }
         self.blocked |= other.blocked;
     }
+
+    /// Counts a message that has gone directly to so many subscribers.
+    pub(crate) fn count_direct(&mut self, len: usize, subscribers: u32) {
+        self.published.add(1, len);
+        self.delivered.add(subscribers, len * subscribers as usize);
+        self.confirmed += u64::from(subscribers);
+    }
 }
 
 impl Traffic {
@@ -153,7 +160,7 @@ impl fmt::Display for ConnId {
 /// A range of messages that a topic has not delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UndeliveredRange {
-    /// The topic.
+    /// The topic. For messages to NATS clients that had none, the pattern of the configuration.
     pub topic: TopicName,
     /// The subscriber that the messages are for, or the publisher of
     /// [`Parked`](UndeliveredState::Parked) ones. `None` if no consumer has them yet.

@@ -396,6 +396,21 @@ impl Topic {
         taken
     }
 
+    /// Returns whether the driver may give a message to subscriptions by itself: they are the only
+    /// subscribers, they have everything, and nothing is kept.
+    pub(crate) fn allows_direct(&self) -> bool {
+        let is_idle = matches!(&self.router, Router::Fanout(fanout) if fanout.allows_direct());
+        is_idle && !self.is_stopping && !self.publishers.has_parked()
+    }
+
+    /// Numbers such a message of `len` bytes, which so many subscriptions have got.
+    pub(crate) fn on_direct(&mut self, len: usize, subscribers: u32) {
+        if let Router::Fanout(fanout) = &mut self.router {
+            fanout.skip(&mut self.context, 1, len);
+            self.context.stats.count_direct(len, subscribers);
+        }
+    }
+
     /// Counts messages that were taken for a subscriber that has left before it got them.
     pub(crate) fn count_dropped(&mut self, messages: u64) {
         self.context.stats.dropped.ended += messages;
@@ -404,6 +419,14 @@ impl Topic {
     /// Returns the number of subscribers. A subscription to a pattern or of a group counts once.
     pub(crate) fn subscribers(&self) -> usize {
         self.router.subscribers()
+    }
+
+    /// Returns the number of subscribers without those.
+    pub(crate) fn subscribed_conns(&self) -> usize {
+        match &self.router {
+            Router::Fanout(fanout) => fanout.conns(),
+            Router::Queue(queue) => queue.len(),
+        }
     }
 
     /// Returns when [`wake`](Self::wake) has to be called.

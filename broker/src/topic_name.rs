@@ -56,7 +56,19 @@ impl TopicName {
 
     /// Returns whether a text of any length is a name, and no pattern.
     pub(crate) fn is_topic(text: &str) -> bool {
-        Self::problem(text).is_none() && !text.split('.').any(|level| matches!(level, "*" | ">"))
+        Self::is_common(text.as_bytes())
+            || Self::problem(text).is_none() && !levels(text).any(|it| matches!(it, "*" | ">"))
+    }
+
+    /// Returns whether bytes are a name of the most common kind: ASCII without wildcards and empty
+    /// levels. This is much faster than a complete check.
+    pub(crate) fn is_common(name: &[u8]) -> bool {
+        // Without early exits, the processor compares many bytes at once.
+        let is_letter = |byte: &u8| byte.is_ascii_graphic() & (*byte != b'*') & (*byte != b'>');
+        let pairs = name.iter().zip(name.get(1..).unwrap_or_default());
+        !matches!(name, [] | [b'.', ..] | [.., b'.'])
+            && name.iter().fold(true, |all, byte| all & is_letter(byte))
+            && !pairs.fold(false, |any, (one, next)| any | ((*one == b'.') & (*next == b'.')))
     }
 
     /// Returns whether the frames of our own clients have no room for this name.
@@ -91,7 +103,11 @@ impl TopicName {
     /// # Ok::<(), NameError>(())
     /// ```
     pub fn covers(&self, name: &Self) -> bool {
-        let mut names = name.as_str().split('.');
+        self.covers_text(name.as_str())
+    }
+
+    pub(crate) fn covers_text(&self, name: &str) -> bool {
+        let mut names = levels(name);
         for level in self.levels() {
             match (level, names.next()) {
                 (_, None) => return false,
@@ -127,7 +143,7 @@ impl TopicName {
     }
 
     pub(crate) fn levels(&self) -> impl Iterator<Item = Level<'_>> {
-        self.as_str().split('.').map(|level| match level {
+        levels(self.as_str()).map(|level| match level {
             "*" => Level::Any,
             ">" => Level::Rest,
             exact => Level::Exact(exact),
@@ -157,6 +173,22 @@ impl TopicName {
             None
         }
     }
+}
+
+/// Returns the first level of a name, and the others if there are any.
+pub(crate) fn split_level(name: &str) -> (&str, Option<&str>) {
+    // Levels are too short for `split_once`.
+    let dot = name.bytes().position(|byte| byte == b'.');
+    dot.map_or((name, None), |dot| (&name[..dot], Some(&name[dot + 1..])))
+}
+
+fn levels(name: &str) -> impl Iterator<Item = &str> {
+    let mut rest = Some(name);
+    std::iter::from_fn(move || {
+        let level;
+        (level, rest) = split_level(rest?);
+        Some(level)
+    })
 }
 
 /// Returns whether a name is one of those that may have empty levels.
@@ -195,6 +227,18 @@ mod tests {
 
     fn name(text: &str) -> TopicName {
         text.parse().expect("a name")
+    }
+
+    #[test]
+    fn the_fast_check_accepts_only_names_without_wildcards_and_empty_levels() {
+        let letters = ["", "a", ".", "*", ">", " ", "\x7f", "\0", "ä", "~"];
+        for number in 0..10_000 {
+            let text: String = [1, 10, 100, 1_000].map(|it| letters[number / it % 10]).concat();
+            let is_name =
+                TopicName::problem(&text).is_none() && !text.split('.').any(str::is_empty);
+            let is_common = is_name && !text.contains(['*', '>', 'ä']);
+            assert_eq!(TopicName::is_common(text.as_bytes()), is_common, "{text:?}");
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 #[cfg(unix)]
 mod accounts;
+mod direct;
 mod limits;
 mod mixed;
 mod order;

@@ -9,7 +9,7 @@ use std::{
 
 use super::{
     connect::ClientOptions,
-    outbox::{Item, Messages, Outbox},
+    outbox::{Body, Item, Messages, Outbox},
     server::Server,
     subscription::Ack,
     subscriptions::Subscriptions,
@@ -48,6 +48,7 @@ impl NatsConn {
 
     pub(super) fn set_options(&self, options: ClientOptions) {
         *self.options.lock().unwrap_or_else(PoisonError::into_inner) = options;
+        self.outbox.set_has_headers(options.headers);
     }
 
     /// Logs that messages of the client were refused. Its protocol has no reply for most reasons.
@@ -67,16 +68,21 @@ impl NatsConn {
         let (inner, mut later) = (&self.server.inner, VecDeque::new());
         self.outbox.take(&mut later);
         let is_of_fanout = |it: &Messages<Ack>| {
-            it.block.first != 0 && it.ack.as_ref().is_none_or(|ack| ack.routing == Routing::Fanout)
+            let is_status = matches!(&it.body, Body::Block { block, .. } if block.first == 0);
+            !is_status && it.ack.as_ref().is_none_or(|ack| ack.routing == Routing::Fanout)
         };
-        let messages = taken.chain(later).filter_map(|item| match item {
-            Item::Messages(it) if is_of_fanout(&it) => Some((it.subject, it.block.numbers())),
-            _ => None,
-        });
-        let messages: Vec<_> = messages.collect();
-        messages.iter().for_each(|(name, (from, to))| inner.count_dropped(name, to + 1 - from));
+        let mut unwritten = Vec::new();
+        for item in taken.chain(later) {
+            if let Item::Messages(messages) = item
+                && is_of_fanout(&messages)
+            {
+                let (first, count) = messages.numbers();
+                inner.count_dropped(&messages.topic, count);
+                unwritten.push((messages.topic, first, count));
+            }
+        }
         if inner.is_stopping() {
-            inner.report_unwritten(&self.client, messages.into_iter());
+            inner.report_unwritten(&self.client, unwritten);
         }
     }
 }

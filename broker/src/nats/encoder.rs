@@ -1,6 +1,6 @@
 //! Turns messages into the bytes that a NATS client gets.
 
-use std::io::{IoSlice, Write};
+use std::io::IoSlice;
 
 use bytes::{Buf, Bytes};
 
@@ -29,6 +29,15 @@ pub(super) struct Envelope<'a> {
     pub(super) has_headers: bool,
 }
 
+/// What comes before a payload.
+pub(super) struct Head<'a> {
+    pub(super) subject: &'a str,
+    pub(super) sid: &'a [u8],
+    pub(super) reply_to: &'a [u8],
+    /// Their parts.
+    pub(super) headers: &'a [&'a [u8]],
+}
+
 impl Encoder {
     pub(super) fn is_empty(&self) -> bool {
         self.buffer.is_empty()
@@ -38,8 +47,8 @@ impl Encoder {
         MAX_WRITE_LEN <= self.buffer.len() + self.payloads_len
     }
 
-    pub(super) fn push_line(&mut self, line: &str) {
-        self.buffer.extend_from_slice(line.as_bytes());
+    pub(super) fn push_encoded(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
     }
 
     /// Removes messages from the front of a block's bytes and appends them, until this is full.
@@ -47,12 +56,15 @@ impl Encoder {
         let (reply_to, headers) =
             block.annotation.as_deref().map(headers::for_nats).unwrap_or_default();
         let headers = if envelope.has_headers { headers } else { Default::default() };
+        let head =
+            Head { subject: envelope.subject, sid: envelope.sid, reply_to, headers: &headers };
         let (mut at, mut last_len) = (0, None);
         while !self.is_full()
             && let Some(place) = message_at(&block.bytes, at)
         {
             if last_len.replace(place.len()) != Some(place.len()) {
-                self.set_line(envelope, reply_to, &headers, place.len());
+                self.line.clear();
+                head.encode(place.len(), &mut self.line);
             }
             at += LENGTH_PREFIX_LEN + place.len();
             self.buffer.extend_from_slice(&self.line);
@@ -84,30 +96,33 @@ impl Encoder {
         self.payloads.clear();
         self.payloads_len = 0;
     }
+}
 
-    /// Sets what comes before a payload of `len` bytes: the control line, and the headers.
-    fn set_line(
-        &mut self,
-        envelope: &Envelope<'_>,
-        reply_to: &[u8],
-        headers: &[&[u8]],
-        len: usize,
-    ) {
-        let (line, headers_len) = (&mut self.line, headers.iter().map(|part| part.len()).sum());
-        line.clear();
-        line.extend_from_slice(if headers_len == 0 { b"MSG " } else { b"HMSG " });
-        for argument in [envelope.subject.as_bytes(), envelope.sid, reply_to] {
+impl Head<'_> {
+    /// Returns how many bytes [`encode`](Self::encode) appends at most.
+    pub(super) fn max_len(&self) -> usize {
+        let arguments = self.subject.len() + self.sid.len() + self.reply_to.len();
+        "HMSG    4294967295 4294967295\r\n".len() + arguments + self.headers_len()
+    }
+
+    /// Appends the control line and the headers for a payload of `len` bytes.
+    pub(super) fn encode(&self, len: usize, into: &mut Vec<u8>) {
+        let (headers_len, mut digits) = (self.headers_len(), itoa::Buffer::new());
+        into.extend_from_slice(if headers_len == 0 { b"MSG " } else { b"HMSG " });
+        let headers = if headers_len == 0 { "" } else { digits.format(headers_len) };
+        for argument in [self.subject.as_bytes(), self.sid, self.reply_to, headers.as_bytes()] {
             if !argument.is_empty() {
-                line.extend_from_slice(argument);
-                line.push(b' ');
+                into.extend_from_slice(argument);
+                into.push(b' ');
             }
         }
-        let written = match headers_len {
-            0_usize => write!(line, "{len}\r\n"),
-            _ => write!(line, "{headers_len} {}\r\n", headers_len + len),
-        };
-        written.expect("invariant: a vector takes all bytes");
-        headers.iter().for_each(|part| line.extend_from_slice(part));
+        into.extend_from_slice(digits.format(headers_len + len).as_bytes());
+        into.extend_from_slice(b"\r\n");
+        self.headers.iter().for_each(|part| into.extend_from_slice(part));
+    }
+
+    fn headers_len(&self) -> usize {
+        self.headers.iter().map(|part| part.len()).sum()
     }
 }
 

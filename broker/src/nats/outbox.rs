@@ -12,10 +12,11 @@ use std::{
 
 use tokio::sync::Notify;
 
+use super::encoder::Head;
 use crate::{
     TopicName,
     memory::{MemoryLimiter, MemoryPermit},
-    server::{ClientConn, Pushed},
+    server::{ClientConn, DirectMessage, Pushed},
     topic::TakenBlock,
 };
 
@@ -26,6 +27,8 @@ pub(super) struct Outbox<A> {
     items: Mutex<VecDeque<Item<A>>>,
     /// The number of the items that are lines.
     lines: AtomicUsize,
+    /// Whether the client gets headers.
+    has_headers: AtomicBool,
     has_overflowed: AtomicBool,
     overflow: Notify,
     room: Notify,
@@ -37,16 +40,23 @@ pub(super) enum Item<A> {
     Messages(Messages<A>),
 }
 
-/// Messages of one topic for one subscription.
+/// Messages that follow each other.
 pub(super) struct Messages<A> {
-    pub(super) subject: TopicName,
-    pub(super) sid: Arc<[u8]>,
-    pub(super) block: TakenBlock,
+    /// Their topic. For encoded ones, it may be the pattern of the configuration that covers theirs.
+    pub(super) topic: TopicName,
+    pub(super) body: Body,
     pub(super) ack: Option<A>,
     /// The bytes that they count for in the backlog of the conn.
     pub(super) backlog_len: usize,
-    /// For the item itself. The block has its own.
-    _permit: MemoryPermit,
+    /// For the item itself, and encoded messages. A block has its own.
+    permit: MemoryPermit,
+}
+
+pub(super) enum Body {
+    /// A block that all subscribers share.
+    Block { sid: Arc<[u8]>, block: TakenBlock },
+    /// Messages for any sids, as the client gets them.
+    Encoded { bytes: Vec<u8>, count: u64 },
 }
 
 impl<A> Outbox<A> {
@@ -56,6 +66,7 @@ impl<A> Outbox<A> {
             memory: memory.clone(),
             items: Mutex::default(),
             lines: AtomicUsize::new(0),
+            has_headers: AtomicBool::new(false),
             has_overflowed: AtomicBool::new(false),
             overflow: Notify::new(),
             room: Notify::new(),
@@ -87,19 +98,76 @@ impl<A> Outbox<A> {
         block: TakenBlock,
         ack: Option<A>,
     ) -> Pushed {
-        let backlog = &self.conn.backlog;
-        if backlog.is_excessive(&self.memory) {
-            self.has_overflowed.store(true, SeqCst);
-            self.overflow.notify_one();
-        }
-        let (subject, sid, _permit) = (subject.clone(), sid.clone(), self.memory.acquire_copy(0));
         let annotation = block.annotation.as_ref().map_or(0, |it| it.stored_len());
         let backlog_len = MemoryLimiter::OVERHEAD + block.bytes.len() + annotation;
-        let messages = Messages { subject, sid, block, ack, backlog_len, _permit };
-        backlog.add(backlog_len);
+        let (topic, body) = (subject.clone(), Body::Block { sid: sid.clone(), block });
+        let messages =
+            Messages { topic, body, ack, backlog_len, permit: self.memory.acquire_copy(0) };
         let mut items = self.items();
         items.push_back(Item::Messages(messages));
-        Pushed { must_wake: items.len() == 1, must_wait: backlog.max_wait(&self.memory).is_some() }
+        self.on_pushed(backlog_len, items.len() == 1)
+    }
+
+    /// Appends a copy of a message. If too much waits already, or there is no memory, the conn is cut.
+    pub(super) fn push_direct(
+        &self,
+        topic: &TopicName,
+        sid: &[u8],
+        message: &DirectMessage<'_>,
+        ack: Option<A>,
+    ) -> Pushed {
+        let DirectMessage { topic: subject, reply_to, headers, payload } = *message;
+        let headers = if self.has_headers.load(SeqCst) { headers } else { &[] };
+        let head = Head { subject, sid, reply_to, headers: &[headers] };
+        let max_len = head.max_len() + payload.len() + 2;
+        let mut items = self.items();
+        let was_empty = items.is_empty();
+        let appends =
+            matches!(items.back(), Some(Item::Messages(last)) if last.has_room(topic, max_len));
+        if !appends {
+            let (topic, body) = (topic.clone(), Body::Encoded { bytes: Vec::new(), count: 0 });
+            let permit = self.memory.acquire_copy(0);
+            items.push_back(Item::Messages(Messages {
+                topic,
+                body,
+                ack: None,
+                backlog_len: 0,
+                permit,
+            }));
+        }
+        let Some(Item::Messages(last)) = items.back_mut() else { return Pushed::default() };
+        let Body::Encoded { bytes, count } = &mut last.body else { return Pushed::default() };
+        *count += 1;
+        let before = bytes.len();
+        if !reserve(bytes, max_len, &mut last.permit, &self.memory) {
+            self.overflow();
+            return Pushed::default();
+        }
+        head.encode(payload.len(), bytes);
+        bytes.extend_from_slice(payload);
+        bytes.extend_from_slice(b"\r\n");
+        let len = bytes.len() - before + if appends { 0 } else { MemoryLimiter::OVERHEAD };
+        (last.backlog_len, last.ack) = (last.backlog_len + len, ack);
+        self.on_pushed(len, was_empty)
+    }
+
+    /// The caller holds the lock of the items, so that the write loop has not taken them yet.
+    fn on_pushed(&self, backlog_len: usize, must_wake: bool) -> Pushed {
+        let backlog = &self.conn.backlog;
+        if backlog.is_excessive(&self.memory) {
+            self.overflow();
+        }
+        backlog.add(backlog_len);
+        Pushed { must_wake, must_wait: backlog.max_wait(&self.memory).is_some() }
+    }
+
+    fn overflow(&self) {
+        self.has_overflowed.store(true, SeqCst);
+        self.overflow.notify_one();
+    }
+
+    pub(super) fn set_has_headers(&self, has_headers: bool) {
+        self.has_headers.store(has_headers, SeqCst);
     }
 
     /// Returns whether the conn is about to be cut, and takes no further messages.
@@ -152,5 +220,40 @@ impl<A> Outbox<A> {
     }
 }
 
+impl<A> Messages<A> {
+    /// Returns the number of the first message, or 0 if it has none, and how many there are.
+    pub(super) fn numbers(&self) -> (u64, u64) {
+        match &self.body {
+            Body::Block { block, .. } => (block.first, block.count.into()),
+            Body::Encoded { count, .. } => (0, *count),
+        }
+    }
+
+    /// Returns whether another message of `len` bytes may be encoded after these.
+    fn has_room(&self, topic: &TopicName, len: usize) -> bool {
+        let fits = matches!(&self.body, Body::Encoded { bytes, .. } if bytes.len() + len <= MAX_ENCODED_LEN);
+        fits && self.ack.is_none() && self.topic == *topic
+    }
+}
+
+/// Makes room for `len` more bytes, and adds it to a permit. Returns whether there was the memory.
+fn reserve(
+    bytes: &mut Vec<u8>,
+    len: usize,
+    permit: &mut MemoryPermit,
+    memory: &MemoryLimiter,
+) -> bool {
+    let needed = bytes.len() + len;
+    if bytes.capacity() < needed {
+        let capacity = needed.max((4 * bytes.capacity()).min(MAX_ENCODED_LEN));
+        let Some(more) = memory.try_acquire(capacity - bytes.capacity()) else { return false };
+        permit.merge(more);
+        bytes.reserve_exact(capacity - bytes.len());
+    }
+    true
+}
+
+/// After so many bytes, encoded messages begin a new item.
+const MAX_ENCODED_LEN: usize = 16 << 10;
 /// While so many different lines wait, the client's operations are not read.
 const MAX_LINES: usize = 512;

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     TopicName,
-    server::{Deferred, SharedTopic, TopicLookup},
+    server::{Deferred, DirectMessage, SharedTopic, TopicLookup},
     topic::TakenBlock,
     wire::{Block, BlockBuilder, RefusedWhy},
 };
@@ -62,23 +62,23 @@ impl Publisher {
         fits
     }
 
-    /// Publishes a message, or begins a block with it. `following` bytes have come after it.
+    /// Publishes a message, or begins a block with it. `following` has come after it.
     pub(super) fn publish(
         &mut self,
         message: &Publish<'_>,
-        following: usize,
+        following: &[u8],
         options: ClientOptions,
     ) -> Result<(), ParseError> {
         let is_valid = self.set_subject(message.subject, options);
         if options.verbose {
             self.conn.outbox.push_line("+OK\r\n");
         }
-        if is_valid && is_plain(message) {
-            self.begin_block(message, following);
+        if is_valid && is_plain(message) && begins_with_plain(following, message.subject) {
+            self.begin_block(message, following.len());
             return Ok(());
         }
         let wants_status = options.no_responders && !message.reply_to.is_empty();
-        let published = if is_valid { self.publish_annotated(message) } else { Ok(0) };
+        let published = if is_valid { self.publish_single(message) } else { Ok(0) };
         match published {
             Ok(0) | Err(RefusedWhy::UnknownTopic) if wants_status => {
                 self.no_responders(message.reply_to)
@@ -117,8 +117,10 @@ impl Publisher {
         if subject == self.subject.as_bytes() {
             return true;
         }
-        let is_valid =
-            |text: &&str| TopicName::is_topic(text) && !text.split('.').any(str::is_empty);
+        let is_valid = |text: &&str| {
+            TopicName::is_common(subject)
+                || TopicName::is_topic(text) && !text.split('.').any(str::is_empty)
+        };
         self.subject.clear();
         self.subject.push_str(str::from_utf8(subject).ok().filter(is_valid).unwrap_or_default());
         if self.subject.is_empty() {
@@ -139,10 +141,21 @@ impl Publisher {
         self.block.push(message.payload);
     }
 
-    fn publish_annotated(&mut self, message: &Publish<'_>) -> Result<usize, RefusedWhy> {
+    /// Returns the number of subscribers that get the message.
+    fn publish_single(&mut self, message: &Publish<'_>) -> Result<usize, RefusedWhy> {
+        let Publish { reply_to, payload, .. } = *message;
         let headers = message.headers.unwrap_or_default();
-        let annotation = headers::annotation(&self.subject, message.reply_to, headers);
-        let block = Block::of(message.payload).with_annotation(annotation);
+        let direct = DirectMessage { topic: &self.subject, reply_to, headers, payload };
+        let inner = &self.conn.server.inner;
+        if let Some(count) = inner.publish_direct(&self.conn.client, &direct, &mut self.deferred) {
+            self.extra_cost += (DIRECT_COST + payload.len()) * count as usize;
+            return Ok(count as usize);
+        }
+        if is_plain(message) {
+            return self.publish_block(Block::of(payload));
+        }
+        let annotation = headers::annotation(&self.subject, reply_to, headers);
+        let block = Block::of(payload).with_annotation(annotation);
         self.publish_block(block.ok_or(RefusedWhy::TooLarge)?)
     }
 
@@ -201,8 +214,16 @@ fn is_plain(message: &Publish<'_>) -> bool {
     message.reply_to.is_empty() && message.headers.is_none_or(<[u8]>::is_empty)
 }
 
+/// Returns whether the input begins with a message to a subject that has no subject for replies.
+fn begins_with_plain(input: &[u8], subject: &[u8]) -> bool {
+    let rest = input.strip_prefix(b"PUB ").and_then(|rest| rest.strip_prefix(subject));
+    matches!(rest, Some([b' ', b'0'..=b'9', ..]))
+}
+
 /// The length of the longest block of several messages, in bytes.
 const MAX_BLOCK_LEN: usize = 64 << 10;
 /// What it costs to give a block to a subscriber, and to compare a pattern, in bytes.
 const BLOCK_COST: usize = 512;
 const COMPARISON_COST: usize = 32;
+/// What it costs to copy a message for a subscriber, beyond its bytes.
+const DIRECT_COST: usize = 128;

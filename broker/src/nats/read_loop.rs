@@ -120,7 +120,7 @@ impl ReadLoop {
                 if self.is_busy() {
                     return Ok(Pause::Busy);
                 }
-                self.handle(op, following.len())?;
+                self.handle(op, following)?;
             }
             *rest = following;
         }
@@ -133,8 +133,8 @@ impl ReadLoop {
             || MAX_COST_PER_TURN <= self.publisher.extra_cost
     }
 
-    /// Handles an operation after which `following` bytes have come.
-    fn handle(&mut self, op: Op<'_>, following: usize) -> Result<(), ClientError> {
+    /// Handles an operation after which `following` has come.
+    fn handle(&mut self, op: Op<'_>, following: &[u8]) -> Result<(), ClientError> {
         match op {
             Op::Connect(json) => self.connect(&Connect::parse(json)?)?,
             Op::Ping => self.conn.outbox.push_line("PONG\r\n"),

@@ -8,7 +8,7 @@ use std::sync::{
 use super::outbox::Outbox;
 use crate::{
     ConnId, Routing, TopicName,
-    server::{Pushed, Sink},
+    server::{DirectMessage, Pushed, Sink},
     topic::TakenBlock,
     wire::{SubscriptionName, encoded_len, fitting},
 };
@@ -158,6 +158,22 @@ impl Sink for Subscription {
             }
             state.expire();
         }
+        pushed
+    }
+
+    fn push_direct(&self, counted_in: &TopicName, message: &DirectMessage<'_>) -> Pushed {
+        let (mut state, mut pushed) = (self.state(), Pushed::default());
+        let mut range = 0..state.sids.len();
+        if self.is_shared && 1 < range.end {
+            state.cursor = (state.cursor + 1) % range.end;
+            range = state.cursor..state.cursor + 1;
+        }
+        for sid in state.sids.get_mut(range).unwrap_or_default() {
+            sid.delivered += 1;
+            let ack = (sid.max <= sid.delivered).then(|| self.this.upgrade()).flatten();
+            pushed |= self.outbox.push_direct(counted_in, &sid.id, message, ack);
+        }
+        state.expire();
         pushed
     }
 }

@@ -16,7 +16,7 @@ use super::{
     client_error::ClientError,
     conn::NatsConn,
     encoder::{Encoder, Envelope},
-    outbox::{Item, Messages},
+    outbox::{Body, Item, Messages},
     stream::WriteHalf,
     subscription::Ack,
 };
@@ -145,12 +145,16 @@ impl WriteLoop {
         while let Some(item) = self.items.front_mut() {
             let is_encoded = match item {
                 Item::Line(line, times) => {
-                    self.encoder.push_line(line);
+                    self.encoder.push_encoded(line.as_bytes());
                     *times -= 1;
                     *times == 0
                 }
-                Item::Messages(Messages { subject, sid, block, .. }) => {
-                    let envelope = Envelope { subject: subject.as_str(), sid, has_headers };
+                Item::Messages(Messages { body: Body::Encoded { bytes, .. }, .. }) => {
+                    self.encoder.push_encoded(bytes);
+                    true
+                }
+                Item::Messages(Messages { topic, body: Body::Block { sid, block }, .. }) => {
+                    let envelope = Envelope { subject: topic.as_str(), sid, has_headers };
                     self.encoder.push_messages(&envelope, block);
                     block.bytes.is_empty()
                 }
@@ -187,9 +191,10 @@ impl WriteLoop {
         let Self { conn, encoded, deferred, .. } = self;
         let client = &conn.client;
         client.backlog.remove(encoded.iter().map(|messages| messages.backlog_len).sum());
-        for Messages { block, ack, .. } in encoded.drain(..) {
+        for Messages { body, ack, .. } in encoded.drain(..) {
             let Some(subscription) = ack.filter(|it| !it.has_ended()) else { continue };
             if subscription.routing == Routing::Queue
+                && let Body::Block { block, .. } = body
                 && let Some(topic) = client.known_topic(&subscription.name)
             {
                 let runs = [(block.first, block.count)];

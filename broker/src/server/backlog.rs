@@ -44,7 +44,7 @@ impl Backlog {
     /// conns together do not take what the others need.
     pub(crate) fn is_excessive(&self, memory: &MemoryLimiter) -> bool {
         let (bytes, max) = (self.bytes(), max_bytes(memory));
-        max < bytes || max / 16 < bytes && memory.limit() / 4 * 3 < memory.used()
+        max < bytes || max / 16 < bytes && memory.is_short()
     }
 
     /// Returns how long a publisher waits for it, at most.

@@ -9,7 +9,7 @@ use super::{
     topic_table::Topics,
 };
 use crate::{
-    Dropped, TopicConfig, TopicName, TopicStats, memory::MemoryPermit, topic::Topic,
+    Routing, TopicConfig, TopicName, TopicStats, memory::MemoryPermit, topic::Topic,
     wire::RefusedWhy,
 };
 
@@ -57,20 +57,34 @@ impl BrokerInner {
     /// Returns the statistics of the topics by their entries in the configuration.
     pub(crate) fn topic_stats(&self) -> BTreeMap<TopicName, TopicStats> {
         let topics = self.topics.all();
-        let topics: Vec<_> =
-            topics.iter().map(|topic| (&topic.name, topic.lock().topic.stats())).collect();
-        let (config, mut sums) = (self.current_config(), self.counters.removed_topics());
+        let stats = |topic: &SharedTopic| {
+            let state = topic.lock();
+            (state.topic.stats(), state.topic.subscribed_conns())
+        };
+        let topics: Vec<_> = topics.iter().map(|topic| (&topic.name, stats(topic))).collect();
+        let subscriptions = self.patterns.all();
+        let (config, mut sums) = (self.current_config(), self.counters.of_patterns());
         sums.retain(|name, _| config.get().topics.contains_key(name));
         for (name, config) in config.get().topics.iter().filter(|(name, _)| name.is_pattern()) {
             let TopicConfig { routing, policy, .. } = *config;
             let sum = sums.entry(name.clone()).or_default();
             (sum.routing, sum.policy, sum.next) = (routing, policy, sum.next.max(1));
         }
-        for (name, stats) in topics {
+        for (name, (mut stats, conns)) in topics {
             let entry = config.entry(name).map_or(name, |(entry, _)| entry);
+            if entry != name {
+                stats.subscribers = conns;
+            }
             match sums.get_mut(entry) {
                 Some(sum) => sum.add(&stats),
                 None => drop(sums.insert(entry.clone(), stats)),
+            }
+        }
+        // Each counts once for a pattern, however many of its topics there are.
+        for subscription in subscriptions {
+            for entry in config.pattern_entries(&subscription.pattern) {
+                let sum = sums.get_mut(entry).filter(|sum| sum.routing == Routing::Fanout);
+                sum.into_iter().for_each(|sum| sum.subscribers += 1);
             }
         }
         sums
@@ -85,8 +99,7 @@ impl BrokerInner {
             }
         }
         if let Some((entry, _)) = self.current_config().entry(name).filter(|it| it.0.is_pattern()) {
-            let dropped = Dropped { ended: messages, ..Dropped::default() };
-            self.counters.topic_removed(entry, &TopicStats { dropped, ..TopicStats::default() });
+            self.counters.count_for_pattern(entry, |sum| sum.dropped.ended += messages);
         }
     }
 
@@ -97,7 +110,7 @@ impl BrokerInner {
         name: &TopicName,
         config: &CurrentConfig,
     ) -> Option<MemoryPermit> {
-        let subscribers = topics.subscriptions.find(name).len();
+        let subscribers = topics.subscriptions.find(name.as_str()).len();
         let len = TOPIC_LEN + name.as_str().len() + SUBSCRIBER_LEN * subscribers;
         if topics.by_name.len() < (2 * topics.kept).max(Topics::MIN_CHECKED_LEN)
             && let Some(permit) = self.topic_memory.try_acquire(len)
@@ -143,7 +156,7 @@ impl BrokerInner {
             Topic::new(name.clone(), config.clone(), epoch, self.memory.clone(), window);
         let now = Instant::now();
         topic.set_retention(now, retention);
-        let covering = topics.subscriptions.find(name).into_iter();
+        let covering = topics.subscriptions.find(name.as_str()).into_iter();
         let admitted = covering.filter(|it| self.admits_members(&config.subscribe, it));
         admitted.for_each(|subscription| topic.add_subscription(now, subscription.id));
         let topic = SharedTopic::new(self.next_id(), name.clone(), topic, config, permit);
@@ -177,7 +190,7 @@ impl BrokerInner {
             }
         }
         if let Some((entry, _)) = config.entry(&topic.name) {
-            self.counters.topic_removed(entry, &state.topic.stats());
+            self.counters.count_for_pattern(entry, |sum| sum.add(&state.topic.stats()));
         }
         true
     }

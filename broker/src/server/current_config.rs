@@ -1,6 +1,6 @@
 //! The current configuration, and which of its entries a topic has.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem};
 
 use crate::{Config, Retention, TopicConfig, TopicName};
 
@@ -28,9 +28,13 @@ impl CurrentConfig {
     /// Returns the entry of a topic: that with its name, else the most specific pattern that covers
     /// it.
     pub(crate) fn entry(&self, name: &TopicName) -> Option<(&TopicName, &TopicConfig)> {
+        self.entry_of_text(name.as_str())
+    }
+
+    pub(crate) fn entry_of_text(&self, name: &str) -> Option<(&TopicName, &TopicConfig)> {
         let topics = &self.config.topics;
         topics.get_key_value(name).or_else(|| {
-            let pattern = self.patterns.iter().find(|pattern| pattern.covers(name))?;
+            let pattern = self.patterns.iter().find(|pattern| pattern.covers_text(name))?;
             topics.get_key_value(pattern)
         })
     }
@@ -48,6 +52,13 @@ impl CurrentConfig {
             }
         }
         entries
+    }
+
+    /// Returns the names of those entries that are patterns.
+    pub(crate) fn pattern_entries(&self, pattern: &TopicName) -> impl Iterator<Item = &TopicName> {
+        let mut is_covered = !pattern.is_pattern() && self.config.topics.contains_key(pattern);
+        let overlapping = self.patterns.iter().filter(|name| pattern.overlaps(name));
+        overlapping.take_while(move |name| !mem::replace(&mut is_covered, name.contains(pattern)))
     }
 }
 
@@ -83,6 +94,14 @@ mod tests {
         for (name, wanted) in cases {
             let entry = current.entry(&name.parse().expect("a name"));
             assert_eq!(entry.map(|(entry, _)| entry.as_str()), Some(wanted), "{name}");
+        }
+        let cases: [(_, &[_]); 3] =
+            [("a.b", &[]), ("a.x", &["a.*"]), ("*.b", &["a.*", "a.>", "*.b"])];
+        for (pattern, wanted) in cases {
+            let pattern = pattern.parse().expect("a name");
+            let entries: Vec<_> =
+                current.pattern_entries(&pattern).map(TopicName::as_str).collect();
+            assert_eq!(entries, wanted, "{pattern}");
         }
     }
 }

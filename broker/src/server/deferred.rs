@@ -17,6 +17,7 @@ use super::{
     pattern_subscription::PatternSubscription,
     ready_topic::ReadyTopic,
     shared_topic::{SharedTopic, TopicState},
+    sink::Pushed,
 };
 use crate::{
     ConnId, TopicName,
@@ -86,6 +87,12 @@ impl Deferred {
     pub(crate) fn close(&mut self, conn: &Arc<ClientConn>, reason: CloseReason) {
         let writer = conn.outbox.close(reason);
         self.wake_later(conn, writer);
+    }
+
+    /// Notes what has to be done after messages were pushed into a sink of a conn.
+    pub(crate) fn on_pushed(&mut self, conn: ConnId, pushed: Pushed) {
+        self.woken.extend(pushed.must_wake.then_some(conn));
+        self.congested.extend(pushed.must_wait.then_some(conn));
     }
 
     /// Publishes the dead letters, and wakes the write loops.

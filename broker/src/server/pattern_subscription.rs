@@ -1,6 +1,7 @@
 //! Subscriptions to patterns and of groups.
 
 use std::{
+    borrow::Borrow,
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock, RwLockWriteGuard},
 };
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use super::{shared_topic::SharedTopic, sink::Sink};
 use crate::{
     ConnId, TopicName,
-    members::{Intake, Members},
+    members::{Assigned, Intake, Members},
     memory::MemoryPermit,
     wire::{Matched, SubscriptionName},
 };
@@ -36,6 +37,49 @@ impl PatternSubscription {
     pub(crate) fn members(&self) -> MutexGuard<'_, Members<Arc<SharedTopic>, Arc<dyn Sink>>> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Calls `push` with a sink that wants the messages of a publisher, while no member can change
+    /// what it wants. `None` if there is none.
+    pub(crate) fn with_sink<T>(
+        &self,
+        publisher: ConnId,
+        push: impl FnOnce(ConnId, &dyn Sink) -> T,
+    ) -> Option<T> {
+        let mut members = self.members();
+        match members.choose(|it| matches!(it, Intake::Sink(sink) if 0 < sink.wanted(publisher))) {
+            Assigned::Member(conn, Intake::Sink(sink)) => Some(push(conn, &**sink)),
+            _ => None,
+        }
+    }
+}
+
+/// Sorts subscriptions, and returns those together that are groups of one name. For NATS clients
+/// these are one group, whatever their patterns.
+pub(crate) fn by_group<S: Borrow<PatternSubscription>>(
+    all: &mut [S],
+) -> impl Iterator<Item = &[S]> {
+    all.sort_by(|one, other| one.borrow().group.cmp(&other.borrow().group));
+    all.chunk_by(|one, other| {
+        one.borrow().group.is_some() && one.borrow().group == other.borrow().group
+    })
+}
+
+/// Returns groups in turn from a random one on, whose chance is in proportion to its members.
+pub(crate) fn in_random_turn<'a>(
+    groups: &[&'a PatternSubscription],
+) -> impl Iterator<Item = &'a PatternSubscription> {
+    let mut first = 0;
+    if 1 < groups.len() {
+        let sizes = || groups.iter().map(|group| group.members().len());
+        let chosen = rand::random_range(0..sizes().sum::<usize>().max(1));
+        let ends = sizes().scan(0, |end, size| {
+            *end += size;
+            Some(*end)
+        });
+        first = ends.take_while(|end| *end <= chosen).count();
+    }
+    let (earlier, later) = groups.split_at_checked(first).unwrap_or((groups, &[]));
+    later.iter().chain(earlier).copied()
 }
 
 /// A topic, with the first and last number of some of its messages.
@@ -67,6 +111,11 @@ impl PatternSubscriptions {
         name.group?;
         let subscriptions = self.0.read().unwrap_or_else(PoisonError::into_inner);
         subscriptions.by_id.get(subscriptions.groups.get(name.text)?).cloned()
+    }
+
+    /// Keeps all members from leaving until the result is dropped.
+    pub(crate) fn hold(&self) -> impl Sized {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a subscription without members, or returns the group of this name.

@@ -18,6 +18,20 @@ pub(crate) trait Sink: Send + Sync {
 
     /// Queues messages, no more than it wants.
     fn push(&self, topic: &TopicName, block: TakenBlock) -> Pushed;
+
+    /// Queues a copy of a message that it wants. If that is never written, it counts for `counted_in`:
+    /// a topic, or a pattern of the configuration.
+    fn push_direct(&self, counted_in: &TopicName, message: &DirectMessage<'_>) -> Pushed;
+}
+
+/// A message as a client of the sinks' protocol has sent it.
+pub(crate) struct DirectMessage<'a> {
+    /// The valid name of a topic.
+    pub(crate) topic: &'a str,
+    /// Either may be empty.
+    pub(crate) reply_to: &'a [u8],
+    pub(crate) headers: &'a [u8],
+    pub(crate) payload: &'a [u8],
 }
 
 impl Waiting for Arc<dyn Sink> {

@@ -26,9 +26,8 @@ pub(crate) struct BrokerCounters {
 struct LockedCounters {
     cut: BTreeMap<CutReason, u64>,
     routing: Histogram,
-    /// What topics have counted that clients had created and that have ended, by the pattern of the
-    /// configuration.
-    removed_topics: BTreeMap<TopicName, TopicStats>,
+    /// What no current topic has counted, by the pattern of the configuration that covers its name.
+    of_patterns: BTreeMap<TopicName, TopicStats>,
 }
 
 impl BrokerCounters {
@@ -48,17 +47,25 @@ impl BrokerCounters {
         self.locked().routing.clone()
     }
 
-    pub(crate) fn topic_removed(&self, pattern: &TopicName, stats: &TopicStats) {
+    /// Counts for a topic that has ended, or has never begun.
+    pub(crate) fn count_for_pattern(
+        &self,
+        pattern: &TopicName,
+        count: impl FnOnce(&mut TopicStats),
+    ) {
         let mut locked = self.locked();
-        match locked.removed_topics.get_mut(pattern) {
-            Some(sum) => sum.add(stats),
-            None => drop(locked.removed_topics.insert(pattern.clone(), stats.clone())),
+        match locked.of_patterns.get_mut(pattern) {
+            Some(sum) => count(sum),
+            None => {
+                let first = TopicStats { next: 1, ..TopicStats::default() };
+                count(locked.of_patterns.entry(pattern.clone()).or_insert(first));
+            }
         }
     }
 
-    /// Returns what removed topics have counted. They have no subscribers and no messages.
-    pub(crate) fn removed_topics(&self) -> BTreeMap<TopicName, TopicStats> {
-        let topics = self.locked().removed_topics.clone();
+    /// Returns what was counted for such topics. They have no subscribers and no messages.
+    pub(crate) fn of_patterns(&self) -> BTreeMap<TopicName, TopicStats> {
+        let topics = self.locked().of_patterns.clone();
         topics
             .into_iter()
             .map(|(name, stats)| (name, TopicStats { subscribers: 0, ..stats }))

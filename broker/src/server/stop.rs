@@ -66,23 +66,26 @@ impl BrokerInner {
         left
     }
 
-    /// Adds to the report what waited in the sinks of a conn: topics, each with the numbers of the
-    /// first and the last message. The client may have got some of them.
+    /// Adds to the report what waited in the sinks of a conn: topics, each with the number of the first
+    /// message, or 0 if it has none, and how many there are. The client may have got some of them.
     pub(crate) fn report_unwritten(
         &self,
         conn: &ClientConn,
-        messages: impl Iterator<Item = (TopicName, (u64, u64))>,
+        mut messages: Vec<(TopicName, u64, u64)>,
     ) {
-        let mut messages: Vec<_> = messages.collect();
         messages.sort_unstable();
-        messages.dedup_by(|(topic, (from, to)), (before, (_, end))| {
-            let is_adjacent = topic == before && *from <= *end + 1;
-            *end = if is_adjacent { (*end).max(*to) } else { *end };
+        messages.dedup_by(|(topic, first, count), (before, from, sum)| {
+            let is_adjacent =
+                topic == before && (*first == 0 || *from != 0 && *first <= *from + *sum);
+            if is_adjacent {
+                *sum =
+                    if *first == 0 { *sum + *count } else { (*sum).max(*first + *count - *from) };
+            }
             is_adjacent
         });
         let (label, state) = (conn.label(), UndeliveredState::Unconfirmed);
-        let ranges = messages.into_iter().map(|(topic, (from, to))| {
-            let (conn, messages) = (Some(conn.id), to + 1 - from);
+        let ranges = messages.into_iter().map(|(topic, from, messages)| {
+            let (conn, to) = (Some(conn.id), if from == 0 { 0 } else { from + messages - 1 });
             let left = UndeliveredRange { topic, conn, from, to, messages, state };
             Undelivered { conn: Some(label.clone()), left }
         });

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     ops::Bound,
-    sync::{Arc, PoisonError, RwLock, RwLockWriteGuard},
+    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 use tokio::time::Instant;
@@ -27,16 +27,16 @@ pub(crate) struct Topics {
 
 impl TopicTable {
     pub(crate) fn get(&self, name: &str) -> Option<Arc<SharedTopic>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).by_name.get(name).cloned()
+        self.read().by_name.get(name).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<SharedTopic>> {
-        let topics = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.read();
         topics.by_name.values().cloned().collect()
     }
 
     pub(crate) fn covered_by(&self, pattern: &TopicName) -> Vec<Arc<SharedTopic>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).covered_by(pattern)
+        self.read().covered_by(pattern)
     }
 
     /// Removes a topic, so that it is not found by name any more.
@@ -61,6 +61,10 @@ impl TopicTable {
         let mut topics = self.write();
         topics.subscriptions.remove(&subscription.pattern, subscription.id);
         topics.covered_by(&subscription.pattern)
+    }
+
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Topics> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Topics> {

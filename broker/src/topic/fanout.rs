@@ -84,8 +84,14 @@ impl Fanout {
         self.retained.take_if(|retained| retained.is_off());
     }
 
-    pub(super) fn has_conn(&self) -> bool {
-        self.subscribers.iter().any(|subscriber| !subscriber.conn.is_subscription())
+    /// Returns the number of subscribers that are no subscriptions to patterns or of groups.
+    pub(super) fn conns(&self) -> usize {
+        self.subscribers.iter().filter(|subscriber| !subscriber.conn.is_subscription()).count()
+    }
+
+    pub(super) fn allows_direct(&self) -> bool {
+        let is_subscription = |subscriber: &Subscriber| subscriber.conn.is_subscription();
+        self.retained.is_none() && self.subscribers.iter().all(is_subscription) && self.is_drained()
     }
 
     pub(super) fn last_sent(&self, conn: ConnId) -> Option<u64> {
@@ -111,10 +117,11 @@ impl Fanout {
         self.notify_idle(out);
     }
 
-    /// Numbers messages while there are no subscribers.
+    /// Numbers messages that no subscriber is to get from the log. All have everything.
     pub(super) fn skip(&mut self, context: &mut TopicContext, count: u32, payload: usize) {
         context.next += u64::from(count);
         self.log.skip(count, payload);
+        self.subscribers.iter_mut().for_each(|subscriber| subscriber.skip_to(self.log.end()));
     }
 
     /// Notifies the subscribers that had everything.

@@ -33,11 +33,6 @@ pub(crate) struct TakenBlock {
 }
 
 impl TakenBlock {
-    /// Returns the numbers of the first and the last message.
-    pub(crate) fn numbers(&self) -> (u64, u64) {
-        (self.first, self.first + u64::from(self.count) - 1)
-    }
-
     /// Returns the bytes of the messages without their length prefixes.
     pub(crate) fn payload(&self) -> usize {
         self.bytes.len() - LENGTH_PREFIX_LEN * self.count as usize

@@ -39,7 +39,7 @@ impl Router {
     /// are kept for later subscribers.
     pub(super) fn is_kept(&self) -> bool {
         match self {
-            Self::Fanout(fanout) => fanout.has_conn() || fanout.has_retained(),
+            Self::Fanout(fanout) => fanout.conns() != 0 || fanout.has_retained(),
             Self::Queue(queue) => queue.len() != 0,
         }
     }

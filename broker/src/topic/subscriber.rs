@@ -169,6 +169,12 @@ impl Subscriber {
         }
     }
 
+    /// Moves past messages that are not in the log. Nothing is queued or in flight.
+    pub(super) fn skip_to(&mut self, end: Position) {
+        self.at = end;
+        self.in_flight.on_handed_over(end.seq - 1);
+    }
+
     /// Drops the oldest messages until the queue is within the limits. Returns how many.
     pub(super) fn drop_oldest(&mut self, log: &mut Log, limits: Capacity) -> u64 {
         let (from, mut dropped) = (self.at.seq, 0);

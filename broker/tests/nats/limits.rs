@@ -45,21 +45,22 @@ async fn a_subscriber_that_lags_keeps_no_topics_alive() {
     const SUBJECTS: usize = 20_000;
     let (_test, addr) =
         start(any_topic(Limits { memory: 72 << 20, ..Limits::default() }), "").await;
-    let (mut lagging, payload) = (RawClient::with(&addr, "SUB a.* 1\r\n").await, "x".repeat(200));
-    let messages: String = (0..SUBJECTS).map(|it| publish(&format!("a.{it}"), &payload)).collect();
-    RawClient::with(&addr, &messages).await;
-    for number in 0..SUBJECTS {
-        assert_eq!(lagging.message().await.0, format!("a.{number}"));
+    let (mut lagging, payload) = (RawClient::with(&addr, "SUB a.* 1\r\n").await, "x".repeat(100));
+    // Two messages are a block, for which a topic begins.
+    let block = |it| publish(&format!("a.{it}"), &payload).repeat(2);
+    RawClient::with(&addr, &(0..SUBJECTS).map(block).collect::<String>()).await;
+    for number in 0..2 * SUBJECTS {
+        assert_eq!(lagging.message().await.0, format!("a.{}", number / 2));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unused_topics_take_no_memory_from_many_subscriptions() {
     let (_test, addr) = start(any_topic(Limits { memory: 4 << 20, ..Limits::default() }), "").await;
-    let messages: String = (0..300).map(|it| publish(&format!("a.{it}"), "")).collect();
+    let messages: String = (0..300).map(|it| publish(&format!("a.{it}"), "").repeat(2)).collect();
     let groups: String = (0..50).map(|it| format!("SUB a.* g{it} {it}\r\n")).collect();
     let mut client = RawClient::with(&addr, &format!("{messages}{groups}")).await;
-    assert_eq!(client.exchange(&messages).await.matches("MSG").count(), 50 * 300);
+    assert_eq!(client.exchange(&messages).await.matches("MSG").count(), 50 * 600);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use rumormill_broker::{
     TopicConfig,
 };
 
-use super::raw_client::{RawClient, any_topic, config, publish, start};
+use super::raw_client::{RawClient, any_topic, config, publish, request, start};
 use crate::client::{
     scripted_broker::{message, wait_until, within},
     test_broker::name,
@@ -83,11 +83,13 @@ async fn groups_of_one_name_on_different_patterns_share_their_messages() {
     // With `block`, taking a message admits further ones.
     let small =
         TopicConfig { policy: OverflowPolicy::Block, max_messages: 7, ..TopicConfig::default() };
-    for topic in [TopicConfig::default(), small] {
+    let large = TopicConfig::default;
+    for (topic, has_reply_to) in [(large(), false), (small, false), (large(), true)] {
+        let encode = if has_reply_to { request } else { publish };
         let (test, addr) = start(config([("a.b", topic), (">", TopicConfig::default())]), "").await;
         let subs = "SUB a.b q 1\r\nSUB a.* other 2\r\nSUB a.* q 3\r\nSUB > 4\r\nSUB a.> q 5\r\nUNSUB 5 3\r\n";
         let mut nats = RawClient::with(&addr, subs).await;
-        let messages: String = (0..MESSAGES).map(|it| publish("a.b", &it.to_string())).collect();
+        let messages: String = (0..MESSAGES).map(|it| encode("a.b", &it.to_string())).collect();
         nats.send(&messages).await;
         let mut by_sid = BTreeMap::<_, Vec<usize>>::new();
         for _ in 0..3 * MESSAGES {
@@ -110,10 +112,12 @@ async fn groups_of_one_name_on_different_patterns_share_their_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_is_not_echoed_is_not_counted_as_delivered() {
     let (test, addr) = start(config([("a", TopicConfig::default())]), "").await;
-    let ops = format!("CONNECT {{\"echo\":false}}\r\nSUB a 1\r\n{}", publish("a", "x"));
-    let _nats = RawClient::with(&addr, &ops).await;
+    let messages = publish("a", "x").repeat(2) + &request("a", "x");
+    let _nats =
+        RawClient::with(&addr, &format!("CONNECT {{\"echo\":false}}\r\nSUB a 1\r\n{messages}"))
+            .await;
     let stats = &test.broker.stats().topics[&name("a")];
-    assert_eq!((stats.published.messages, stats.delivered.messages, stats.confirmed), (1, 0, 0));
+    assert_eq!((stats.published.messages, stats.delivered.messages, stats.confirmed), (3, 0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,20 +6,21 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{Limits, OverflowPolicy, SubscribeOptions, TopicConfig};
 use tokio::task::JoinSet;
 
-use super::raw_client::{RawClient, any_topic, config, publish, start};
+use super::raw_client::{RawClient, any_topic, config, publish, request, start};
 use crate::client::{
     scripted_broker::{message, wait_until, within},
     test_broker::name,
 };
 
-/// Returns messages with a publisher and rising numbers, in runs to random subjects.
+/// Returns messages with a publisher and rising numbers, in runs to random subjects. Some are requests.
 fn numbered(publisher: u64, count: usize, subjects: u32) -> String {
     let (mut rng, mut subject) = (StdRng::seed_from_u64(publisher), 0);
     let message = |number| {
         if rng.random_ratio(1, 8) {
             subject = rng.random_range(0..subjects);
         }
-        publish(&format!("a.{subject}"), &format!("{publisher} {number}"))
+        let encode = if rng.random_ratio(1, 4) { request } else { publish };
+        encode(&format!("a.{subject}"), &format!("{publisher} {number}"))
     };
     (0..count).map(message).collect()
 }

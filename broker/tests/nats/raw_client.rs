@@ -40,6 +40,11 @@ pub(crate) fn publish(subject: &str, payload: &str) -> String {
     format!("PUB {subject} {}\r\n{payload}\r\n", payload.len())
 }
 
+/// Returns a message with a subject for replies. A short one goes directly to NATS clients.
+pub(crate) fn request(subject: &str, payload: &str) -> String {
+    format!("PUB {subject} back {}\r\n{payload}\r\n", payload.len())
+}
+
 impl RawClient {
     /// Opens a conn, and reads the `INFO`.
     pub(crate) async fn open(addr: &Addr) -> Self {

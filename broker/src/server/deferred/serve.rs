@@ -9,10 +9,10 @@ use crate::{
     ConnId,
     members::{Assigned, Intake},
     server::{
-        pattern_subscription::PatternSubscription,
+        pattern_subscription::{PatternSubscription, by_group, in_random_turn},
         ready_topic::ReadyTopic,
         shared_topic::{SharedTopic, TopicState},
-        sink::{Pushed, Sink},
+        sink::Sink,
     },
     topic::NextBlock,
 };
@@ -28,9 +28,7 @@ impl Deferred {
     /// Serves the subscriptions for which the topic has messages.
     pub(super) fn serve_ready(&mut self, topic: &mut LockedTopic<'_>) {
         let mut ready = mem::take(&mut self.ready);
-        ready.reverse();
-        ready.sort_by(|one, other| one.group.cmp(&other.group));
-        for same in ready.chunk_by(|one, other| one.group.is_some() && one.group == other.group) {
+        for same in by_group(&mut ready) {
             if 1 < same.len() {
                 self.serve_together(same, topic);
             }
@@ -68,9 +66,10 @@ impl Deferred {
                 Intake::Window(_) => !is_long,
                 Intake::Sink(sink) => 0 < sink.wanted(next.publisher),
             };
+            let share = share(next, members.len());
             match members.assign(topic.shared, wants) {
                 Assigned::Member(conn, Intake::Sink(sink)) => {
-                    self.fill(id, (conn, &*sink), share(next, members.len()), topic)?;
+                    self.fill(id, (conn, &**sink), share, topic)?;
                 }
                 Assigned::Member(conn, Intake::Window(_)) => return Some(conn),
                 Assigned::Waiting => return None,
@@ -82,46 +81,35 @@ impl Deferred {
         }
     }
 
-    /// Gives each message to one sink of groups that have the same name and different patterns: for
-    /// NATS clients they are one group. One that has other members gets all messages by itself.
+    /// Gives each message to one sink of groups of one name. A group that has other members gets all
+    /// messages by itself.
     fn serve_together(
         &mut self,
         groups: &[Arc<PatternSubscription>],
         topic: &mut LockedTopic<'_>,
     ) -> Option<()> {
-        let sized = groups.iter().filter_map(|group| {
-            let members = group.members();
-            (members.has_sink() && !members.has_window()).then(|| (&**group, members.len()))
-        });
-        let (groups, sizes): (Vec<_>, Vec<_>) = sized.unzip();
-        let size = sizes.iter().sum();
+        let mut groups: Vec<_> =
+            groups.iter().map(|it| &**it).filter(|it| !it.members().has_window()).collect();
+        // A topic that admits parked messages may have named one twice.
+        groups.sort_unstable_by_key(|group| group.id);
+        groups.dedup_by_key(|group| group.id);
+        let size = groups.iter().map(|group| group.members().len()).sum::<usize>().max(1);
         loop {
             let mut all = groups.iter().map(|it| topic.state.topic.peek(it.id, &mut self.outputs));
             let next = all.next()??;
-            all.all(|other| other == Some(next)).then_some(())?;
-            let mut in_turn = groups.iter().cycle().skip(weighted_index(&sizes)).take(groups.len());
-            let (chosen, count) = in_turn.find_map(|group| {
-                Some((group.id, self.fill_any(group, share(next, size), topic)?))
+            if all.any(|other| other != Some(next)) {
+                return None;
+            }
+            let (chosen, count) = in_random_turn(&groups).find_map(|group| {
+                let fill = |conn, sink: &dyn Sink| {
+                    self.fill(group.id, (conn, sink), share(next, size), topic)
+                };
+                Some((group.id, group.with_sink(next.publisher, fill)??))
             })?;
             for other in groups.iter().filter(|it| it.id != chosen) {
                 topic.state.topic.skip_block(topic.now, other.id, count, &mut self.outputs);
             }
         }
-    }
-
-    /// Gives messages to a sink of a group. Returns how many, or `None` if no sink wants them.
-    fn fill_any(
-        &mut self,
-        group: &PatternSubscription,
-        next: NextBlock,
-        topic: &mut LockedTopic<'_>,
-    ) -> Option<u64> {
-        let wants = |it: &Intake<Arc<dyn Sink>>| matches!(it, Intake::Sink(sink) if 0 < sink.wanted(next.publisher));
-        let mut members = group.members();
-        let Assigned::Member(conn, Intake::Sink(sink)) = members.assign(topic.shared, wants) else {
-            return None;
-        };
-        self.fill(group.id, (conn, &*sink), next, topic)
     }
 
     /// Moves as many of a subscription's next messages into a sink as it wants. Returns how many.
@@ -136,9 +124,7 @@ impl Deferred {
         let block =
             topic.state.topic.take_block(topic.now, subscription, max, &mut self.outputs)?;
         let count = block.count.into();
-        let Pushed { must_wake, must_wait } = sink.push(&topic.shared.name, block);
-        self.woken.extend(must_wake.then_some(conn));
-        self.congested.extend(must_wait.then_some(conn));
+        self.on_pushed(conn, sink.push(&topic.shared.name, block));
         Some(count)
     }
 }
@@ -147,13 +133,4 @@ impl Deferred {
 fn share(next: NextBlock, members: usize) -> NextBlock {
     let count = if members == 1 { next.count } else { (next.count / (4 * members as u64)).max(1) };
     NextBlock { count, ..next }
-}
-
-/// Returns a random index, with a chance in proportion to the weight there. Not all weights are 0.
-fn weighted_index(weights: &[usize]) -> usize {
-    let mut rest = rand::random_range(0..weights.iter().sum::<usize>());
-    weights
-        .iter()
-        .take_while(|weight| rest.checked_sub(**weight).map(|less| rest = less).is_some())
-        .count()
 }

@@ -1,0 +1,98 @@
+//! Short single messages go directly to NATS clients. All that holds for a topic holds for them, too.
+
+use std::time::Duration;
+
+use rumormill_broker::{
+    CutReason, Limits, Retention, SubscribeOptions, TopicConfig, Traffic, wire::StartAt,
+};
+
+use super::raw_client::{RawClient, any_topic, config, request, start};
+use crate::client::{
+    scripted_broker::{message, wait_until, within},
+    test_broker::name,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn they_are_counted_and_have_numbers_if_their_topic_is_there() {
+    for (entry, next_seq) in [("a", 4), (">", 1)] {
+        let (test, addr) = start(config([(entry, TopicConfig::default())]), "").await;
+        let mut nats = RawClient::with(&addr, "SUB a 1\r\nSUB * g 2\r\n").await;
+        let got = nats.exchange(&request("a", "hi").repeat(3)).await;
+        assert_eq!(got.matches(" back 2\r\nhi\r\n").count(), 6, "{got}");
+        let stats = &test.broker.stats().topics[&name(entry)];
+        assert_eq!(stats.published, Traffic { messages: 3, bytes: 6 });
+        assert_eq!(stats.delivered, Traffic { messages: 6, bytes: 12 });
+        assert_eq!((stats.confirmed, stats.next, stats.subscribers), (6, 4, 2));
+
+        let mut ours = test.subscribe("a").await;
+        assert_eq!(nats.exchange(&request("a", "ho")).await.matches("ho").count(), 2);
+        assert_eq!(message(&mut ours).await.seq, next_seq);
+        assert_eq!(test.broker.stats().topics[&name(entry)].subscribers, 3);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn they_are_kept_for_later_subscribers() {
+    for entry in ["a", ">"] {
+        let (test, addr) = start(config([(entry, TopicConfig::default())]), "").await;
+        let mut last = Retention::default();
+        last.messages = 1;
+        test.broker.set_retention([(name(entry), last)].into());
+        RawClient::with(&addr, &request("a", "kept")).await;
+        let client = test.client().await;
+        let subscribed =
+            client.subscribe_from(name("a"), StartAt::Last, SubscribeOptions::default());
+        let mut ours = within(subscribed).await.expect("covered");
+        assert_eq!(message(&mut ours).await.payload, "kept");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limit_of_their_topic_holds() {
+    for entry in ["a.b", "a.*"] {
+        let small = TopicConfig { max_message_size: 4, ..TopicConfig::default() };
+        let (_test, addr) =
+            start(config([(entry, small), (">", TopicConfig::default())]), "").await;
+        let mut nats = RawClient::with(&addr, "SUB > 1\r\n").await;
+        assert_eq!(nats.exchange(&request("a.b", "four")).await, "MSG a.b 1 back 4\r\nfour\r\n");
+        nats.send(&request("a.b", "fifth")).await;
+        assert_eq!(nats.rest().await, "-ERR 'Maximum Payload Violation'\r\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_consumer_is_cut_and_what_it_has_missed_is_counted() {
+    let (test, addr) = start(any_topic(Limits { memory: 4 << 20, ..Limits::default() }), "").await;
+    let slow = RawClient::with(&addr, "SUB a 1\r\n").await;
+    let mut publisher = RawClient::with(&addr, "").await;
+    let requests = request("a", &"x".repeat(1_000)).repeat(100);
+    let stats = || test.broker.stats();
+    while !stats().cut.contains_key(&CutReason::Lagging) {
+        publisher.exchange(&requests).await;
+        assert!(stats().memory_used < 2 << 20);
+    }
+    let received = slow.rest().await.matches("x\r\n").count() as u64;
+    wait_until(|| stats().memory_used == 0).await;
+    let topic = &stats().topics[&name(">")];
+    let missed = topic.delivered.messages - received;
+    // Those of the last write count, although some of them have arrived.
+    assert!(
+        500 < missed && (missed..missed + 300).contains(&topic.dropped.ended),
+        "{missed} {topic:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn those_that_were_not_written_are_in_the_report() {
+    const MESSAGES: usize = 10_000;
+    let (test, addr) = start(any_topic(Limits::default()), "").await;
+    let stuck = RawClient::with(&addr, "SUB a.* 1\r\n").await;
+    let payload = "x".repeat(2_000);
+    let requests: String = (0..MESSAGES).map(|it| request(&format!("a.{it}"), &payload)).collect();
+    RawClient::with(&addr, &requests).await;
+    let report = test.broker.stop(Duration::from_millis(200)).await;
+    let [left] = &*report.left else { panic!("{report:?}") };
+    assert_eq!((left.left.topic.as_str(), left.left.from, left.left.to), (">", 0, 0));
+    let missed = (MESSAGES - stuck.rest().await.matches("x\r\n").count()) as u64;
+    assert!((missed..missed + 300).contains(&left.left.messages), "{missed} {left:?}");
+}
