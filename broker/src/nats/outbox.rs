@@ -189,9 +189,9 @@ impl<A> Outbox<A> {
         self.items().shrink_to_fit();
     }
 
-    /// Returns the bytes of the messages that are not written yet.
+    /// Returns the bytes of the messages that are not written yet, or 0 if they are few.
     pub(super) fn waiting(&self) -> usize {
-        self.conn.backlog.bytes()
+        self.conn.backlog.lag(&self.memory)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -40,6 +40,11 @@ impl Backlog {
         self.shrunk.notify_waiters();
     }
 
+    /// Returns the bytes, or 0 while they are so few that a burst explains them.
+    pub(crate) fn lag(&self, memory: &MemoryLimiter) -> usize {
+        Some(self.bytes()).filter(|bytes| max_bytes(memory) / 64 < *bytes).unwrap_or(0)
+    }
+
     /// Returns whether the conn has to be cut. While memory is short, less is too much, so that slow
     /// conns together do not take what the others need.
     pub(crate) fn is_excessive(&self, memory: &MemoryLimiter) -> bool {
@@ -49,11 +54,11 @@ impl Backlog {
 
     /// Returns how long a publisher waits for it, at most.
     pub(crate) fn max_wait(&self, memory: &MemoryLimiter) -> Option<Duration> {
-        let (bytes, max) = (self.bytes(), max_bytes(memory));
-        if max / 2 < bytes {
+        let lag = self.lag(memory);
+        if max_bytes(memory) / 2 < lag {
             Some(LONG_WAIT)
         } else {
-            (max / 64 < bytes && !self.is_stalled.load(SeqCst)).then_some(SHORT_WAIT)
+            (lag != 0 && !self.is_stalled.load(SeqCst)).then_some(SHORT_WAIT)
         }
     }
 
@@ -93,8 +98,9 @@ mod tests {
             since.elapsed()
         };
         backlog.add(1 << 20);
-        assert_eq!(waited().await, Duration::ZERO);
+        assert_eq!((waited().await, backlog.lag(&memory)), (Duration::ZERO, 0));
         backlog.add(1 << 20);
+        assert_eq!(backlog.lag(&memory), 2 << 20);
         assert_eq!([waited().await, waited().await], [SHORT_WAIT, Duration::ZERO]);
         backlog.remove(1);
         assert_eq!(waited().await, SHORT_WAIT);

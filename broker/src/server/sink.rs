@@ -10,7 +10,7 @@ use crate::{ConnId, TopicName, members::Waiting, topic::TakenBlock};
 /// Its methods are called under the locks of a topic and of the members. For the topic, what it gets
 /// is acked at once, so a slow sink keeps no topic alive.
 pub(crate) trait Sink: Send + Sync {
-    /// Returns the bytes that wait in it.
+    /// Returns the bytes that wait in it, or 0 if they are few: members that keep up take turns.
     fn waiting(&self) -> usize;
 
     /// Returns how many more messages of a publisher it takes.

@@ -110,6 +110,19 @@ async fn groups_of_one_name_on_different_patterns_share_their_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_whose_conn_gets_other_messages_has_its_share_of_a_burst() {
+    for encode in [publish, request] {
+        let (_test, addr) = start(any_topic(Limits::default()), "").await;
+        let mut busy = RawClient::with(&addr, "SUB jobs 1\r\nSUB jobs workers 2\r\n").await;
+        let mut other = RawClient::with(&addr, "SUB jobs workers 2\r\n").await;
+        RawClient::with(&addr, &encode("jobs", "x").repeat(300)).await;
+        let shares = [busy.exchange("").await, other.exchange("").await];
+        let shares = shares.map(|got| got.matches("MSG jobs 2 ").count());
+        assert!(shares[0] + shares[1] == 300 && shares.iter().all(|it| 100 < *it), "{shares:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_is_not_echoed_is_not_counted_as_delivered() {
     let (test, addr) = start(config([("a", TopicConfig::default())]), "").await;
     let messages = publish("a", "x").repeat(2) + &request("a", "x");
