@@ -54,6 +54,31 @@ async fn the_order_holds_while_topics_begin_and_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_order_holds_while_our_subscribers_and_reloads_come_and_go() {
+    const MESSAGES: usize = 20_000;
+    let (test, addr) = start(any_topic(Limits::default()), "").await;
+    let mut subscriber = RawClient::with(&addr, "SUB a.* 1\r\n").await;
+    let mut publisher = RawClient::with(&addr, "").await;
+    tokio::spawn(async move { publisher.exchange(&numbered(0, MESSAGES, 3)).await });
+    let receiving = tokio::spawn(async move {
+        for number in 0..MESSAGES {
+            assert_eq!(next_number(&mut subscriber).await, (0, number));
+        }
+    });
+    // Each of these changes whether single messages go directly to the NATS client.
+    for (round, topic) in ["a.0", "a.*", "a.1"].into_iter().cycle().enumerate() {
+        let _ours = test.subscribe(topic).await;
+        let changed = TopicConfig { max_messages: 1_000 + round % 2, ..TopicConfig::default() };
+        test.broker.reload(config([(">", changed)])).expect("valid");
+        if receiving.is_finished() {
+            break;
+        }
+    }
+    receiving.await.expect("all came in order");
+    assert_eq!(test.broker.stats().topics[&name(">")].published.messages, MESSAGES as u64);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn members_that_drain_lose_no_message_of_their_group() {
     const MESSAGES: usize = 30_000;
     let (_test, addr) = start(any_topic(Limits::default()), "").await;
