@@ -113,6 +113,8 @@ test("topics with longer messages than a client takes are refused", { skip: noBr
   await alice.subscribe("t").ready;
   const expected = { code: "too-large", message: /2000 bytes; connect with a maxFrame of at least 2016/ };
   await assert.rejects(bob.subscribe("t").next(), expected);
+  // Only on its own conn does a message come after the client has unsubscribed.
+  assert.equal((await bob.publishAcknowledged("t", "x")).subscribers, 1);
   assert.equal((await alice.publishAcknowledged("t", new Uint8Array(2000))).subscribers, 1);
   assert.ok(bob.isConnected);
   await bob[Symbol.asyncDispose]();
