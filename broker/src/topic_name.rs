@@ -56,8 +56,7 @@ impl TopicName {
 
     /// Returns whether a text of any length is a name, and no pattern.
     pub(crate) fn is_topic(text: &str) -> bool {
-        Self::is_common(text.as_bytes())
-            || Self::problem(text).is_none() && !levels(text).any(|it| matches!(it, "*" | ">"))
+        Self::problem(text).is_none() && !levels(text).any(|it| matches!(it, "*" | ">"))
     }
 
     /// Returns whether bytes are a name of the most common kind: ASCII without wildcards and empty

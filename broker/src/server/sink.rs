@@ -7,8 +7,8 @@ use crate::{ConnId, TopicName, members::Waiting, topic::TakenBlock};
 /// A member whose conn has one queue for all topics. So it gets the messages of a publisher in their
 /// order, whatever their topics, and its limit is that of its [`Backlog`](super::backlog::Backlog).
 ///
-/// Its methods are called under the locks of a topic and of the members. For the topic, what it gets
-/// is acked at once, so a slow sink keeps no topic alive.
+/// Its methods are called under the lock of the members, and that of the topic if there is one. For the
+/// topic, what it gets is acked at once, so a slow sink keeps no topic alive.
 pub(crate) trait Sink: Send + Sync {
     /// Returns the bytes that wait in it, or 0 if they are few: members that keep up take turns.
     fn waiting(&self) -> usize;

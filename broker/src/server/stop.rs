@@ -75,13 +75,13 @@ impl BrokerInner {
     ) {
         messages.sort_unstable();
         messages.dedup_by(|(topic, first, count), (before, from, sum)| {
-            let is_adjacent =
-                topic == before && (*first == 0 || *from != 0 && *first <= *from + *sum);
-            if is_adjacent {
-                *sum =
-                    if *first == 0 { *sum + *count } else { (*sum).max(*first + *count - *from) };
+            match (*from, *first) {
+                _ if topic != before => return false,
+                (0, 0) => *sum += *count,
+                (1.., _) if *first <= *from + *sum => *sum = (*sum).max(*first + *count - *from),
+                _ => return false,
             }
-            is_adjacent
+            true
         });
         let (label, state) = (conn.label(), UndeliveredState::Unconfirmed);
         let ranges = messages.into_iter().map(|(topic, from, messages)| {
