@@ -110,6 +110,22 @@ async fn groups_of_one_name_on_different_patterns_share_their_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_with_one_of_our_clients_is_not_joined_to_others_of_its_name() {
+    let (test, addr) = start(any_topic(Limits::default()), "").await;
+    let client = test.client().await;
+    let joined = client.subscribe_group(name("a.*"), name("q"), SubscribeOptions::default());
+    let mut ours = within(joined).await.expect("covered");
+    // The receipt comes after the client has become a member.
+    within(client.publish(&Message::new(name("b"), "")).expect("room")).await.expect("accepted");
+    let mut nats = RawClient::with(&addr, "SUB a.b q 1\r\nSUB a.> q 2\r\n").await;
+    let got = nats.exchange(&request("a.b", "x").repeat(20)).await;
+    assert_eq!(got.matches("MSG a.b ").count(), 20);
+    for _ in 0..20 {
+        assert_eq!(message(&mut ours).await.payload, "x");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_conn_gets_other_messages_has_its_share_of_a_burst() {
     for encode in [publish, request] {
         let (_test, addr) = start(any_topic(Limits::default()), "").await;
