@@ -1,4 +1,4 @@
-//! Tests of the listener for NATS clients, together with our own clients. `compat/nats` compares its
+//! Tests of the listener for NATS clients, together with our own clients. `dev/compat/nats` compares its
 //! replies with those of nats-server.
 
 #[cfg(unix)]

@@ -1,0 +1,68 @@
+//! Checks that each released crate can be packaged, with what its page on a registry needs.
+
+use cargo_metadata::{MetadataCommand, Package};
+use rumormill_tidy::tree;
+
+#[test]
+fn the_crates_for_users_are_released() {
+    let names: Vec<_> = released().iter().map(|package| package.name.to_string()).collect();
+    let others = ["examples", "simulator", "tidy", "compat"].map(|it| format!("rumormill-{it}"));
+    assert!(names.iter().any(|name| name == "rumormill"), "{names:?}");
+    assert!(!others.iter().any(|other| names.contains(other)), "{names:?}");
+}
+
+#[test]
+fn released_crates_depend_on_this_version_of_each_other() {
+    let packages = released();
+    for package in &packages {
+        for dependency in package.dependencies.iter().filter(|it| it.path.is_some()) {
+            let (from, to) = (&package.name, &dependency.name);
+            let found = packages.iter().find(|it| it.name.as_str() == to);
+            let found = found.unwrap_or_else(|| panic!("{from}: {to} is not released"));
+            let expected = format!("^{}", found.version);
+            assert_eq!(dependency.req.to_string(), expected, "{from}: the version of {to}");
+        }
+    }
+}
+
+#[test]
+fn the_npm_package_has_the_version_of_the_crates() {
+    let version = released().first().expect("there are released crates").version.to_string();
+    for file in ["package.json", "package-lock.json"] {
+        let text = tree::text(&format!("clients/typescript/{file}"));
+        let expected = format!("\"name\": \"rumormill-client\",\n  \"version\": \"{version}\"");
+        assert!(text.contains(&expected), "{file}: set the version to {version}");
+    }
+}
+
+#[test]
+fn released_crates_have_a_page_and_licences() {
+    let licences = ["LICENSE-MIT", "LICENSE-APACHE"];
+    for package in released() {
+        let Package { name, keywords, categories, .. } = &package;
+        assert!(package.description.is_some(), "{name} has no description");
+        // The limits of crates.io.
+        assert!((1..=5).contains(&keywords.len()), "{name}: {keywords:?}");
+        assert!(keywords.iter().all(|keyword| keyword.len() <= 20), "{name}: {keywords:?}");
+        assert!((1..=5).contains(&categories.len()), "{name}: {categories:?}");
+        let folder = package.manifest_path.parent().expect("invariant: a manifest is in a folder");
+        let text = |file: &str| tree::text(folder.join(file).as_str());
+        let page = text("README.md");
+        assert!(page.starts_with(&format!("# {name}\n")), "{name}/README.md: {page}");
+        assert!(
+            page.contains("../README.md)"),
+            "{name}/README.md does not link to the main page"
+        );
+        for licence in licences {
+            assert_eq!(text(licence), tree::text(licence), "{name}: {licence}");
+        }
+    }
+}
+
+/// Returns the packages that can be published.
+fn released() -> Vec<Package> {
+    let manifest = tree::root().join("Cargo.toml");
+    let metadata = MetadataCommand::new().manifest_path(manifest).no_deps().exec();
+    let packages = metadata.expect("cargo describes the workspace that it tests").packages;
+    packages.into_iter().filter(|package| package.publish.is_none()).collect()
+}
