@@ -21,7 +21,7 @@ pub enum Side {
 /// broker's node id, so a broker cannot pass the signature on to another broker as its own, if the
 /// client knows which broker it expects. Over a transport without encryption, an attacker who can
 /// change the traffic can still send frames in the client's name after the handshake: see
-/// docs/security.md.
+/// docs/operate/security.md.
 pub fn proof_digest(
     side: Side,
     client: Option<NodeId>,

@@ -1,6 +1,6 @@
 //! The frames between broker and client. Each message of a conn is one frame.
 //!
-//! docs/wire.md has the layouts and test vectors. All numbers are big-endian. A name is one byte of
+//! docs/reference/wire.md has the layouts and test vectors. All numbers are big-endian. A name is one byte of
 //! length and that many bytes of UTF-8. A *block* is a sequence of messages, each with four bytes
 //! of length before it. Publishers make the blocks, and subscribers get them whole or split between
 //! messages.

@@ -1,4 +1,4 @@
-//! Checks the wire format against docs/wire.md, and that malformed bytes do no harm.
+//! Checks the wire format against docs/reference/wire.md, and that malformed bytes do no harm.
 
 use std::{fs, path::Path};
 
@@ -144,7 +144,7 @@ fn block() -> Block {
 }
 
 fn document() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/wire.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/wire.md");
     fs::read_to_string(path).expect("the document is there")
 }
 
@@ -170,7 +170,7 @@ fn frames_are_those_of_the_document() {
         vectors.iter().map(|(name, hex)| format!("{name}: {hex}\n")).collect()
     };
     let theirs = vectors();
-    assert!(ours == theirs, "ours:\n{}\ndocs/wire.md:\n{}", show(&ours), show(&theirs));
+    assert!(ours == theirs, "ours:\n{}\ndocs/reference/wire.md:\n{}", show(&ours), show(&theirs));
     for (name, frame) in frames() {
         assert_eq!(frame.decode_as(&frame.encode()).as_ref(), Ok(&frame), "{name}");
     }

@@ -1,6 +1,6 @@
 //! The wire format of frames.
 //!
-//! docs/wire.md specifies it, with test vectors. All numbers are big-endian. No memory is allocated
+//! docs/reference/wire.md specifies it, with test vectors. All numbers are big-endian. No memory is allocated
 //! for a length that was not received yet, and payloads are slices of the received frame.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};

@@ -130,7 +130,7 @@ def ghash(key, nonce, head, text):
     return xor(tag.to_bytes(16, "big"), aes_block(keys, nonce + b"\0\0\0\1"))
 
 
-# The keys of a session, and its frames (docs/wire.md).
+# The keys of a session, and its frames (docs/reference/wire.md).
 CIPHERS = {1: (16, aes_gcm, ghash), 2: (32, chacha20, poly1305)}
 
 

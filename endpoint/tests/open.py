@@ -1,4 +1,4 @@
-"""Opens sealed frames as docs/wire.md specifies them: a second implementation, to test the first.
+"""Opens sealed frames as docs/reference/wire.md specifies them: a second implementation, to test the first.
 
 Each input line has five fields, separated by spaces: the cluster, the session of the sender, the
 receiver in hexadecimal, its session, and the frame in hexadecimal. Each output line is `opened` with
@@ -9,7 +9,7 @@ import sys
 
 from primitives import derive_key, keyed_hash, verifies
 
-# Frames (docs/wire.md).
+# Frames (docs/reference/wire.md).
 def open_frame(cluster, from_session, to, frame):
     cluster = derive_key("rumormill 1 cluster", cluster.encode())
     if len(frame) < 51 + 64 or frame[:2] != b"\x01\x10" or 2 < frame[2]:

@@ -1,4 +1,4 @@
-"""Agrees on a session key as docs/wire.md specifies it: a second implementation, to test the first.
+"""Agrees on a session key as docs/reference/wire.md specifies it: a second implementation, to test the first.
 
 It is the dialer. It gets the name of the cluster, its secret key in hexadecimal, its session and the number of
 a cipher as arguments, and exchanges messages in hexadecimal, one a line: Hello, KeyAnswer, Confirm, Confirmed,

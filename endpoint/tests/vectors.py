@@ -1,4 +1,4 @@
-"""Opens the recorded exchanges and encrypted frames of docs/wire.md: a second implementation, to test the first.
+"""Opens the recorded exchanges and encrypted frames of docs/reference/wire.md: a second implementation, to test the first.
 
 It reads the page on standard input, and prints what the frame of each cipher holds.
 """

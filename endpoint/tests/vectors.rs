@@ -1,4 +1,4 @@
-//! Tests that docs/wire.md has the current test vectors.
+//! Tests that docs/reference/wire.md has the current test vectors.
 
 use std::{collections::BTreeSet, fmt::Write as _};
 
@@ -70,9 +70,9 @@ fn vectors() -> Vec<(&'static str, Bytes)> {
 
 #[test]
 fn the_documented_vectors_are_current() {
-    let page = include_str!("../../docs/wire.md");
+    let page = include_str!("../../docs/reference/wire.md");
     let rows: String =
         vectors().iter().map(|(name, bytes)| format!("{name}: {}\n", hex(bytes))).collect();
     let missing = rows.lines().filter(|row| !page.contains(*row)).count();
-    assert_eq!(missing, 0, "docs/wire.md should say:\n{rows}");
+    assert_eq!(missing, 0, "docs/reference/wire.md should say:\n{rows}");
 }

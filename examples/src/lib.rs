@@ -131,12 +131,12 @@ struct Readme;
 #[doc = include_str!("../../rumormill/README.md")]
 struct PackageReadme;
 
-/// Compiles the code in docs/library.md.
+/// Compiles the code in docs/guide/library.md.
 #[cfg(all(doctest, unix))]
-#[doc = include_str!("../../docs/library.md")]
+#[doc = include_str!("../../docs/guide/library.md")]
 struct LibraryPage;
 
-/// Compiles and runs the code in docs/broker.md.
+/// Compiles and runs the code in docs/guide/broker.md.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/broker.md")]
+#[doc = include_str!("../../docs/guide/broker.md")]
 struct BrokerPage;

@@ -3,7 +3,7 @@
 //!
 //! All transports over byte streams use these halves, so that the wire format, the limits and the
 //! behaviour under cancellation are the same. The format is what Erlang calls `{packet, 4}` and
-//! Netty `LengthFieldPrepender(4)`. Empty messages are valid. docs/wire.md has test vectors.
+//! Netty `LengthFieldPrepender(4)`. Empty messages are valid. docs/reference/wire.md has test vectors.
 
 mod reader;
 mod writer;

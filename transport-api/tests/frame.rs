@@ -51,14 +51,14 @@ async fn write(messages: impl IntoIterator<Item = Bytes>) -> Vec<u8> {
     wire
 }
 
-/// The vectors of docs/wire.md, section "Framing".
+/// The vectors of docs/reference/wire.md, section "Framing".
 #[tokio::test]
 async fn the_wire_is_as_documented() {
-    let documented = include_str!("../../docs/wire.md");
+    let documented = include_str!("../../docs/reference/wire.md");
     let vectors: [(&[u8], &str); 3] =
         [(b"", "00 00 00 00"), (b"a", "00 00 00 01 61"), (b"rumor", "00 00 00 05 72 75 6d 6f 72")];
     for (message, hex) in vectors {
-        assert!(documented.contains(hex), "docs/wire.md does not show {hex}");
+        assert!(documented.contains(hex), "docs/reference/wire.md does not show {hex}");
         let wire: Vec<u8> =
             hex.split(' ').map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect();
         assert_eq!(write([Bytes::from(message)]).await, wire);

@@ -1,4 +1,4 @@
-// BLAKE3's key derivation for short inputs. WebCrypto has no BLAKE3, and the proofs of docs/wire.md need it.
+// BLAKE3's key derivation for short inputs. WebCrypto has no BLAKE3, and the proofs of docs/reference/wire.md need it.
 
 const CHUNK_START = 1;
 const CHUNK_END = 2;
@@ -20,7 +20,7 @@ const QUARTERS = [
   [0, 5, 10, 15], [1, 6, 11, 12], [2, 7, 8, 13], [3, 4, 9, 14],
 ] as const;
 
-/** Returns `derive(context, material)` of docs/wire.md. Both have at most 1,024 bytes. */
+/** Returns `derive(context, material)` of docs/reference/wire.md. Both have at most 1,024 bytes. */
 export function deriveKey(context: string, material: Uint8Array): Uint8Array<ArrayBuffer> {
   const key = hashChunk(IV, new TextEncoder().encode(context), DERIVE_KEY_CONTEXT);
   const words = hashChunk(key, material, DERIVE_KEY_MATERIAL);

@@ -82,9 +82,9 @@ fn with_cookie() -> Vec<u8> {
     [&record[..], &message].concat()
 }
 
-/// Returns the test vectors of docs/wire.md by name.
+/// Returns the test vectors of docs/reference/wire.md by name.
 fn vectors() -> Vec<(String, Vec<u8>)> {
-    let page = include_str!("../../../docs/wire.md");
+    let page = include_str!("../../../docs/reference/wire.md");
     let rows = page.lines().filter_map(|line| line.split_once(": "));
     rows.filter_map(|(name, hex)| Some((name.to_owned(), bytes_of(hex)?))).collect()
 }
@@ -118,7 +118,7 @@ const NATS_SESSION: &str = "CONNECT {}\r\nSUB a.* q 1\r\nPUB a.b r 2\r\nhi\r\n\
 const UPGRADE: &[u8] = b"GET / HTTP/1.1\r\nHost: a\r\nOrigin: http://127.0.0.1\r\nConnection: Upgrade\r\n\
     Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
     Sec-WebSocket-Protocol: rumormill\r\n\r\n";
-/// A body of each kind, by docs/relay.md.
+/// A body of each kind, by docs/internals/relay.md.
 const RELAYED: &[(&str, &[u8])] = &[
     ("open", b"\x01"),
     ("accept", b"\x02"),

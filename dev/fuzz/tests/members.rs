@@ -60,7 +60,7 @@ fn swim(node: NodeId, epoch: u64, profile: Profile) -> Swim<TestSigner> {
     swim.expect("the profile fits")
 }
 
-/// Returns the message that carries only this record, by docs/wire.md.
+/// Returns the message that carries only this record, by docs/reference/wire.md.
 fn message(record: &Record) -> Bytes {
     let len = (record.whole().len() as u16).to_be_bytes();
     [&[1, 5, 1][..], &len, record.whole()].concat().into()

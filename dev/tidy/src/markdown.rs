@@ -76,12 +76,17 @@ mod tests {
 
     #[test]
     fn dead_links_are_reported() {
-        let is_live = |to| is_live(&tree::root(), "docs/gossip.md", to);
-        for live in ["wire.md", "./", "../README.md#license", "../dev/tidy/Cargo.toml#L1", "https://a"]
-        {
+        let is_live = |to| is_live(&tree::root(), "docs/guide/nats.md", to);
+        for live in [
+            "broker.md",
+            "./",
+            "../../README.md#license",
+            "../../dev/tidy/Cargo.toml#L1",
+            "https://a",
+        ] {
             assert!(is_live(live), "{live}");
         }
-        for dead in ["README.md", "../README.md#no", "#no", "/README.md", "../.."] {
+        for dead in ["README.md", "../../README.md#no", "#no", "/README.md", "../../.."] {
             assert!(!is_live(dead), "{dead}");
         }
     }

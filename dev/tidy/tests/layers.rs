@@ -101,7 +101,7 @@ const NEWER_RUST: &[&str] = &["transport-dtls"];
 /// The external crates that the design started with.
 const FOUNDING: &str =
     "bytes ed25519-dalek inventory quinn rand rustls socket2 thiserror tokio tracing zeroize";
-/// The external crates that were added later. Each needs a sentence in docs/decisions.md.
+/// The external crates that were added later. Each needs a sentence in docs/internals/decisions.md.
 const ADDED: &str = "aes anstyle-query base64 bech32 blake3 clap clap_complete data-encoding dimpl futures-core \
     http-body-util humantime hyper hyper-util if-addrs interprocess itoa listenfd memchr nix percent-encoding \
     quinn-proto quinn-udp ring rustix rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
@@ -177,7 +177,7 @@ fn manifests_follow_the_workspace() {
 
 #[test]
 fn external_crates_are_listed_and_documented() {
-    let decisions = tree::text("docs/decisions.md");
+    let decisions = tree::text("docs/internals/decisions.md");
     let is_name = |letter: char| letter.is_alphanumeric() || "-_".contains(letter);
     let documented: Vec<_> = decisions.split(|letter| !is_name(letter)).collect();
     for member in members() {
@@ -191,7 +191,7 @@ fn external_crates_are_listed_and_documented() {
             let place = format!("{} of {}", dependency.name, member.name);
             assert!(is_listed, "{place}: do without, or add it to a list here");
             let is_documented = lists(FOUNDING) || documented.contains(&&*dependency.name);
-            assert!(is_documented, "{place}: docs/decisions.md does not say why");
+            assert!(is_documented, "{place}: docs/internals/decisions.md does not say why");
         }
     }
 }

@@ -49,10 +49,7 @@ fn released_crates_have_a_page_and_licences() {
         let text = |file: &str| tree::text(folder.join(file).as_str());
         let page = text("README.md");
         assert!(page.starts_with(&format!("# {name}\n")), "{name}/README.md: {page}");
-        assert!(
-            page.contains("../README.md)"),
-            "{name}/README.md does not link to the main page"
-        );
+        assert!(page.contains("../README.md)"), "{name}/README.md does not link to the main page");
         for licence in licences {
             assert_eq!(text(licence), tree::text(licence), "{name}: {licence}");
         }

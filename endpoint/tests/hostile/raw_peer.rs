@@ -116,7 +116,7 @@ impl RawConn {
         is_confirmed.then_some(RawPeer { conn: self, them, sealer, confirm, hello })
     }
 
-    /// Returns a frame with any counter, signed as docs/wire.md specifies.
+    /// Returns a frame with any counter, signed as docs/reference/wire.md specifies.
     pub(crate) fn seal_by_hand(&self, to: NodeSession, counter: u64, text: &str) -> Bytes {
         let cluster = blake3::derive_key("rumormill 1 cluster", b"test");
         let mut hasher = blake3::Hasher::new_derive_key("rumormill 1 frame");

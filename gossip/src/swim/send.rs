@@ -16,7 +16,7 @@ use crate::{
     time::Time,
 };
 
-/// What sealing adds to a message that is sent alone: docs/wire.md, "sealed frames".
+/// What sealing adds to a message that is sent alone: docs/reference/wire.md, "sealed frames".
 const SEAL_OVERHEAD: usize = 51 + 13 + 64;
 /// The smallest packet size that is used, whatever is configured.
 const MIN_PACKET: usize = 960;

@@ -1,7 +1,7 @@
 //! The certificate of a key that a node has made for a session, signed by the node's own key.
 //!
 //! DTLS handshakes take ECDSA keys only, and the key of a node is an Ed25519 key. The certificate has one
-//! form, so it is not parsed but compared with what its parts must give. docs/wire.md describes it.
+//! form, so it is not parsed but compared with what its parts must give. docs/reference/wire.md describes it.
 
 use rumormill_transport_api::NodeId;
 

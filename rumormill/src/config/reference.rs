@@ -13,7 +13,7 @@ use super::{
 #[cfg(feature = "broker")]
 use super::{broker, topic_keys};
 
-/// Returns the reference of all keys in Markdown, which is docs/configuration.md.
+/// Returns the reference of all keys in Markdown, which is docs/reference/configuration.md.
 pub fn reference() -> String {
     let node = sections(default);
     let page = format!("{HEAD}{node}{TAIL}");
@@ -164,11 +164,11 @@ mod tests {
     #[cfg(feature = "broker")]
     #[test]
     fn the_page_in_docs_is_current() {
-        let page = include_str!("../../../docs/configuration.md");
+        let page = include_str!("../../../docs/reference/configuration.md");
         assert!(
             page == reference(),
-            "docs/configuration.md is not current; run `cargo run -p rumormill -- config reference \
-             > docs/configuration.md`"
+            "docs/reference/configuration.md is not current; run `cargo run -p rumormill -- config reference \
+             > docs/reference/configuration.md`"
         );
     }
 

@@ -70,7 +70,7 @@ struct Series<'a> {
     text: &'a mut String,
 }
 
-/// Returns the reference of all metrics in Markdown, which is docs/metrics.md.
+/// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
 pub fn metrics_reference() -> String {
     let page = format!("{HEAD}{}{PROCESS_HEAD}{}{TAIL}", rows(FAMILIES), rows(PROCESS));
     #[cfg(feature = "broker")]

@@ -412,7 +412,7 @@ fn help_has_an_example() {
         assert!(help.stdout.iter().any(|line| line.starts_with(&example)), "{help:?}");
     }
     let page = run(&["status", "--reference"]);
-    assert!(page.stdout.iter().eq(include_str!("../../../docs/metrics.md").lines()));
+    assert!(page.stdout.iter().eq(include_str!("../../../docs/reference/metrics.md").lines()));
 }
 
 pub(crate) const TOKEN: &str = "0123456789abcdef-token";

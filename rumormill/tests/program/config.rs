@@ -366,5 +366,10 @@ fn check_against_reports_what_a_reload_would_change() {
 fn the_reference_is_the_page_in_docs() {
     let reference = run(&["config", "reference"]);
     assert_eq!(reference.code, Some(0));
-    assert!(reference.stdout.iter().eq(include_str!("../../../docs/configuration.md").lines()));
+    assert!(
+        reference
+            .stdout
+            .iter()
+            .eq(include_str!("../../../docs/reference/configuration.md").lines())
+    );
 }

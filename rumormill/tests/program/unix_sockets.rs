@@ -56,13 +56,13 @@ fn a_length_header_of_4_gib_does_not_affect_other_clients() {
     check_echo(&addr);
 }
 
-/// Runs the client of docs/wire.md over each of its three transports.
+/// Runs the client of docs/reference/wire.md over each of its three transports.
 #[test]
 fn the_python_client_of_the_docs_gets_its_echo() {
     if Command::new("python3").arg("--version").output().is_err() {
         return; // This machine has no Python.
     }
-    let page = include_str!("../../../docs/wire.md");
+    let page = include_str!("../../../docs/reference/wire.md");
     let program = page.split("```python\n").nth(1).and_then(|rest| rest.split("```").next());
     let program = program.expect("the page has the client");
     let (_folder, unix) = folder();

@@ -1,4 +1,4 @@
-// The frames of a broker, as docs/wire.md has them.
+// The frames of a broker, as docs/reference/wire.md has them.
 
 import { Block } from "./block.js";
 import { NONCE_LENGTH } from "./client-frame.js";

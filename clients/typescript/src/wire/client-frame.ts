@@ -1,4 +1,4 @@
-// The frames of a client, as docs/wire.md has them.
+// The frames of a client, as docs/reference/wire.md has them.
 
 import { FrameWriter } from "./frame-writer.js";
 

@@ -1,4 +1,4 @@
-/** Writes the fields of a frame, in the order of docs/wire.md. */
+/** Writes the fields of a frame, in the order of docs/reference/wire.md. */
 export class FrameWriter {
   readonly #bytes: Uint8Array<ArrayBuffer>;
   readonly #view: DataView;

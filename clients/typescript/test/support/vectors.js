@@ -1,8 +1,8 @@
-// The test vectors of docs/wire.md, which the tests in Rust check, too.
+// The test vectors of docs/reference/wire.md, which the tests in Rust check, too.
 
 import { readFileSync } from "node:fs";
 
-const page = readFileSync(new URL("../../../../docs/wire.md", import.meta.url), "utf8");
+const page = readFileSync(new URL("../../../../docs/reference/wire.md", import.meta.url), "utf8");
 const [, section] = page.split("\n## Broker\n");
 const rows = section.split("\n").map((line) => /^([A-Z][A-Za-z ]+): ([0-9a-f]+)$/.exec(line));
 

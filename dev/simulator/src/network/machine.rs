@@ -149,7 +149,7 @@ impl Net {
     }
 }
 
-/// The beginning of a message of gossip with a record: docs/wire.md, "gossip".
+/// The beginning of a message of gossip with a record: docs/reference/wire.md, "gossip".
 const GOSSIP_WITH_RECORD: [u8; 3] = [1, 5, 1];
 /// The records of one host that are replayed at a time.
 const MAX_REPLAYED: usize = 12;

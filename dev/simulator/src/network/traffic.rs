@@ -14,7 +14,7 @@ pub struct Traffic {
 }
 
 const KINDS: usize = 32;
-/// The bytes that a seal adds to a message in a frame of its own: docs/wire.md, "sealed frames".
+/// The bytes that a seal adds to a message in a frame of its own: docs/reference/wire.md, "sealed frames".
 pub(super) const SEAL: usize = 51 + 13 + SIGNATURE;
 const SIGNATURE: usize = 64;
 const RECORD: u8 = 1;
@@ -76,7 +76,7 @@ fn rumor(tail: &[u8]) -> usize {
     1 + 24 + 4 + len.unwrap_or_default() as usize + SIGNATURE
 }
 
-/// Returns the length before the updates: docs/wire.md, "gossip".
+/// Returns the length before the updates: docs/reference/wire.md, "gossip".
 fn body(bytes: &[u8]) -> usize {
     let prints = |at: usize| match bytes.get(at..at + 2) {
         Some([high, low]) => at + 2 + 8 * usize::from(u16::from_be_bytes([*high, *low])),

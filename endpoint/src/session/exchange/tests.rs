@@ -172,7 +172,7 @@ async fn the_documented_vectors_are_current() {
         .map(|(name, bytes)| format!("{prefix}{name}: {}\n", hex(&bytes)))
         .concat();
     }
-    let page = include_str!("../../../../docs/wire.md");
+    let page = include_str!("../../../../docs/reference/wire.md");
     let missing = rows.lines().filter(|row| !page.contains(*row)).count();
-    assert_eq!(missing, 0, "docs/wire.md should say:\n{rows}");
+    assert_eq!(missing, 0, "docs/reference/wire.md should say:\n{rows}");
 }

@@ -113,11 +113,11 @@ async fn page_has_the_numbers_of_the_node() {
 
 #[test]
 fn the_page_in_docs_is_current() {
-    let page = include_str!("../../../../docs/metrics.md");
+    let page = include_str!("../../../../docs/reference/metrics.md");
     assert!(
         page == metrics_reference(),
-        "docs/metrics.md is not current; run `cargo run -p rumormill -- status --reference > \
-         docs/metrics.md`"
+        "docs/reference/metrics.md is not current; run `cargo run -p rumormill -- status --reference > \
+         docs/reference/metrics.md`"
     );
 }
 

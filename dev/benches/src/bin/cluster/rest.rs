@@ -49,7 +49,7 @@ fn of_size(transports: Transports, options: &Options, nodes: usize) -> Outcome<V
         // In a quick run, conns are still being opened.
         _ if options.is_quick => required.or_known(bytes, f64::INFINITY),
         Transports::One("udp") => required,
-        // docs/performance.md explains the difference.
+        // docs/reference/performance.md explains the difference.
         _ => required.or_known(bytes, KNOWN),
     };
     let on_wire = [
