@@ -6,10 +6,10 @@
 use std::{
     mem,
     ops::{Deref, DerefMut},
-    sync::{Mutex, PoisonError},
 };
 
 use bytes::Bytes;
+use rumormill_transport_api::sync::Mutex;
 
 /// A buffer for a block. When it is dropped, the next one of about this length gets its memory.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ impl PooledBuffer {
         if len < MIN_LEN {
             return Self(Vec::with_capacity(len));
         }
-        let mut unused = UNUSED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unused = UNUSED.lock();
         let fits = |buffer: &Vec<u8>| (len..=len + len / 4).contains(&buffer.capacity());
         let found = unused.iter().rposition(fits).map(|at| unused.swap_remove(at));
         drop(unused);
@@ -46,7 +46,7 @@ impl Drop for PooledBuffer {
         }
         let mut buffer = mem::take(&mut self.0);
         buffer.clear();
-        let mut unused = UNUSED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unused = UNUSED.lock();
         // Lengths that are not needed any more make way for others.
         let former = (unused.len() == MAX_UNUSED).then(|| unused.swap_remove(0));
         unused.push(buffer);

@@ -3,10 +3,13 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv6Addr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
-use rumormill_transport_api::{HostPort, Info, Rate, RateUsage};
+use rumormill_transport_api::{
+    HostPort, Info, Rate, RateUsage,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::time::Instant;
 
 /// The sources of accepted conns. Each source may have at most half of all conns open, and at most
@@ -66,7 +69,7 @@ impl AcceptLimiter {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Source>> {
-        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sources.lock()
     }
 }
 

@@ -3,12 +3,13 @@
 use std::{
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::yield_now,
@@ -156,7 +157,7 @@ impl ConnLimiter {
 
     /// Counts a conn that found no room. Warns at once, and then at most once a minute.
     fn count_refusal(&self) {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = self.refusals.lock();
         refusals.count += 1;
         if refusals.warned.is_none_or(|warned| WARN_INTERVAL <= warned.elapsed()) {
             let (limit, refused) = (self.limit, refusals.count);
@@ -250,7 +251,7 @@ impl ConnLimiter {
     }
 
     fn evictables(&self) -> MutexGuard<'_, Evictables> {
-        self.evictables.lock().unwrap_or_else(PoisonError::into_inner)
+        self.evictables.lock()
     }
 }
 

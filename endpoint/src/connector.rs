@@ -1,11 +1,7 @@
 //! Keeps peers connected: dials those for which messages wait, searches for better routes, and gives
 //! up if no route leads to a peer.
 
-use std::{
-    pin::pin,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use rumormill_transport_api::Addr;
 use tokio::{
@@ -291,7 +287,7 @@ impl EndpointInner {
         if peer.routes().is_empty() {
             return Some(delay);
         }
-        let mut retry_budget = self.retry_budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut retry_budget = self.retry_budget.lock();
         if attempt == 0 {
             retry_budget.earn();
         } else if retry_budget.spend() {

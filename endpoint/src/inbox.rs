@@ -6,10 +6,11 @@ use std::{
     collections::VecDeque,
     future::poll_fn,
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::{
@@ -184,7 +185,7 @@ impl InboxSender {
     }
 
     fn lock(&self) -> MutexGuard<'_, InboxQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -5,7 +5,7 @@ use std::{
     future::Future,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock,
+        Arc, OnceLock,
         atomic::{
             AtomicBool, AtomicU64,
             Ordering::{Relaxed, SeqCst},
@@ -18,7 +18,10 @@ use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, AnyTransport, Info, NodeId, Transport};
+use rumormill_transport_api::{
+    Addr, AnyTransport, Info, NodeId, Transport,
+    sync::{Mutex, MutexGuard, RwLock},
+};
 use tokio::{
     runtime::Handle,
     sync::{Notify, broadcast, mpsc},
@@ -143,7 +146,7 @@ impl EndpointInner {
         while timeout(KEY_EXPIRY_INTERVAL, self.closed()).await.is_err() {
             let now = Instant::now();
             self.peers().iter().for_each(|peer| peer.expire_keys(now));
-            let retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
+            let retired = self.retired.lock();
             retired.iter().for_each(|session| session.keys.expire(now));
         }
     }
@@ -181,7 +184,7 @@ impl EndpointInner {
 
     /// The source of all random numbers.
     pub(crate) fn rng(&self) -> MutexGuard<'_, StdRng> {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rng.lock()
     }
 
     /// Returns a request id that was not used before, for any peer or before a restart. So a late
@@ -272,11 +275,11 @@ impl EndpointInner {
     }
 
     pub(crate) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        self.peers.read().get(&node).cloned()
     }
 
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.peers.read().values().cloned().collect()
     }
 
     /// Returns the peer, and marks it as wanted by this node. Adds it if it is not known.
@@ -285,7 +288,7 @@ impl EndpointInner {
         node: NodeId,
         routes: impl FnOnce() -> Vec<Addr>,
     ) -> Result<Arc<Peer>, Error> {
-        let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.write();
         if let Some(known) = peers.get(&node) {
             known.mark_wanted();
             return Ok(known.clone());
@@ -318,7 +321,7 @@ impl EndpointInner {
         if let Some(known) = self.peer(node) {
             return Ok(known);
         }
-        let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.write();
         if let Some(known) = peers.get(&node) {
             return Ok(known.clone());
         }
@@ -345,7 +348,7 @@ impl EndpointInner {
 
     /// Removes a peer, closes its conns and drops its messages. Returns whether it was known.
     pub(crate) fn remove_peer(&self, node: NodeId) -> bool {
-        let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.write();
         let removed = self.take_peer(&mut peers, node);
         drop(peers);
         removed.iter().for_each(|removed| self.clear_removed(removed));
@@ -378,7 +381,7 @@ impl EndpointInner {
     /// counters had begun anew, it would refuse all frames of this node as replays, and this node
     /// would accept its old ones.
     fn retire(&self, session: Arc<Session>) {
-        let mut retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut retired = self.retired.lock();
         if self.config.max_peers <= retired.len() {
             retired.pop_front();
         }
@@ -386,7 +389,7 @@ impl EndpointInner {
     }
 
     fn revive(&self, node: NodeId) -> Option<Arc<Session>> {
-        let mut retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut retired = self.retired.lock();
         let index = retired.iter().position(|session| session.theirs.node == node)?;
         retired.remove(index)
     }
@@ -402,11 +405,11 @@ impl EndpointInner {
 
     /// Returns the ticket that this node presents.
     pub(crate) fn ticket(&self) -> Bytes {
-        self.ticket.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.ticket.read().clone()
     }
 
     pub(crate) fn set_ticket(&self, ticket: Bytes) {
-        *self.ticket.write().unwrap_or_else(PoisonError::into_inner) = ticket;
+        *self.ticket.write() = ticket;
     }
 
     /// Checks whether a node may be a member now, and returns the contents of its ticket.
@@ -415,13 +418,13 @@ impl EndpointInner {
         node: NodeId,
         ticket: &[u8],
     ) -> Result<Option<Ticket>, Denied> {
-        let admission = self.admission.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let admission = self.admission.read().clone();
         admission.admit(&self.cluster, node, ticket, self.config.clock.unix_seconds())
     }
 
     /// Replaces the admission rules, and removes the peers that are not admitted any more.
     pub(crate) fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
-        *self.admission.write().unwrap_or_else(PoisonError::into_inner) = admission;
+        *self.admission.write() = admission;
         let is_denied = |peer: &Arc<Peer>| {
             peer.ticket().is_some_and(|ticket| self.admit(peer.node, &ticket).is_err())
         };
@@ -527,23 +530,23 @@ impl EndpointInner {
     }
 
     pub(crate) fn add_listener(&self, addr: Addr) {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).push(addr);
+        self.listeners.lock().push(addr);
     }
 
     pub(crate) fn remove_listener(&self, addr: &Addr) {
-        let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.lock();
         listeners.retain(|listener| listener != addr);
     }
 
     /// Returns a listener whose socket can be used to dial, so that peers see the address that they
     /// would dial.
     pub(crate) fn listener_of(&self, scheme: &str) -> Option<Addr> {
-        let listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.listeners.lock();
         listeners.iter().find(|addr| addr.scheme() == scheme).cloned()
     }
 
     fn tasks(&self) -> MutexGuard<'_, Option<JoinSet<()>>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock()
     }
 }
 

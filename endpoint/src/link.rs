@@ -4,14 +4,17 @@ use std::{
     collections::VecDeque,
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU8, Ordering::SeqCst},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{Addr, Caps, HostPort, Info, NodeId};
+use rumormill_transport_api::{
+    Addr, Caps, HostPort, Info, NodeId,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
@@ -222,7 +225,7 @@ fn ip_of(addr: &Addr) -> Option<IpAddr> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// The longest time that a packet or a dial takes to arrive, except on the slowest networks.

@@ -3,13 +3,13 @@
 use std::{
     collections::VecDeque,
     pin::pin,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use rumormill_transport_api::{Batch, Message};
+use rumormill_transport_api::{
+    Batch, Message,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::sync::Notify;
 
 use crate::{
@@ -339,7 +339,7 @@ impl Outbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, [Queue; 4]> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 }
 

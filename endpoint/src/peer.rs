@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -13,7 +13,10 @@ use std::{
 use bytes::Bytes;
 use rand::Rng;
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{Addr, Delivery, NodeId};
+use rumormill_transport_api::{
+    Addr, Delivery, NodeId,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{
     sync::{Notify, oneshot},
     time::Instant,
@@ -257,7 +260,7 @@ impl Peer {
 
     /// The unacked frames of closed conns.
     pub(crate) fn retransmits(&self) -> MutexGuard<'_, Retransmits> {
-        self.retransmits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.retransmits.lock()
     }
 
     /// Whether there is anything to send in `lane`.
@@ -495,11 +498,11 @@ impl Peer {
     }
 
     fn requests(&self) -> MutexGuard<'_, BTreeMap<u64, PendingRequest>> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requests.lock()
     }
 
     fn lock(&self) -> MutexGuard<'_, PeerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

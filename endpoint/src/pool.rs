@@ -64,15 +64,11 @@ pub use limits::Limits;
 pub use pooled_conn::PooledConn;
 pub use stats::{Ended, Snapshot};
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Idempotent, NodeId, Target};
+use rumormill_transport_api::{Idempotent, NodeId, Target, sync::Mutex};
 use tokio::{task::JoinHandle, time::timeout_at};
 
 use crate::conn_limit::ConnLimiter;
@@ -225,7 +221,7 @@ impl Pool {
 
 impl PoolGuard {
     fn take_reaper(&self) -> Option<JoinHandle<()>> {
-        self.reaper.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.reaper.lock().take()
     }
 }
 

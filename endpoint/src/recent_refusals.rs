@@ -1,12 +1,8 @@
 //! The last refusals between this node and its peers, which operators can read without a log.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::time::Instant;
 
 /// Why conns between this node and a peer were refused, and how often.
@@ -41,7 +37,7 @@ struct Entry {
 impl RecentRefusals {
     /// Records a refusal, whose `count` and `age` do not matter.
     pub(crate) fn record(&self, mut refusal: RecentRefusal, now: Instant) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         let known = entries.iter().position(|entry| entry.refusal.is_like(&refusal));
         let known = known.and_then(|index| entries.remove(index));
         refusal.count = known.map_or(0, |entry| entry.refusal.count) + 1;
@@ -52,7 +48,7 @@ impl RecentRefusals {
     }
 
     pub(crate) fn latest_first(&self, now: Instant) -> Vec<RecentRefusal> {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.lock();
         let aged = |Entry { refusal, last }: &Entry| RecentRefusal {
             age: now.saturating_duration_since(*last),
             ..refusal.clone()

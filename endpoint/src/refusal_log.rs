@@ -1,9 +1,7 @@
 //! Logs the peers that this node refuses, and those that refuse it.
 
-use std::sync::{Mutex, PoisonError};
-
 use rumormill_identity::ClockDifference;
-use rumormill_transport_api::{Addr, LogLimiter, NodeId, Unlogged};
+use rumormill_transport_api::{Addr, LogLimiter, NodeId, Unlogged, sync::Mutex};
 use tokio::time::Instant;
 
 use crate::{
@@ -96,7 +94,7 @@ impl RefusalLog {
     }
 
     fn admit(&self, kind: Kind, now: Instant) -> Option<Unlogged> {
-        self.limiter.lock().unwrap_or_else(PoisonError::into_inner).admit(kind, now)
+        self.limiter.lock().admit(kind, now)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Requests to peers, and their replies.
 
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill_transport_api::{Delivery, NodeId};
@@ -121,7 +121,7 @@ impl Endpoint {
 
 /// Takes a retry from the budget of the endpoint, if there is one left.
 fn may_retry(endpoint: &EndpointInner) -> bool {
-    endpoint.retry_budget.lock().unwrap_or_else(PoisonError::into_inner).spend()
+    endpoint.retry_budget.lock().spend()
 }
 
 /// Removes a pending request when it is dropped.

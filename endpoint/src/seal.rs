@@ -9,10 +9,9 @@ use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose, SecretKey};
 use rumormill_transport_api::NodeId;
 
-use std::sync::{
-    Mutex, PoisonError,
-    atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use rumormill_transport_api::sync::Mutex;
 
 pub use crate::deprecated::seal::*;
 
@@ -261,7 +260,7 @@ impl Opener {
     }
 
     fn window<R>(&self, lane: Lane, f: impl FnOnce(&mut ReplayWindow) -> R) -> R {
-        f(&mut self.windows[lane as usize].lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.windows[lane as usize].lock())
     }
 }
 

@@ -1,13 +1,9 @@
 //! The counters of each transport: its conns, frames and latencies.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_registry::Error as RegistryError;
-use rumormill_transport_api::{Counter, Error as TransportError, Histogram};
+use rumormill_transport_api::{Counter, Error as TransportError, Histogram, sync::Mutex};
 
 use crate::error::Error;
 
@@ -183,11 +179,11 @@ impl TransportCounters {
 
     pub(crate) fn record_latency(&self, what: Latency, duration: Duration) {
         let histogram = &self.latencies[what as usize];
-        histogram.lock().unwrap_or_else(PoisonError::into_inner).record(duration);
+        histogram.lock().record(duration);
     }
 
     fn latency(&self, what: Latency) -> Histogram {
-        self.latencies[what as usize].lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.latencies[what as usize].lock().clone()
     }
 
     fn snapshot(&self, scheme: &str) -> TransportSnapshot {

@@ -11,7 +11,7 @@ mod rumor_channel;
 use std::{
     future::{pending, ready},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -23,7 +23,7 @@ use rumormill_endpoint::{
     Clock, Endpoint, Error as EndpointError, Event as EndpointEvent, Inbox, Message,
 };
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
     task::{JoinHandle, yield_now},
@@ -394,7 +394,7 @@ impl Gossip {
 
 impl Drop for Gossip {
     fn drop(&mut self) {
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let task = self.task.lock().take();
         task.iter().for_each(JoinHandle::abort);
     }
 }

@@ -1,8 +1,11 @@
 //! A transport that is built at its first use.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use rumormill_transport_api::{AnyTransport, Context, Credentials, Factory};
+use rumormill_transport_api::{
+    AnyTransport, Context, Credentials, Factory,
+    sync::{Mutex, MutexGuard},
+};
 
 use crate::{Error, Result};
 
@@ -53,6 +56,6 @@ impl LazyTransport {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A build that panicked has changed nothing here.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

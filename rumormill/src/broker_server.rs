@@ -6,7 +6,7 @@ mod error;
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -14,7 +14,10 @@ use std::{
 use rumormill_broker::{Broker, StopReport};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{
+    Addr,
+    sync::{Mutex, MutexGuard, RwLock},
+};
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 
@@ -125,7 +128,7 @@ impl BrokerServer {
 
     /// The token that clients of the admin API show over TCP, as last read.
     pub fn token(&self) -> Option<Token> {
-        self.0.token.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.token.read().clone()
     }
 
     /// Whether the broker takes messages: it listens, and is not stopping.
@@ -154,11 +157,7 @@ impl BrokerServer {
         if let (Some(current), Some(new)) = (&self.0.certificates, &loaded.certificates) {
             current.replace_by(new);
         }
-        self.0
-            .token
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone_from(&loaded.files.token);
+        self.0.token.write().clone_from(&loaded.files.token);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         current.clone_from(&loaded.config);
         Ok(change)
@@ -251,6 +250,6 @@ impl fmt::Debug for BrokerServer {
 
 impl Inner {
     fn config(&self) -> MutexGuard<'_, Config> {
-        self.config.lock().unwrap_or_else(PoisonError::into_inner)
+        self.config.lock()
     }
 }

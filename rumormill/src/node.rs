@@ -25,7 +25,7 @@ mod steady_interfaces;
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -44,7 +44,10 @@ use rumormill_gossip::{
     RumorId, RumorReceiver,
 };
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{
+    Addr, NodeId,
+    sync::{Mutex, MutexGuard, RwLock},
+};
 use tokio::{
     sync::{OnceCell, broadcast, watch},
     task::{AbortHandle, JoinSet},
@@ -409,7 +412,7 @@ impl Node {
 
     /// The token that clients of the admin API show over TCP, as last read.
     pub fn token(&self) -> Option<Token> {
-        self.0.token.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.token.read().clone()
     }
 
     /// Returns a reference that does not keep the node running.
@@ -439,7 +442,7 @@ impl fmt::Debug for WeakNode {
 
 impl Inner {
     fn config(&self) -> MutexGuard<'_, Config> {
-        self.config.lock().unwrap_or_else(PoisonError::into_inner)
+        self.config.lock()
     }
 }
 

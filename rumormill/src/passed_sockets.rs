@@ -1,12 +1,9 @@
 //! Sockets that the service manager has opened for this process, as `sd_listen_fds` has them.
 
-use std::{
-    os::unix::net::UnixListener,
-    sync::{Mutex, PoisonError},
-};
+use std::os::unix::net::UnixListener;
 
 use listenfd::ListenFd;
-use rumormill::transport::with_causes;
+use rumormill::transport::{sync::Mutex, with_causes};
 
 /// A Unix listener, or why another descriptor is of no use.
 pub(crate) type PassedSocket = Result<UnixListener, String>;
@@ -28,12 +25,12 @@ pub(crate) fn receive() {
             Err(with_causes(&error))
         }
     });
-    *PASSED.lock().unwrap_or_else(PoisonError::into_inner) = sockets.collect();
+    *PASSED.lock() = sockets.collect();
 }
 
 /// Takes the sockets that were passed, in their order. Those that the caller drops are closed.
 pub(crate) fn take() -> Vec<PassedSocket> {
-    std::mem::take(&mut PASSED.lock().unwrap_or_else(PoisonError::into_inner))
+    std::mem::take(&mut PASSED.lock())
 }
 
 /// Closes all sockets, for a command that uses none. Returns a message for each.

@@ -186,6 +186,8 @@ pub mod race;
 mod rate;
 mod received;
 mod suggest;
+#[doc(hidden)]
+pub mod sync;
 
 mod erased;
 mod event_loops;

@@ -1,11 +1,8 @@
 //! How a transport's crate makes its factory known to the programs that link it.
 
-use std::{
-    iter::successors,
-    sync::{Mutex, OnceLock, PoisonError},
-};
+use std::{iter::successors, sync::OnceLock};
 
-use crate::Factory;
+use crate::{Factory, sync::Mutex};
 
 /// Submits a [`Factory`], so that [`Factory::linked`] returns it in every program that links the
 /// crate. It stands outside of functions.
@@ -77,7 +74,7 @@ impl Submission {
 
     #[doc(hidden)]
     pub fn submit(&'static self) {
-        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = LAST.lock();
         if self.previous.set(*last).is_ok() {
             *last = Some(self);
         }
@@ -87,7 +84,7 @@ impl Submission {
 impl Factory {
     /// The factories that the linked crates have submitted, in no particular order.
     pub fn linked() -> impl Iterator<Item = Self> {
-        let last = *LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *LAST.lock();
         let submitted = successors(last, |submission| submission.previous.get().copied().flatten());
         let by_inventory = inventory::iter::<Self>.into_iter().copied();
         submitted.map(|submission| submission.factory).chain(by_inventory)

@@ -1,9 +1,8 @@
 //! Reports the checks that cannot run with a fixture, and what its author can add for them.
 
-use std::{
-    io::{self, Write},
-    sync::{Mutex, PoisonError},
-};
+use std::io::{self, Write};
+
+use rumormill_transport_api::sync::Mutex;
 
 use crate::{
     CHECKS, Fixture,
@@ -26,7 +25,7 @@ struct Unrun {
 #[doc(hidden)]
 pub fn report_unrun_checks(fixture: impl FnOnce() -> Fixture) {
     let report = run::block_on(async { report(&fixture()).await });
-    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut printed = PRINTED.lock();
     if let Some(report) = report.filter(|report| !printed.contains(report)) {
         // The harness captures `eprintln!`, but not this. It is lost if standard error is closed.
         io::stderr().write_all(report.as_bytes()).unwrap_or_default();

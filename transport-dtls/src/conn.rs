@@ -3,13 +3,16 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{Batch, Conn, Error, MAX_RECV, PeerIdentity, Reader, Result, Writer};
+use rumormill_transport_api::{
+    Batch, Conn, Error, MAX_RECV, PeerIdentity, Reader, Result, Writer,
+    sync::{Mutex, MutexGuard},
+};
 use rumormill_udp_socket::{DatagramSender, UdpReader, UdpWriter};
 use tokio::time::Instant;
 
@@ -287,7 +290,7 @@ impl Drop for DtlsWriter {
 
 impl Inner {
     fn session(&self) -> MutexGuard<'_, Session> {
-        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+        self.session.lock()
     }
 
     fn on_time(&self) -> Result<()> {

@@ -4,12 +4,15 @@ use std::{
     io, mem,
     ops::{Deref, DerefMut},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use rumormill_transport_api::{Error, Result, Transport};
+use rumormill_transport_api::{
+    Error, Result, Transport,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::sync::Notify;
 
 use super::{Shared, Traffic};
@@ -114,7 +117,7 @@ impl<H> HalfSlot<H> {
     }
 
     fn state(&self) -> MutexGuard<'_, SlotState<H>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,11 @@
 //! A switch that blocks the traffic of open conns.
 
-use std::{
-    io,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::io;
 
-use rumormill_transport_api::{Delivery, Error, Result, Target};
+use rumormill_transport_api::{
+    Delivery, Error, Result, Target,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::sync::Notify;
 
 /// Whether traffic to the conns of a [`Faulty`](crate::Faulty) transport passes.
@@ -84,6 +84,6 @@ impl TrafficSwitch {
     }
 
     fn lock(&self) -> MutexGuard<'_, Traffic> {
-        self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
+        self.traffic.lock()
     }
 }

@@ -1,12 +1,11 @@
 //! The queue of conns that wait to be accepted.
 
-use std::{
-    collections::BTreeMap,
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
-use rumormill_transport_api::Counters;
+use rumormill_transport_api::{
+    Counters,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{MemConn, Settings, mem_addr::MemAddr, wait::Due};
@@ -94,6 +93,6 @@ impl AcceptQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -3,12 +3,13 @@
 use std::{
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// An event on a [`Network`](crate::Network).
@@ -140,6 +141,6 @@ impl Log {
     }
 
     fn lock(&self) -> MutexGuard<'_, LogState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -4,11 +4,12 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::{
@@ -157,7 +158,7 @@ impl Network {
     }
 
     pub(crate) fn bindings(&self) -> MutexGuard<'_, Bindings> {
-        self.0.bindings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.bindings.lock()
     }
 
     /// Returns the number of a new conn. The first call starts the clock of the log.
@@ -188,7 +189,7 @@ impl Network {
     }
 
     fn links(&self) -> MutexGuard<'_, Links> {
-        self.0.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.links.lock()
     }
 }
 

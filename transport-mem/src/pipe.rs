@@ -4,11 +4,14 @@
 use std::{
     collections::VecDeque,
     io, iter,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{Batch, Error, MAX_RECV, Result};
+use rumormill_transport_api::{
+    Batch, Error, MAX_RECV, Result,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
@@ -210,7 +213,7 @@ impl Pipe {
     }
 
     fn lock(&self) -> MutexGuard<'_, PipeState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

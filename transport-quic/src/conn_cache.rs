@@ -4,12 +4,15 @@ use std::{
     collections::HashMap,
     future::Future,
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use quinn::{Connection, ConnectionError};
-use rumormill_transport_api::{Expect, Result};
+use rumormill_transport_api::{
+    Expect, Result,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use crate::shared_connection::SharedConnection;
@@ -69,7 +72,7 @@ impl ConnCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, CacheState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,6 +1,8 @@
 //! The place that a connection takes at its listener.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use rumormill_transport_api::sync::Mutex;
 
 use crate::admission::{Admission, Source};
 
@@ -19,6 +21,6 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.admission.lock().unwrap_or_else(PoisonError::into_inner).ended(self.source);
+        self.admission.lock().ended(self.source);
     }
 }

@@ -8,11 +8,11 @@
 use std::{
     net::SocketAddr,
     pin::pin,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use quinn::{Connecting, Connection, ConnectionError, RecvStream, SendStream};
-use rumormill_transport_api::Counter;
+use rumormill_transport_api::{Counter, sync::Mutex};
 use tokio::sync::{Notify, mpsc};
 
 use crate::{
@@ -103,7 +103,7 @@ impl EarlyAcceptor {
     }
 
     fn is_admitted(&self) -> bool {
-        self.admission.lock().unwrap_or_else(PoisonError::into_inner).admit_early(self.id)
+        self.admission.lock().admit_early(self.id)
     }
 }
 

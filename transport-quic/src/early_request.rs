@@ -3,12 +3,15 @@
 use std::{
     future::Future,
     pin::{Pin, pin},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
 use quinn::{Connecting, Connection, ConnectionError, RecvStream, SendStream};
-use rumormill_transport_api::Idempotent;
+use rumormill_transport_api::{
+    Idempotent,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::io::AsyncWrite;
 
 use crate::{failure::CUT, settings::MAX_EARLY_BYTES};
@@ -84,7 +87,7 @@ impl EarlyRequest {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

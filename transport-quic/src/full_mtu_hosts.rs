@@ -1,12 +1,9 @@
 //! The hosts to which packets of the maximum size arrive.
 
-use std::{
-    collections::HashSet,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashSet, net::IpAddr};
 
 use quinn::Connection;
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 /// Remembers hosts to which earlier connections could send packets of [`Settings::mtu`].
 ///
@@ -47,7 +44,7 @@ impl FullMtuHosts {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashSet<IpAddr>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

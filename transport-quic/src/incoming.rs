@@ -1,16 +1,13 @@
 //! Does the handshakes with the dialers of a listener, within limits.
 
-use std::{
-    collections::HashMap,
-    future::Future,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use quinn::{Connection, ConnectionError, Endpoint, Incoming, ServerConfig};
 use rumormill_identity::tls::Tls;
-use rumormill_transport_api::{Counters, PeerIdentity, Result};
+use rumormill_transport_api::{
+    Counters, PeerIdentity, Result,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinError, JoinSet, yield_now},
@@ -243,5 +240,5 @@ async fn handshake(
 }
 
 fn lock(admission: &Mutex<Admission>) -> MutexGuard<'_, Admission> {
-    admission.lock().unwrap_or_else(PoisonError::into_inner)
+    admission.lock()
 }

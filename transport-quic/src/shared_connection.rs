@@ -3,13 +3,13 @@
 use std::{
     future::Future,
     pin::pin,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
-use rumormill_transport_api::{self as api, Addr, PeerIdentity};
+use rumormill_transport_api::{self as api, Addr, PeerIdentity, sync::Mutex};
 use rustls::pki_types::CertificateDer;
 use tokio::{sync::Notify, time::timeout};
 
@@ -98,7 +98,7 @@ impl SharedConnection {
 
     /// Returns how many conns this connection ever had if the peer allows no more.
     fn try_open_bi(&self) -> Result<Opened, u64> {
-        let mut count = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut count = self.opened.lock();
         let mut context = Context::from_waker(Waker::noop());
         match pin!(self.connection.open_bi()).poll(&mut context) {
             Poll::Ready(opened) => {

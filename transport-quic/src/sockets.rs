@@ -4,10 +4,13 @@ use std::{
     collections::{HashMap, VecDeque},
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
-use rumormill_transport_api::{Addr, HostPort, Result, Target};
+use rumormill_transport_api::{
+    Addr, HostPort, Result, Target,
+    sync::{Mutex, MutexGuard},
+};
 
 use crate::{resolve::canonical, socket::Socket};
 
@@ -80,5 +83,5 @@ impl Sockets {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

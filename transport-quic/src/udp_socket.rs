@@ -7,7 +7,7 @@ use std::{
     io::{self, IoSliceMut},
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -15,7 +15,7 @@ use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit, UdpSocketState},
 };
-use rumormill_transport_api::LogLimiter;
+use rumormill_transport_api::{LogLimiter, sync::Mutex};
 use tokio::{io::Interest, time::Instant};
 
 pub(crate) struct UdpSocket {
@@ -34,7 +34,7 @@ impl UdpSocket {
 
     /// Logs that the system has not sent packets to `to`. QUIC sends their content again.
     fn report(&self, to: SocketAddr, error: &io::Error) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         let admitted = failures.admit(error.raw_os_error(), Instant::now());
         drop(failures);
         match admitted {

@@ -4,13 +4,13 @@
 //! ECDSA key and is valid for at most 14 days. So there are always two: the one that is in use, and
 //! the one after it. Addresses have the hashes of both, and are valid until the second one expires.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use rumormill_identity::{
     Timestamp,
     tls::{EcdsaCertificate, provider},
 };
-use rumormill_transport_api::{Error, Result};
+use rumormill_transport_api::{Error, Result, sync::Mutex};
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer},
@@ -53,7 +53,7 @@ impl OwnCertificates {
     }
 
     fn at(&self, now: Timestamp) -> Result<Pair> {
-        let mut pair = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pair = self.0.lock();
         let renewed = match pair.take() {
             Some(pair) => pair.renewed(now)?,
             None => Pair::new(now)?,

@@ -1,11 +1,12 @@
 //! A session of WebTransport, which the halves of its conn share.
 
 use std::{
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::OnceLock,
     task::{Context, Poll, ready},
 };
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, StoppedError, VarInt};
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use crate::http3::ControlStreams;
 
@@ -107,7 +108,7 @@ pub(crate) fn is_closed(error: &ConnectionError) -> bool {
 }
 
 fn lock<T>(stream: &Mutex<T>) -> MutexGuard<'_, T> {
-    stream.lock().unwrap_or_else(PoisonError::into_inner)
+    stream.lock()
 }
 
 /// Why connections and streams end (RFC 9114, section 8.1).

@@ -6,12 +6,12 @@ use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     pin::pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
-use rumormill_transport_api::{HostPort, race};
+use rumormill_transport_api::{HostPort, race, sync::Mutex};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::lookup_host;
 
@@ -29,7 +29,7 @@ impl DialSockets {
             SocketAddr::V4(_) => (&self.v4, SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))),
             SocketAddr::V6(_) => (&self.v6, SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0))),
         };
-        let mut socket = socket.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut socket = socket.lock();
         // A socket whose runtime was shut down does not work in the next one.
         if let Some(endpoint) = socket.as_ref().filter(|endpoint| is_driven(endpoint)) {
             return Ok(endpoint.clone());

@@ -1,16 +1,12 @@
 //! How a dialer verifies a listener: by the hash of its certificate, by an authority, or not at all.
 
-use std::{
-    io,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, path::Path, sync::Arc};
 
 use rumormill_identity::{
     read_certificates,
     tls::{handshake_error, provider},
 };
-use rumormill_transport_api::{Addr, Error, Result, with_causes};
+use rumormill_transport_api::{Addr, Error, Result, sync::Mutex, with_causes};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, OtherError, RootCertStore,
     SignatureScheme,
@@ -69,7 +65,7 @@ impl Verifier {
 
     /// Returns the error of the dial to `addr`, if it has refused the certificate there.
     pub(crate) fn error(&self, addr: &Addr) -> Option<Error> {
-        let problem = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        let problem = self.problem.lock();
         problem.as_ref().map(|problem| handshake_error(addr, problem))
     }
 }
@@ -97,7 +93,7 @@ impl ServerCertVerifier for Verifier {
             }
         };
         verified.inspect_err(|problem| {
-            let mut last = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = self.problem.lock();
             *last = Some(problem.clone());
         })
     }

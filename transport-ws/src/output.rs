@@ -4,11 +4,14 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Wake, Waker, ready},
 };
 
-use rumormill_transport_api::{Batch, Error, Result};
+use rumormill_transport_api::{
+    Batch, Error, Result,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::io::AsyncWrite;
 use tungstenite::protocol::frame::coding::CloseCode;
 
@@ -65,7 +68,7 @@ impl<W> SharedOutput<W> {
 
     /// Locks the output. The lock is held during polls only.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Output<W>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,11 +5,11 @@ mod matched;
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    sync::{Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, Waker},
 };
 
 use bytes::Bytes;
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use super::{delivery::Gap, error::Ended, seq_ranges::SeqRanges};
 use crate::{
@@ -159,11 +159,11 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn lock_waiter(&self) -> MutexGuard<'_, Option<Waker>> {
-        self.waiter.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiter.lock()
     }
 
     /// Has the next change wake the task. The caller looks at the inbox again after this, since it

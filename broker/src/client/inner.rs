@@ -1,12 +1,15 @@
 //! The state that a client's handles and tasks share.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
 use rumormill_registry::Registry;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{
+    Addr,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{
     sync::{Notify, broadcast},
     time::Instant,
@@ -65,11 +68,11 @@ impl ClientInner {
     }
 
     pub(super) fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbox.lock()
     }
 
     pub(super) fn subscriptions(&self) -> MutexGuard<'_, Subscriptions> {
-        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.subscriptions.lock()
     }
 
     pub(super) fn publish(

@@ -4,9 +4,11 @@ use std::{
     future::Future,
     ops::Range,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
+
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use crate::PublishError;
 
@@ -72,7 +74,7 @@ impl State {
 
 impl PublishAckState {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,8 @@
 //! What the read loop and the write loop of a NATS client share.
 
-use std::{
-    collections::VecDeque,
-    fmt::Display,
-    iter,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, fmt::Display, iter, sync::Arc};
+
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use super::{
     connect::ClientOptions,
@@ -39,15 +36,15 @@ impl NatsConn {
     }
 
     pub(super) fn subscriptions(&self) -> MutexGuard<'_, Subscriptions> {
-        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.subscriptions.lock()
     }
 
     pub(super) fn options(&self) -> ClientOptions {
-        *self.options.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.options.lock()
     }
 
     pub(super) fn set_options(&self, options: ClientOptions) {
-        *self.options.lock().unwrap_or_else(PoisonError::into_inner) = options;
+        *self.options.lock() = options;
         self.outbox.set_has_headers(options.headers);
     }
 

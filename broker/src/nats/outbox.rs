@@ -5,11 +5,12 @@ use std::{
     collections::VecDeque,
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
 };
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::encoder::Head;
@@ -216,7 +217,7 @@ impl<A> Outbox<A> {
     }
 
     fn items(&self) -> MutexGuard<'_, VecDeque<Item<A>>> {
-        self.items.lock().unwrap_or_else(PoisonError::into_inner)
+        self.items.lock()
     }
 }
 

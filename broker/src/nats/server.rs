@@ -1,13 +1,9 @@
 //! What all NATS listeners and conns of a broker share.
 
-use std::{
-    fmt::Display,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use data_encoding::BASE32_NOPAD;
-use rumormill_transport_api::{Addr, LogLimiter};
+use rumormill_transport_api::{Addr, LogLimiter, sync::Mutex};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -76,7 +72,7 @@ impl Server {
 
     /// Logs what has gone wrong for a client, unless much of this kind was logged.
     pub(super) fn warn(&self, conn: &ClientConn, what: &'static str, reason: impl Display) {
-        let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.warnings.lock();
         if let Some(unlogged) = warnings.admit(what, Instant::now()) {
             drop(warnings);
             tracing::warn!(conn = %conn.label(), %reason, "{what}{unlogged}");

@@ -1,9 +1,11 @@
 //! The subscriptions of a NATS client that have the same subject and queue group.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, Weak,
+    Arc, Weak,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
+
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use super::outbox::Outbox;
 use crate::{
@@ -124,7 +126,7 @@ impl Subscription {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

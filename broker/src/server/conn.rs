@@ -5,13 +5,16 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use rumormill_transport_api::{Addr, PeerIdentity};
+use rumormill_transport_api::{
+    Addr, PeerIdentity,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::time::Instant;
 
 use super::{
@@ -265,7 +268,7 @@ impl ClientConn {
     }
 
     fn topics(&self) -> MutexGuard<'_, Topics> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 }
 

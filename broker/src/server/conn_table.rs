@@ -1,8 +1,11 @@
 //! The table of a broker's conns.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{
+    Addr,
+    sync::{RwLock, RwLockReadGuard, RwLockWriteGuard},
+};
 use tokio::time::Instant;
 
 use super::conn::ClientConn;
@@ -88,11 +91,11 @@ impl ConnTable {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, ConnSlots> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, ConnSlots> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }
 

@@ -5,14 +5,17 @@ use std::{
     future::Future,
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{
+    Addr,
+    sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard},
+};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},
@@ -101,17 +104,17 @@ impl BrokerInner {
     }
 
     pub(crate) fn current_config(&self) -> RwLockReadGuard<'_, CurrentConfig> {
-        self.config.read().unwrap_or_else(PoisonError::into_inner)
+        self.config.read()
     }
 
     pub(crate) fn set_config(&self, config: Config) {
-        let mut current = self.config.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.config.write();
         let retention = mem::take(&mut current.retention);
         *current = CurrentConfig { retention, ..config.into() };
     }
 
     pub(crate) fn keep_retention(&self, retention: BTreeMap<TopicName, Retention>) {
-        self.config.write().unwrap_or_else(PoisonError::into_inner).retention = retention;
+        self.config.write().retention = retention;
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -120,7 +123,7 @@ impl BrokerInner {
 
     /// Returns the addresses at which the broker listens.
     pub(crate) fn addresses(&self) -> MutexGuard<'_, BTreeMap<u64, Addr>> {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.addresses.lock()
     }
 
     /// Returns an id that is unique within the broker.
@@ -168,6 +171,6 @@ impl BrokerInner {
     }
 
     fn tasks(&self) -> MutexGuard<'_, Option<JoinSet<()>>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock()
     }
 }

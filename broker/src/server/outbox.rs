@@ -3,14 +3,14 @@
 use std::{
     collections::VecDeque,
     mem,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::Batch;
+use rumormill_transport_api::{
+    Batch,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::sync::Notify;
 
 use super::{close_reason::CloseReason, ready_topic::ReadyTopic};
@@ -157,7 +157,7 @@ impl Outbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

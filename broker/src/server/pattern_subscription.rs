@@ -3,10 +3,11 @@
 use std::{
     borrow::Borrow,
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock, RwLockWriteGuard},
+    sync::{Arc, Once},
 };
 
 use bytes::Bytes;
+use rumormill_transport_api::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 use super::{shared_topic::SharedTopic, sink::Sink};
 use crate::{
@@ -35,7 +36,7 @@ pub(crate) struct PatternSubscription {
 
 impl PatternSubscription {
     pub(crate) fn members(&self) -> MutexGuard<'_, Members<Arc<SharedTopic>, Arc<dyn Sink>>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 
     /// Calls `push` with a sink that wants the messages of a publisher, while no member can change
@@ -99,23 +100,23 @@ struct Subscriptions {
 
 impl PatternSubscriptions {
     pub(crate) fn get(&self, id: ConnId) -> Option<Arc<PatternSubscription>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).by_id.get(&id).cloned()
+        self.0.read().by_id.get(&id).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<PatternSubscription>> {
-        let subscriptions = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let subscriptions = self.0.read();
         subscriptions.by_id.values().cloned().collect()
     }
 
     pub(crate) fn group(&self, name: &SubscriptionName<'_>) -> Option<Arc<PatternSubscription>> {
         name.group?;
-        let subscriptions = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let subscriptions = self.0.read();
         subscriptions.by_id.get(subscriptions.groups.get(name.text)?).cloned()
     }
 
     /// Keeps all members from leaving until the result is dropped.
     pub(crate) fn hold(&self) -> impl Sized {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     /// Adds a subscription without members, or returns the group of this name.
@@ -155,7 +156,7 @@ impl PatternSubscriptions {
         conn: ConnId,
         intake: Intake<Arc<dyn Sink>>,
     ) -> Option<Vec<Arc<SharedTopic>>> {
-        let subscriptions = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let subscriptions = self.0.read();
         let is_open = subscriptions.by_id.contains_key(&subscription.id);
         is_open.then(|| subscription.members().join(conn, intake))
     }
@@ -182,6 +183,6 @@ impl PatternSubscriptions {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Subscriptions> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }

@@ -1,10 +1,8 @@
 //! The tasks that refuse conns.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::VecDeque;
 
+use rumormill_transport_api::sync::Mutex;
 use tokio::task::AbortHandle;
 
 /// The tasks that refuse conns, oldest first.
@@ -15,7 +13,7 @@ impl Rejections {
     /// Adds a task. If there are too many, the oldest one is aborted. It has sent its refusal, and
     /// only waits for the peer to read it.
     pub(crate) fn push(&self, task: AbortHandle) {
-        let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.0.lock();
         tasks.retain(|task| !task.is_finished());
         tasks.push_back(task);
         if MAX_REJECTIONS < tasks.len()

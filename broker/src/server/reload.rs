@@ -1,9 +1,6 @@
 //! Replaces the configuration of a running broker.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     BrokerInner,
@@ -25,7 +22,7 @@ impl BrokerInner {
     /// # Errors
     /// If the configuration is invalid or would need a restart.
     pub(crate) fn reload(self: &Arc<Self>, config: Config) -> Result<Changes, ConfigError> {
-        let _guard = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.reloading.lock();
         if self.is_stopping() {
             return Err(ConfigFault::Stopped.into());
         }

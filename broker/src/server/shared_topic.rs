@@ -3,12 +3,10 @@
 use std::{
     fmt,
     pin::pin,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{Access, TopicConfig, TopicName, memory::MemoryPermit, topic::Topic};
@@ -98,7 +96,7 @@ impl SharedTopic {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, TopicState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

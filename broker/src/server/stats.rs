@@ -1,12 +1,11 @@
 //! Counters of a broker.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
-use rumormill_transport_api::{Counter, Histogram};
+use rumormill_transport_api::{
+    Counter, Histogram,
+    sync::{Mutex, MutexGuard},
+};
 
 use crate::{CutReason, TopicName, TopicStats};
 
@@ -73,6 +72,6 @@ impl BrokerCounters {
     }
 
     fn locked(&self) -> MutexGuard<'_, LockedCounters> {
-        self.locked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.locked.lock()
     }
 }

@@ -1,9 +1,6 @@
 //! Stops a broker.
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, timeout_at};
 
@@ -37,7 +34,7 @@ impl BrokerInner {
         drop(timeout_at(end, all_closed).await);
         report.aborted = self.conns.len();
         tasks.shutdown().await;
-        report.left.append(&mut self.unwritten.lock().unwrap_or_else(PoisonError::into_inner));
+        report.left.append(&mut self.unwritten.lock());
         report
     }
 
@@ -89,7 +86,7 @@ impl BrokerInner {
             let left = UndeliveredRange { topic, conn, from, to, messages, state };
             Undelivered { conn: Some(label.clone()), left }
         });
-        self.unwritten.lock().unwrap_or_else(PoisonError::into_inner).extend(ranges);
+        self.unwritten.lock().extend(ranges);
     }
 
     pub(crate) fn undelivered(&self, left: UndeliveredRange) -> Undelivered {

@@ -1,10 +1,8 @@
 //! The deadlines of topics.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
@@ -64,6 +62,6 @@ impl Timer {
     }
 
     fn deadlines(&self) -> MutexGuard<'_, BTreeMap<(Instant, u64), Arc<SharedTopic>>> {
-        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deadlines.lock()
     }
 }

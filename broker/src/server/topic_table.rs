@@ -1,11 +1,8 @@
 //! The topics of a broker by name, and the subscriptions that get the messages of new ones.
 
-use std::{
-    collections::BTreeMap,
-    ops::Bound,
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
-};
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
+use rumormill_transport_api::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
 use super::{pattern_subscription::PatternSubscription, shared_topic::SharedTopic};
@@ -64,11 +61,11 @@ impl TopicTable {
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Topics> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Topics> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }
 

@@ -3,12 +3,11 @@
 use std::{
     env,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
     thread,
 };
+
+use rumormill_transport_api::sync::Mutex;
 
 use crate::Counts;
 
@@ -21,7 +20,7 @@ pub fn sweep(seeds: &[u64], run: impl Fn(u64) -> Counts + Sync) -> Counts {
     let work = || {
         while let Some(seed) = seeds.get(next.fetch_add(1, Relaxed)) {
             match catch_unwind(AssertUnwindSafe(|| run(*seed))) {
-                Ok(count) => *counts.lock().unwrap_or_else(PoisonError::into_inner) += count,
+                Ok(count) => *counts.lock() += count,
                 Err(_) => panic!("SEED={seed} repeats this"),
             }
         }
@@ -30,7 +29,7 @@ pub fn sweep(seeds: &[u64], run: impl Fn(u64) -> Counts + Sync) -> Counts {
         let workers = thread::available_parallelism().map_or(1, usize::from);
         (0..workers).for_each(|_| _ = scope.spawn(work));
     });
-    counts.into_inner().unwrap_or_else(PoisonError::into_inner)
+    counts.into_inner()
 }
 
 /// Returns the seeds that the environment names: `SEED=7` is one, `SEEDS=500` are 500 in a row,

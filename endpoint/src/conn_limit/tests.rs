@@ -34,7 +34,7 @@ impl Evictable for FakeLink {
 
     fn evict(&self) {
         self.was_asked.store(true, SeqCst);
-        self.permit.lock().unwrap().take();
+        self.permit.lock().take();
     }
 }
 
@@ -62,17 +62,17 @@ async fn waiting_tasks_are_served_in_order() {
         let (limiter, order) = (limiter.clone(), order.clone());
         tasks.spawn(async move {
             let permit = limiter.acquire(within(60_000)).await.unwrap();
-            order.lock().unwrap().push(number);
+            order.lock().push(number);
             tokio::time::sleep_until(within(1 + number % 7)).await;
             drop(permit);
             // A task that has not waited gets no permit while others wait.
-            assert!(limiter.try_acquire().is_none() || 490 < order.lock().unwrap().len());
+            assert!(limiter.try_acquire().is_none() || 490 < order.lock().len());
         });
     }
     while let Some(ended) = tasks.join_next().await {
         ended.unwrap();
     }
-    assert_eq!(*order.lock().unwrap(), (0..500).collect::<Vec<_>>());
+    assert_eq!(*order.lock(), (0..500).collect::<Vec<_>>());
     assert_eq!(limiter.in_use(), 0);
 }
 
@@ -127,7 +127,7 @@ async fn a_link_that_becomes_idle_later_is_evicted_too() {
         async move { limiter.acquire(within(5000)).await.is_ok() }
     });
     tokio::time::sleep_until(within(500)).await;
-    let permit = busy.permit.lock().unwrap().take().unwrap();
+    let permit = busy.permit.lock().take().unwrap();
     // The same permit, in a link that is idle.
     let idle = FakeLink::of(&limiter, permit, Some(Instant::now()));
     assert!(waiting.await.unwrap() && idle.was_asked() && !busy.was_asked());

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
@@ -12,6 +12,7 @@ use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
     AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, PeerIdentity, Target,
     Transport,
+    sync::{Mutex, MutexGuard},
 };
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, watch},
@@ -230,7 +231,7 @@ impl PoolInner {
     }
 
     pub(super) fn idle_conns(&self) -> MutexGuard<'_, IdleConns<IdleConn>> {
-        self.idle_conns.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle_conns.lock()
     }
 
     pub(super) fn close(&self) -> Vec<IdleEntry<IdleConn>> {

@@ -50,7 +50,7 @@ impl FakeLink {
     }
 
     fn is_alive(&self) -> bool {
-        self.1.lock().unwrap().is_some()
+        self.1.lock().is_some()
     }
 }
 
@@ -60,7 +60,7 @@ impl Evictable for FakeLink {
     }
 
     fn evict(&self) {
-        self.1.lock().unwrap().take();
+        self.1.lock().take();
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::key::{Moment, SessionKey};
@@ -100,7 +101,7 @@ impl KeyRing {
     }
 
     fn lock(&self) -> MutexGuard<'_, Keys> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -15,7 +15,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{self, ExitCode},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -23,7 +23,7 @@ use rumormill::{
     Addr, Registry,
     endpoint::{Admission, Class, ClassSnapshot, Config, Endpoint, Inbox, Inboxes},
     identity::SecretKey,
-    transport::{AnyTransport, Context, Factory, Timeouts},
+    transport::{AnyTransport, Context, Factory, Timeouts, sync::Mutex},
 };
 use rumormill_transport_faulty::{Faults, Faulty, Traffic};
 use tokio::{
@@ -114,7 +114,7 @@ async fn run(directory: &Path) -> Outcome<()> {
     settle(&alice).await;
     receive_tasks.iter().for_each(|task| task.abort());
 
-    let arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+    let arrivals = arrivals.lock();
     print_table(&arrivals);
     println!("\n{reply_count} of {request_count} questions are answered");
     check(alice.snapshot().class(Class::Gossip), arrivals.delivered)?;
@@ -188,7 +188,7 @@ async fn run_phase(
         requests.spawn(async move {
             let start = Instant::now();
             let reply = from.request(to, vec![phase as u8], REQUEST_TIMEOUT).await;
-            let mut arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut arrivals = arrivals.lock();
             arrivals.slowest[phase] = arrivals.slowest[phase].max(start.elapsed());
             reply.is_ok()
         });
@@ -209,7 +209,7 @@ async fn receive(bob: &Endpoint, mut inbox: Inbox, arrivals: &Mutex<Arrivals>) {
             (None, _) => MessageKind::Long,
         };
         let phase = message.bytes.first().map_or(0, |phase| usize::from(*phase));
-        let mut arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut arrivals = arrivals.lock();
         arrivals.delivered += u64::from(message.question.is_none());
         *arrivals.arrived.entry((phase, kind, message.via.scheme().into())).or_default() += 1;
     }

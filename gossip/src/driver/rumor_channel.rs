@@ -5,9 +5,11 @@ use std::pin::Pin;
 use std::{
     collections::{BTreeMap, VecDeque},
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
+
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use crate::{Gap, Rumor};
 
@@ -92,7 +94,7 @@ fn wake_all(mut state: MutexGuard<'_, ChannelState>) {
 
 impl RumorChannel {
     fn lock(&self) -> MutexGuard<'_, ChannelState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,8 @@
 //! Credentials of listeners that a program can replace while they listen.
 
-use std::{
-    fmt,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{fmt, sync::Arc};
 
-use rumormill_transport_api::{Credentials, Result};
+use rumormill_transport_api::{Credentials, Result, sync::RwLock};
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::danger::HandshakeSignatureValid,
@@ -57,11 +54,11 @@ impl LiveCredentials {
     /// are not affected.
     pub fn replace_by(&self, other: &Self) {
         let new = other.current();
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.0.write() = new;
     }
 
     fn current(&self) -> Arc<Current> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 }
 

@@ -1,16 +1,13 @@
 //! Accepts and serves the conns of the admin server, and bounds their number and duration.
 
-use std::{
-    collections::BTreeMap,
-    convert::Infallible,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, convert::Infallible, io, sync::Arc, time::Duration};
 
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use rumormill_transport_api::warn_if_descriptors_are_exhausted;
+use rumormill_transport_api::{
+    sync::{Mutex, MutexGuard},
+    warn_if_descriptors_are_exhausted,
+};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -232,7 +229,7 @@ impl IdleConns {
     }
 
     fn lock(&self) -> MutexGuard<'_, IdleConnTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

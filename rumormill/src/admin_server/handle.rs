@@ -1,11 +1,8 @@
 //! The place of the admin server in a node or a broker, from start to stop.
 
-use std::{
-    net::SocketAddr,
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{net::SocketAddr, path::PathBuf};
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::{AdminServer, Hooks};
@@ -46,6 +43,6 @@ impl AdminHandle {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<AdminServer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,13 +1,10 @@
 //! Connects the program around a node or broker to the admin API.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::SystemTime,
-};
+use std::{sync::Arc, time::SystemTime};
 
 use bytes::Bytes;
 use rumormill_endpoint::Message;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
 use crate::config::Difference;
@@ -64,7 +61,7 @@ impl Hooks {
     /// receiver is dropped, the admin API refuses them.
     pub fn reloads(&self) -> mpsc::Receiver<Reload> {
         let (sender, receiver) = mpsc::channel(1);
-        *self.0.reloads.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        *self.0.reloads.lock() = Some(sender);
         receiver
     }
 
@@ -86,11 +83,11 @@ impl Hooks {
     /// Records what a reload has changed, or why it was refused. Clients see the last one.
     pub fn record_reload(&self, result: Result<Vec<Difference>, String>) {
         let record = ReloadRecord { at: SystemTime::now(), result };
-        *self.0.last_reload.lock().unwrap_or_else(PoisonError::into_inner) = Some(record);
+        *self.0.last_reload.lock() = Some(record);
     }
 
     pub(crate) fn last_reload(&self) -> Option<ReloadRecord> {
-        self.0.last_reload.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.last_reload.lock().clone()
     }
 
     pub(crate) fn messages(&self) -> broadcast::Receiver<MirroredMessage> {
@@ -99,7 +96,7 @@ impl Hooks {
 
     /// Returns the sender of reload requests, if the program receives them.
     pub(crate) fn reloader(&self) -> Option<mpsc::Sender<Reload>> {
-        let reloads = self.0.reloads.lock().unwrap_or_else(PoisonError::into_inner);
+        let reloads = self.0.reloads.lock();
         reloads.clone().filter(|sender| !sender.is_closed())
     }
 }

@@ -4,9 +4,9 @@ use std::{
     fs, io,
     os::unix::{fs::PermissionsExt, net},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
+use rumormill_transport_api::sync::Mutex;
 use tokio::net::UnixListener;
 
 use super::error::Error;
@@ -29,14 +29,14 @@ pub fn inherit(listener: net::UnixListener) -> Result<PathBuf, Error> {
         return Err(Error::Path { path: path.into(), problem: problem.into() });
     }
     listener.set_nonblocking(true).map_err(failure)?;
-    *INHERITED.lock().unwrap_or_else(PoisonError::into_inner) = Some((path.clone(), listener));
+    *INHERITED.lock() = Some((path.clone(), listener));
     Ok(path)
 }
 
 /// Takes the socket that was handed over, if it has this path. Must be called inside a tokio
 /// runtime.
 pub(super) fn take(path: &Path) -> Result<Option<UnixListener>, Error> {
-    let mut inherited = INHERITED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut inherited = INHERITED.lock();
     match inherited.take_if(|(socket, _)| socket == path) {
         Some((_, listener)) => {
             let failure = |source| Error::io("taking an inherited socket over", source);

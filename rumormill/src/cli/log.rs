@@ -1,11 +1,8 @@
 //! Prints log events, such as those of transports, as messages of the program.
 
-use std::{
-    fmt::Debug,
-    sync::{Mutex, OnceLock, PoisonError},
-};
+use std::{fmt::Debug, sync::OnceLock};
 
-use rumormill::transport::{EventLimiter, Rate};
+use rumormill::transport::{EventLimiter, Rate, sync::Mutex};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 use tracing::{
@@ -103,7 +100,7 @@ fn print(event: &Event<'_>, spans: &[SpanFields], limiter: &Mutex<EventLimiter>)
         if is_foreign_warning(event.metadata()) {
             return;
         }
-        let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limiter = limiter.lock();
         match limiter.admit(Instant::now()) {
             None => return,
             Some(0) => (),
@@ -251,7 +248,7 @@ mod tests {
         let recorded = lines.clone();
         let log = LogLayer(move |event: &Event<'_>, spans: &[SpanFields]| {
             let json = &object_of(event, spans)["spans"];
-            recorded.lock().unwrap().push(format!("{} {json}", line_of(event, spans)));
+            recorded.lock().push(format!("{} {json}", line_of(event, spans)));
         });
         tracing::subscriber::with_default(tracing_subscriber::registry().with(log), || {
             let outer = tracing::info_span!("conn", node = "a", rtt = tracing::field::Empty);
@@ -264,7 +261,7 @@ mod tests {
             });
             tracing::info!("outside");
         });
-        let lines = lines.lock().unwrap().join("\n");
+        let lines = lines.lock().join("\n");
         let from = format!("INFO from {}:", module_path!());
         let spans = r#"[{"fields":{"node":"a","rtt":"7"},"name":"conn"},{"fields":{"number":"1"},"name":"frame"}]"#;
         assert_eq!(
@@ -280,7 +277,7 @@ mod tests {
         let found = Arc::<Mutex<Vec<bool>>>::default();
         let recorded = found.clone();
         let log = LogLayer(move |event: &Event<'_>, _: &[SpanFields]| {
-            recorded.lock().unwrap().push(is_foreign_warning(event.metadata()));
+            recorded.lock().push(is_foreign_warning(event.metadata()));
         });
         tracing::subscriber::with_default(tracing_subscriber::registry().with(log), || {
             tracing::warn!(target: "quinn_proto::connection", "illegal packet");
@@ -288,7 +285,7 @@ mod tests {
             tracing::warn!(target: "rumormill_transport_quic::udp_socket", "not sent");
             tracing::warn!(target: "quinnipiac", "a transport of another author");
         });
-        assert_eq!(*found.lock().unwrap(), [true, false, false, false]);
+        assert_eq!(*found.lock(), [true, false, false, false]);
     }
 
     #[test]

@@ -4,12 +4,12 @@ use std::{
     fs::{self, File, Metadata},
     io::{self, Read},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError, mpsc},
+    sync::mpsc,
     thread,
     time::Duration,
 };
 
-use rumormill_transport_api::Options;
+use rumormill_transport_api::{Options, sync::Mutex};
 
 /// A pipe that was read.
 struct Pipe {
@@ -35,7 +35,7 @@ pub(super) fn read(path: &Path, max: usize) -> Result<Vec<u8>, String> {
     if !is_pipe(path) {
         return read_bounded(path, max);
     }
-    let mut all = READ.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut all = READ.lock();
     let inode = inode(path);
     if let Some(pipe) = all.iter().find(|pipe| pipe.path == path && pipe.inode == inode) {
         return pipe.read.clone();

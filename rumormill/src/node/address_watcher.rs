@@ -1,11 +1,6 @@
 //! Advertises the addresses of this machine as they change.
 
-use std::{
-    mem,
-    net::IpAddr,
-    sync::{PoisonError, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{mem, net::IpAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_gossip::Profile;
 use rumormill_transport_api::Addr;
@@ -35,7 +30,7 @@ impl Node {
         let own_addrs = OwnAddressReader { bound: bound.into(), advertised };
         let probe_interval = self.config().gossip.probe_interval;
         let conflicts = AddressConflicts::new(self.0.gossip.clone(), own_addrs, probe_interval);
-        let mut tasks = self.0.address_tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.0.address_tasks.lock();
         if !bound.is_empty() {
             tasks.spawn(conflicts.run());
         }
@@ -54,7 +49,7 @@ impl Node {
 
     /// Stops what [`watch_addresses`](Self::watch_addresses) has started.
     pub(super) fn stop_watching_addresses(&self) {
-        self.0.address_tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+        self.0.address_tasks.lock().abort_all();
     }
 
     /// Whether this machine had a network when its addresses were last taken.

@@ -2,14 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::SystemTime,
 };
 
-use rumormill_transport_api::{Addr, LogLimiter, NodeId};
+use rumormill_transport_api::{
+    Addr, LogLimiter, NodeId,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
@@ -103,7 +103,7 @@ impl JoinStatus {
     }
 
     fn attempts(&self) -> MutexGuard<'_, Attempts> {
-        self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.attempts.lock()
     }
 }
 

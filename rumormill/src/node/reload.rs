@@ -1,6 +1,6 @@
 //! Reloading the configuration of a running node.
 
-use std::sync::{PoisonError, atomic::Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use tracing::warn;
@@ -76,7 +76,7 @@ impl Node {
         self.0.endpoint.set_ticket(files.ticket.clone());
         self.0.endpoint.set_admission(files.admission.clone());
         self.0.gossip.set_relaying(config.relays());
-        *self.0.token.write().unwrap_or_else(PoisonError::into_inner) = files.token.clone();
+        *self.0.token.write() = files.token.clone();
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *self.0.config() = config.clone();
         self.0.join_addrs.send_if_modified(|addrs| {

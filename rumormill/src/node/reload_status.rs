@@ -1,9 +1,8 @@
 //! When a configuration was reloaded last, and whether it could.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::SystemTime,
-};
+use std::time::SystemTime;
+
+use rumormill_transport_api::sync::Mutex;
 
 use super::Node;
 
@@ -23,8 +22,7 @@ pub struct LastReload {
 
 impl ReloadStatus {
     pub(super) fn record(&self, is_applied: bool) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(LastReload::record(is_applied));
+        *self.0.lock() = Some(LastReload::record(is_applied));
     }
 }
 
@@ -32,7 +30,7 @@ impl Node {
     /// The last call of [`reload`](Self::reload) or [`reload_failed`](Self::reload_failed), if
     /// there was any.
     pub fn last_reload(&self) -> Option<LastReload> {
-        *self.0.reload_status.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.reload_status.0.lock()
     }
 
     /// Records a reload that has failed before [`reload`](Self::reload) could be called, because
@@ -47,13 +45,13 @@ impl LastReload {
     /// itself; call this for a [`BrokerServer`](crate::broker_server::BrokerServer).
     pub fn record(is_applied: bool) -> Self {
         let last = Self { at: SystemTime::now(), is_applied };
-        *IN_PROCESS.lock().unwrap_or_else(PoisonError::into_inner) = Some(last);
+        *IN_PROCESS.lock() = Some(last);
         last
     }
 
     /// The last reload in this process, if there was any.
     pub(super) fn in_process() -> Option<Self> {
-        *IN_PROCESS.lock().unwrap_or_else(PoisonError::into_inner)
+        *IN_PROCESS.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, RwLock, atomic::AtomicBool},
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -12,7 +12,10 @@ use rumormill_broker::Broker;
 use rumormill_endpoint::{Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
 use rumormill_registry::Registry;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{
+    Addr,
+    sync::{Mutex, RwLock},
+};
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 

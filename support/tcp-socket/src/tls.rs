@@ -6,12 +6,15 @@ use std::{
     net::Shutdown,
     ops::DerefMut,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Wake, Waker, ready},
 };
 
 use rumormill_identity::tls::alert_error;
-use rumormill_transport_api::Error;
+use rumormill_transport_api::{
+    Error,
+    sync::{Mutex, MutexGuard},
+};
 use rustls::{AlertDescription, ConnectionCommon, SideData};
 use socket2::SockRef;
 use tokio::{
@@ -276,7 +279,7 @@ impl fmt::Debug for WriteHalf {
 /// Locks the stream. The lock is held during polls only. If rustls panics there, it remembers that
 /// the session is broken.
 fn lock(shared: &Mutex<SharedStream>) -> MutexGuard<'_, SharedStream> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    shared.lock()
 }
 
 /// Reads what `from` has, as far as it fits, and processes it. An earlier error of the session is

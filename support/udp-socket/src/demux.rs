@@ -3,11 +3,14 @@
 use std::{
     io, mem,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
-use rumormill_transport_api::{Counters, Error, Result};
+use rumormill_transport_api::{
+    Counters, Error, Result,
+    sync::{Mutex, MutexGuard},
+};
 
 use crate::{
     Gate, Settings, Verdict,
@@ -286,7 +289,7 @@ impl Demux {
     }
 
     fn state(&self) -> MutexGuard<'_, DemuxState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -4,14 +4,17 @@ use std::{
     collections::VecDeque,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU8, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, Waker},
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{Counters, Error, MAX_RECV, Result};
+use rumormill_transport_api::{
+    Counters, Error, MAX_RECV, Result,
+    sync::{Mutex, MutexGuard},
+};
 
 use crate::{Settings, recv_batch::Segments};
 
@@ -171,7 +174,7 @@ impl Inbox {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -1,12 +1,11 @@
 //! The other addresses of a name that was dialled.
 
-use std::{
-    collections::VecDeque,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, fmt, sync::Arc};
 
-use rumormill_transport_api::Batch;
+use rumormill_transport_api::{
+    Batch,
+    sync::{Mutex, MutexGuard},
+};
 
 use crate::{conn_inner::ConnInner, gso::contiguous, route::Route};
 
@@ -72,7 +71,7 @@ impl OtherAddrs {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

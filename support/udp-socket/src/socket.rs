@@ -1,14 +1,9 @@
 //! A bound socket, and the task that reads it.
 
-use std::{
-    future::poll_fn,
-    io,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{future::poll_fn, io, net::SocketAddr, sync::Arc};
 
 use quinn_udp::Transmit;
-use rumormill_transport_api::{Counters, LogLimiter, Result};
+use rumormill_transport_api::{Counters, LogLimiter, Result, sync::Mutex};
 use tokio::{
     task::{AbortHandle, yield_now},
     time::Instant,
@@ -95,7 +90,7 @@ impl Socket {
     fn report_unsent(&self, transmit: &Transmit<'_>, error: &io::Error) {
         self.demux.counters().messages_unsent.add(1);
         let (to, len) = (transmit.destination, transmit.contents.len());
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         let admitted = failures.admit(error.raw_os_error(), Instant::now());
         drop(failures);
         match admitted {

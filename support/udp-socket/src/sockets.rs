@@ -4,11 +4,12 @@ use std::{
     collections::{HashMap, VecDeque},
     io::{self, ErrorKind as Kind},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use rumormill_transport_api::{
     Addr, Conn, Counters, Error, HostPort, Result, Target, interface_error,
+    sync::{Mutex, MutexGuard},
 };
 
 use crate::{
@@ -187,5 +188,5 @@ fn of_family(socket: &Socket, remotes: &[SocketAddr]) -> Vec<SocketAddr> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

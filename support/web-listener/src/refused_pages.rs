@@ -1,11 +1,8 @@
 //! The log of pages that were refused.
 
-use std::{
-    net::SocketAddr,
-    sync::{Mutex, PoisonError},
-};
+use std::net::SocketAddr;
 
-use rumormill_transport_api::{LogLimiter, excerpt};
+use rumormill_transport_api::{LogLimiter, excerpt, sync::Mutex};
 use tokio::time::Instant;
 
 /// Logs each origin that a listener refuses once, and then ever more rarely, since only the operator
@@ -17,7 +14,7 @@ impl RefusedPages {
     /// Logs that a page of `origin` was refused.
     pub fn log(&self, origin: &str, peer: SocketAddr) {
         let origin: Box<str> = excerpt(origin).into();
-        let mut limiter = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limiter = self.0.lock();
         if let Some(unlogged) = limiter.admit(origin.clone(), Instant::now()) {
             tracing::warn!(
                 %peer,

@@ -2,12 +2,12 @@
 
 use std::{
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use rumormill_identity::{read_certificate_key, read_certificates, tls::provider};
-use rumormill_transport_api::{Error, Result, with_causes};
+use rumormill_transport_api::{Error, Result, sync::Mutex, with_causes};
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer},
@@ -48,7 +48,7 @@ impl WebCertificate {
     /// Returns the configuration for the next handshake. Once a minute, it is read again if the file
     /// of the certificate has changed. If the new one cannot be used, the old one stays.
     pub fn server(&self) -> Arc<ServerConfig> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let now = Instant::now();
         if current.checked + CHECK_INTERVAL < now {
             current.checked = now;

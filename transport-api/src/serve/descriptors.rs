@@ -1,14 +1,11 @@
 //! Reports that the process has no free file descriptor.
 
-use std::{
-    error, fs, io,
-    sync::{Mutex, OnceLock, PoisonError},
-};
+use std::{error, fs, io, sync::OnceLock};
 
 use tokio::time::Instant;
 
 use super::MAX_REPORTS;
-use crate::{EventLimiter, with_causes};
+use crate::{EventLimiter, sync::Mutex, with_causes};
 
 /// Logs a warning if something has failed for want of a file descriptor: with the system's reason,
 /// and how many descriptors are open and may be, as far as the system tells (Linux does). Returns
@@ -20,7 +17,7 @@ pub fn warn_if_descriptors_are_exhausted(error: &(dyn error::Error + 'static)) -
     if !is_exhaustion(error) {
         return false;
     }
-    let mut reports = REPORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reports = REPORTS.lock();
     if let Some(unreported) = reports.admit(Instant::now()) {
         drop(reports);
         let (error, open) = (with_causes(error), open());

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -12,7 +12,7 @@ use rumormill_gossip::{
     Event, Gossip, LeaveReport, MemberInfo, Profile, RumorEvent, RumorReceiver, pack,
 };
 use rumormill_identity::SecretKey;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use rumormill_transport_mem::Network;
 use tokio::{
     sync::broadcast,
@@ -98,7 +98,7 @@ impl Cluster {
 
 impl JoinAddrs {
     fn insert(&self, setup: &NodeSetup, addrs: Vec<Addr>) {
-        let mut join_addrs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut join_addrs = self.0.lock();
         let serial = join_addrs
             .get(&setup.process.node_index)
             .map_or(setup.serial, |join_addr| join_addr.serial);
@@ -107,7 +107,7 @@ impl JoinAddrs {
 
     /// Returns a random address of a node that started before this one.
     fn pick_older(&self, serial: usize, rng: &mut StdRng) -> Option<Addr> {
-        let join_addrs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let join_addrs = self.0.lock();
         let older = join_addrs.values().filter(|join_addr| join_addr.serial < serial);
         let addrs: Vec<&Addr> = older.flat_map(|join_addr| &join_addr.addrs).collect();
         let at = rng.random_range(0..addrs.len().max(1));

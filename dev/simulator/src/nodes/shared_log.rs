@@ -1,7 +1,8 @@
 //! The log of a run in progress, shared by all its writers.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::nodes::{
@@ -42,6 +43,6 @@ impl SharedLog {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

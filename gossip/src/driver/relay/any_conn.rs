@@ -1,13 +1,10 @@
 //! Makes a conn for the endpoint out of two byte streams within the process.
 
-use std::{
-    convert::Infallible,
-    sync::{Mutex, PoisonError},
-};
+use std::convert::Infallible;
 
 use rumormill_transport_api::{
     Addr, AnyConn, AnyTransport, Caps, Conn, Error, FrameReader, FrameWriter, Framing, Info,
-    Listener, NodeId, Result, Target, Transport,
+    Listener, NodeId, Result, Target, Transport, sync::Mutex,
 };
 use tokio::io::{DuplexStream, duplex};
 
@@ -64,7 +61,7 @@ impl Transport for SingleConn {
     }
 
     async fn dial(&self, _: &Target) -> Result<StreamConn> {
-        self.conn.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or(Error::Finished)
+        self.conn.lock().take().ok_or(Error::Finished)
     }
 
     async fn listen(&self, _: &Addr) -> Result<NoListener> {

@@ -1,8 +1,6 @@
 //! Counts what a member relays for others, and logs what it drops.
 
-use std::sync::{Mutex, PoisonError};
-
-use rumormill_transport_api::{LogLimiter, NodeId};
+use rumormill_transport_api::{LogLimiter, NodeId, sync::Mutex};
 use tokio::time::Instant;
 
 use crate::RelayCounters;
@@ -60,6 +58,6 @@ impl RelayStats {
     }
 
     fn with<R>(&self, f: impl FnOnce(&mut State) -> R) -> R {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.0.lock())
     }
 }

@@ -3,13 +3,16 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
 use rumormill_endpoint::{Class, Endpoint, Message, SendError};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{
+    NodeId,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
@@ -263,11 +266,11 @@ impl RelayInner {
     }
 
     fn forwarder(&self) -> MutexGuard<'_, Forwarder> {
-        self.forwarder.lock().unwrap_or_else(PoisonError::into_inner)
+        self.forwarder.lock()
     }
 
     fn conns(&self) -> MutexGuard<'_, BTreeMap<ConnKey, mpsc::Sender<Body>>> {
-        self.conns.lock().unwrap_or_else(PoisonError::into_inner)
+        self.conns.lock()
     }
 }
 

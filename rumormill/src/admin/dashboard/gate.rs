@@ -1,12 +1,11 @@
 //! Decides which requests come from the browser of the operator.
 
-use std::sync::{Mutex, PoisonError};
-
 use hyper::{
     Method,
     header::{COOKIE, HOST, HeaderMap, HeaderName, ORIGIN},
 };
 use rand::{RngExt, rng};
+use rumormill_transport_api::sync::Mutex;
 
 use crate::admin::auth::are_equal;
 
@@ -55,7 +54,7 @@ impl Gate {
 
     /// The address that opens the page. It must be read before that.
     pub(super) fn url(&self) -> String {
-        let token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let token = self.token.lock();
         let token = token.as_deref().unwrap_or_default();
         format!("http://127.0.0.1:{}{OPEN}?token={token}", self.port)
     }
@@ -102,7 +101,7 @@ impl Gate {
 
     fn take_token(&self, query: &str) -> bool {
         let shown = query.strip_prefix("token=").unwrap_or_default();
-        let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut token = self.token.lock();
         token.take_if(|token| are_equal(shown.as_bytes(), token.as_bytes())).is_some()
     }
 

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -13,7 +13,10 @@ use rumormill::{
     broker::{
         Client, Publisher, Routing, SubscribeOptions, Subscription, SubscriptionEvent, TopicName,
     },
-    transport::Histogram,
+    transport::{
+        Histogram,
+        sync::{Mutex, MutexGuard},
+    },
 };
 use serde_json::{Value, json};
 use tokio::{
@@ -226,7 +229,7 @@ impl ReceiveStats {
     }
 
     fn latency(&self) -> MutexGuard<'_, Histogram> {
-        self.latency.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latency.lock()
     }
 }
 

@@ -1,13 +1,13 @@
 //! Wraps transports, so that they have faults and can be blocked.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use rumormill::{
     Registry,
-    transport::{AnyTransport, Context, Factory, NodeId, Result as TransportResult},
+    transport::{
+        AnyTransport, Context, Factory, NodeId, Result as TransportResult,
+        sync::{Mutex, MutexGuard},
+    },
 };
 use rumormill_transport_faulty::{Faulty, Traffic};
 
@@ -46,7 +46,7 @@ impl Switches {
 
 impl Switch {
     fn instances(&self) -> MutexGuard<'_, Vec<Faulty<AnyTransport>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -158,7 +158,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Mutex, PoisonError};
+
+    use rumormill::transport::sync::Mutex;
 
     use super::*;
 
@@ -167,7 +168,7 @@ mod tests {
 
     impl Write for SlowWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.1.lock().unwrap_or_else(PoisonError::into_inner).extend(bytes);
+            self.1.lock().extend(bytes);
             Ok(bytes.len())
         }
 
@@ -187,7 +188,7 @@ mod tests {
         assert!(0 < printer.missed);
         (0..3 * MAX_LINES).for_each(|_| permit.send(()).unwrap());
         printer.close();
-        let text = text.lock().unwrap();
+        let text = text.lock();
         let text = String::from_utf8_lossy(&text);
         let shown = text.lines().filter(|line| *line == "ready").count() as u64;
         // There are several such lines if the writer was slow to begin.
@@ -210,7 +211,7 @@ mod tests {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             let part = &bytes[..bytes.len().div_ceil(2)];
-            self.written.lock().unwrap_or_else(PoisonError::into_inner).extend(part);
+            self.written.lock().extend(part);
             Ok(part.len())
         }
 
@@ -223,7 +224,7 @@ mod tests {
     fn a_line_is_written_once_although_the_disk_was_full() {
         let mut disk = FullDisk::default();
         write(&mut disk, "ab").unwrap();
-        assert_eq!(*disk.written.lock().unwrap(), b"ab\n");
+        assert_eq!(*disk.written.lock(), b"ab\n");
     }
 
     #[test]
