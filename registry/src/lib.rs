@@ -32,8 +32,11 @@
 
 mod registry;
 
+mod catalog;
 mod error;
 mod lazy_transport;
 
+#[doc(hidden)]
+pub use catalog::Catalog;
 pub use error::{Error, Result};
 pub use registry::Registry;

@@ -7,7 +7,7 @@ use rumormill_transport_api::{
     Transport, excerpt, nearest,
 };
 
-use crate::{Error, Result, lazy_transport::LazyTransport};
+use crate::{Error, Result, catalog::Catalog, lazy_transport::LazyTransport};
 
 /// The transports of a program, by the schemes of their addresses.
 ///
@@ -35,7 +35,8 @@ impl Registry {
     /// # Errors
     /// As for [`of`](Self::of).
     pub fn linked() -> Result<Self> {
-        Self::of(Factory::linked())
+        let Catalog { features, other_systems, .. } = Catalog::linked();
+        Ok(Self::of(Factory::linked())?.with_hints(features).with_other_systems(other_systems))
     }
 
     /// Creates a registry of these transports and no others.

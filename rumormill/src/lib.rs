@@ -223,38 +223,14 @@
 #![cfg_attr(feature = "node", doc = "[`Node`]: node::Node")]
 #![cfg_attr(not(feature = "node"), doc = "[`Node`]: #nodes")]
 
-#[cfg(feature = "admin")]
-pub mod admin;
-#[cfg(feature = "admin")]
-mod admin_server;
-#[cfg(all(feature = "broker", feature = "node"))]
-pub mod broker_server;
-#[cfg(all(feature = "broker", feature = "node"))]
-mod broker_transports;
-#[cfg(feature = "node")]
-pub mod config;
-#[cfg(feature = "admin")]
-mod json_line;
-#[cfg(all(feature = "broker", feature = "node"))]
-mod live_certificates;
-#[cfg(feature = "node")]
-pub mod node;
-#[cfg(all(feature = "broker", feature = "node"))]
-mod running_broker;
-#[cfg(feature = "node")]
-mod startup;
 mod transports;
 
-mod deprecated;
-
-#[cfg(all(feature = "broker", feature = "node"))]
-pub use deprecated::*;
-#[cfg(feature = "node")]
-#[doc(inline)]
-pub use node::Node;
 #[cfg(feature = "broker")]
 #[doc(inline)]
 pub use rumormill_broker as broker;
+#[cfg(feature = "cli")]
+#[doc(inline)]
+pub use rumormill_cli as cli;
 #[cfg(feature = "endpoint")]
 #[doc(inline)]
 pub use rumormill_endpoint as endpoint;
@@ -264,6 +240,9 @@ pub use rumormill_gossip as gossip;
 #[cfg(feature = "keys")]
 #[doc(inline)]
 pub use rumormill_identity as identity;
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use rumormill_node::*;
 pub use rumormill_registry::{Error as RegistryError, Registry};
 #[doc(inline)]
 pub use rumormill_transport_api as transport;
@@ -282,6 +261,5 @@ pub use transports::wait_for_programs;
 /// [`RegistryError::Duplicate`] and [`RegistryError::Malformed`], which no transport of this crate
 /// causes by itself.
 pub fn registry() -> Result<Registry, RegistryError> {
-    let registry = Registry::linked()?.with_hints(transports::FEATURES);
-    Ok(registry.with_other_systems(transports::OTHER_SYSTEMS))
+    Registry::linked()
 }

@@ -3,6 +3,8 @@
 //! Each `use` links one transport. Without it, the transport is missing at run time although
 //! Cargo.toml lists it.
 
+use rumormill_registry::Catalog;
+use rumormill_transport_api::inventory;
 #[cfg(feature = "dtls")]
 use rumormill_transport_dtls as _;
 #[cfg(feature = "mem")]
@@ -26,6 +28,10 @@ use rumormill_transport_webtransport as _;
 #[cfg(feature = "ws")]
 use rumormill_transport_ws as _;
 
+inventory::submit! {
+    Catalog { features: FEATURES, other_systems: OTHER_SYSTEMS, wait_for_programs }
+}
+
 /// Blocks until the programs have ended that transports have started. The runtimes must have been shut down.
 pub fn wait_for_programs() {
     #[cfg(feature = "stdio")]
@@ -33,7 +39,7 @@ pub fn wait_for_programs() {
 }
 
 /// Every scheme, and the cargo feature that enables it.
-pub(crate) const FEATURES: &[(&str, &str)] = &[
+const FEATURES: &[(&str, &str)] = &[
     ("dtls", "dtls"),
     ("mem", "mem"),
     ("pipe", "pipe"),
@@ -49,23 +55,8 @@ pub(crate) const FEATURES: &[(&str, &str)] = &[
 ];
 
 /// The schemes that this system lacks, the system that has them, and the schemes to use instead.
-pub(crate) const OTHER_SYSTEMS: &[(&str, &str, &str)] =
+const OTHER_SYSTEMS: &[(&str, &str, &str)] =
     if cfg!(windows) { &[("unix", "Unix", "pipe")] } else { &[("pipe", "Windows", "unix")] };
-
-/// The protocol whose ports a transport uses, for those that have ports. Two listeners cannot have
-/// the same port of a protocol.
-#[cfg(feature = "node")]
-pub(crate) const PROTOCOLS: &[(&str, &str)] = &[
-    ("dtls", "udp"),
-    ("nats", "tcp"),
-    ("quic", "udp"),
-    ("tcp", "tcp"),
-    ("tls", "tcp"),
-    ("udp", "udp"),
-    ("ws", "tcp"),
-    ("wss", "tcp"),
-    ("wt", "udp"),
-];
 
 #[cfg(test)]
 mod tests {

@@ -177,6 +177,7 @@ mod counters;
 mod factory;
 mod histogram;
 mod host_port;
+mod json_line;
 mod log_limiter;
 mod node_id;
 mod options;
@@ -227,6 +228,8 @@ pub use handshakes::Handshakes;
 pub use histogram::Histogram;
 pub use host_port::{HostPort, bind_error, interface_error, unspecified_to_loopback};
 pub use idempotent::Idempotent;
+#[doc(hidden)]
+pub use json_line::json_line;
 pub use log_limiter::{LogLimiter, Unlogged};
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};

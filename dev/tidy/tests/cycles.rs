@@ -10,9 +10,9 @@ fn modules_import_in_one_direction() {
 /// Imports that are part of a cycle. No new ones are added. `Error` names the address that it is about,
 /// and the functions of addresses return it.
 const TOLERATED: &[(&str, &str)] = &[
-    ("rumormill::cli::error", "rumormill::cli::demo"),
-    ("rumormill::cli::output", "rumormill::cli::error"),
-    ("rumormill::config::draft", "rumormill::config::certificates"),
-    ("rumormill::config::table::certificates", "rumormill::config::certificates"),
+    ("cli::error", "cli::demo"),
+    ("cli::output", "cli::error"),
+    ("node::config::draft", "node::config::certificates"),
+    ("node::config::table::certificates", "node::config::certificates"),
     ("transport-api::error", "transport-api::addr"),
 ];

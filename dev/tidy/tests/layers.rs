@@ -30,7 +30,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("gossip", &["endpoint", "identity", "transport-api"]),
     ("broker", &["endpoint", "identity", "registry", "tcp-socket", "transport-api"]),
     (
-        "rumormill",
+        "node",
         &[
             "broker",
             "endpoint",
@@ -40,8 +40,33 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "registry",
             "socket-file",
             "transport-api",
-            "transport-dtls",
+        ],
+    ),
+    (
+        "cli",
+        &[
+            "broker",
+            "endpoint",
+            "gossip",
+            "identity",
+            "node",
+            "registry",
+            "transport-api",
             "transport-faulty",
+        ],
+    ),
+    (
+        "rumormill",
+        &[
+            "broker",
+            "cli",
+            "endpoint",
+            "gossip",
+            "identity",
+            "node",
+            "registry",
+            "transport-api",
+            "transport-dtls",
             "transport-mem",
             "transport-pipe",
             "transport-quic",

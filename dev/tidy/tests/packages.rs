@@ -1,6 +1,6 @@
 //! Checks that each released crate can be packaged, with what its page on a registry needs.
 
-use cargo_metadata::{MetadataCommand, Package};
+use cargo_metadata::{Dependency, DependencyKind::Development, MetadataCommand, Package};
 use rumormill_tidy::tree;
 
 #[test]
@@ -15,7 +15,11 @@ fn the_crates_for_users_are_released() {
 fn released_crates_depend_on_this_version_of_each_other() {
     let packages = released();
     for package in &packages {
-        for dependency in package.dependencies.iter().filter(|it| it.path.is_some()) {
+        // Cargo leaves a dev-dependency without a version out of the package.
+        let is_left_out = |it: &Dependency| it.kind == Development && it.req.comparators.is_empty();
+        for dependency in
+            package.dependencies.iter().filter(|it| it.path.is_some() && !is_left_out(it))
+        {
             let (from, to) = (&package.name, &dependency.name);
             let found = packages.iter().find(|it| it.name.as_str() == to);
             let found = found.unwrap_or_else(|| panic!("{from}: {to} is not released"));

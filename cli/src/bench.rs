@@ -1,0 +1,186 @@
+//! `rumormill bench`: measures how fast a peer echoes, or how fast a topic delivers.
+
+#[cfg(feature = "broker")]
+mod topic;
+
+use std::{process::ExitCode, time::Duration};
+
+use rumormill_transport_api::{Addr, AnyConn, Timeouts};
+use tokio::time::{Instant, interval_at, sleep_until};
+
+use crate::{
+    Error, Result,
+    bench_plan::BenchPlan,
+    bench_report::BenchReport,
+    columns::Style,
+    in_flight::InFlight,
+    output,
+    peer::{self, Peer},
+    quantity,
+    signals::Signals,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+For a fifth of the time it measures round trips, one at a time; then it sends batches as fast as they return.
+SIGINT ends it early and prints the results so far.
+
+With --broker and --topic it measures a topic: one message at a time for a fifth of the time, then as many as the
+slowest subscriber receives.
+
+Example: rumormill bench tcp://127.0.0.1:7946 --size 64KiB --seconds 2
+         rumormill bench --broker tcp://127.0.0.1:4322 --topic events --subscribers 8")]
+pub(crate) struct Args {
+    /// The address of a `serve`
+    #[cfg_attr(feature = "broker", arg(required_unless_present = "broker"))]
+    #[cfg_attr(not(feature = "broker"), arg(required = true))]
+    addr: Option<Addr>,
+    /// The address of a broker, to measure a topic
+    #[cfg(feature = "broker")]
+    #[arg(long, value_name = "ADDR", requires = "topic", conflicts_with_all = ["addr", "batch"])]
+    pub(super) broker: Option<Addr>,
+    /// With --broker: the topic; its policy should not drop queued messages
+    #[cfg(feature = "broker")]
+    #[arg(long, value_name = "TOPIC", requires = "broker")]
+    topic: Option<rumormill_broker::TopicName>,
+    /// With --broker: subscribers, each with a conn of its own
+    #[cfg(feature = "broker")]
+    #[arg(long, value_name = "N", requires = "broker", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    subscribers: u16,
+    /// Bytes of a message, at least 8
+    #[arg(short, long, default_value = "1KiB", value_parser = quantity::message_size)]
+    size: usize,
+    /// How long to measure
+    #[arg(long, default_value = "5", value_parser = quantity::seconds)]
+    seconds: Duration,
+    /// Messages in a batch; fewer if two batches exceed 4MiB, or 256KiB of datagrams
+    #[arg(short, long, value_name = "N", default_value = "64", value_parser = clap::value_parser!(u32).range(1..))]
+    batch: u32,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    peer: Peer,
+}
+
+pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+    #[cfg(feature = "broker")]
+    if let (Some(addr), Some(topic)) = (&args.broker, &args.topic) {
+        return bench_topic(&args, addr, topic).await;
+    }
+    let addr = args.addr.as_ref().expect("invariant: it is required where there is no broker");
+    let timeouts = args.peer.timeouts();
+    let mut conn = args.peer.dial(addr, args.size).await?;
+    let mut signals = Signals::new()?;
+    let plan = BenchPlan::new(args.size, args.batch as usize, conn.info.caps);
+    let measurement = Measurement { addr, plan, timeouts, seconds: args.seconds };
+    let report = measurement.run(&mut conn, &mut signals).await?;
+    if args.json {
+        output::json(&report.value())?
+    } else {
+        output::line(report.text(Style::of_stdout()))?
+    }
+    tokio::select! {
+        () = peer::close(conn, timeouts) => (),
+        () = signals.next() => (),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(feature = "broker")]
+async fn bench_topic(
+    args: &Args,
+    addr: &Addr,
+    topic: &rumormill_broker::TopicName,
+) -> Result<ExitCode> {
+    let mut signals = Signals::new()?;
+    let (subscribers, size, seconds) = (args.subscribers.into(), args.size, args.seconds);
+    let bench = topic::TopicBench { addr, topic, subscribers, size, seconds };
+    let report = bench.run(&args.peer, &mut signals).await?;
+    if args.json {
+        output::json(&report.value())?
+    } else {
+        output::line(report.text(Style::of_stdout()))?
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+struct Measurement<'a> {
+    addr: &'a Addr,
+    plan: BenchPlan,
+    timeouts: Timeouts,
+    seconds: Duration,
+}
+
+impl Measurement<'_> {
+    async fn run(self, conn: &mut AnyConn, signals: &mut Signals) -> Result<BenchReport> {
+        let AnyConn { reader, writer, .. } = conn;
+        let in_flight = InFlight::new(self.addr, self.plan, self.timeouts);
+        let until = Instant::now() + self.seconds / 5;
+        let round_trips = tokio::select! {
+            round_trips = in_flight.round_trips(reader, writer, until) => round_trips?,
+            () = signals.next() => return Err(Error::Interrupted),
+        };
+        if round_trips.count() == 0 {
+            return Err(Error::NoReply { addr: self.addr.clone() });
+        }
+        let echo_timeout = self.plan.echo_timeout(self.timeouts, &round_trips);
+        let (accepted, echoed, start) = (in_flight.accepted(), in_flight.echoed(), Instant::now());
+        let is_interrupted = self.flood(&in_flight, conn, echo_timeout, signals).await?;
+        let (elapsed, accepted) = (start.elapsed(), in_flight.accepted() - accepted);
+        let echoed = in_flight.echoed() - echoed;
+        if is_interrupted {
+            // The peer may be silent; what has not returned soon counts as lost.
+            let drain = in_flight.drain(&mut conn.reader, &mut conn.writer, INTERRUPTED_TIMEOUT);
+            drain.await.unwrap_or_default();
+        } else {
+            in_flight.drain(&mut conn.reader, &mut conn.writer, echo_timeout).await?;
+        }
+        let (addr, plan, lost) = (self.addr.clone(), self.plan, in_flight.missing());
+        Ok(BenchReport { addr, plan, round_trips, elapsed, accepted, echoed, lost })
+    }
+
+    /// Sends and receives at the same time, until the rest of the time is over. Returns whether it was
+    /// interrupted.
+    async fn flood(
+        &self,
+        in_flight: &InFlight<'_>,
+        conn: &mut AnyConn,
+        echo_timeout: Duration,
+        signals: &mut Signals,
+    ) -> Result<bool> {
+        let result = tokio::select! {
+            result = in_flight.send(&mut conn.writer, echo_timeout) => {
+                result.map(|never| match never {})
+            }
+            result = in_flight.recv(&mut conn.reader) => result.map(|never| match never {}),
+            () = self.show_progress(in_flight, Instant::now()) => Ok(false),
+            () = signals.next() => Ok(true),
+        };
+        output::end_progress();
+        result
+    }
+
+    /// Prints the progress until the rest of the time is over.
+    async fn show_progress(&self, in_flight: &InFlight<'_>, start: Instant) {
+        let until = start + self.seconds * 4 / 5;
+        let mut ticks = interval_at(start + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
+        let show = async {
+            loop {
+                ticks.tick().await;
+                let count = quantity::grouped(in_flight.echoed());
+                let elapsed = start.elapsed().as_secs_f64();
+                output::progress(format_args!("{elapsed:.1} s: {count} messages have returned"));
+            }
+        };
+        tokio::select! {
+            () = show => (),
+            () = sleep_until(until) => (),
+        }
+    }
+}
+
+/// How long to wait for the next echo after a signal.
+const INTERRUPTED_TIMEOUT: Duration = Duration::from_millis(200);
+/// Time between two lines of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);

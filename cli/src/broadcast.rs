@@ -1,0 +1,34 @@
+//! `rumormill broadcast`: has a running node broadcast a rumor.
+
+use std::process::ExitCode;
+
+use crate::{
+    Result,
+    admin::{AdminArgs, TextOrStdin, print_json},
+    columns::escape,
+    output,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints the origin and the number of the rumor, which `rumormill events` shows on the other nodes.
+
+Example: rumormill broadcast 'deploy 7 begins'")]
+pub(crate) struct Args {
+    /// The text; - reads it from standard input
+    text: TextOrStdin,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+    let (client, rumor) = (args.admin.client()?, args.text.bytes()?);
+    if args.admin.json {
+        print_json(&client.post_json("/broadcast", rumor).await?)?
+    } else {
+        let id = client.post_json("/broadcast", rumor).await?;
+        let origin = escape(id["origin"].as_str().unwrap_or_default());
+        output::line(format_args!("{origin} {}", id["number"]))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,39 @@
+//! `rumormill broker`: runs a broker until it is stopped.
+
+mod error;
+mod event_loop;
+mod flags;
+mod service;
+
+use std::{ops::ControlFlow, process::ExitCode};
+
+use rumormill_node::broker_server::BrokerServer;
+use rumormill_registry::Registry;
+use tracing::level_filters::LevelFilter;
+
+use self::event_loop::BrokerLoop;
+pub(crate) use self::{error::Error, flags::Args};
+use crate::{Result, output, service::start};
+
+pub(crate) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
+    let is_json = args.json;
+    let (server, (), supervisor) = match start::<BrokerServer>(args.sources(log)).await? {
+        ControlFlow::Continue(started) => started,
+        ControlFlow::Break(code) => return Ok(code),
+    };
+    let config = server.config();
+    let needs_key = config.server.identity.is_none() && config.certificates().is_none();
+    if needs_key && is_secure(&server)? {
+        output::note(
+            "a fresh key, for this run only; `rumormill keygen` makes one to keep, for server.identity",
+        );
+    }
+    BrokerLoop { server, supervisor, is_json }.run().await
+}
+
+/// Whether the broker listens over a transport that proves its identity.
+fn is_secure(server: &BrokerServer) -> Result<bool> {
+    let (registry, addrs) = (Registry::linked()?, server.addresses());
+    let mut secure = registry.factories().filter(|factory| factory.caps.secure);
+    Ok(secure.any(|factory| addrs.iter().any(|addr| addr.scheme() == factory.scheme)))
+}

@@ -1,0 +1,97 @@
+//! Options of `rumormill broker`: short forms of `--set`, and the configuration's file.
+
+use rumormill_node::config::Sources;
+use rumormill_registry::Registry;
+use rumormill_transport_api::Addr;
+use tracing::level_filters::LevelFilter;
+
+use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+By default it listens at tcp://127.0.0.1:4322, which is also the default of `pub` and `sub`. It prints a line for
+each address and then `ready`. Messages go to standard error.
+
+On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
+it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has
+changed, the broker reads it again, and applies all changes, or none if one is invalid or needs a restart.
+
+Exit codes: 0 if all messages were delivered, 1 if some were not or the broker has failed, 2 if its configuration is
+invalid.
+
+Example: rumormill broker --topic events --topic tasks:queue
+         rumormill broker --topic events --set topics.events.policy=block
+         rumormill broker --topic '>' --listen nats://127.0.0.1:4222
+         rumormill broker --config /etc/rumormill/broker.toml")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Print JSON objects, one in each line
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    key_flags: KeyFlags,
+}
+
+/// Short forms, each of one key.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Short for --set")]
+struct KeyFlags {
+    /// Add a topic to those of the file (topics); NAME:queue adds a queue; repeatable
+    #[arg(long, value_name = "NAME[:queue]")]
+    topic: Vec<String>,
+    /// An address to listen at (server.listen), of any stream transport, or nats://HOST:PORT; repeatable
+    #[arg(long, value_name = "ADDR")]
+    listen: Vec<Addr>,
+    /// The file of its key, from `keygen` (server.identity)
+    #[arg(long, value_name = "FILE")]
+    identity: Option<String>,
+    /// Prove names in place of nodes: certificates of the authorities that certify clients, in PEM (server.ca)
+    #[arg(long, value_name = "FILE")]
+    ca: Option<String>,
+    /// With --ca: the broker's certificate, and those that lead from it to an authority (server.cert)
+    #[arg(long, value_name = "FILE")]
+    cert: Option<String>,
+    /// With --ca: the secret key of that certificate, in a file that only its owner can read (server.key)
+    #[arg(long, value_name = "FILE")]
+    key: Option<String>,
+    /// The Unix socket for administration, or off (admin.socket)
+    #[arg(long, value_name = "PATH")]
+    admin: Option<String>,
+    /// The format of messages: text or json (log.format)
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<String>,
+}
+
+impl Args {
+    /// Returns the sources of the configuration, and the names of the options that set a key.
+    pub(super) fn sources(self, log: Option<LevelFilter>) -> (Sources, FlagNames) {
+        self.config.sources(self.key_flags.flags(log))
+    }
+
+    /// Returns the configured number of worker threads. An invalid configuration has none; its
+    /// errors are reported later.
+    pub(crate) fn worker_threads(&self) -> Option<usize> {
+        let topics = ("--topic", "topics", list(&self.key_flags.topic));
+        let (sources, _) = self.config.clone().sources([topics]);
+        let loaded = sources.load_broker(&Registry::linked().ok()?).ok()?;
+        loaded.config.worker_threads
+    }
+}
+
+impl KeyFlags {
+    /// Returns option, key and value of each option that is set.
+    fn flags(self, log: Option<LevelFilter>) -> impl IntoIterator<Item = KeyFlag> {
+        [
+            ("--topic", "topics", list(&self.topic)),
+            ("--listen", "server.listen", list(&self.listen)),
+            ("--identity", "server.identity", self.identity),
+            ("--ca", "server.ca", self.ca),
+            ("--cert", "server.cert", self.cert),
+            ("--key", "server.key", self.key),
+            ("--admin", "admin.socket", self.admin),
+            ("--log", "log.level", log.map(|level| level.to_string())),
+            ("--log-format", "log.format", self.log_format),
+        ]
+    }
+}

@@ -1,0 +1,95 @@
+//! A broker, as the program runs it: its configuration, and how it starts and reloads.
+
+use std::path::PathBuf;
+
+use rumormill_node::{
+    broker_server::BrokerServer,
+    config::{
+        self, Log, Setting, Sources,
+        broker::{Config, Loaded},
+    },
+    node::LastReload,
+};
+use rumormill_registry::Registry;
+use rumormill_transport_api::with_causes;
+
+use super::Error;
+use crate::service::{Hooks, LoadResult, LoadedConfig, ReloadResult, Service, StartFailure};
+
+impl LoadedConfig for Loaded {
+    const NO_FILE: &str = "\
+no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default --broker` writes it, or \
+try `rumormill broker --topic events`";
+    type Config = Config;
+
+    fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
+        sources.load_broker(registry)
+    }
+
+    fn settings(&self) -> Vec<Setting> {
+        self.settings()
+    }
+
+    fn config(&self) -> &Config {
+        &self.config
+    }
+
+    fn log(&self) -> &Log {
+        &self.config.log
+    }
+
+    fn admin(&mut self) -> &mut config::Admin {
+        &mut self.config.admin
+    }
+
+    #[cfg(feature = "admin")]
+    fn default_socket() -> PathBuf {
+        rumormill_node::admin::default_broker_socket()
+    }
+
+    fn files(config: &Config) -> Vec<PathBuf> {
+        let certificates = config.certificates().map(|files| [files.ca, files.cert, files.key]);
+        config.admin.token.iter().cloned().chain(certificates.into_iter().flatten()).collect()
+    }
+}
+
+impl Service for BrokerServer {
+    const NAME: &str = "broker";
+    type Loaded = Loaded;
+    type Inbox = ();
+
+    async fn start(loaded: &Loaded) -> Result<(Self, ()), StartFailure> {
+        let registry = Registry::linked().map_err(|error| StartFailure::Other(error.into()))?;
+        let started = Self::start_with(registry, loaded).await;
+        started.map(|server| (server, ())).map_err(|error| match error {
+            #[cfg(feature = "admin")]
+            rumormill_node::broker_server::StartError::Admin(ref cause) => {
+                let problem = with_causes(cause);
+                StartFailure::Admin { problem, error: Error::Start(error.into()).into() }
+            }
+            error => StartFailure::Other(Error::Start(error.into()).into()),
+        })
+    }
+
+    fn hooks(&self) -> Hooks {
+        Hooks::of_broker(self)
+    }
+
+    fn config(&self) -> Config {
+        self.config()
+    }
+
+    async fn reload(&self, loaded: &Loaded) -> ReloadResult {
+        let reloaded = self.reload(loaded);
+        LastReload::record(reloaded.is_ok());
+        reloaded.map_err(|error| with_causes(&error))
+    }
+
+    fn check_reload(&self, loaded: &Loaded) -> ReloadResult {
+        self.check_reload(loaded).map_err(|error| with_causes(&error))
+    }
+
+    fn reload_failed(&self) {
+        LastReload::record(false);
+    }
+}

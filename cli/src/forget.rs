@@ -1,0 +1,59 @@
+//! `rumormill forget`: has a running node forget a member that will not return.
+
+use std::process::ExitCode;
+
+use serde_json::Value;
+
+use crate::{
+    Result,
+    admin::{AdminArgs, percent_encode, print_json},
+    columns::escape,
+    output,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Within seconds no member lists or contacts it any more. Only members that have failed or left can be forgotten.
+This is no ban: a node that starts again is a member again.
+
+Example: rumormill forget db-7")]
+pub(crate) struct Args {
+    /// The member: an id, at least 8 characters of one after node1, or a name
+    #[arg(value_name = "NODE")]
+    node: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+    let path = format!("/forget?node={}", percent_encode(&args.node));
+    let forgotten = args.admin.client()?.post_json(&path, "").await?;
+    if args.admin.json {
+        print_json(&forgotten)?
+    } else {
+        output::line(text(&forgotten))?
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn text(forgotten: &Value) -> String {
+    let node = escape(forgotten["node"].as_str().unwrap_or_default());
+    match forgotten["name"].as_str().filter(|name| !name.is_empty()) {
+        Some(name) => format!("forgot {node} {name:?}"),
+        None => format!("forgot {node}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_name_of_the_member_is_quoted_and_escaped() {
+        let forgotten = json!({ "node": "node1qyq", "name": "\u{1b}[2J" });
+        assert_eq!(text(&forgotten), r#"forgot node1qyq "\u{1b}[2J""#);
+        assert_eq!(text(&json!({ "node": "node1qyq", "name": "" })), "forgot node1qyq");
+    }
+}

@@ -1,0 +1,66 @@
+//! `rumormill join`: has a running node join the cluster of the node at an address.
+
+use std::{process::ExitCode, time::Duration};
+
+use rumormill_transport_api::Addr;
+use serde_json::Value;
+
+use crate::{
+    Result,
+    admin::{AdminArgs, percent_encode, print_json},
+    columns::escape,
+    output,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints the node at the address. The node uses the address only once; later it uses those of `join` in its
+configuration.
+
+Example: rumormill join tcp://10.0.0.7:7946")]
+pub(crate) struct Args {
+    /// The address of a node of the cluster
+    #[arg(value_name = "ADDR")]
+    addr: Addr,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+    let client = args.admin.client()?.with_deadline(JOIN_TIMEOUT);
+    let path = format!("/join?addr={}", percent_encode(&args.addr.to_string()));
+    let joined = client.post_json(&path, "").await?;
+    if args.admin.json {
+        print_json(&joined)?
+    } else {
+        output::line(text(&joined, &args.addr))?
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn text(joined: &Value, addr: &Addr) -> String {
+    let node = escape(joined["node"].as_str().unwrap_or_default());
+    let name = joined["name"].as_str().filter(|name| !name.is_empty());
+    let name = name.map(|name| format!(" {name:?}")).unwrap_or_default();
+    format!("joined {node}{name} at {addr}")
+}
+
+/// Longer than the node tries to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(40);
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_name_of_the_node_is_quoted_and_escaped() {
+        let addr = "tcp://10.0.0.7:7946".parse().unwrap();
+        let joined = json!({ "node": "node1qyq", "name": "\u{1b}[2J\n" });
+        let expected = r#"joined node1qyq "\u{1b}[2J\n" at tcp://10.0.0.7:7946"#;
+        assert_eq!(text(&joined, &addr), expected);
+        let unnamed = json!({ "node": "node1qyq", "name": "" });
+        assert_eq!(text(&unnamed, &addr), "joined node1qyq at tcp://10.0.0.7:7946");
+    }
+}

@@ -1,0 +1,233 @@
+//! The event loop of `rumormill node`.
+
+use std::{collections::BTreeSet, process::ExitCode};
+
+use rumormill_endpoint::{Inbox, Message};
+use rumormill_gossip::{Event, KeyConflict, MemberInfo, MemberStatus, RumorEvent, RumorReceiver};
+use rumormill_node::{Node, config::Loaded, node::ShutdownReport};
+use rumormill_transport_api::NodeId;
+use tokio::sync::broadcast::{
+    Receiver,
+    error::{RecvError, TryRecvError},
+};
+
+use super::{error::Error, non_blocking_printer::NonBlockingPrinter, print_event::PrintedEvent};
+use crate::{
+    Result, output,
+    service::{Supervisor, Wake},
+};
+
+/// A running node, and what it reacts to: peers, signals, changed files and admin requests.
+pub(super) struct NodeLoop {
+    pub(super) node: Node,
+    pub(super) inbox: Inbox,
+    pub(super) events: Receiver<Event>,
+    pub(super) rumors: RumorReceiver,
+    pub(super) supervisor: Supervisor<Loaded>,
+    pub(super) printer: NonBlockingPrinter,
+    /// Members that were live at the start. They are printed then, and not once more when they
+    /// join.
+    pub(super) initial_members: BTreeSet<NodeId>,
+    /// Whether members have changed since the last status.
+    pub(super) has_changed: bool,
+    /// Whether the last status said that the node has joined.
+    pub(super) has_joined: bool,
+}
+
+/// Why a node stops.
+enum StopReason {
+    /// Another process uses its key.
+    Conflict(KeyConflict),
+    /// The node has left, for example on an admin request.
+    Left,
+    /// A signal has come.
+    Signal,
+}
+
+impl NodeLoop {
+    pub(super) async fn run(mut self) -> Result<ExitCode> {
+        self.print_start();
+        let reason = self.run_until_stopped().await;
+        self.supervisor.notifier.stopping();
+        if let StopReason::Signal = reason {
+            let deadline = self.node.config().leave.deadline;
+            output::note(format_args!(
+                "leaving the cluster within {deadline:?}; a second signal ends the node at once"
+            ));
+        }
+        let Self { node, supervisor: Supervisor { mut signals, .. }, printer, .. } = self;
+        let report = tokio::select! {
+            biased;
+            () = signals.next() => None,
+            report = node.leave() => Some(report),
+        };
+        printer.close();
+        let report = report.ok_or(Error::CutShort)?;
+        print_shutdown_report(&report);
+        match reason {
+            StopReason::Conflict(KeyConflict { session, addresses, .. }) => {
+                Err(Error::KeyInUse { node: node.id(), session, addresses }.into())
+            }
+            StopReason::Left | StopReason::Signal => Ok(ExitCode::SUCCESS),
+        }
+    }
+
+    fn print_start(&mut self) {
+        let (node, config) = (self.node.id(), self.node.config());
+        let (name, cluster) = (&*config.node.name, self.node.cluster());
+        self.printer.print(&PrintedEvent::Started { node, name, cluster });
+        for addr in self.node.addresses() {
+            self.printer.print(&PrintedEvent::Listening(&addr));
+        }
+        #[cfg(feature = "broker")]
+        for addr in self.node.broker_addresses() {
+            output::note(format_args!("its broker listens on {addr}"));
+        }
+        let members = self.node.members();
+        for member in members.iter().filter(|member| member.standing.is_live()) {
+            self.initial_members.insert(member.node);
+            let (node, info) = (member.node, Some(member));
+            self.printer.print(&PrintedEvent::Member { what: "joined", node, by: None, info });
+        }
+        // Joining may take as long as it takes for others to start, and a boot must not wait for it.
+        self.supervisor.notifier.ready();
+        self.notify_status();
+    }
+
+    async fn run_until_stopped(&mut self) -> StopReason {
+        let mut is_ready = false;
+        loop {
+            tokio::select! {
+                wake = self.supervisor.next() => match wake {
+                    Wake::Stop => return StopReason::Signal,
+                    Wake::Poll => self.on_poll(),
+                    Wake::Reload(request) => {
+                        self.supervisor.reload(&self.node, request).await;
+                        self.notify_status();
+                    }
+                },
+                // Not by its event, which may have come before this loop began to listen.
+                conflict = self.node.key_conflict() => return StopReason::Conflict(conflict),
+                () = self.node.left() => return StopReason::Left,
+                () = self.node.ready(), if !is_ready => {
+                    is_ready = true;
+                    self.printer.print(&PrintedEvent::Ready);
+                    self.notify_status();
+                }
+                event = self.events.recv() => {
+                    if let Some(reason) = self.on_events(event) {
+                        return reason;
+                    }
+                }
+                Some(rumor) = self.rumors.recv() => self.on_rumor(&rumor),
+                Some(message) = self.inbox.recv() => self.on_message(&message),
+            }
+        }
+    }
+
+    /// Handles all queued events at once, so that members are looked up once.
+    fn on_events(&mut self, first: std::result::Result<Event, RecvError>) -> Option<StopReason> {
+        let members = self.node.members();
+        let mut next = match first {
+            Ok(event) => Ok(event),
+            Err(RecvError::Lagged(count)) => Err(TryRecvError::Lagged(count)),
+            Err(RecvError::Closed) => return Some(StopReason::Left),
+        };
+        // Bounded, so that other work gets its turn.
+        for _ in 0..MAX_EVENT_BATCH {
+            match next {
+                Ok(event) => self.on_event(&event, &members),
+                Err(TryRecvError::Lagged(count)) => {
+                    self.printer.print(&PrintedEvent::Missed(count))
+                }
+                Err(TryRecvError::Empty | TryRecvError::Closed) => return None,
+            }
+            next = self.events.try_recv();
+        }
+        None
+    }
+
+    fn on_event(&mut self, event: &Event, members: &[MemberInfo]) {
+        self.has_changed = true;
+        let (what, node, by) = match *event {
+            Event::Joined(node) if self.initial_members.remove(&node) => return,
+            Event::Joined(node) => ("joined", node, None),
+            Event::Suspected { node, by } => ("suspected", node, Some(by)),
+            Event::Cleared(node) => ("cleared", node, None),
+            Event::Failed { node, by } => ("failed", node, Some(by)),
+            Event::Returned(node) => ("returned", node, None),
+            Event::Updated(node) => ("updated", node, None),
+            Event::Described(node) => ("described", node, None),
+            Event::Left(node) => ("left", node, None),
+            // Two processes run with the key of this member.
+            Event::NameConflict { holder, rival, .. } if holder == rival => {
+                ("conflict", holder, None)
+            }
+            Event::NameConflict { ref name, holder, rival } => {
+                return self.printer.print(&PrintedEvent::NameConflict { name, holder, rival });
+            }
+            Event::IdentityConflict { .. } => return,
+        };
+        let index = members.binary_search_by_key(&node, |member| member.node).ok();
+        let info = index.and_then(|index| members.get(index));
+        self.printer.print(&PrintedEvent::Member { what, node, by, info });
+    }
+
+    fn on_rumor(&mut self, event: &RumorEvent) {
+        self.printer.print(&match event {
+            RumorEvent::Rumor(rumor) => PrintedEvent::Rumor(rumor),
+            RumorEvent::Gap(gap) => PrintedEvent::Gap(gap),
+            RumorEvent::Missed(count) => PrintedEvent::Missed(*count),
+        });
+    }
+
+    /// Prints a message, and replies to a request with its own bytes.
+    fn on_message(&mut self, message: &Message) {
+        self.printer.print(&PrintedEvent::Message(message));
+        self.supervisor.hooks.mirror(message);
+        if message.question.is_some() {
+            // The endpoint counts a reply that it drops; the peer may repeat its request.
+            self.node.reply(message, message.bytes.clone()).unwrap_or_default();
+        }
+    }
+
+    fn on_poll(&mut self) {
+        self.supervisor.poll(&self.node.config());
+        if self.has_changed || self.has_joined != self.node.is_ready() {
+            self.notify_status();
+        }
+    }
+
+    fn notify_status(&mut self) {
+        (self.has_changed, self.has_joined) = (false, self.node.is_ready());
+        let notifier = &mut self.supervisor.notifier;
+        if !self.has_joined {
+            notifier.status("listening, and joining the cluster");
+        } else if notifier.is_enabled() {
+            let members = self.node.members();
+            let count = |status| members.iter().filter(|it| it.standing == status).count();
+            let [alive, suspected, failed] =
+                [MemberStatus::Alive, MemberStatus::Suspected, MemberStatus::Failed].map(count);
+            let status =
+                format!("other members: {alive} alive, {suspected} suspected, {failed} failed");
+            notifier.status(&status);
+        }
+    }
+}
+
+fn print_shutdown_report(shutdown: &ShutdownReport) {
+    let ShutdownReport { leave, report, .. } = shutdown;
+    let confirmed = match leave {
+        Some(leave) => format!("confirmed by {} of {} members", leave.confirmed, leave.asked),
+        None => "not confirmed, since the node was no member any more".into(),
+    };
+    let unsent = report.unsent;
+    #[cfg(feature = "broker")]
+    if let Some(report) = &shutdown.broker {
+        crate::undelivered::print(report);
+    }
+    output::note(format_args!("stopped; the leave was {confirmed}; messages not sent: {unsent}"));
+}
+
+/// Events that are handled in a row.
+const MAX_EVENT_BATCH: usize = 256;

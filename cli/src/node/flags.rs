@@ -1,0 +1,174 @@
+//! Options of `rumormill node`: short forms of `--set`, and the configuration's file.
+
+use std::net::SocketAddr;
+
+use rumormill_node::config::Sources;
+use rumormill_transport_api::{Addr, NodeId};
+use tracing::level_filters::LevelFilter;
+
+use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints a line for each event: its addresses, members that join, are suspected, fail, return or leave, rumors,
+and messages. It replies to each request with the same text. Its own messages go to standard error.
+
+On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second
+signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node
+reads them again, and applies all changes, or none if one is invalid or needs a restart.
+
+Exit codes: 0 if the node has left, 1 if it has failed, 2 if its configuration is invalid.
+
+Example: rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:0
+         rumormill node --config /etc/rumormill/node.toml --set gossip.packet=1400")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Print JSON objects, one in each line
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    key_flags: KeyFlags,
+}
+
+/// Short forms, each of one key.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Short for --set")]
+struct KeyFlags {
+    /// The cluster's name (node.cluster)
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// The name of the node (node.name)
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// The file of its key, from `keygen` (node.identity) [default: a fresh key for each start]
+    #[arg(long, value_name = "FILE")]
+    identity: Option<String>,
+    /// The file of its ticket, from `ticket issue` (node.ticket)
+    #[arg(long, value_name = "FILE")]
+    ticket: Option<String>,
+    /// Admit every node that knows the name of the cluster (admission = "open")
+    #[arg(long)]
+    open: bool,
+    /// Admit this node (admission.nodes); repeatable
+    #[arg(long, value_name = "NODEID")]
+    allow: Vec<NodeId>,
+    /// Admit nodes with a ticket of this issuer (admission.issuers); repeatable
+    #[arg(long, value_name = "NODEID")]
+    issuer: Vec<NodeId>,
+    /// An address to listen at (listen); repeatable
+    #[arg(long, value_name = "ADDR")]
+    listen: Vec<Addr>,
+    /// An address at which others reach the node (advertise); repeatable [default: those of --listen]
+    #[arg(long, value_name = "ADDR")]
+    advertise: Vec<Addr>,
+    /// The address of a member to join (join); repeatable
+    #[arg(long, value_name = "ADDR")]
+    join: Vec<Addr>,
+    /// The kind of network: lan, wan, satellite, local (node.preset)
+    #[arg(long, value_name = "PRESET")]
+    preset: Option<String>,
+    /// The Unix socket for administration, or off (admin.socket)
+    #[arg(long, value_name = "PATH")]
+    admin: Option<String>,
+    /// The TCP address for administration (admin.tcp); needs --admin-token
+    #[arg(long, value_name = "ADDR")]
+    admin_tcp: Option<SocketAddr>,
+    /// The file of the token for --admin-tcp (admin.token)
+    #[arg(long, value_name = "FILE")]
+    admin_token: Option<String>,
+    /// Data for applications, which all members receive (node.metadata)
+    #[arg(long, value_name = "TEXT")]
+    metadata: Option<String>,
+    /// The format of messages: text or json (log.format)
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<String>,
+}
+
+impl Args {
+    /// Returns the sources of the configuration, and the names of the options that set a key.
+    pub(super) fn sources(self, log: Option<LevelFilter>) -> (Sources, FlagNames) {
+        self.config.sources(self.key_flags.flags(log))
+    }
+}
+
+impl KeyFlags {
+    /// Returns option, key and value of each option that is set.
+    fn flags(self, log: Option<LevelFilter>) -> impl IntoIterator<Item = KeyFlag> {
+        [
+            ("--cluster", "node.cluster", self.cluster),
+            ("--name", "node.name", self.name),
+            ("--identity", "node.identity", self.identity),
+            ("--ticket", "node.ticket", self.ticket),
+            ("--open", "admission", self.open.then(|| "open".into())),
+            ("--allow", "admission.nodes", list(&self.allow)),
+            ("--issuer", "admission.issuers", list(&self.issuer)),
+            ("--listen", "listen", list(&self.listen)),
+            ("--advertise", "advertise", list(&self.advertise)),
+            ("--join", "join", list(&self.join)),
+            ("--preset", "node.preset", self.preset),
+            ("--admin", "admin.socket", self.admin),
+            ("--admin-tcp", "admin.tcp", self.admin_tcp.map(|addr| addr.to_string())),
+            ("--admin-token", "admin.token", self.admin_token),
+            ("--metadata", "node.metadata", self.metadata),
+            ("--log", "log.level", log.map(|level| level.to_string())),
+            ("--log-format", "log.format", self.log_format),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, Command, FromArgMatches};
+
+    use super::*;
+
+    fn parse(line: &[&str]) -> Args {
+        let command = Args::augment_args(Command::new("node"));
+        let matches = command.try_get_matches_from([&["node"], line].concat()).unwrap();
+        Args::from_arg_matches(&matches).unwrap()
+    }
+
+    #[test]
+    fn options_are_short_for_keys_and_come_last() {
+        let args = parse(&[
+            "--config",
+            "a.toml",
+            "--cluster",
+            "c",
+            "--open",
+            "--listen",
+            "mem://a,b",
+            "--listen",
+            "mem://c",
+            "--set",
+            "gossip.packet=1400",
+        ]);
+        let (sources, _) = args.sources(Some(LevelFilter::DEBUG));
+        assert_eq!(sources.file, Some("a.toml".into()));
+        let expected = [
+            "gossip.packet=1400",
+            "node.cluster=c",
+            "admission=open",
+            r#"listen=["mem://a,b","mem://c"]"#,
+            "log.level=debug",
+        ];
+        assert_eq!(sources.flags, expected);
+        let loaded = Sources { file: None, environment: Vec::new(), ..sources }
+            .load(&rumormill_registry::Registry::linked().unwrap());
+        if rumormill_registry::Registry::linked().unwrap().contains("mem") {
+            assert_eq!(loaded.unwrap().config.listen.len(), 2);
+        }
+    }
+
+    #[test]
+    fn problems_are_described_by_the_name_of_the_option() {
+        let args = parse(&["--preset", "moon", "--set", "gossip.packet=1"]);
+        let (sources, flag_names) = args.sources(None);
+        let sources = Sources { file: None, environment: Vec::new(), ..sources };
+        let error = sources.load(&rumormill_registry::Registry::linked().unwrap()).unwrap_err();
+        let texts: Vec<_> = error.problems.iter().map(|it| flag_names.describe(it)).collect();
+        assert!(texts.iter().any(|it| it.starts_with("--preset: node.preset is \"moon\"; write ")));
+        assert!(texts.iter().any(|it| it.starts_with("--set: gossip.packet is \"1\", which ")));
+    }
+}

@@ -1,0 +1,102 @@
+//! A node, as the program runs it: its configuration, and how it starts and reloads.
+
+use std::path::PathBuf;
+
+use rumormill_endpoint::Inbox;
+use rumormill_node::{
+    Node,
+    config::{self, Config, Loaded, Log, Setting, Sources},
+    node::StartError,
+};
+use rumormill_registry::Registry;
+use rumormill_transport_api::with_causes;
+
+use super::Error;
+use crate::service::{Hooks, LoadResult, LoadedConfig, ReloadResult, Service, StartFailure};
+
+impl LoadedConfig for Loaded {
+    const NO_FILE: &str = "\
+no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default` writes it, or try \
+`rumormill node --cluster NAME --open --listen tcp://127.0.0.1:0`";
+    type Config = Config;
+
+    fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
+        sources.load(registry)
+    }
+
+    fn settings(&self) -> Vec<Setting> {
+        self.settings()
+    }
+
+    fn config(&self) -> &Config {
+        &self.config
+    }
+
+    fn log(&self) -> &Log {
+        &self.config.log
+    }
+
+    fn admin(&mut self) -> &mut config::Admin {
+        &mut self.config.admin
+    }
+
+    #[cfg(feature = "admin")]
+    fn default_socket() -> PathBuf {
+        rumormill_node::admin::default_socket()
+    }
+
+    fn files(config: &Config) -> Vec<PathBuf> {
+        let revocations = match &config.admission {
+            config::Admission::Tickets { revocations, .. } => &**revocations,
+            config::Admission::Nodes(_) | config::Admission::Open => &[],
+        };
+        let named = [&config.node.ticket, &config.admin.token];
+        let named = named.into_iter().flatten().chain(revocations).cloned();
+        #[cfg(feature = "broker")]
+        let named = {
+            let certificates = config.broker_certificates();
+            let files = certificates.map(|files| [files.ca, files.cert, files.key]);
+            named.chain(files.into_iter().flatten())
+        };
+        named.collect()
+    }
+}
+
+impl Service for Node {
+    const NAME: &str = "node";
+    type Loaded = Loaded;
+    type Inbox = Inbox;
+
+    async fn start(loaded: &Loaded) -> Result<(Self, Inbox), StartFailure> {
+        let registry = Registry::linked().map_err(|error| StartFailure::Other(error.into()))?;
+        Self::start_with(registry, loaded).await.map_err(|error| match error {
+            #[cfg(feature = "admin")]
+            StartError::Admin(ref cause) => {
+                let problem = with_causes(cause);
+                StartFailure::Admin { problem, error: Error::Start(error.into()).into() }
+            }
+            StartError::Config(error) => StartFailure::Config(error),
+            error => StartFailure::Other(Error::Start(error.into()).into()),
+        })
+    }
+
+    fn hooks(&self) -> Hooks {
+        Hooks::of_node(self)
+    }
+
+    fn config(&self) -> Config {
+        self.config()
+    }
+
+    async fn reload(&self, loaded: &Loaded) -> ReloadResult {
+        self.reload(loaded).await.map_err(|error| with_causes(&error))
+    }
+
+    fn check_reload(&self, loaded: &Loaded) -> ReloadResult {
+        self.check_reload(loaded).map_err(|error| with_causes(&error))
+    }
+
+    fn reload_failed(&self) {
+        self.reload_failed();
+    }
+}

@@ -1,0 +1,52 @@
+//! `rumormill reload`: has a running node reload its configuration.
+
+use std::{process::ExitCode, time::Duration};
+
+use serde_json::Value;
+
+use crate::{
+    Result,
+    admin::{AdminArgs, print_json},
+    columns::escape,
+    output,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Applies the whole configuration or nothing. It prints what has changed, or what is invalid or needs a restart.
+
+Example: rumormill reload --dry-run")]
+pub(crate) struct Args {
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+    let client = args.admin.client()?.with_deadline(RELOAD_TIMEOUT);
+    let path = if args.dry_run { "/reload?dry_run=true" } else { "/reload" };
+    if args.admin.json {
+        print_json(&client.post_json(path, "").await?)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let reloaded = client.post_json(path, "").await?;
+    let changed = reloaded["changed"].as_array().map(Vec::as_slice).unwrap_or_default();
+    changed.iter().try_for_each(|difference| output::line(text(difference)))?;
+    if args.dry_run {
+        let result = if changed.is_empty() { "no key would change" } else { "nothing has changed" };
+        output::note(format_args!("this was a dry run; {result}"));
+    } else if changed.is_empty() {
+        output::note("no key has changed; the files that the configuration names were read again");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn text(difference: &Value) -> String {
+    let text = |key: &str| escape(difference[key].as_str().unwrap_or("none"));
+    format!("{}: {} -> {}", text("key"), text("from"), text("to"))
+}
+
+/// Longer than the node waits for its program to reload.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(70);

@@ -1,0 +1,55 @@
+//! `rumormill request`: has a running node send a request to another one, and prints the reply.
+
+use std::{process::ExitCode, time::Duration};
+
+use serde_json::json;
+
+use crate::{
+    Result,
+    admin::{AdminArgs, TextOrStdin, percent_encode, print_json},
+    output, quantity,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints the reply as it is; on a terminal, control characters are escaped. `rumormill node` replies with the text
+of the request.
+
+Example: rumormill request db-1 'are you there?' --deadline 2s")]
+pub(crate) struct Args {
+    /// The recipient: an id, at least 8 characters of one after node1, or a name
+    #[arg(value_name = "NODE")]
+    to: String,
+    /// The text; - reads it from standard input
+    text: TextOrStdin,
+    /// How long to wait for the reply, up to 10m
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = deadline)]
+    deadline: Duration,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+    let (client, request) = (args.admin.client()?, args.text.bytes()?);
+    let path = format!(
+        "/request?to={}&deadline={}ms",
+        percent_encode(&args.to),
+        args.deadline.as_millis()
+    );
+    let reply = client.with_deadline(args.deadline + GRACE).post(&path, request).await?;
+    if args.admin.json {
+        print_json(&json!({ "payload": output::with_payload(json!({}), &reply) }))?;
+    } else {
+        output::payload(&reply)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn deadline(text: &str) -> std::result::Result<Duration, String> {
+    let deadline = quantity::duration(text)?;
+    (deadline <= MAX_DEADLINE).then_some(deadline).ok_or_else(|| "write 10m at most".into())
+}
+
+const MAX_DEADLINE: Duration = Duration::from_secs(600);
+/// How much longer the node may take to report that there is no reply.
+const GRACE: Duration = Duration::from_secs(5);

@@ -1,0 +1,248 @@
+//! What `rumormill node` and `rumormill broker` have in common: they start from a configuration,
+//! and react to signals, changed files, admin requests and the service manager.
+
+mod config_loader;
+mod descriptor_check;
+mod file_reader;
+mod file_watcher;
+mod flags;
+mod hooks;
+mod sd_notify;
+#[cfg(all(feature = "admin", unix))]
+mod socket_activation;
+
+use std::{ops::ControlFlow, process::ExitCode, time::Duration};
+
+use rumormill_node::config::{self, Difference, Sources};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+
+use self::{
+    config_loader::{ConfigLoader, apply},
+    descriptor_check::DescriptorCheck,
+    file_watcher::FileWatcher,
+};
+pub(super) use self::{
+    config_loader::{LoadResult, LoadedConfig},
+    flags::{ConfigArgs, FlagNames, KeyFlag, list},
+    hooks::{Hooks, Reload, ReloadResult},
+    sd_notify::Notifier,
+};
+use crate::{
+    Error, Result, output,
+    signals::{Hangups, Signals},
+};
+
+/// A node or a broker.
+pub(super) trait Service: Sized {
+    /// How messages call it.
+    const NAME: &str;
+    type Loaded: LoadedConfig;
+    /// What it receives, if it receives anything.
+    type Inbox;
+
+    async fn start(loaded: &Self::Loaded)
+    -> std::result::Result<(Self, Self::Inbox), StartFailure>;
+    fn hooks(&self) -> Hooks;
+    /// The configuration that is in force.
+    fn config(&self) -> <Self::Loaded as LoadedConfig>::Config;
+    /// Applies another configuration: all of it, or nothing.
+    async fn reload(&self, loaded: &Self::Loaded) -> ReloadResult;
+    /// Returns what [`reload`](Self::reload) would change.
+    fn check_reload(&self, loaded: &Self::Loaded) -> ReloadResult;
+    /// Counts a reload whose configuration could not be read.
+    fn reload_failed(&self);
+}
+
+/// Why a service did not start. Nothing is left open.
+pub(super) enum StartFailure {
+    /// The admin API could not start, for this reason.
+    #[cfg_attr(not(feature = "admin"), expect(dead_code, reason = "this build has no admin API"))]
+    Admin {
+        problem: String,
+        error: Error,
+    },
+    Config(config::Error),
+    Other(Error),
+}
+
+/// Keeps a service running: reads its configuration again, and is in touch with the operator and
+/// the service manager.
+pub(super) struct Supervisor<C> {
+    pub(super) signals: Signals,
+    pub(super) hooks: Hooks,
+    pub(super) notifier: Notifier,
+    loader: ConfigLoader<C>,
+    watcher: FileWatcher,
+    hangups: Hangups,
+    descriptors: DescriptorCheck,
+    polls: Interval,
+    watchdog: Option<Interval>,
+}
+
+/// What a service has to react to.
+pub(super) enum Wake {
+    /// A second has passed.
+    Poll,
+    /// The configuration has to be read again, perhaps because a client of the admin API asks.
+    Reload(Option<Reload>),
+    /// A signal asks the service to stop.
+    Stop,
+}
+
+/// Starts a service, or returns the exit code if a signal came first or the configuration is
+/// invalid.
+pub(super) async fn start<S: Service>(
+    sources: (Sources, FlagNames),
+) -> Result<ControlFlow<ExitCode, (S, S::Inbox, Supervisor<S::Loaded>)>> {
+    // First, so that no signal is lost once peers know of the service.
+    let (mut signals, hangups) = (Signals::new()?, Hangups::new()?);
+    let mut loader = ConfigLoader::<S::Loaded>::new(sources);
+    let loaded = tokio::select! {
+        biased;
+        () = signals.next() => return Ok(ControlFlow::Break(ExitCode::SUCCESS)),
+        loaded = loader.load() => loaded?,
+    };
+    let loaded = match loaded {
+        Ok(loaded) => loaded,
+        Err(error) => return Ok(ControlFlow::Break(loader.refuse(&error))),
+    };
+    apply(loaded.log());
+    let loaded = loader.take_default_socket(loaded);
+    let watcher = FileWatcher::of(loader.fingerprints(loader.files(loaded.config())).await?);
+    let started = tokio::select! {
+        biased;
+        () = signals.next() => return Ok(ControlFlow::Break(ExitCode::SUCCESS)),
+        started = start_loaded::<S>(&mut loader, loaded) => started,
+    };
+    let (service, inbox) = match started {
+        Ok(started) => started,
+        Err(StartFailure::Config(error)) => {
+            return Ok(ControlFlow::Break(loader.refuse(&error)));
+        }
+        Err(StartFailure::Admin { error, .. } | StartFailure::Other(error)) => return Err(error),
+    };
+    let notifier = Notifier::of_environment();
+    let supervisor = Supervisor {
+        signals,
+        hooks: service.hooks(),
+        watchdog: notifier.watchdog_interval().map(every),
+        notifier,
+        loader,
+        watcher,
+        hangups,
+        descriptors: DescriptorCheck::default(),
+        polls: every(POLL_INTERVAL),
+    };
+    Ok(ControlFlow::Continue((service, inbox, supervisor)))
+}
+
+/// Starts a service. If only its default admin socket cannot be used, it starts without admin.
+async fn start_loaded<S: Service>(
+    loader: &mut ConfigLoader<S::Loaded>,
+    loaded: S::Loaded,
+) -> std::result::Result<(S, S::Inbox), StartFailure> {
+    match S::start(&loaded).await {
+        Err(StartFailure::Admin { problem, .. }) if loader.has_default_socket(&loaded) => {
+            output::note(format_args!(
+                "this {} has no administration: {problem}; choose a socket with --admin PATH, or use --admin off",
+                S::NAME
+            ));
+            S::start(&loader.clear_default_socket(loaded)).await
+        }
+        started => started,
+    }
+}
+
+impl<C: LoadedConfig> Supervisor<C> {
+    /// Waits for what the service has to react to. Cancel-safe: nothing is lost.
+    pub(super) async fn next(&mut self) -> Wake {
+        loop {
+            tokio::select! {
+                () = self.signals.next() => return Wake::Stop,
+                () = self.hangups.next() => return Wake::Reload(None),
+                Some(reload) = self.hooks.next() => return Wake::Reload(Some(reload)),
+                _ = self.polls.tick() => return Wake::Poll,
+                () = tick(&mut self.watchdog) => self.notifier.notify_watchdog(),
+                is_due = self.watcher.is_due() => if is_due {
+                    return Wake::Reload(None);
+                },
+            }
+        }
+    }
+
+    /// Looks at files and descriptors, and repeats what the service manager has not taken.
+    pub(super) fn poll(&mut self, config: &C::Config) {
+        self.descriptors.poll();
+        self.notifier.retry();
+        let files = self.loader.files(config);
+        self.loader.poll_files(&mut self.watcher, files);
+    }
+
+    /// Reloads the configuration, or says what would change if only that was requested.
+    pub(super) async fn reload<S: Service<Loaded = C>>(
+        &mut self,
+        service: &S,
+        request: Option<Reload>,
+    ) {
+        let is_dry_run = request.as_ref().is_some_and(Reload::is_dry_run);
+        let result = if is_dry_run {
+            self.loader.load_for_check().await.and_then(|loaded| service.check_reload(&loaded))
+        } else {
+            self.notifier.reloading();
+            let reloaded = self.load_and_apply(service).await;
+            match &reloaded {
+                Ok(changes) => print_changes(changes),
+                Err(text) => text.lines().for_each(output::error),
+            }
+            self.hooks.record_reload(&reloaded);
+            self.notifier.ready();
+            reloaded
+        };
+        if let Some(request) = request {
+            request.reply(result);
+        }
+    }
+
+    /// Loads the configuration and applies it. Nothing has changed if this fails.
+    async fn load_and_apply<S: Service<Loaded = C>>(&mut self, service: &S) -> ReloadResult {
+        let before = self.loader.files(&service.config());
+        let loaded = self.loader.reload(&mut self.watcher, before.clone()).await;
+        let loaded = loaded.inspect_err(|_| service.reload_failed())?;
+        let changes = service.reload(&loaded).await?;
+        apply(loaded.log());
+        let files = self.loader.files(loaded.config());
+        if files != before {
+            self.loader.watch_files(&mut self.watcher, files).await;
+        }
+        Ok(changes)
+    }
+}
+
+fn print_changes(changes: &[Difference]) {
+    if changes.is_empty() {
+        output::note(
+            "reloaded: no key has changed; the files that the configuration names were read again",
+        );
+    }
+    for Difference { key, from, to } in changes {
+        let [from, to] =
+            [from, to].map(|it| it.as_ref().map_or_else(|| "none".into(), ToString::to_string));
+        output::note(format_args!("reloaded: {key}: {from} -> {to}"));
+    }
+}
+
+fn every(period: Duration) -> Interval {
+    let mut ticks = interval_at(Instant::now() + period, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+async fn tick(interval: &mut Option<Interval>) {
+    match interval {
+        Some(interval) => drop(interval.tick().await),
+        None => std::future::pending().await,
+    }
+}
+
+/// How often files are polled, and the status is reported.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,175 @@
+//! Signals that end the program, or reload its configuration.
+
+use tokio::time::{Duration, Instant};
+
+use crate::{Error, Result};
+
+/// The signals that ask the program to stop: SIGINT and SIGTERM, or the events of a Windows console. They no
+/// longer end the program by themselves once this exists; other signals do.
+#[derive(Debug)]
+pub(crate) struct Signals {
+    stop: system::StopSignals,
+    /// When the last signal came that counted.
+    last: Option<Instant>,
+}
+
+impl Signals {
+    pub(crate) fn new() -> Result<Self> {
+        let stop = system::StopSignals::new().map_err(|source| Error::Start { source })?;
+        Ok(Self { stop, last: None })
+    }
+
+    /// Waits for the next signal. Signals that come at almost the same time count as one: `timeout`
+    /// sends its signal to the program, and then to the process group of the program.
+    ///
+    /// Cancel-safe: no signal is lost.
+    pub(crate) async fn next(&mut self) {
+        loop {
+            self.stop.recv().await;
+            if counts(&mut self.last, Instant::now()) {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether a signal is not a repetition of the last one that counted.
+fn counts(last: &mut Option<Instant>, now: Instant) -> bool {
+    let is_repetition = last.is_some_and(|last| now - last < REPETITION_INTERVAL);
+    if !is_repetition {
+        *last = Some(now);
+    }
+    !is_repetition
+}
+
+/// Signals within this time after one that counted are repetitions.
+const REPETITION_INTERVAL: Duration = Duration::from_millis(200);
+
+/// SIGHUP. It no longer ends the program once this exists. It never comes on systems without it.
+#[cfg(feature = "node")]
+#[derive(Debug)]
+pub(crate) struct Hangups(system::Hangup);
+
+#[cfg(feature = "node")]
+impl Hangups {
+    pub(crate) fn new() -> Result<Self> {
+        system::hangup().map(Self).map_err(|source| Error::Start { source })
+    }
+
+    /// Waits for the next SIGHUP. Cancel-safe: none is lost.
+    pub(crate) async fn next(&mut self) {
+        if self.0.recv().await.is_none() {
+            std::future::pending().await
+        }
+    }
+}
+
+#[cfg(unix)]
+mod system {
+    use std::io;
+
+    use tokio::signal::unix::{Signal, SignalKind, signal};
+
+    #[cfg(feature = "node")]
+    pub(super) type Hangup = Signal;
+
+    /// SIGINT and SIGTERM.
+    #[derive(Debug)]
+    pub(super) struct StopSignals {
+        interrupt: Signal,
+        terminate: Signal,
+    }
+
+    impl StopSignals {
+        pub(super) fn new() -> io::Result<Self> {
+            let interrupt = signal(SignalKind::interrupt())?;
+            Ok(Self { interrupt, terminate: signal(SignalKind::terminate())? })
+        }
+
+        /// Cancel-safe.
+        pub(super) async fn recv(&mut self) {
+            tokio::select! {
+                _ = self.interrupt.recv() => (),
+                _ = self.terminate.recv() => (),
+            }
+        }
+    }
+
+    #[cfg(feature = "node")]
+    pub(super) fn hangup() -> io::Result<Hangup> {
+        signal(SignalKind::hangup())
+    }
+}
+
+#[cfg(windows)]
+mod system {
+    use std::io;
+
+    use tokio::signal::windows::{
+        CtrlBreak, CtrlC, CtrlClose, CtrlShutdown, ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown,
+    };
+
+    use crate::windows_service;
+
+    /// The events of a console, and the stop of a service. Windows ends the program a few seconds after the
+    /// last two events.
+    #[derive(Debug)]
+    pub(super) struct StopSignals {
+        interrupt: CtrlC,
+        terminate: CtrlBreak,
+        close: CtrlClose,
+        shutdown: CtrlShutdown,
+    }
+
+    impl StopSignals {
+        pub(super) fn new() -> io::Result<Self> {
+            Ok(Self {
+                interrupt: ctrl_c()?,
+                terminate: ctrl_break()?,
+                close: ctrl_close()?,
+                shutdown: ctrl_shutdown()?,
+            })
+        }
+
+        /// Cancel-safe.
+        pub(super) async fn recv(&mut self) {
+            tokio::select! {
+                _ = self.interrupt.recv() => (),
+                _ = self.terminate.recv() => (),
+                _ = self.close.recv() => (),
+                _ = self.shutdown.recv() => (),
+                () = windows_service::stop_requested() => (),
+            }
+        }
+    }
+
+    /// There is no such signal.
+    #[cfg(feature = "node")]
+    #[derive(Debug)]
+    pub(super) struct Hangup;
+
+    #[cfg(feature = "node")]
+    impl Hangup {
+        pub(super) async fn recv(&mut self) -> Option<()> {
+            None
+        }
+    }
+
+    #[cfg(feature = "node")]
+    pub(super) fn hangup() -> io::Result<Hangup> {
+        Ok(Hangup)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signals_at_almost_the_same_time_count_as_one() {
+        let (start, mut last) = (Instant::now(), None);
+        let millis = [0, 1, 199, 200, 399, 400, 1000];
+        let counted = millis.map(|it| counts(&mut last, start + Duration::from_millis(it)));
+        assert_eq!(counted, [true, false, false, true, false, true, true]);
+    }
+}

@@ -1,0 +1,99 @@
+//! The event stream of one client, as the body of its response.
+
+use std::{
+    convert::Infallible,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::SystemTime,
+};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame};
+use serde_json::Value;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+
+use super::{
+    counters::{AdminCounters, GaugeGuard, add},
+    event_log::{EventLog, Position},
+    json,
+};
+use rumormill_transport_api::json_line;
+
+/// A response body without an end, with one event a line. Events for which the client has no room
+/// yet wait in the log. When the log drops events before the client has taken them, a line says so.
+pub(super) struct EventStream {
+    next: Pin<Box<dyn Future<Output = (Option<Value>, StreamState)> + Send>>,
+    is_over: bool,
+}
+
+/// The source of an event stream.
+pub(super) struct StreamState {
+    /// The first line.
+    pub(super) head: Option<Value>,
+    /// The events of the node. Its sender is dropped when the stream has to end.
+    pub(super) log: watch::Receiver<EventLog>,
+    pub(super) position: Position,
+    /// The bytes of a payload that the client wants.
+    pub(super) max_payload: usize,
+    pub(super) counters: Arc<AdminCounters>,
+    pub(super) _permits: (OwnedSemaphorePermit, GaugeGuard),
+    pub(super) is_over: bool,
+}
+
+impl EventStream {
+    pub(super) fn new(state: StreamState) -> Self {
+        Self { next: Box::pin(state.next()), is_over: false }
+    }
+}
+
+impl Body for EventStream {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        if self.is_over {
+            return Poll::Ready(None);
+        }
+        let Poll::Ready((value, state)) = self.next.as_mut().poll(context) else {
+            return Poll::Pending;
+        };
+        let Some(value) = value else {
+            self.is_over = true;
+            return Poll::Ready(None);
+        };
+        self.next = Box::pin(state.next());
+        let line = json_line(&value) + "\n";
+        Poll::Ready(Some(Ok(Frame::data(line.into()))))
+    }
+}
+
+impl StreamState {
+    /// Waits for the next line. Returns it with the state for the line after it.
+    async fn next(mut self) -> (Option<Value>, Self) {
+        if self.is_over {
+            return (None, self);
+        }
+        let value = match self.head.take() {
+            Some(head) => Some(json::with_time(head, SystemTime::now())),
+            None => self.next_event().await,
+        };
+        self.is_over = value.is_none();
+        let value = value.unwrap_or_else(|| json::with_time(json::end(), SystemTime::now()));
+        (Some(value), self)
+    }
+
+    /// Waits for the next event. Returns `None` once the log has ended and all events were taken.
+    async fn next_event(&mut self) -> Option<Value> {
+        let event = {
+            let position = self.position;
+            let log = self.log.wait_for(|log| log.end() != position).await.ok()?;
+            log.take(&mut self.position)?
+        };
+        add(&self.counters.missed, event.missed().unwrap_or_default());
+        Some(event.json(self.max_payload))
+    }
+}

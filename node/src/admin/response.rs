@@ -1,0 +1,100 @@
+//! HTTP responses, among them errors.
+
+use std::{convert::Infallible, fmt::Display, time::Duration};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
+use hyper::{
+    Response, StatusCode,
+    header::{
+        ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
+    },
+};
+use serde_json::{Value, json};
+
+use rumormill_transport_api::json_line;
+
+pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
+
+/// Why a request failed. The text says what the client can do.
+#[derive(Debug)]
+pub(super) struct HttpError {
+    pub(super) status: StatusCode,
+    text: String,
+    header: Option<(HeaderName, HeaderValue)>,
+}
+
+/// Returns a response with these bytes.
+pub(super) fn bytes_response(
+    status: StatusCode,
+    content_type: &'static str,
+    bytes: impl Into<Bytes>,
+) -> Response<Body> {
+    body_response(status, content_type, Full::new(bytes.into()).boxed_unsync())
+}
+
+/// Returns a response with any body.
+pub(super) fn body_response(
+    status: StatusCode,
+    content_type: &'static str,
+    body: Body,
+) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let sniff = HeaderName::from_static("x-content-type-options");
+    headers.insert(sniff, HeaderValue::from_static("nosniff"));
+    response
+}
+
+/// Returns a response in JSON, on one line.
+pub(super) fn json_response(value: &Value) -> Response<Body> {
+    bytes_response(StatusCode::OK, JSON, json_line(value) + "\n")
+}
+
+impl HttpError {
+    pub(super) fn new(status: StatusCode, text: impl Display) -> Self {
+        Self { status, text: text.to_string(), header: None }
+    }
+
+    pub(super) fn bad_request(text: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    /// An error that tells the client to try again after `wait`.
+    pub(super) fn retry_later(status: StatusCode, text: impl Display, wait: Duration) -> Self {
+        let seconds = wait.as_secs_f64().ceil().max(1.0) as u64;
+        Self::new(status, text).with(RETRY_AFTER, HeaderValue::from(seconds))
+    }
+
+    pub(super) fn node_ended() -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "the node has ended")
+    }
+
+    pub(super) fn method_not_allowed(allowed: &'static str) -> Self {
+        let text = format!("this path takes {allowed}");
+        let allowed = HeaderValue::from_static(allowed);
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, text).with(ALLOW, allowed)
+    }
+
+    pub(super) fn unauthorized() -> Self {
+        let text = "say who you are: Authorization: Bearer TOKEN, as in the file admin.token names";
+        let bearer = HeaderValue::from_static("Bearer");
+        Self::new(StatusCode::UNAUTHORIZED, text).with(WWW_AUTHENTICATE, bearer)
+    }
+
+    fn with(self, name: HeaderName, value: HeaderValue) -> Self {
+        Self { header: Some((name, value)), ..self }
+    }
+
+    pub(super) fn into_response(self) -> Response<Body> {
+        let line = json_line(&json!({ "error": self.text })) + "\n";
+        let mut response = bytes_response(self.status, JSON, line);
+        response.headers_mut().extend(self.header);
+        response
+    }
+}
+
+const JSON: &str = "application/json";

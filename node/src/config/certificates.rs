@@ -1,0 +1,129 @@
+//! The certificates by which a broker and its clients prove names to each other.
+
+#[cfg(feature = "identity")]
+mod load;
+#[cfg(not(feature = "identity"))]
+mod refuse;
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use rumormill_identity::PkiFiles;
+use rumormill_transport_api::{Addr, Options};
+
+use super::{CERTIFICATES, checks::Checks, kind::ConfigKind};
+
+/// The files of certificates. All of them are needed, or none.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Certificates {
+    pub(super) ca: Option<PathBuf>,
+    pub(super) cert: Option<PathBuf>,
+    pub(super) key: Option<PathBuf>,
+}
+
+/// The keys that set the files, and the one that says where the broker listens.
+#[derive(Clone, Copy)]
+pub(super) struct CertificateKeys {
+    pub(super) ca: &'static str,
+    pub(super) cert: &'static str,
+    pub(super) key: &'static str,
+    pub(super) listen: &'static str,
+}
+
+impl Certificates {
+    /// Returns the files, which a configuration keeps beside the options of transports: programs
+    /// may list all fields of its struct, so it cannot get another one.
+    pub(super) fn of(transports: &BTreeMap<Box<str>, Options>) -> Self {
+        let path = |name| Some(transports.get(CERTIFICATES)?.get(name)?.into());
+        Self { ca: path("ca"), cert: path("cert"), key: path("key") }
+    }
+
+    /// Puts the files there.
+    pub(super) fn keep_in(self, transports: &mut BTreeMap<Box<str>, Options>) {
+        let paths = [("ca", self.ca), ("cert", self.cert), ("key", self.key)];
+        let text = |path: PathBuf| path.to_string_lossy().into_owned();
+        let options = paths.into_iter().filter_map(|(name, path)| Some((name, text(path?))));
+        let options: Options = options.collect();
+        transports.remove(CERTIFICATES);
+        if !options.is_empty() {
+            transports.insert(CERTIFICATES.into(), options);
+        }
+    }
+
+    pub(super) fn files(self) -> Option<PkiFiles> {
+        Some(PkiFiles { ca: self.ca?, cert: self.cert?, key: self.key? })
+    }
+}
+
+impl From<Option<PkiFiles>> for Certificates {
+    fn from(files: Option<PkiFiles>) -> Self {
+        files.map_or_else(Self::default, |PkiFiles { ca, cert, key }| Self {
+            ca: Some(ca),
+            cert: Some(cert),
+            key: Some(key),
+        })
+    }
+}
+
+impl<K: ConfigKind> Checks<'_, K> {
+    /// Checks that all of the files are configured, or none, and that a listener needs them.
+    pub(super) fn check_certificates(
+        &mut self,
+        keys: CertificateKeys,
+        files: &Certificates,
+        addrs: &[Addr],
+    ) {
+        let CertificateKeys { ca, cert, key, listen } = keys;
+        let all = [(ca, &files.ca), (cert, &files.cert), (key, &files.key)];
+        let Some((set, _)) = all.iter().find(|(_, path)| path.is_some()) else { return };
+        if let Some((missing, _)) = all.iter().find(|(_, path)| path.is_none()) {
+            let problem = format!("but {missing} is not set; {ca}, {cert} and {key} go together");
+            self.reject_beside(set, missing, &problem);
+        } else if !self.is_any(addrs, |caps| caps.secure) {
+            let problem = format!(
+                "but the broker listens over no transport that encrypts; add one to {listen}, as in \
+                 \"tls://0.0.0.0:4323\""
+            );
+            self.reject_beside(set, listen, &problem);
+        }
+    }
+}
+
+#[cfg(all(test, feature = "identity"))]
+mod tests {
+    use std::fs;
+
+    use crate::config::{Sources, tests::write_certificate};
+
+    #[test]
+    fn an_expired_certificate_is_an_error() {
+        let folder = tempfile::tempdir().expect("a folder");
+        write_certificate(folder.path(), 2020);
+        let path = folder.path().to_str().expect("a path in UTF-8");
+        let registry = rumormill_registry::Registry::linked().expect("transports");
+        if !registry.contains("tls") {
+            return;
+        }
+        let files = |section: &str| {
+            let key = |name: &str| format!("{section}.{name} = '{path}/{name}.pem'\n");
+            let listen = format!("{section}.listen = ['tls://127.0.0.1:0']\n");
+            let sources = |text: String| {
+                let file = folder.path().join("a.toml");
+                fs::write(&file, listen.clone() + &text + "[[topics]]\nname = 'a'")
+                    .expect("a file");
+                Sources { file: Some(file), ..Sources::default() }
+            };
+            sources(["ca", "cert", "key"].map(key).concat())
+        };
+        let broker = files("server").load_broker(&registry).expect_err("it has expired");
+        let mut node = files("broker");
+        node.flags = ["node.cluster=c", "admission=open"].map(String::from).into();
+        let node = node.load(&registry).expect_err("it has expired");
+        for (error, key) in [(broker, "server.cert"), (node, "broker.cert")] {
+            let expected = format!(
+                "{path}/a.toml:3: {key} is \"{path}/cert.pem\": has expired at \
+                 2020-01-01T00:00:00Z; renew it"
+            );
+            assert_eq!(error.to_string(), expected);
+        }
+    }
+}

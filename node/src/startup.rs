@@ -1,0 +1,145 @@
+//! Starts nodes and broker servers, and the admin API above them.
+
+use rumormill_endpoint::Inbox;
+use rumormill_registry::Registry;
+
+#[cfg(feature = "admin")]
+use crate::admin::{self, ListeningServer};
+#[cfg(not(feature = "admin"))]
+use crate::node::NoAdmin;
+use crate::{
+    Node,
+    config::{self, Config, Identity, Loaded},
+    node::StartError,
+};
+
+impl Node {
+    /// Starts a node with the transports of this program. The inbox receives the messages that
+    /// applications on other nodes send to it. Returns once the node listens;
+    /// [`ready`](Self::ready) waits until it has joined. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left open.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves nothing open.
+    pub async fn start(config: Config) -> Result<(Self, Inbox), StartError> {
+        let registry = Registry::linked()?;
+        let loaded = Loaded::of(config, &registry)?;
+        Self::start_with(registry, &loaded).await
+    }
+
+    /// Starts a node like [`start`](Self::start), with a key that the program has in memory.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start).
+    ///
+    /// # Cancel safety
+    /// As for [`start`](Self::start).
+    pub async fn start_as(
+        identity: impl Into<Identity>,
+        config: Config,
+    ) -> Result<(Self, Inbox), StartError> {
+        let registry = Registry::linked()?;
+        let loaded = Loaded::with_identity(identity, config, &registry)?;
+        Self::start_with(registry, &loaded).await
+    }
+
+    /// Starts a node with the transports of `registry`, none of which may have been built yet, and
+    /// a configuration that was checked.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start).
+    ///
+    /// # Cancel safety
+    /// As for [`start`](Self::start).
+    pub async fn start_with(
+        registry: Registry,
+        loaded: &Loaded,
+    ) -> Result<(Self, Inbox), StartError> {
+        #[cfg(not(feature = "admin"))]
+        refuse_admin(&loaded.config.admin)?;
+        // Before the node, which would otherwise meet other members although it cannot stay.
+        #[cfg(feature = "admin")]
+        let admin = listen(&loaded.config.admin).await?;
+        let started = Self::start_without_admin(registry, loaded).await;
+        #[cfg(feature = "admin")]
+        match (admin, &started) {
+            (Some(admin), Ok((node, _))) => {
+                let weak = node.downgrade();
+                node.admin().set(admin.serve(move || weak.upgrade()));
+            }
+            (Some(admin), Err(_)) => admin.give_up(),
+            (None, _) => (),
+        }
+        started
+    }
+}
+
+#[cfg(feature = "broker")]
+mod broker {
+    use rumormill_registry::Registry;
+
+    use crate::{
+        broker_server::{BrokerServer, StartError},
+        config::broker::{Config, Loaded},
+    };
+
+    impl BrokerServer {
+        /// Starts a broker with the transports of this program. Returns once it listens. Must be
+        /// called inside a tokio runtime.
+        ///
+        /// # Errors
+        /// [`StartError`]; nothing is left open.
+        ///
+        /// # Cancel safety
+        /// Dropping the future leaves nothing open.
+        pub async fn start(config: Config) -> Result<Self, StartError> {
+            let registry = Registry::linked()?;
+            let loaded = Loaded::of(config, &registry)?;
+            Self::start_with(registry, &loaded).await
+        }
+
+        /// Starts a broker with the transports of `registry`, none of which may have been built
+        /// yet, and a configuration that was checked.
+        ///
+        /// # Errors
+        /// As for [`start`](Self::start).
+        ///
+        /// # Cancel safety
+        /// As for [`start`](Self::start).
+        pub async fn start_with(registry: Registry, loaded: &Loaded) -> Result<Self, StartError> {
+            #[cfg(not(feature = "admin"))]
+            super::refuse_admin(&loaded.config.admin)?;
+            // Before the broker, which would otherwise accept clients although it cannot stay.
+            #[cfg(feature = "admin")]
+            let admin = super::listen(&loaded.config.admin).await?;
+            let started = Self::start_without_admin(registry, loaded).await;
+            #[cfg(feature = "admin")]
+            match (admin, &started) {
+                (Some(admin), Ok(server)) => {
+                    let weak = server.downgrade();
+                    server.admin().set(admin.serve(move || weak.upgrade()));
+                }
+                (Some(admin), Err(_)) => admin.give_up(),
+                (None, _) => (),
+            }
+            started
+        }
+    }
+}
+
+/// Opens the addresses of the admin API, if there are any.
+#[cfg(feature = "admin")]
+async fn listen(config: &config::Admin) -> Result<Option<ListeningServer>, admin::Error> {
+    if config.socket.is_some() || config.tcp.is_some() {
+        ListeningServer::listen(config).await.map(Some)
+    } else {
+        Ok(None)
+    }
+}
+
+#[cfg(not(feature = "admin"))]
+fn refuse_admin(config: &config::Admin) -> Result<(), NoAdmin> {
+    if config.socket.is_some() || config.tcp.is_some() { Err(NoAdmin) } else { Ok(()) }
+}
