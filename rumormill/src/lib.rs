@@ -240,9 +240,18 @@ pub use rumormill_gossip as gossip;
 #[cfg(feature = "keys")]
 #[doc(inline)]
 pub use rumormill_identity as identity;
+#[cfg(feature = "admin")]
+#[doc(inline)]
+pub use rumormill_node::admin;
+#[cfg(all(feature = "broker", feature = "node"))]
+#[doc(inline)]
+pub use rumormill_node::broker_server;
+#[cfg(all(feature = "broker", feature = "node"))]
+#[expect(deprecated, reason = "programs that were written for 0.1 name it")]
+pub use rumormill_node::hub;
 #[cfg(feature = "node")]
 #[doc(inline)]
-pub use rumormill_node::*;
+pub use rumormill_node::{Node, config, node};
 pub use rumormill_registry::{Error as RegistryError, Registry};
 #[doc(inline)]
 pub use rumormill_transport_api as transport;
