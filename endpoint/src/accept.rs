@@ -1,11 +1,13 @@
 //! Accepts the conns of a listener.
 
+pub(crate) mod limit;
+
 use std::sync::Arc;
 
 use rumormill_transport_api::{AnyConn, AnyListener, Backoff, Listener, Reader, accept_next};
 use tokio::sync::Semaphore;
 
-use crate::{connection::run_connection, handshake, inner::EndpointInner};
+use crate::{conn::run_connection, endpoint::inner::EndpointInner, handshake};
 
 /// Accepts conns until the endpoint is closed or the listener ends.
 pub(crate) async fn accept_conns(

@@ -5,10 +5,7 @@
 use bytes::{Buf, Bytes};
 use tokio::time::{Duration, Instant};
 
-use crate::{
-    encoded_payloads::EncodedPayloads,
-    frame::{ACK_LEN, Class, Kind, Lane, Malformed},
-};
+use crate::frame::{ACK_LEN, Class, Kind, Lane, Malformed, encoded_payloads::EncodedPayloads};
 
 /// Which frames of one lane have arrived over a conn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

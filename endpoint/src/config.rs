@@ -6,8 +6,11 @@ use bytes::Bytes;
 use rumormill_transport_api::Timeouts;
 
 use crate::{
-    admission::Admission, clock::Clock, dial_policy::DialPolicy, outbox::QueueLimits, pool,
-    retry::Retry,
+    admission::Admission,
+    dial::{policy::DialPolicy, retry::Retry},
+    endpoint::clock::Clock,
+    peer::outbox::QueueLimits,
+    pool,
 };
 
 /// The configuration of an endpoint.

@@ -1,5 +1,10 @@
 //! Dials the addresses of a peer, several at once if the first ones are slow.
 
+pub(crate) mod connector;
+pub(crate) mod policy;
+pub(crate) mod race;
+pub(crate) mod retry;
+
 use std::{sync::Arc, time::Duration};
 
 use rumormill_transport_api::{
@@ -8,17 +13,16 @@ use rumormill_transport_api::{
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    conn_limit::LimitReached,
-    dial_policy::DialDenied,
-    error::Error,
+    conn::limit::LimitReached,
+    dial::{
+        policy::DialDenied,
+        race::{ATTEMPT_DELAY, Race},
+    },
+    endpoint::{error::Error, inner::EndpointInner},
     frame::Lane,
     handshake::{self, Established},
-    inner::EndpointInner,
-    peer::Peer,
-    peer_conns::ConnRole,
-    peer_status::dial_problem,
-    race::{ATTEMPT_DELAY, Race},
-    transport_stats::Latency,
+    peer::{Peer, conns::ConnRole, status::dial_problem},
+    stats::transport::Latency,
 };
 
 impl EndpointInner {

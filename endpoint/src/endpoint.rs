@@ -1,5 +1,12 @@
 //! The public handle of an endpoint.
 
+pub(crate) mod clock;
+pub(crate) mod error;
+pub(crate) mod inner;
+pub(crate) mod peer_sender;
+pub(crate) mod request;
+pub(crate) mod send;
+
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -13,21 +20,23 @@ use tokio::{
 
 use crate::{
     accept::accept_conns,
-    admission::{Admission, Denied, Ticket},
-    clock::{Clock, saturating_add},
+    admission::{Admission, Denied, Ticket, recent_refusals::RecentRefusal},
     config::Config,
-    connection::run_connection,
-    connector::run_connector,
-    dial_policy::DialDenied,
-    error::Error,
+    conn::run_connection,
+    dial::{connector::run_connector, policy::DialDenied},
+    endpoint::{
+        clock::{Clock, saturating_add},
+        error::Error,
+        inner::{EndpointInner, Event},
+    },
     frame::{Class, Lane},
     inbox::{self, Inbox},
-    inner::{EndpointInner, Event},
-    peer::{MAX_EXCLUDED, Peer},
-    peer_conns::ConnRole,
-    peer_status::{PeerStatus, problem},
+    peer::{
+        MAX_EXCLUDED, Peer,
+        conns::ConnRole,
+        status::{PeerStatus, problem},
+    },
     pool::Pool,
-    recent_refusals::RecentRefusal,
     stats::{Dropped, EndpointCounters, Snapshot},
 };
 

@@ -3,6 +3,9 @@
 //! docs/reference/wire.md specifies it, with test vectors. All numbers are big-endian. No memory is allocated
 //! for a length that was not received yet, and payloads are slices of the received frame.
 
+pub(crate) mod encoded_payloads;
+pub(crate) mod opened_frame;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::NodeId;

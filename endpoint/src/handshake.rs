@@ -24,17 +24,20 @@ use rumormill_transport_api::{Addr, AnyReader, AnyWriter, Info, NodeId, PeerIden
 use tokio::time::Instant;
 
 use crate::{
-    accept_limit::AcceptPermit,
-    conn_limit::Permit,
+    accept::limit::AcceptPermit,
+    conn::{
+        input_limiter::LastFlight,
+        limit::Permit,
+        link::{Link, Scope},
+    },
+    dial::race::begin_confirming,
+    endpoint::inner::{EndpointInner, Event},
     frame::{Frame, Kind, Lane, Payload},
-    handshake::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected},
-    handshake::message::{Nonce, PeerClaims},
-    inner::{EndpointInner, Event},
-    input_limiter::LastFlight,
-    link::{Link, Scope},
-    peer::Peer,
-    peer_session::Session,
-    race::begin_confirming,
+    handshake::{
+        conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected},
+        message::{Nonce, PeerClaims},
+    },
+    peer::{Peer, session::Session},
     seal::NodeSession,
     session::SessionKey,
     stats::Rejected,

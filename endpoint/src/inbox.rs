@@ -1,5 +1,7 @@
 //! The inboxes: queues of received messages that the application has not taken yet.
 
+pub(crate) mod message_batch;
+
 #[cfg(feature = "stream")]
 use std::pin::Pin;
 use std::{
@@ -15,8 +17,8 @@ use tokio::sync::Notify;
 
 use crate::{
     frame::Class,
-    message_batch::{Message, MessageBatch, MessageRef},
-    outbox::{OVERHEAD, QueueLimits},
+    inbox::message_batch::{Message, MessageBatch, MessageRef},
+    peer::outbox::{OVERHEAD, QueueLimits},
     stats::EndpointCounters,
 };
 
@@ -260,11 +262,7 @@ mod tests {
     use rumormill_transport_api::NodeId;
 
     use super::*;
-    use crate::{
-        encoded_payloads::EncodedPayloads,
-        frame::{Kind, Lane},
-        opened_frame::OpenedFrame,
-    };
+    use crate::frame::{Kind, Lane, encoded_payloads::EncodedPayloads, opened_frame::OpenedFrame};
 
     /// Returns requests without contents, whose ids begin with `first`.
     fn messages(first: u64, count: usize) -> MessageBatch {

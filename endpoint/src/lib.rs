@@ -48,84 +48,54 @@
 //! Nodes of the first release sign their frames instead, which others on the path can read. With
 //! [`Config::confidential`], an endpoint refuses them over transports that do not encrypt.
 
+mod config;
 mod endpoint;
 
 mod admission;
-mod config;
-mod error;
-
-mod dial_policy;
-mod inner;
 mod peer;
 
 mod accept;
-mod accept_limit;
-mod attach;
-mod conn_context;
-mod connection;
-mod connector;
-mod coop;
+mod conn;
 mod dial;
 pub mod handshake;
-mod input_limiter;
-mod link;
-mod peer_conns;
-mod peer_sender;
-mod peer_session;
-mod peer_status;
-mod race;
-mod read_loop;
-mod recent_refusals;
-mod refusal;
-mod refusal_log;
-mod request;
-mod retransmits;
-mod route;
-mod send;
-mod sent_frames;
-mod unsent;
-mod write_loop;
 
 mod inbox;
-mod message_batch;
-mod opened_frame;
-
-mod encoded_payloads;
-mod outbox;
-
-mod conn_limit;
 pub mod pool;
-
-mod clock;
-mod retry;
 mod stats;
-mod transport_stats;
 
 pub mod ack;
 pub mod frame;
-mod replay_window;
 pub mod seal;
 pub mod session;
 
 mod deprecated;
 
-pub use admission::{Admission, Denied, MAX_NAME, MAX_REVOKED, Revocations, Ticket, Tickets};
-pub use clock::{Clock, SystemClock};
+pub use admission::{
+    Admission, Denied, MAX_NAME, MAX_REVOKED, Revocations, Ticket, Tickets,
+    recent_refusals::RecentRefusal,
+    refusal::{Refusal, RefusalReason},
+};
 pub use config::{Config, Signing};
 pub use deprecated::*;
-pub use dial_policy::{DialDenied, DialPolicy, IpNetwork, IpNetworkError};
-pub use endpoint::{CloseReport, Endpoint, Inboxes, PeerInfo};
-pub use error::{Error, RequestError, SendError};
+pub use dial::{
+    policy::{DialDenied, DialPolicy, IpNetwork, IpNetworkError},
+    retry::{Jitter, Retry, RetryBudget},
+};
+pub use endpoint::{
+    CloseReport, Endpoint, Inboxes, PeerInfo,
+    clock::{Clock, SystemClock},
+    error::{Error, RequestError, SendError},
+    inner::Event,
+    peer_sender::{PeerSender, TrySendError},
+};
 pub use frame::Class;
-pub use inbox::Inbox;
-pub use inner::Event;
-pub use message_batch::{Message, MessageBatch, MessageRef};
-pub use outbox::QueueLimits;
-pub use peer_sender::{PeerSender, TrySendError};
-pub use peer_status::PeerStatus;
+pub use inbox::{
+    Inbox,
+    message_batch::{Message, MessageBatch, MessageRef},
+};
+pub use peer::{outbox::QueueLimits, status::PeerStatus};
 pub use pool::{Pool, PooledConn};
-pub use recent_refusals::RecentRefusal;
-pub use refusal::{Refusal, RefusalReason};
-pub use retry::{Jitter, Retry, RetryBudget};
-pub use stats::{ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot};
-pub use transport_stats::{ConnFailure, DialFailure, TransportSnapshot};
+pub use stats::{
+    ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot,
+    transport::{ConnFailure, DialFailure, TransportSnapshot},
+};

@@ -1,5 +1,13 @@
 //! The state of one peer.
 
+pub(crate) mod conns;
+pub(crate) mod outbox;
+pub(crate) mod retransmits;
+pub(crate) mod route;
+pub(crate) mod session;
+pub(crate) mod status;
+pub(crate) mod unsent;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     net::IpAddr,
@@ -23,15 +31,17 @@ use tokio::{
 };
 
 use crate::{
+    conn::link::{Link, Scope},
+    dial::retry::Retry,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
-    link::{Link, Scope},
-    outbox::{Outbox, QueueLimits},
-    peer_conns::{ConnRole, Declined, PeerConns},
-    peer_session::Session,
-    peer_status::PeerStatus,
-    retransmits::Retransmits,
-    retry::Retry,
-    route::{Route, Routes},
+    peer::{
+        conns::{ConnRole, Declined, PeerConns},
+        outbox::{Outbox, QueueLimits},
+        retransmits::Retransmits,
+        route::{Route, Routes},
+        session::Session,
+        status::PeerStatus,
+    },
     seal::{Cluster, NodeSession},
     stats::EndpointCounters,
 };

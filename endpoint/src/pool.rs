@@ -71,7 +71,7 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Idempotent, NodeId, Target, sync::Mutex};
 use tokio::{task::JoinHandle, time::timeout_at};
 
-use crate::conn_limit::ConnLimiter;
+use crate::conn::limit::ConnLimiter;
 use inner::{PoolInner, deadline_after};
 use pooled_conn::RequestFailure;
 

@@ -4,6 +4,8 @@
 //! Cluster and sessions are not part of the frame, so one that is replayed after a restart, to
 //! another node or in another cluster does not verify there. No clock is needed.
 
+pub(crate) mod replay_window;
+
 use blake3::Hasher;
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose, SecretKey};
@@ -16,10 +18,11 @@ use rumormill_transport_api::sync::Mutex;
 pub use crate::deprecated::seal::*;
 
 use crate::{
-    encoded_payloads::EncodedPayloads,
-    frame::{Frame, Head, Lane, Malformed, Payload, Tag},
-    opened_frame::OpenedFrame,
-    replay_window::{ReplayError, ReplayWindow},
+    frame::{
+        Frame, Head, Lane, Malformed, Payload, Tag, encoded_payloads::EncodedPayloads,
+        opened_frame::OpenedFrame,
+    },
+    seal::replay_window::{ReplayError, ReplayWindow},
 };
 
 /// A cluster, identified by a hash of its name. Nodes of different clusters refuse each other.

@@ -1,11 +1,13 @@
 //! The counters of an endpoint. Every message and frame that is sent, dropped or refused is
 //! counted.
 
+pub(crate) mod transport;
+
 use rumormill_transport_api::Counter;
 
 use crate::{
     frame::Class,
-    transport_stats::{TransportSnapshot, TransportStats},
+    stats::transport::{TransportSnapshot, TransportStats},
 };
 
 /// The live counters of an endpoint; [`Snapshot`] is their copy.

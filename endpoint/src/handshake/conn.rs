@@ -9,15 +9,13 @@ use rumormill_transport_api::{
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    admission::Denied,
-    error::Error,
+    admission::{Denied, refusal::Refusal},
+    endpoint::{error::Error, inner::EndpointInner},
     frame::Frame,
     handshake::{
         message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},
         refusal_message::RefusalMessage,
     },
-    inner::EndpointInner,
-    refusal::Refusal,
     seal::NodeSession,
     session::{
         EncryptedHead,

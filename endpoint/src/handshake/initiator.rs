@@ -18,14 +18,15 @@ use super::{
     message::{HandshakeMessage, Hello, Nonce},
 };
 use crate::{
-    conn_limit::Permit,
-    error::{Error, OWN_NODE},
+    admission::refusal::RefusalReason,
+    conn::limit::Permit,
+    dial::race::begin_confirming,
+    endpoint::{
+        error::{Error, OWN_NODE},
+        inner::EndpointInner,
+    },
     frame::Lane,
-    inner::EndpointInner,
-    peer::Peer,
-    peer_session::Session,
-    race::begin_confirming,
-    refusal::RefusalReason,
+    peer::{Peer, session::Session},
     session::{
         SessionKey,
         exchange::{DialerExchange, KeyAnswer, is_marked},

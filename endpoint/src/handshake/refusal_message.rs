@@ -7,9 +7,9 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::{
+    admission::refusal::RefusalReason,
     frame::{VERSION, array},
     handshake::message::Nonce,
-    refusal::RefusalReason,
 };
 
 /// A message about a refusal.

@@ -5,12 +5,12 @@ use rumormill_transport_api::Writer;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
+    admission::refusal::RefusalReason,
     handshake::{
         conn::{CanRead, Claimed, HandshakeConn, HandshakeError, REFUSAL_TIMEOUT},
         message::Nonce,
         refusal_message::RefusalMessage,
     },
-    refusal::RefusalReason,
     stats::Rejected,
 };
 

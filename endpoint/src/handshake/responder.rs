@@ -15,11 +15,10 @@ use super::{
     message::{HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, reset_token},
 };
 use crate::{
+    conn::input_limiter::LastFlight,
+    endpoint::inner::EndpointInner,
     frame::{Frame, Lane},
-    inner::EndpointInner,
-    input_limiter::LastFlight,
-    peer::Peer,
-    peer_session::Session,
+    peer::{Peer, session::Session},
     session::{
         EncryptedHead,
         exchange::{Confirmed, ListenerExchange, is_marked},

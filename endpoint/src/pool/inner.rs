@@ -27,8 +27,8 @@ use super::{
     stats::{Ended, Snapshot},
 };
 use crate::{
-    clock::saturating_add,
-    conn_limit::{ConnLimiter, Counted, Evictable, IdleSlot, LimitReached, Permit},
+    conn::limit::{ConnLimiter, Counted, Evictable, IdleSlot, LimitReached, Permit},
+    endpoint::clock::saturating_add,
 };
 
 /// The state that the clones of a pool, its conns and its background task share.

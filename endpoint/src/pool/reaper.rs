@@ -14,7 +14,7 @@ use super::{
     inner::{IdleConn, PoolInner},
     stats::Ended,
 };
-use crate::conn_limit::Permit;
+use crate::conn::limit::Permit;
 
 /// Checks and closes idle conns until the pool is closed.
 pub(super) async fn run_reaper(pool: Arc<PoolInner>) {

@@ -16,8 +16,9 @@ use tokio::time::Instant;
 
 use super::schedule::{Cipher, Secrets};
 use crate::{
-    encoded_payloads::EncodedPayloads,
-    frame::{Lane, Malformed, Payload, Payloads, Tag, VERSION, array},
+    frame::{
+        Lane, Malformed, Payload, Payloads, Tag, VERSION, array, encoded_payloads::EncodedPayloads,
+    },
     seal::OpenError,
 };
 

@@ -6,15 +6,12 @@ use rumormill_transport_api::{Addr, Delivery, Info, PeerIdentity};
 
 use crate::{
     config::Signing,
-    coop::FrameCost,
-    inner::EndpointInner,
-    link::Link,
-    peer::Peer,
-    peer_session::Session,
+    conn::{coop::FrameCost, link::Link, sent_frames::AckTimeouts},
+    endpoint::inner::EndpointInner,
+    peer::{Peer, session::Session},
     seal::Require,
-    sent_frames::AckTimeouts,
     session::SessionKey,
-    transport_stats::{ConnFailure, TransportCounters},
+    stats::transport::{ConnFailure, TransportCounters},
 };
 
 /// The state that the read loop and the write loop of a conn share.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use rumormill_transport_api::Delivery;
 
 use crate::{
+    conn::link::{Link, Scope},
     frame::Lane,
-    link::{Link, Scope},
 };
 
 /// The role of a conn to a peer: each role carries its own lane.

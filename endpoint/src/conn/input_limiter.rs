@@ -7,9 +7,8 @@ use rumormill_transport_api::{Delivery, Info, Rate, RateUsage};
 use tokio::time::Instant;
 
 use crate::{
-    frame::Frame,
+    frame::{Frame, opened_frame::OpenedFrame},
     handshake::message::Nonce,
-    opened_frame::OpenedFrame,
     seal::{OpenError, Opener, Require},
     stats::Rejected,
 };

@@ -11,14 +11,11 @@ use tokio::{
 use tracing::Instrument;
 
 use crate::{
-    connection::run_connection,
+    conn::run_connection,
+    endpoint::inner::{DialReason, DialRequest, EndpointInner, Event},
     frame::Lane,
     handshake::Established,
-    inner::{DialReason, DialRequest, EndpointInner, Event},
-    outbox::QueuePositions,
-    peer::Peer,
-    peer_conns::ConnRole,
-    route,
+    peer::{Peer, conns::ConnRole, outbox::QueuePositions, route},
     stats::Dropped,
 };
 

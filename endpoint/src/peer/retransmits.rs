@@ -5,10 +5,9 @@ use std::{collections::VecDeque, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
+    conn::sent_frames::SentFrame,
     frame::{Lane, Payload},
-    peer_conns::Lanes,
-    peer_session::Session,
-    sent_frames::SentFrame,
+    peer::{conns::Lanes, session::Session},
 };
 
 /// The unacked frames of closed conns, in order. They are sent again unchanged, so that a peer that

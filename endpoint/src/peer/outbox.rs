@@ -13,9 +13,8 @@ use rumormill_transport_api::{
 use tokio::sync::Notify;
 
 use crate::{
-    encoded_payloads::EncodedPayloads,
-    error::SendError,
-    frame::{Class, Kind, Lane, PAYLOAD_HEAD, Payload},
+    endpoint::error::SendError,
+    frame::{Class, Kind, Lane, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads},
 };
 
 /// The queues of messages to one peer: one for each class, and one for urgent messages that are too

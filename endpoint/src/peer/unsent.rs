@@ -2,10 +2,9 @@
 //! again.
 
 use crate::{
+    conn::sent_frames::SentFrame,
     frame::{Kind, Lane, Payload},
-    peer::{Peer, RequestOutcome},
-    retransmits::Retransmit,
-    sent_frames::SentFrame,
+    peer::{Peer, RequestOutcome, retransmits::Retransmit},
     stats::Dropped,
 };
 

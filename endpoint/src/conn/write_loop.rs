@@ -8,18 +8,26 @@ use rumormill_transport_api::{AnyWriter, Batch, Delivery, Writer};
 use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
 
 use crate::{
-    conn_context::{CloseReason, ConnContext},
-    coop::CoopBudget,
-    encoded_payloads::EncodedPayloads,
-    frame::{HEAD, Kind, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload},
-    link::{ABORTED, DRAINING, OPEN, Scope},
-    outbox::Queued,
-    peer_conns::{ConnRole, Lanes},
-    retransmits::Retransmit,
-    sent_frames::{NextAction, SentFrame, transfer_time},
+    conn::{
+        context::{CloseReason, ConnContext},
+        coop::CoopBudget,
+        link::{ABORTED, DRAINING, OPEN, Scope},
+        sent_frames::{NextAction, SentFrame, transfer_time},
+    },
+    frame::{
+        HEAD, Kind, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
+        encoded_payloads::EncodedPayloads,
+    },
+    peer::{
+        conns::{ConnRole, Lanes},
+        outbox::Queued,
+        retransmits::Retransmit,
+    },
     session::SessionKey,
-    stats::Dropped,
-    transport_stats::{ConnFailure, Direction},
+    stats::{
+        Dropped,
+        transport::{ConnFailure, Direction},
+    },
 };
 
 /// The write loop of a conn.

@@ -7,14 +7,16 @@ use rumormill_transport_api::{Delivery, NodeId};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    clock::saturating_add,
-    endpoint::Endpoint,
-    error::{RequestError, SendError},
+    conn::sent_frames::AckTimeouts,
+    endpoint::{
+        Endpoint,
+        clock::saturating_add,
+        error::{RequestError, SendError},
+        inner::EndpointInner,
+    },
     frame::{Class, Kind, Lane, Payload},
-    inner::EndpointInner,
-    message_batch::Message,
+    inbox::message_batch::Message,
     peer::{Peer, RequestOutcome},
-    sent_frames::AckTimeouts,
 };
 
 impl Endpoint {

@@ -1,5 +1,15 @@
 //! A conn to an authenticated peer, from its handshake to its end.
 
+pub(crate) mod attach;
+pub(crate) mod context;
+pub(crate) mod coop;
+pub(crate) mod input_limiter;
+pub(crate) mod limit;
+pub(crate) mod link;
+pub(crate) mod read_loop;
+pub(crate) mod sent_frames;
+pub(crate) mod write_loop;
+
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -8,18 +18,22 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::Instrument;
 
 use crate::{
-    conn_context::{CloseReason, ConnContext},
-    conn_limit::Evictable,
+    conn::{
+        context::{CloseReason, ConnContext},
+        input_limiter::InputLimiter,
+        limit::Evictable,
+        link::Link,
+        sent_frames::{AckTimeouts, Unacked},
+        write_loop::WriteLoop,
+    },
+    endpoint::inner::EndpointInner,
     frame::Lane,
     handshake::Established,
-    inner::EndpointInner,
-    input_limiter::InputLimiter,
-    link::Link,
-    peer_conns::{ConnRole, Declined},
-    sent_frames::{AckTimeouts, Unacked},
-    stats::Rejected,
-    transport_stats::{ConnFailure, Opened},
-    write_loop::WriteLoop,
+    peer::conns::{ConnRole, Declined},
+    stats::{
+        Rejected,
+        transport::{ConnFailure, Opened},
+    },
 };
 
 /// Runs a conn whose dialer has confirmed its handshake in `lane`, until it ends.

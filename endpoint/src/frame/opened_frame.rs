@@ -8,7 +8,7 @@ use rumormill_transport_api::{Addr, NodeId};
 use crate::{
     ack::{Ack, AckUrgency},
     frame::{Class, Kind, Lane, MAX_PAYLOADS, Malformed, PayloadHead},
-    message_batch::MessageBatch,
+    inbox::message_batch::MessageBatch,
 };
 
 /// The payloads of an opened frame. Messages stay in the frame, and are only counted.
@@ -125,7 +125,7 @@ fn skip_equal(rest: &mut &[u8], class: Class, len: usize, max: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoded_payloads::EncodedPayloads;
+    use crate::frame::encoded_payloads::EncodedPayloads;
 
     #[test]
     fn an_ack_does_not_cause_another_ack_at_once() {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Counter, Error as TransportError, Histogram, sync::Mutex};
 
-use crate::error::Error;
+use crate::endpoint::error::Error;
 
 /// The live counters of all transports. The set of transports is fixed at the start.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use rumormill_identity::ClockDifference;
 use rumormill_transport_api::{Addr, LogLimiter, NodeId, Unlogged, sync::Mutex};
 use tokio::time::Instant;
 
-use crate::{
+use crate::admission::{
     recent_refusals::{RecentRefusal, RecentRefusals},
     refusal::{Refusal, RefusalReason},
 };

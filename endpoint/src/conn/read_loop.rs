@@ -13,19 +13,22 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
     ack::{Ack, AckUrgency},
-    conn_context::{CloseReason, ConnContext},
-    coop::CoopBudget,
-    frame::{Class, Frame, Lane},
+    conn::{
+        context::{CloseReason, ConnContext},
+        coop::CoopBudget,
+        input_limiter::InputLimiter,
+        link::ABORTED,
+    },
+    frame::{Class, Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
-    input_limiter::InputLimiter,
-    link::ABORTED,
-    message_batch::MessageBatch,
-    opened_frame::OpenedFrame,
+    inbox::message_batch::MessageBatch,
     peer::RequestOutcome,
     seal::OpenError,
     session::{EncryptedHead, exchange},
-    stats::Rejected,
-    transport_stats::{ConnFailure, Direction, Latency},
+    stats::{
+        Rejected,
+        transport::{ConnFailure, Direction, Latency},
+    },
 };
 
 impl ConnContext<'_> {

@@ -18,7 +18,9 @@ use rumormill_transport_api::{
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    ack::PendingAcks, clock::saturating_add, conn_limit::Evictable, sent_frames::SentFrames,
+    ack::PendingAcks,
+    conn::{limit::Evictable, sent_frames::SentFrames},
+    endpoint::clock::saturating_add,
 };
 
 /// The shared handle of a conn to a peer: its state, and the frames that are not acked yet.

@@ -6,7 +6,7 @@ use rand::Rng;
 use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
-use crate::retry::Retry;
+use crate::dial::retry::Retry;
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError, NodeId};
 
-use crate::{
-    admission::Denied,
+use crate::admission::{
+    Denied,
     refusal::{Refusal, RefusalReason},
 };
 

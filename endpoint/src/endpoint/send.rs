@@ -6,12 +6,12 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    endpoint::Endpoint,
-    error::SendError,
+    endpoint::{Endpoint, error::SendError, inner::EndpointInner},
     frame::{Class, Lane, Payload},
-    inner::EndpointInner,
-    outbox::{Outbox, Pushed},
-    peer::Peer,
+    peer::{
+        Peer,
+        outbox::{Outbox, Pushed},
+    },
     stats::Dropped,
 };
 

@@ -6,16 +6,11 @@ use rumormill_transport_api::{Addr, AnyConn, NodeId};
 use tokio::time::Instant;
 
 use crate::{
-    clock::saturating_add,
-    conn_limit::LimitReached,
-    connection::run_connection,
-    endpoint::Endpoint,
-    error::Error,
+    conn::{limit::LimitReached, link::Scope, run_connection},
+    endpoint::{Endpoint, clock::saturating_add, error::Error, inner::EndpointInner},
     frame::Lane,
     handshake::{self, Established},
-    inner::EndpointInner,
-    link::Scope,
-    peer_conns::ConnRole,
+    peer::conns::ConnRole,
 };
 
 impl Endpoint {

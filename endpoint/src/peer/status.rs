@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError, with_causes};
 
-use crate::error::Error;
+use crate::endpoint::error::Error;
 
 /// How a peer is reached now, or why it is not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
