@@ -63,7 +63,7 @@ impl AdminArgs {
             self.config.clone().or_else(|| variable("RUMORMILL_CONFIG").map(PathBuf::from));
         let Some(file) = config_file else { return addr_from_config_variables(token) };
         let sources = Sources::of_process(Some(file), Vec::new());
-        let loaded = sources.load(&Registry::linked()?)?;
+        let loaded = sources.load_whole(&Registry::linked()?)?;
         let Loaded { config, files, .. } = loaded;
         let token = token.or_else(|| files.token.map(|token| token.reveal().to_owned()));
         let addr = match (config.admin.socket, config.admin.tcp) {

@@ -17,12 +17,13 @@ use crate::{Result, output, service::start};
 
 pub(crate) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let is_json = args.json;
-    let (server, (), supervisor) = match start::<BrokerServer>(args.sources(log)).await? {
+    let (server, (), supervisor) = match Box::pin(start::<BrokerServer>(args.sources(log))).await? {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
-    let config = server.config();
-    let needs_key = config.server.identity.is_none() && config.certificates().is_none();
+    let settings = server.settings();
+    let needs_key =
+        settings.config.server.identity.is_none() && settings.broker.certificates.is_none();
     if needs_key && is_secure(&server)? {
         output::note(
             "a fresh key, for this run only; `rumormill keygen` makes one to keep, for server.identity",

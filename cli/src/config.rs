@@ -141,8 +141,10 @@ impl AnyConfig {
     ) -> std::result::Result<Self, config::Error> {
         match kind {
             #[cfg(feature = "broker")]
-            Kind::Broker => sources.load_broker(registry).map(|loaded| Self::Broker(loaded.into())),
-            Kind::Node => sources.load(registry).map(|loaded| Self::Node(loaded.into())),
+            Kind::Broker => {
+                sources.load_whole_broker(registry).map(|loaded| Self::Broker(loaded.into()))
+            }
+            Kind::Node => sources.load_whole(registry).map(|loaded| Self::Node(loaded.into())),
         }
     }
 
@@ -173,10 +175,10 @@ impl AnyConfig {
     /// Returns what differs in `new`, which was loaded as the same kind.
     fn change_to(&self, new: &Self) -> Change {
         match (self, new) {
-            (Self::Node(old), Self::Node(new)) => Change::between(&old.config, &new.config),
+            (Self::Node(old), Self::Node(new)) => old.to_settings().change_to(&new.to_settings()),
             #[cfg(feature = "broker")]
             (Self::Broker(old), Self::Broker(new)) => {
-                Change::between_brokers(&old.config, &new.config)
+                old.to_settings().change_to(&new.to_settings())
             }
             #[cfg(feature = "broker")]
             _ => Change::default(),

@@ -20,7 +20,7 @@ use crate::{Error as CliError, Result, output, service::start};
 
 pub(crate) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let format = if args.json { OutputFormat::Json } else { OutputFormat::Text };
-    let (node, inbox, supervisor) = match start::<Node>(args.sources(log)).await? {
+    let (node, inbox, supervisor) = match Box::pin(start::<Node>(args.sources(log))).await? {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };

@@ -108,7 +108,7 @@ pub(super) async fn start<S: Service>(
     };
     apply(loaded.log());
     let loaded = loader.take_default_socket(loaded);
-    let watcher = FileWatcher::of(loader.fingerprints(loader.files(loaded.config())).await?);
+    let watcher = FileWatcher::of(loader.fingerprints(loader.files(&loaded.config())).await?);
     let started = tokio::select! {
         biased;
         () = signals.next() => return Ok(ControlFlow::Break(ExitCode::SUCCESS)),
@@ -210,7 +210,7 @@ impl<C: LoadedConfig> Supervisor<C> {
         let loaded = loaded.inspect_err(|_| service.reload_failed())?;
         let changes = service.reload(&loaded).await?;
         apply(loaded.log());
-        let files = self.loader.files(loaded.config());
+        let files = self.loader.files(&loaded.config());
         if files != before {
             self.loader.watch_files(&mut self.watcher, files).await;
         }

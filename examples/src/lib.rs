@@ -3,9 +3,7 @@
 use std::{error::Error, process::ExitCode, sync::Arc, time::Duration};
 
 use rumormill::{
-    Addr, Node, Registry,
-    config::{Config, Loaded},
-    endpoint::Inbox,
+    Addr, Admission, Node, NodeBuilder, Preset, Registry,
     identity::SecretKey,
     transport::{
         AnyTransport, Context, Factory, OptionSpec, Options, Result as TransportResult, with_causes,
@@ -97,14 +95,14 @@ pub fn shared_registry(faults: Faults) -> Outcome<Arc<Registry>> {
 /// The timeout of closing an example's client or broker.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts a node with `faults` on its conns.
+/// Returns the builder of a node on this machine, with `faults` on its conns. Any node may join.
 ///
 /// # Errors
-/// As for [`Node::start`].
-pub async fn start(config: Config, faults: Faults) -> Outcome<(Node, Inbox)> {
-    let loaded = Loaded::of(config, &rumormill::registry()?)?;
-    let registry = registry(faults, &loaded.files.key)?;
-    Ok(Node::start_with(registry, &loaded).await?)
+/// As for [`rumormill::registry`].
+pub fn builder(cluster: &str, faults: Faults) -> Outcome<NodeBuilder> {
+    let key = SecretKey::generate();
+    let builder = Node::builder(cluster, Admission::Open).preset(Preset::Local);
+    Ok(builder.registry(registry(faults, &key)?).identity(key))
 }
 
 /// Builds the transport in the context, with its faults.

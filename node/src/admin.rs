@@ -1,7 +1,7 @@
 //! The admin API of a running node or broker: HTTP/1.1 over a Unix socket, or a named pipe on Windows, that
 //! only the user of the process can open, and, if configured, over TCP for clients that show the token.
 //!
-//! [`Node::start`](crate::Node::start) starts its server if `admin.socket` or `admin.tcp` is set,
+//! A [`Node`](crate::Node) starts its server if `admin.socket` or `admin.tcp` is set,
 //! and the server stops with the node. [`Client`] is a client; the commands `rumormill members`,
 //! `status`, `events`, `broadcast`, `send`, `request`, `join`, `forget`, `reload` and `leave` are others,
 //! and so is `curl --unix-socket PATH http://node/members`.

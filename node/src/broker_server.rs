@@ -28,8 +28,8 @@ use crate::admin_server::AdminHandle;
 use crate::{
     broker_transports,
     config::{
-        Change, Difference, Token,
-        broker::{Config, Loaded},
+        Difference, Token,
+        broker::{Config, Loaded, Settings},
     },
     live_certificates::LiveCertificates,
     node::{broker_page, build_page},
@@ -71,7 +71,7 @@ struct Inner {
     broker: Broker,
     /// The certificates with which it listens.
     certificates: Option<LiveCertificates>,
-    config: Mutex<Config>,
+    settings: Mutex<Settings>,
     token: RwLock<Option<Token>>,
     is_stopping: AtomicBool,
     report: OnceCell<StopReport>,
@@ -86,7 +86,8 @@ impl BrokerServer {
         registry: Registry,
         loaded: &Loaded,
     ) -> Result<Self, StartError> {
-        let Loaded { config, files, .. } = loaded;
+        let settings = loaded.to_settings();
+        let (config, files) = (&settings.config, &loaded.files);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         config.configure(&registry)?;
         if let Some(certificates) = &loaded.certificates {
@@ -96,12 +97,12 @@ impl BrokerServer {
         let key = files.key.clone().unwrap_or_else(SecretKey::generate);
         let registry = Arc::new(registry.with_credentials(key.credentials().into()));
         let broker = Broker::start(registry, files.key.clone(), config.broker.clone())?;
-        broker.set_retention(config.topic_retention());
+        broker.set_retention(settings.broker.retention.clone());
         listen(&broker, &config.addresses().map_err(StartError::Address)?).await?;
         Ok(Self(Arc::new(Inner {
             broker,
             certificates: loaded.certificates.clone(),
-            config: Mutex::new(config.clone()),
+            settings: Mutex::new(settings),
             token: RwLock::new(files.token.clone()),
             is_stopping: AtomicBool::new(false),
             report: OnceCell::new(),
@@ -121,9 +122,14 @@ impl BrokerServer {
         self.0.broker.addresses()
     }
 
-    /// The configuration that is in force.
+    /// The settings that are in force.
+    pub fn settings(&self) -> Settings {
+        self.0.settings().clone()
+    }
+
+    /// Those of the [`settings`](Self::settings) that version 0.2 has.
     pub fn config(&self) -> Config {
-        self.0.config().clone()
+        self.0.settings().to_released()
     }
 
     /// The token that clients of the admin API show over TCP, as last read.
@@ -147,19 +153,21 @@ impl BrokerServer {
     /// # Errors
     /// [`ReloadError`]; nothing has changed.
     pub fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let mut current = self.0.config();
+        let (mut current, settings) = (self.0.settings(), loaded.to_settings());
         if !self.is_ready() {
             return Err(ReloadError::Over);
         }
-        let change = self.changes(&current, loaded)?;
-        self.0.broker.reload(keep_publish_window(&self.0.broker, loaded.config.broker.clone())?)?;
-        self.0.broker.set_retention(loaded.config.topic_retention());
+        let change = self.changes(&current, &settings)?;
+        self.0
+            .broker
+            .reload(keep_publish_window(&self.0.broker, settings.config.broker.clone())?)?;
+        self.0.broker.set_retention(settings.broker.retention.clone());
         if let (Some(current), Some(new)) = (&self.0.certificates, &loaded.certificates) {
             current.replace_by(new);
         }
         self.0.token.write().clone_from(&loaded.files.token);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
-        current.clone_from(&loaded.config);
+        *current = settings;
         Ok(change)
     }
 
@@ -168,12 +176,12 @@ impl BrokerServer {
     /// # Errors
     /// As for [`reload`](Self::reload), as far as they can be known beforehand.
     pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        self.changes(&self.config(), loaded)
+        self.changes(&self.settings(), &loaded.to_settings())
     }
 
-    fn changes(&self, current: &Config, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let change = Change::between_brokers(current, &loaded.config).into_live()?;
-        keep_publish_window(&self.0.broker, loaded.config.broker.clone())?;
+    fn changes(&self, current: &Settings, new: &Settings) -> Result<Vec<Difference>, ReloadError> {
+        let change = current.change_to(new).into_live()?;
+        keep_publish_window(&self.0.broker, new.config.broker.clone())?;
         Ok(change)
     }
 
@@ -185,7 +193,7 @@ impl BrokerServer {
     pub async fn stop(&self) -> StopReport {
         let report = self.0.report.get_or_init(async || {
             self.0.is_stopping.store(true, Relaxed);
-            let deadline = self.0.config().server.stop_deadline;
+            let deadline = self.0.settings().config.server.stop_deadline;
             let report = self.0.broker.stop(deadline).await;
             #[cfg(feature = "admin")]
             self.0.admin.stop(self.0.has_stopped.clone());
@@ -249,7 +257,7 @@ impl fmt::Debug for BrokerServer {
 }
 
 impl Inner {
-    fn config(&self) -> MutexGuard<'_, Config> {
-        self.config.lock()
+    fn settings(&self) -> MutexGuard<'_, Settings> {
+        self.settings.lock()
     }
 }

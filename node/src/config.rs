@@ -1,6 +1,8 @@
 //! The configuration of a node or a broker, and where each value comes from.
 //!
-//! A [`Config`] is a plain struct. [`Sources`] load one from a TOML file, the environment and
+//! A program that embeds a node needs only [`Node::builder`](crate::Node::builder), which takes all keys.
+//!
+//! [`Settings`] are plain structs. [`Sources`] load them from a TOML file, the environment and
 //! flags, each of which overrides the one before. An error lists all problems at once. A table has
 //! each key with its meaning, the values that it takes, its default, and whether a running node can
 //! apply a change. Reading, printing and the reference page use this table.
@@ -27,9 +29,12 @@
 //! # }
 //! ```
 
+mod settings;
+
 mod environment;
 mod loaded;
 mod merge;
+mod program;
 mod sources;
 
 mod diagnostics;
@@ -62,8 +67,6 @@ mod topic;
 mod topic_keys;
 #[cfg(not(feature = "broker"))]
 mod topic_keys_stub;
-#[cfg(feature = "broker")]
-mod topic_retention;
 #[cfg(not(feature = "broker"))]
 mod topic_stub;
 
@@ -76,6 +79,8 @@ mod problem;
 mod reference;
 mod template;
 
+mod deprecated;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -85,8 +90,6 @@ use std::{
 
 use rumormill_endpoint::{self as endpoint, DialPolicy, QueueLimits, Retry, Signing, pool};
 use rumormill_gossip as gossip;
-#[cfg(feature = "broker")]
-use rumormill_identity::PkiFiles;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context, NodeId, Options, Timeouts};
 
@@ -97,18 +100,20 @@ pub use identity::Identity;
 pub use loaded::Loaded;
 pub use origin::Origin;
 pub use problem::{Error, Fault, Problem};
+pub(crate) use program::ProgramValues;
 pub use reference::reference;
+#[cfg(feature = "broker")]
+pub use settings::BrokerSettings;
+pub use settings::Settings;
 pub use sources::{Setting, Sources};
 pub use template::sample;
 pub use value::Value;
 
-#[cfg(feature = "broker")]
-use self::certificates::Certificates;
-use self::page_origins::PAGE_ORIGINS;
+use self::deprecated::is_transport;
 #[cfg(not(feature = "broker"))]
 use self::{topic_keys_stub as topic_keys, topic_stub as topic};
 
-/// The configuration of a node.
+/// The settings of a node that version 0.1 has. [`Settings`] adds the newer ones.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The node itself.
@@ -345,71 +350,11 @@ impl Config {
         }
     }
 
-    /// Whether the node relays conns between members that cannot dial each other; the default is
-    /// true.
-    pub fn relays(&self) -> bool {
-        let options = self.transports.get(RELAY);
-        options.and_then(|options| options.get(RELAY_ENABLED)) != Some("false")
-    }
-
-    /// Sets whether the node relays conns for others.
-    pub fn set_relays(&mut self, is_relaying: bool) {
-        // Programs may list all fields of this struct, so it cannot get another one.
-        self.transports.remove(RELAY);
-        if !is_relaying {
-            let options = [(RELAY_ENABLED, "false")].into_iter().collect();
-            self.transports.insert(RELAY.into(), options);
-        }
-    }
-
-    /// Returns the files of the certificates by which the hosted broker and its clients prove names
-    /// over transports that encrypt, if there are any. The default is none: node ids are proven.
-    #[cfg(feature = "broker")]
-    pub fn broker_certificates(&self) -> Option<PkiFiles> {
-        Certificates::of(&self.transports).files()
-    }
-
-    /// Sets the files of those certificates.
-    #[cfg(feature = "broker")]
-    pub fn set_broker_certificates(&mut self, files: Option<PkiFiles>) {
-        Certificates::from(files).keep_in(&mut self.transports);
-    }
-
-    /// Returns which messages the topics of the hosted broker keep for later subscribers.
-    #[cfg(feature = "broker")]
-    pub fn topic_retention(
-        &self,
-    ) -> BTreeMap<rumormill_broker::TopicName, rumormill_broker::Retention> {
-        topic_retention::of(&self.transports)
-    }
-
-    /// Sets which messages those topics keep.
-    #[cfg(feature = "broker")]
-    pub fn set_topic_retention(
-        &mut self,
-        retention: &BTreeMap<rumormill_broker::TopicName, rumormill_broker::Retention>,
-    ) {
-        topic_retention::keep_in(&mut self.transports, retention);
-    }
-
-    /// The origins of web pages that may use the admin API over TCP, with its token, as in
-    /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
-    pub fn admin_origins(&self) -> Vec<Box<str>> {
-        page_origins::of(&self.transports)
-    }
-
-    /// Sets those origins.
-    pub fn set_admin_origins(&mut self, origins: &[Box<str>]) {
-        page_origins::keep_in(&mut self.transports, origins);
-    }
-
     /// Passes the options of transports to a registry, before it builds any.
     ///
     /// # Errors
     /// As for [`Registry::configure`]. The transports before the one in the error are configured.
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
-        let others = [CERTIFICATES, PAGE_ORIGINS, RELAY, TOPIC_RETENTION];
-        let is_transport = |name: &str| !others.contains(&name);
         let transports = self.transports.iter().filter(|(scheme, _)| is_transport(scheme));
         transports.into_iter().try_for_each(|(scheme, options)| {
             registry.configure(scheme, Context { options: options.clone(), ..Context::default() })
@@ -480,15 +425,6 @@ impl Default for Leave {
         Self { deadline: Duration::from_secs(5) }
     }
 }
-
-/// The entry of [`Config::transports`] that is no transport, but the setting of relays.
-const RELAY: &str = "relay";
-const RELAY_ENABLED: &str = "enabled";
-/// The entry of the options of transports that is no transport, but the files of certificates. No
-/// scheme has an underscore.
-const CERTIFICATES: &str = "broker_certificates";
-/// The same for what topics keep.
-const TOPIC_RETENTION: &str = "topic_retention";
 
 #[cfg(test)]
 mod tests;

@@ -2,10 +2,13 @@
 //!
 //! Programs use all of this through the crate `rumormill`, which also links the transports.
 
+mod builder;
+
 #[cfg(feature = "admin")]
 pub mod admin;
 #[cfg(feature = "admin")]
 mod admin_server;
+mod admission;
 #[cfg(feature = "broker")]
 pub mod broker_server;
 #[cfg(feature = "broker")]
@@ -20,10 +23,18 @@ mod startup;
 
 mod deprecated;
 
+pub use admission::Admission;
+pub use builder::NodeBuilder;
+#[doc(inline)]
+pub use config::{Preset, Settings};
 #[cfg(feature = "broker")]
 pub use deprecated::*;
 #[doc(inline)]
-pub use node::Node;
+pub use node::{Node, StartError};
+#[doc(no_inline)]
+pub use rumormill_endpoint::{Inbox, Message};
+#[doc(no_inline)]
+pub use rumormill_gossip::{Event, MemberInfo, MemberStatus, Rumor, RumorEvent};
 
 // Unit tests need the transports that it links.
 #[cfg(test)]

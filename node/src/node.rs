@@ -56,7 +56,7 @@ use tokio::{
 
 #[cfg(feature = "admin")]
 use crate::admin_server::AdminHandle;
-use crate::config::{Config, Token};
+use crate::config::{Config, Settings, Token};
 
 use self::{join_status::JoinStatus, own_profile::OwnProfile, reload_status::ReloadStatus};
 
@@ -80,18 +80,13 @@ pub use reload_status::LastReload;
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use rumormill::{
-///     Node,
-///     config::{Admission, Config, Preset},
-/// };
+/// use rumormill::{Admission, Node, Preset};
 ///
 /// // Open admission suits one machine. Other clusters list their nodes, or use tickets.
-/// let cluster = || Config::preset("docs", Admission::Open, Preset::Local);
-/// # if !rumormill::registry()?.contains("tcp") { return Ok(()) }
-/// let first = Config { listen: vec!["tcp://127.0.0.1:0".parse()?], ..cluster() };
-/// let (first, _inbox) = Node::start(first).await?;
+/// let builder = || Node::builder("docs", Admission::Open).preset(Preset::Local);
+/// let first = builder().listen("tcp://127.0.0.1:0").start().await?;
 ///
-/// let (second, mut inbox) = Node::start(Config { join: first.addresses(), ..cluster() }).await?;
+/// let (second, mut inbox) = builder().join_all(first.addresses()).start_with_inbox().await?;
 /// second.ready().await;
 /// first.wait_for_members(|members| !members.is_empty()).await;
 /// first.send(second.id(), "welcome")?;
@@ -137,7 +132,7 @@ struct Inner {
     addresses: Vec<Addr>,
     broker_addresses: Vec<Addr>,
     registry: Arc<Registry>,
-    config: Mutex<Config>,
+    settings: Mutex<Settings>,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
     profile: tokio::sync::Mutex<OwnProfile>,
@@ -167,7 +162,7 @@ impl Node {
 
     /// The configured name of the node; may be empty.
     pub fn name(&self) -> Box<str> {
-        self.config().node.name
+        self.0.settings().config.node.name.clone()
     }
 
     /// The name of its cluster.
@@ -199,9 +194,14 @@ impl Node {
         self.0.broker_addresses.clone()
     }
 
-    /// The configuration that is in force.
+    /// The settings that are in force.
+    pub fn settings(&self) -> Settings {
+        self.0.settings().clone()
+    }
+
+    /// Those of the [`settings`](Self::settings) that version 0.2 has.
     pub fn config(&self) -> Config {
-        self.0.config().clone()
+        self.0.settings().to_released()
     }
 
     /// All other members that are known, by id, including those that failed or left.
@@ -361,7 +361,7 @@ impl Node {
             self.0.is_leaving.store(true, Relaxed);
             self.0.join_task.abort();
             self.stop_watching_addresses();
-            let deadline = Instant::now() + self.0.config().leave.deadline;
+            let deadline = Instant::now() + self.0.settings().config.leave.deadline;
             let remaining = || deadline.saturating_duration_since(Instant::now());
             #[cfg(feature = "broker")]
             let broker = match self.broker() {
@@ -441,8 +441,8 @@ impl fmt::Debug for WeakNode {
 }
 
 impl Inner {
-    fn config(&self) -> MutexGuard<'_, Config> {
-        self.config.lock()
+    fn settings(&self) -> MutexGuard<'_, Settings> {
+        self.settings.lock()
     }
 }
 

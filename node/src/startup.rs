@@ -23,6 +23,7 @@ impl Node {
     ///
     /// # Cancel safety
     /// Dropping the future leaves nothing open.
+    #[doc(hidden)] // Released; `builder` is the way that the docs show.
     pub async fn start(config: Config) -> Result<(Self, Inbox), StartError> {
         let registry = Registry::linked()?;
         let loaded = Loaded::of(config, &registry)?;
@@ -36,6 +37,7 @@ impl Node {
     ///
     /// # Cancel safety
     /// As for [`start`](Self::start).
+    #[doc(hidden)] // Released; `builder` is the way that the docs show.
     pub async fn start_as(
         identity: impl Into<Identity>,
         config: Config,
@@ -45,14 +47,15 @@ impl Node {
         Self::start_with(registry, &loaded).await
     }
 
-    /// Starts a node with the transports of `registry`, none of which may have been built yet, and
-    /// a configuration that was checked.
+    /// Starts a node with the transports of `registry`, none of which may have been built yet, and a
+    /// configuration that [`Sources`](config::Sources) have loaded. Most programs use
+    /// [`builder`](Self::builder), which calls this.
     ///
     /// # Errors
-    /// As for [`start`](Self::start).
+    /// [`StartError`]; nothing is left open.
     ///
     /// # Cancel safety
-    /// As for [`start`](Self::start).
+    /// Dropping the future leaves nothing open.
     pub async fn start_with(
         registry: Registry,
         loaded: &Loaded,
@@ -62,7 +65,8 @@ impl Node {
         // Before the node, which would otherwise meet other members although it cannot stay.
         #[cfg(feature = "admin")]
         let admin = listen(&loaded.config.admin).await?;
-        let started = Self::start_without_admin(registry, loaded).await;
+        // Boxed, since it holds all settings, and would make the futures of callers large.
+        let started = Box::pin(Self::start_without_admin(registry, loaded)).await;
         #[cfg(feature = "admin")]
         match (admin, &started) {
             (Some(admin), Ok((node, _))) => {

@@ -11,19 +11,14 @@
 //! # #[cfg(feature = "node")]
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use rumormill::{
-//!     Node,
-//!     config::{Admission, Config, Preset},
-//! };
+//! use rumormill::{Admission, Node, Preset};
 //!
 //! # if !rumormill::registry()?.contains("tcp") { return Ok(()) }
 //! // Any process on this machine may join. A real cluster lists its nodes, or gives them tickets.
-//! let mut config = Config::preset("example", Admission::Open, Preset::Local);
-//! config.listen = vec!["tcp://127.0.0.1:0".parse()?];
-//! let (alice, mut inbox) = Node::start(config.clone()).await?;
+//! let builder = || Node::builder("example", Admission::Open).preset(Preset::Local);
+//! let (alice, mut inbox) = builder().listen("tcp://127.0.0.1:0").start_with_inbox().await?;
 //!
-//! config.join = alice.addresses();
-//! let (bob, _) = Node::start(config).await?;
+//! let bob = builder().join_all(alice.addresses()).start().await?;
 //! bob.ready().await;
 //! bob.send(alice.id(), "hello, alice")?;
 //! assert_eq!(inbox.recv().await.ok_or("closed")?.bytes, "hello, alice");
@@ -35,7 +30,7 @@
 //! ```
 //!
 //! The feature `stream` makes `Stream`s of messages, rumors, events and subscriptions, and `serde`
-//! serializes [`NodeId`](transport::NodeId) and [`Addr`] as strings.
+//! serializes [`NodeId`] and [`Addr`] as strings.
 //!
 //! # Topics
 //!
@@ -124,7 +119,7 @@
 //!
 //! A transport that encrypts authenticates both sides, so it needs the key of this node.
 //! [`Registry::with_credentials`] gives the key to all transports. The key is the identity of the
-//! node. A program that knows the [`NodeId`](transport::NodeId) of a peer can require it when it
+//! node. A program that knows the [`NodeId`] of a peer can require it when it
 //! dials. Otherwise, [`Info::proof`](transport::Info) tells which node the peer is. The module
 //! `identity` has keys and their files, and can use the files of a certificate authority instead.
 //! The feature `keys`, which `endpoint` enables, brings it without all that needs TLS. The feature
@@ -173,7 +168,7 @@
 //! # Messages between nodes
 //!
 //! An [`endpoint::Endpoint`] works over all transports, also over those that authenticate nothing. It
-//! signs the messages that it sends, and delivers only those that verifiably come from a node of
+//! encrypts the messages that it sends, and delivers only those that verifiably come from a node of
 //! its cluster. It dials, retries, and counts what becomes of each message. Its feature is
 //! `endpoint`.
 //!
@@ -251,11 +246,16 @@ pub use rumormill_node::broker_server;
 pub use rumormill_node::hub;
 #[cfg(feature = "node")]
 #[doc(inline)]
-pub use rumormill_node::{Node, config, node};
+pub use rumormill_node::{
+    Admission, Event, Inbox, MemberInfo, MemberStatus, Message, Node, NodeBuilder, Preset, Rumor,
+    RumorEvent, Settings, StartError, config, node,
+};
 pub use rumormill_registry::{Error as RegistryError, Registry};
 #[doc(inline)]
 pub use rumormill_transport_api as transport;
-pub use rumormill_transport_api::{Addr, Batch, Listener, Reader, Target, Transport, Writer};
+pub use rumormill_transport_api::{
+    Addr, Batch, Listener, NodeId, Reader, Target, Transport, Writer,
+};
 
 #[doc(hidden)]
 pub use transports::wait_for_programs;

@@ -62,7 +62,7 @@ impl BrokerLoop {
                 wake = self.supervisor.next() => match wake {
                     Wake::Stop => return,
                     Wake::Poll if self.is_finished() => return,
-                    Wake::Poll => self.supervisor.poll(&self.server.config()),
+                    Wake::Poll => self.supervisor.poll(&self.server.settings()),
                     Wake::Reload(request) => self.supervisor.reload(&self.server, request).await,
                 },
             }

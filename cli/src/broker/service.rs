@@ -6,7 +6,7 @@ use rumormill_node::{
     broker_server::BrokerServer,
     config::{
         self, Log, Setting, Sources,
-        broker::{Config, Loaded},
+        broker::{Loaded, Settings},
     },
     node::LastReload,
 };
@@ -20,18 +20,18 @@ impl LoadedConfig for Loaded {
     const NO_FILE: &str = "\
 no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default --broker` writes it, or \
 try `rumormill broker --topic events`";
-    type Config = Config;
+    type Config = Settings;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
-        sources.load_broker(registry)
+        sources.load_whole_broker(registry)
     }
 
     fn settings(&self) -> Vec<Setting> {
         self.settings()
     }
 
-    fn config(&self) -> &Config {
-        &self.config
+    fn config(&self) -> Settings {
+        self.to_settings()
     }
 
     fn log(&self) -> &Log {
@@ -47,8 +47,10 @@ try `rumormill broker --topic events`";
         rumormill_node::admin::default_broker_socket()
     }
 
-    fn files(config: &Config) -> Vec<PathBuf> {
-        let certificates = config.certificates().map(|files| [files.ca, files.cert, files.key]);
+    fn files(settings: &Settings) -> Vec<PathBuf> {
+        let config = &settings.config;
+        let certificates =
+            settings.broker.certificates.clone().map(|files| [files.ca, files.cert, files.key]);
         config.admin.token.iter().cloned().chain(certificates.into_iter().flatten()).collect()
     }
 }
@@ -75,8 +77,8 @@ impl Service for BrokerServer {
         Hooks::of_broker(self)
     }
 
-    fn config(&self) -> Config {
-        self.config()
+    fn config(&self) -> Settings {
+        self.settings()
     }
 
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {

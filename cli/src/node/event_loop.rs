@@ -192,7 +192,7 @@ impl NodeLoop {
     }
 
     fn on_poll(&mut self) {
-        self.supervisor.poll(&self.node.config());
+        self.supervisor.poll(&self.node.settings());
         if self.has_changed || self.has_joined != self.node.is_ready() {
             self.notify_status();
         }

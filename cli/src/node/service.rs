@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rumormill_endpoint::Inbox;
 use rumormill_node::{
     Node,
-    config::{self, Config, Loaded, Log, Setting, Sources},
+    config::{self, Loaded, Log, Setting, Settings, Sources},
     node::StartError,
 };
 use rumormill_registry::Registry;
@@ -18,18 +18,18 @@ impl LoadedConfig for Loaded {
     const NO_FILE: &str = "\
 no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default` writes it, or try \
 `rumormill node --cluster NAME --open --listen tcp://127.0.0.1:0`";
-    type Config = Config;
+    type Config = Settings;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
-        sources.load(registry)
+        sources.load_whole(registry)
     }
 
     fn settings(&self) -> Vec<Setting> {
         self.settings()
     }
 
-    fn config(&self) -> &Config {
-        &self.config
+    fn config(&self) -> Settings {
+        self.to_settings()
     }
 
     fn log(&self) -> &Log {
@@ -45,7 +45,8 @@ no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config
         rumormill_node::admin::default_socket()
     }
 
-    fn files(config: &Config) -> Vec<PathBuf> {
+    fn files(settings: &Settings) -> Vec<PathBuf> {
+        let config = &settings.config;
         let revocations = match &config.admission {
             config::Admission::Tickets { revocations, .. } => &**revocations,
             config::Admission::Nodes(_) | config::Admission::Open => &[],
@@ -54,7 +55,7 @@ no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config
         let named = named.into_iter().flatten().chain(revocations).cloned();
         #[cfg(feature = "broker")]
         let named = {
-            let certificates = config.broker_certificates();
+            let certificates = settings.broker.certificates.clone();
             let files = certificates.map(|files| [files.ca, files.cert, files.key]);
             named.chain(files.into_iter().flatten())
         };
@@ -84,8 +85,8 @@ impl Service for Node {
         Hooks::of_node(self)
     }
 
-    fn config(&self) -> Config {
-        self.config()
+    fn config(&self) -> Settings {
+        self.settings()
     }
 
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {

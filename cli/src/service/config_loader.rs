@@ -31,7 +31,7 @@ pub(crate) trait LoadedConfig: Sized + Send + 'static {
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self>;
     fn settings(&self) -> Vec<Setting>;
-    fn config(&self) -> &Self::Config;
+    fn config(&self) -> Self::Config;
     fn log(&self) -> &Log;
     fn admin(&mut self) -> &mut config::Admin;
     /// The admin socket, unless the configuration sets one.

@@ -14,14 +14,8 @@ use std::{
     thread,
 };
 
-use rumormill::{
-    Node,
-    config::{Admission, Config, Preset},
-    gossip::{Event, RumorEvent},
-    transport::NodeId,
-};
-use rumormill_examples::{Outcome, exit_code, parse_args, start};
-use rumormill_transport_faulty::Faults;
+use rumormill::{Event, Node, NodeBuilder, NodeId, RumorEvent};
+use rumormill_examples::{Outcome, builder, exit_code, parse_args};
 use tokio::{
     signal::ctrl_c,
     sync::{broadcast::error::RecvError, mpsc},
@@ -33,8 +27,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
-    let (config, faults) = config_from_args(arguments)?;
-    let (node, _inbox) = start(config, faults).await?;
+    let node = builder_from_args(arguments)?.start().await?;
     let (mut events, mut rumors, mut lines) = (node.events(), node.rumors(), stdin_lines());
     for addr in node.addresses() {
         println!("* listening at {addr}");
@@ -62,20 +55,21 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     Ok(())
 }
 
-fn config_from_args(mut arguments: impl Iterator<Item = String>) -> Outcome<(Config, Faults)> {
+fn builder_from_args(mut arguments: impl Iterator<Item = String>) -> Outcome<NodeBuilder> {
     let name = arguments.next().filter(|name| !name.starts_with("--")).ok_or(USAGE)?;
-    let mut config = Config::preset("chat", Admission::Open, Preset::Local);
-    let mut rest = Vec::new();
+    let (mut seeds, mut rest) = (Vec::new(), Vec::new());
     while let Some(argument) = arguments.next() {
         match &*argument {
-            "--join" => config.join.push(arguments.next().ok_or(USAGE)?.parse()?),
+            "--join" => seeds.push(arguments.next().ok_or(USAGE)?),
             _ => rest.push(argument),
         }
     }
     let (addrs, faults) = parse_args(rest.into_iter())?;
-    config.node.name = name.into();
-    config.listen = addrs.iter().map(|addr| addr.parse()).collect::<Result<_, _>>()?;
-    if config.listen.is_empty() { Err(USAGE.into()) } else { Ok((config, faults)) }
+    if addrs.is_empty() {
+        return Err(USAGE.into());
+    }
+    let node = builder("chat", faults)?.name(name).join_all(seeds);
+    Ok(addrs.iter().fold(node, NodeBuilder::listen))
 }
 
 /// Returns the lines of the input. A thread of its own reads them, because tokio cannot cancel a

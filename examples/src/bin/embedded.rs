@@ -9,21 +9,20 @@
 
 use std::{env, error::Error, time::Duration};
 
-use rumormill::{
-    Node,
-    config::{Admission, Config, Preset},
-    gossip::RumorEvent,
-};
+use rumormill::{Admission, Node, Preset, RumorEvent};
 use tokio::time::timeout;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     // Any node may join, which is fine on this machine. A cluster on a network should list its
     // nodes, or give them tickets.
-    let mut config = Config::preset("embedded", Admission::Open, Preset::Local);
-    config.listen = vec!["tcp://127.0.0.1:0".parse()?, "udp://127.0.0.1:0".parse()?];
-    config.join = env::args().skip(1).map(|addr| addr.parse()).collect::<Result<_, _>>()?;
-    let (node, _inbox) = Node::start(config).await?;
+    let node = Node::builder("embedded", Admission::Open)
+        .preset(Preset::Local)
+        .listen("tcp://127.0.0.1:0")
+        .listen("udp://127.0.0.1:0")
+        .join_all(env::args().skip(1))
+        .start()
+        .await?;
     let mut rumors = node.rumors();
     println!("listening at {:?}", node.addresses());
 

@@ -8,13 +8,8 @@
 
 use std::{env, process::ExitCode, time::Duration};
 
-use rumormill::{
-    Addr, Node,
-    config::{Admission, Config, Preset},
-    endpoint::Inbox,
-};
-use rumormill_examples::{Outcome, exit_code, parse_args, start};
-use rumormill_transport_faulty::Faults;
+use rumormill::Node;
+use rumormill_examples::{Outcome, builder, exit_code, parse_args};
 use tokio::time::{Instant, timeout};
 
 #[tokio::main(flavor = "current_thread")]
@@ -27,47 +22,34 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     if addrs.is_empty() {
         addrs = ADDRS.map(String::from).into();
     }
-    let mut nodes: Vec<(Node, Inbox)> = Vec::new();
+    let mut nodes: Vec<Node> = Vec::new();
     for (name, addr) in NAMES.into_iter().zip(addrs.iter().cycle()) {
-        let join = nodes.first().map(|(first, _)| first.addresses()).unwrap_or_default();
-        nodes.push(start_node(name, addr, join, faults).await?);
+        let join = nodes.first().map(Node::addresses).unwrap_or_default();
+        let node = builder("presence", faults)?.name(name).listen(addr).join_all(join);
+        nodes.push(node.set("node.metadata", "just started").start().await?);
     }
     for &(name, status) in CHANGES {
-        let Some((node, _)) = nodes.iter().find(|(node, _)| *node.name() == *name) else {
+        let Some(node) = nodes.iter().find(|node| *node.name() == *name) else {
             continue;
         };
         let start_time = Instant::now();
         node.set_metadata(status).await?;
-        for (other, _) in nodes.iter().filter(|(other, _)| other.id() != node.id()) {
+        for other in nodes.iter().filter(|other| other.id() != node.id()) {
             wait_for_status(other, node, status).await?;
         }
         println!("{name} is {status}; all know after {:.0?}", start_time.elapsed());
     }
-    for (node, _inbox) in &nodes {
+    for node in &nodes {
         println!("{} sees:", node.name());
         for member in node.members() {
             let status = member.metadata.unwrap_or_default();
             println!("  {:6} {}", member.name, String::from_utf8_lossy(&status));
         }
     }
-    for (node, _inbox) in &nodes {
+    for node in &nodes {
         node.leave().await;
     }
     Ok(())
-}
-
-async fn start_node(
-    name: &str,
-    addr: &str,
-    join: Vec<Addr>,
-    faults: Faults,
-) -> Outcome<(Node, Inbox)> {
-    let mut config = Config::preset("presence", Admission::Open, Preset::Local);
-    config.node.name = name.into();
-    config.node.metadata = "just started".into();
-    config.listen.push(addr.parse()?);
-    config.join = join;
-    start(config, faults).await
 }
 
 /// Waits until a node knows the status of another one.

@@ -9,12 +9,8 @@
 
 use std::{env, process::ExitCode, time::Duration};
 
-use rumormill::{
-    Addr, Node,
-    config::{Admission, Config, Preset},
-    endpoint::Inbox,
-};
-use rumormill_examples::{Outcome, exit_code, parse_args, start};
+use rumormill::{Addr, Inbox, Node};
+use rumormill_examples::{Outcome, builder, exit_code, parse_args};
 use rumormill_transport_faulty::Faults;
 use tokio::time::Instant;
 
@@ -28,9 +24,8 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     if addrs.is_empty() {
         addrs = ADDRS.map(String::from).into();
     }
-    let mut config = config();
-    config.listen = addrs.iter().map(|addr| addr.parse()).collect::<Result<_, _>>()?;
-    let (server, requests) = start(config, faults).await?;
+    let server = addrs.iter().fold(builder("rpc", faults)?, |server, addr| server.listen(addr));
+    let (server, requests) = server.start_with_inbox().await?;
     tokio::select! {
         result = serve(&server, requests) => result?,
         result = request_over_all(&server, faults) => result?,
@@ -58,7 +53,7 @@ fn sum(text: &str) -> Option<i64> {
 /// Sends requests to each address, from a node that knows only that one.
 async fn request_over_all(server: &Node, faults: Faults) -> Outcome<()> {
     for addr in server.addresses() {
-        let (client, _inbox) = start(config(), faults).await?;
+        let client = builder("rpc", faults)?.start().await?;
         request_sums(&client, server, &addr).await?;
         client.leave().await;
     }
@@ -75,10 +70,6 @@ async fn request_sums(client: &Node, server: &Node, addr: &Addr) -> Outcome<()> 
         println!("{addr}: {request} -> {} ({elapsed:.0?})", String::from_utf8_lossy(&reply));
     }
     Ok(())
-}
-
-fn config() -> Config {
-    Config::preset("rpc", Admission::Open, Preset::Local)
 }
 
 const ADDRS: [&str; 3] = ["tcp://127.0.0.1:0", "udp://127.0.0.1:0", "quic://127.0.0.1:0"];

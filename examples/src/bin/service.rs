@@ -9,12 +9,7 @@
 
 use std::{error::Error, time::Duration};
 
-use rumormill::{
-    Node,
-    config::{Admission, Config, Preset},
-    endpoint::Inbox,
-    gossip::{MemberInfo, RumorEvent},
-};
+use rumormill::{Addr, Admission, Inbox, MemberInfo, Node, Preset, RumorEvent};
 use tokio::time::timeout;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -26,12 +21,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let mut config = Config::preset("market", Admission::Open, Preset::Local);
-    config.listen = vec!["tcp://127.0.0.1:0".parse()?, "udp://127.0.0.1:0".parse()?];
-    let mut shops = Vec::new();
+    let (mut shops, mut seeds) = (Vec::new(), Vec::new());
     for goods in ["apples", "bread", "cheese"] {
-        let shop = start(config.clone(), goods).await?;
-        config.join = shop.addresses();
+        let shop = start(goods, &seeds).await?;
+        seeds = shop.addresses();
         shops.push(shop);
     }
     let [apples, bread, cheese] = &shops[..] else { unreachable!("there are three") };
@@ -68,9 +61,15 @@ async fn main() -> Result<()> {
 }
 
 /// Starts a node that replies to requests until it leaves.
-async fn start(mut config: Config, goods: &'static str) -> Result<Node> {
-    config.node.name = goods.into();
-    let (node, inbox) = Node::start(config).await?;
+async fn start(goods: &'static str, seeds: &[Addr]) -> Result<Node> {
+    let (node, inbox) = Node::builder("market", Admission::Open)
+        .name(goods)
+        .preset(Preset::Local)
+        .listen("tcp://127.0.0.1:0")
+        .listen("udp://127.0.0.1:0")
+        .join_all(seeds)
+        .start_with_inbox()
+        .await?;
     node.set_metadata(goods).await?;
     tokio::spawn(reply_to_all(node.clone(), inbox));
     Ok(node)

@@ -32,16 +32,14 @@ use super::unix_socket as socket;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use rumormill::{
-///     Node,
+///     Admission, Node,
 ///     admin::{AdminAddr, Client},
-///     config::{Admin, Admission, Config},
 /// };
 ///
 /// # let directory = tempfile::tempdir()?;
 /// # let socket = directory.path().join("admin.sock");
-/// let admin = Admin { socket: Some(socket.clone()), ..Admin::default() };
-/// let config = Config { admin, ..Config::new("docs", Admission::Open) };
-/// let (node, _inbox) = Node::start(config).await?;
+/// let builder = Node::builder("docs", Admission::Open).set("admin.socket", socket.display());
+/// let node = builder.start().await?;
 ///
 /// let client = Client::new(AdminAddr::Socket(socket));
 /// let members = client.get_json("/members").await?;

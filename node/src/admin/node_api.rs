@@ -144,7 +144,7 @@ impl NodeApi for Node {
     }
 
     fn origins(&self) -> Vec<Box<str>> {
-        self.config().admin_origins()
+        self.settings().admin_origins
     }
 
     fn max_message(&self) -> usize {

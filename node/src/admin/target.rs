@@ -98,7 +98,7 @@ impl AdminTarget for crate::broker_server::BrokerServer {
     }
 
     fn origins(&self) -> Vec<Box<str>> {
-        self.config().admin_origins()
+        self.settings().admin_origins
     }
 
     fn is_ready(&self) -> bool {

@@ -23,23 +23,31 @@ mod sample;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
-use rumormill_broker::{Retention, TopicName};
-use rumormill_identity::PkiFiles;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context, Factory, Options};
 
-use super::{
-    Admin, CERTIFICATES, Log, TOPIC_RETENTION,
-    certificates::Certificates,
-    page_origins::{self, PAGE_ORIGINS},
-    topic_retention,
-};
+use super::{Admin, BrokerSettings, Log, deprecated::is_transport};
 
 pub(super) use draft::Draft;
 pub use loaded::{Files, Loaded};
 pub use sample::sample;
 
-/// The configuration of a broker that is no node.
+/// All settings of a broker that is no node. Later versions add fields.
+///
+/// A [`Config`] converts into this with `into`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The settings that version 0.1 has.
+    pub config: Config,
+    /// The origins of web pages that may use the admin API over TCP, with its token, as in
+    /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
+    pub admin_origins: Vec<Box<str>>,
+    /// Further settings of the broker.
+    pub broker: BrokerSettings,
+}
+
+/// The settings of a broker that version 0.1 has. [`Settings`] adds the newer ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
     /// The addresses, the key and the stop of the broker.
@@ -92,38 +100,6 @@ impl Config {
         Ok(addrs)
     }
 
-    /// Returns the files of the certificates by which the broker and its clients prove names over
-    /// transports that encrypt, if there are any. The default is none: node ids are proven.
-    pub fn certificates(&self) -> Option<PkiFiles> {
-        Certificates::of(&self.transports).files()
-    }
-
-    /// Sets the files of those certificates.
-    pub fn set_certificates(&mut self, files: Option<PkiFiles>) {
-        Certificates::from(files).keep_in(&mut self.transports);
-    }
-
-    /// Returns which messages the topics keep for later subscribers.
-    pub fn topic_retention(&self) -> BTreeMap<TopicName, Retention> {
-        topic_retention::of(&self.transports)
-    }
-
-    /// Sets which messages the topics keep.
-    pub fn set_topic_retention(&mut self, retention: &BTreeMap<TopicName, Retention>) {
-        topic_retention::keep_in(&mut self.transports, retention);
-    }
-
-    /// The origins of web pages that may use the admin API over TCP, with its token, as in
-    /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
-    pub fn admin_origins(&self) -> Vec<Box<str>> {
-        page_origins::of(&self.transports)
-    }
-
-    /// Sets those origins.
-    pub fn set_admin_origins(&mut self, origins: &[Box<str>]) {
-        page_origins::keep_in(&mut self.transports, origins);
-    }
-
     /// Passes the options of transports to a registry, before it builds any. Transports at which
     /// the broker listens carry the longest message of its topics, unless their `max_message` is
     /// set.
@@ -131,8 +107,6 @@ impl Config {
     /// # Errors
     /// As for [`Registry::configure`]. The transports before the one in the error are configured.
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
-        let is_transport =
-            |name: &str| ![CERTIFICATES, PAGE_ORIGINS, TOPIC_RETENTION].contains(&name);
         let transports = self.transports.iter().filter(|(scheme, _)| is_transport(scheme));
         transports.into_iter().try_for_each(|(scheme, options)| {
             registry.configure(scheme, Context { options: options.clone(), ..Context::default() })

@@ -5,12 +5,12 @@ mod load;
 #[cfg(not(feature = "identity"))]
 mod refuse;
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
 use rumormill_identity::PkiFiles;
-use rumormill_transport_api::{Addr, Options};
+use rumormill_transport_api::Addr;
 
-use super::{CERTIFICATES, checks::Checks, kind::ConfigKind};
+use super::{checks::Checks, kind::ConfigKind};
 
 /// The files of certificates. All of them are needed, or none.
 #[derive(Clone, Debug, Default)]
@@ -30,25 +30,6 @@ pub(super) struct CertificateKeys {
 }
 
 impl Certificates {
-    /// Returns the files, which a configuration keeps beside the options of transports: programs
-    /// may list all fields of its struct, so it cannot get another one.
-    pub(super) fn of(transports: &BTreeMap<Box<str>, Options>) -> Self {
-        let path = |name| Some(transports.get(CERTIFICATES)?.get(name)?.into());
-        Self { ca: path("ca"), cert: path("cert"), key: path("key") }
-    }
-
-    /// Puts the files there.
-    pub(super) fn keep_in(self, transports: &mut BTreeMap<Box<str>, Options>) {
-        let paths = [("ca", self.ca), ("cert", self.cert), ("key", self.key)];
-        let text = |path: PathBuf| path.to_string_lossy().into_owned();
-        let options = paths.into_iter().filter_map(|(name, path)| Some((name, text(path?))));
-        let options: Options = options.collect();
-        transports.remove(CERTIFICATES);
-        if !options.is_empty() {
-            transports.insert(CERTIFICATES.into(), options);
-        }
-    }
-
     pub(super) fn files(self) -> Option<PkiFiles> {
         Some(PkiFiles { ca: self.ca?, cert: self.cert?, key: self.key? })
     }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill_transport_api::Options;
+use tracing::warn;
 
 use super::{
-    Config,
+    Config, Settings,
     difference::Difference,
     draft::Draft,
     key::{self, ReloadEffect},
@@ -40,6 +41,18 @@ impl Change {
     /// Returns the differences between two configurations of a node.
     pub fn between(old: &Config, new: &Config) -> Self {
         Self::of(Draft::of(old.clone()), Draft::of(new.clone()))
+    }
+
+    /// Warns of the keys that differ from what a released `Config` can hold of them.
+    pub(super) fn warn_of_newer_keys(self) {
+        let keys: Vec<_> = self.live.into_iter().chain(self.restart).map(|it| it.key).collect();
+        if !keys.is_empty() {
+            warn!(
+                keys = keys.join(", "),
+                "`loaded.config` cannot hold these keys; `start_with(registry, &loaded)` and \
+                 `Node::builder` apply them"
+            );
+        }
     }
 
     pub(super) fn of<K: ConfigKind>(mut old: K, mut new: K) -> Self {
@@ -79,6 +92,13 @@ impl Change {
         } else {
             Err(NeedsRestart { keys: self.restart.into_iter().map(|it| it.key).collect() })
         }
+    }
+}
+
+impl Settings {
+    /// Returns what differs in `new`.
+    pub fn change_to(&self, new: &Self) -> Change {
+        Change::of(Draft::of(self.clone()), Draft::of(new.clone()))
     }
 }
 

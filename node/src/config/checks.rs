@@ -42,7 +42,7 @@ impl Checks<'_, Draft> {
         self.check_admission();
         self.check_gossip();
         self.check_endpoint();
-        self.check_admin(&self.draft.admin.clone(), !self.draft.origins.is_empty());
+        self.check_admin(&self.draft.admin.clone(), !self.draft.settings.admin_origins.is_empty());
         self.check_addresses();
         self.check_transports();
         self.check_topics();
@@ -52,7 +52,7 @@ impl Checks<'_, Draft> {
 
     #[cfg(feature = "broker")]
     fn check_hosted_broker(&mut self) {
-        let addrs = self.draft.config.broker.listen.clone();
+        let addrs = self.draft.broker.listen.clone();
         self.check_listen_addresses("broker.listen", &addrs);
         self.check_streams("broker.listen", &addrs);
         self.check_fits_transports(&addrs);
@@ -60,7 +60,7 @@ impl Checks<'_, Draft> {
         self.check_certificates(OF_NODE, &certificates, &addrs);
         self.check_access(OF_NODE, certificates, &addrs);
         self.check_fits_largest_message("broker.publish_window", self.draft.publish_window);
-        let memory = self.draft.config.broker.config.limits.memory;
+        let memory = self.draft.broker.config.limits.memory;
         self.check_fits_largest_message("broker.memory", Some(memory));
         if !addrs.is_empty()
             && self.draft.topics.is_empty()

@@ -8,25 +8,21 @@ use std::{
 
 use rumormill_transport_api::NodeId;
 
-use super::{Admission, Config, Identity, Preset, topic_keys};
 #[cfg(feature = "broker")]
-use super::{Broker, certificates::Certificates};
+use super::certificates::Certificates;
+use super::{Admission, Config, Identity, Preset, Settings, topic_keys};
 
 /// A node's configuration while its sources are merged. Several keys set parts of admission and
 /// topics.
 #[derive(Clone, Debug)]
 pub(super) struct Draft {
-    pub(super) config: Config,
-    /// Whether the node relays for others, which [`Config::relays`] tells.
-    pub(super) is_relaying: bool,
+    pub(super) settings: Settings,
     pub(super) admission: AdmissionDraft,
-    /// The origins that [`Config::admin_origins`] returns.
-    pub(super) origins: Vec<Box<str>>,
     /// The key and the ticket, if the program passes them.
     pub(super) identity: Option<Identity>,
     /// The topics of the hosted broker.
     pub(super) topics: Vec<topic_keys::Draft>,
-    /// The files that [`Config::broker_certificates`] returns.
+    /// The files of the hosted broker's certificates, of which some may be missing.
     #[cfg(feature = "broker")]
     pub(super) certificates: Certificates,
     /// The publish window of the hosted broker, if it is configured.
@@ -50,34 +46,13 @@ pub(super) struct OpenAdmission;
 impl Draft {
     /// Returns the defaults of a preset, without cluster and admission.
     pub(super) fn new(preset: Preset) -> Self {
-        let config = Config::preset("", Admission::Open, preset);
-        Self {
-            config,
-            is_relaying: true,
-            admission: AdmissionDraft::default(),
-            origins: Vec::new(),
-            identity: None,
-            topics: Vec::new(),
-            #[cfg(feature = "broker")]
-            certificates: Certificates::default(),
-            #[cfg(feature = "broker")]
-            publish_window: None,
-        }
+        let settings = Settings::new(Config::preset("", Admission::Open, preset));
+        Self { admission: AdmissionDraft::default(), ..Self::of(settings) }
     }
 
-    pub(super) fn of(mut config: Config) -> Self {
-        let is_relaying = config.relays();
-        config.set_relays(true);
-        let origins = config.admin_origins();
-        config.set_admin_origins(&[]);
-        #[cfg(feature = "broker")]
-        let certificates = Certificates::of(&config.transports);
-        #[cfg(feature = "broker")]
-        config.set_broker_certificates(None);
-        #[cfg(feature = "broker")]
-        let retention = config.topic_retention();
-        #[cfg(feature = "broker")]
-        config.set_topic_retention(&Default::default());
+    pub(super) fn of(settings: impl Into<Settings>) -> Self {
+        let settings: Settings = settings.into();
+        let config = &settings.config;
         let admission = match config.admission.clone() {
             Admission::Open => {
                 AdmissionDraft { open: Some(OpenAdmission), ..AdmissionDraft::default() }
@@ -91,51 +66,40 @@ impl Draft {
             }
         };
         Self {
-            is_relaying,
             admission,
-            origins,
             identity: None,
             #[cfg(feature = "broker")]
-            topics: topic_keys::drafts(&config.broker.config.topics, &retention),
+            topics: topic_keys::drafts(&config.broker.config.topics, &settings.broker.retention),
             #[cfg(not(feature = "broker"))]
             topics: Vec::new(),
             #[cfg(feature = "broker")]
-            certificates,
+            certificates: settings.broker.certificates.clone().into(),
             #[cfg(feature = "broker")]
             publish_window: topic_keys::explicit_publish_window(&config.broker.config),
-            config,
+            settings,
         }
     }
 
-    /// Returns the configuration, once its checks have found no problem.
-    pub(super) fn finish(mut self) -> Config {
-        self.config.set_relays(self.is_relaying);
-        self.config.set_admin_origins(&self.origins);
-        #[cfg(feature = "broker")]
-        self.certificates.keep_in(&mut self.config.transports);
-        #[cfg(feature = "broker")]
-        self.config.set_topic_retention(&topic_keys::retention(&self.topics));
-        let AdmissionDraft { nodes, issuers, revocations, .. } = self.admission;
-        let admission = match (nodes, issuers) {
+    /// Returns the settings, once their checks have found no problem.
+    pub(super) fn finish(self) -> Settings {
+        let Self { mut settings, admission, .. } = self;
+        let AdmissionDraft { nodes, issuers, revocations, .. } = admission;
+        settings.config.admission = match (nodes, issuers) {
             (Some(nodes), _) => Admission::Nodes(nodes),
             (None, Some(issuers)) => {
                 Admission::Tickets { issuers, revocations: revocations.unwrap_or_default() }
             }
             (None, None) => Admission::Open,
         };
-        Config {
-            admission,
-            #[cfg(feature = "broker")]
-            broker: Broker {
-                config: topic_keys::config(
-                    self.config.broker.config,
-                    self.topics,
-                    self.publish_window,
-                ),
-                ..self.config.broker
-            },
-            ..self.config
+        #[cfg(feature = "broker")]
+        {
+            settings.broker.certificates = self.certificates.files();
+            settings.broker.retention = topic_keys::retention(&self.topics);
+            let broker = &mut settings.config.broker;
+            broker.config =
+                topic_keys::config(broker.config.clone(), self.topics, self.publish_window);
         }
+        settings
     }
 }
 
@@ -143,12 +107,12 @@ impl Deref for Draft {
     type Target = Config;
 
     fn deref(&self) -> &Config {
-        &self.config
+        &self.settings.config
     }
 }
 
 impl DerefMut for Draft {
     fn deref_mut(&mut self) -> &mut Config {
-        &mut self.config
+        &mut self.settings.config
     }
 }

@@ -8,18 +8,14 @@ use rumormill_identity::SecretKey;
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use rumormill::{
-///     Node,
-///     config::{Admission, Config},
-///     identity::SecretKey,
-/// };
+/// use rumormill::{Admission, Node, identity::SecretKey};
 ///
 /// // A program may read the text from a store of secrets.
 /// let text = SecretKey::generate().to_pem();
 ///
 /// let key = SecretKey::from_pem(&text)?;
-/// let config = Config::new("docs", Admission::Nodes([key.node()].into()));
-/// let (node, _inbox) = Node::start_as(key.clone(), config).await?;
+/// let admission = Admission::nodes([key.node()]);
+/// let node = Node::builder("docs", admission).identity(key.clone()).start().await?;
 /// assert_eq!(node.id(), key.node());
 /// # Ok(())
 /// # }

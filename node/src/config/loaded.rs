@@ -4,7 +4,7 @@ use rumormill_registry::Registry;
 use tracing::warn;
 
 use super::{
-    Config, Identity, Preset,
+    Config, Identity, Preset, ProgramValues, Settings,
     checks::{Checks, Trials},
     diagnostics::Diagnostics,
     draft::Draft,
@@ -26,13 +26,15 @@ use crate::live_certificates::LiveCertificates;
 /// A checked configuration of a node, and where each value comes from.
 #[derive(Debug)]
 pub struct Loaded {
-    /// The configuration.
+    /// The settings that version 0.2 has; [`to_settings`](Self::to_settings) returns all.
     pub config: Config,
     /// The contents of the files that it names.
     pub files: Files,
     /// The certificates of the hosted broker, read and checked.
     #[cfg(feature = "broker")]
     pub(crate) certificates: Option<LiveCertificates>,
+    /// All settings as they were read. A program may have changed `config` since.
+    read: Settings,
     warnings: Vec<Problem>,
     locations: KeyLocations,
 }
@@ -41,12 +43,33 @@ impl Sources {
     /// Loads and checks the configuration of a node, and reads the files that it names. The
     /// transports of `registry` have to accept its addresses and options. None of them is built.
     ///
+    /// Logs a warning for keys that are newer than version 0.2, since [`Loaded::config`] lacks them.
+    ///
     /// # Errors
     /// [`Error`] with all problems.
     pub fn load(&self, registry: &Registry) -> Result<Loaded, Error> {
+        let loaded = self.load_whole(registry)?;
+        Settings::from(loaded.config.clone()).change_to(&loaded.read).warn_of_newer_keys();
+        Ok(loaded)
+    }
+
+    /// [`load`](Self::load) for a caller that uses the whole result, and so needs no warning.
+    #[doc(hidden)]
+    pub fn load_whole(&self, registry: &Registry) -> Result<Loaded, Error> {
+        self.load_with(&ProgramValues::default(), None, registry)
+    }
+
+    /// Loads the sources, and then the values of a program, which override them.
+    pub(crate) fn load_with(
+        &self,
+        values: &ProgramValues,
+        identity: Option<Identity>,
+        registry: &Registry,
+    ) -> Result<Loaded, Error> {
         let mut diagnostics = Diagnostics::default();
-        let (entries, completeness) = self.entries::<Draft>(&mut diagnostics);
-        Loaded::read(entries, completeness, diagnostics, None, registry)
+        let (mut entries, completeness) = self.entries::<Draft>(&mut diagnostics);
+        entries.extend(values.entries());
+        Loaded::read(entries, completeness, diagnostics, identity, registry)
     }
 }
 
@@ -56,7 +79,7 @@ impl Loaded {
     /// # Errors
     /// [`Error`] with all problems.
     pub fn of(config: Config, registry: &Registry) -> Result<Self, Error> {
-        Self::of_identity(None, config, registry)
+        Self::of_settings(None, config.into(), registry)
     }
 
     /// Checks a configuration like [`of`](Self::of), for a node whose key the program has in memory.
@@ -69,21 +92,21 @@ impl Loaded {
         config: Config,
         registry: &Registry,
     ) -> Result<Self, Error> {
-        Self::of_identity(Some(identity.into()), config, registry)
+        Self::of_settings(Some(identity.into()), config.into(), registry)
     }
 
-    fn of_identity(
+    pub(crate) fn of_settings(
         identity: Option<Identity>,
-        config: Config,
+        settings: Settings,
         registry: &Registry,
     ) -> Result<Self, Error> {
-        let mut default = Draft::new(config.node.preset);
+        let mut default = Draft::new(settings.config.node.preset);
         let entries =
-            entries_of(&mut Draft::of(config.clone()), &mut default, |path| path == PRESET);
+            entries_of(&mut Draft::of(settings.clone()), &mut default, |path| path == PRESET);
         let (completeness, diagnostics) = (Completeness::Whole, Diagnostics::default());
         let read = Self::read(entries, completeness, diagnostics, identity, registry)?;
         // The values that were read back may be rounded.
-        Ok(Self { config, ..read })
+        Ok(Self { config: settings.to_released(), read: settings, ..read })
     }
 
     fn read(
@@ -113,7 +136,8 @@ impl Loaded {
         #[cfg(feature = "broker")]
         let certificates = draft.certificates.clone();
         let identity = draft.identity.clone();
-        let config = draft.finish();
+        let read = draft.finish();
+        let config = read.to_released();
         let files = Files::read(&config, identity, &locations, &invalid_keys, &mut diagnostics);
         #[cfg(feature = "broker")]
         let certificates = FileLoader {
@@ -127,6 +151,7 @@ impl Loaded {
         Ok(Self {
             config,
             files,
+            read,
             #[cfg(feature = "broker")]
             certificates,
             warnings,
@@ -140,11 +165,16 @@ impl Loaded {
         &self.warnings
     }
 
-    /// Returns all settings with their values, in the order of the table.
+    /// Returns all settings, with the present values of [`config`](Self::config).
+    pub fn to_settings(&self) -> Settings {
+        self.read.clone().with_released(self.config.clone())
+    }
+
+    /// Returns all keys with their values, in the order of the table.
     pub fn settings(&self) -> Vec<Setting> {
         let preset = self.config.node.preset;
         let (mut lan, mut presets) = (Draft::new(Preset::default()), Draft::new(preset));
-        settings(&mut Draft::of(self.config.clone()), &self.locations, |key| {
+        settings(&mut Draft::of(self.to_settings()), &self.locations, |key| {
             if key.show(&mut lan) == key.show(&mut presets) {
                 Origin::Default
             } else {
@@ -171,7 +201,7 @@ fn preset(entries: &[Entry]) -> Preset {
 }
 
 impl Preset {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         let name = PRESETS.iter().find(|(_, preset)| *preset == self);
         name.expect("invariant: every preset is in the table").0
     }

@@ -1,29 +1,6 @@
 //! The origins of web pages that may use the admin API.
 
-use std::collections::BTreeMap;
-
-use rumormill_transport_api::Options;
-
 use super::rule::ValueParser;
-
-/// The entry of the options of transports that is no transport, but this list: programs may list all
-/// fields of a configuration's struct, so it cannot get another one. No scheme has an underscore.
-pub(super) const PAGE_ORIGINS: &str = "admin_origins";
-
-/// Returns the list that a configuration keeps beside the options of transports.
-pub(super) fn of(transports: &BTreeMap<Box<str>, Options>) -> Vec<Box<str>> {
-    let listed = transports.get(PAGE_ORIGINS).and_then(|options| options.get(LIST));
-    listed.unwrap_or_default().split_whitespace().map(Into::into).collect()
-}
-
-/// Puts the list there.
-pub(super) fn keep_in(transports: &mut BTreeMap<Box<str>, Options>, origins: &[Box<str>]) {
-    transports.remove(PAGE_ORIGINS);
-    if !origins.is_empty() {
-        let options = [(LIST, &*origins.join(" "))].into_iter().collect();
-        transports.insert(PAGE_ORIGINS.into(), options);
-    }
-}
 
 /// The origin of a web page, as browsers send it: in lower case, without a path.
 pub(super) const fn page_origin() -> ValueParser<Box<str>> {
@@ -47,8 +24,6 @@ pub(super) const fn page_origin() -> ValueParser<Box<str>> {
     }
 }
 
-const LIST: &str = "list";
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -62,15 +37,5 @@ mod tests {
         for wrong in ["", "*", "null", "https://", "https://a/", "https://A", "ftp://a", "a.com"] {
             assert!(!parse(wrong), "{wrong}");
         }
-    }
-
-    #[test]
-    fn the_list_is_kept_beside_the_options_of_transports() {
-        let mut transports = BTreeMap::new();
-        let origins = ["https://a", "https://b"].map(Box::from);
-        keep_in(&mut transports, &origins);
-        assert_eq!(of(&transports), origins);
-        keep_in(&mut transports, &[]);
-        assert!(transports.is_empty() && of(&transports).is_empty());
     }
 }

@@ -81,7 +81,7 @@ fn default(key: &Key<Draft>) -> String {
     }
     let default_of = |preset| {
         let mut draft = Draft::of(Config::preset("", Admission::Open, preset));
-        draft.config.node.preset = Preset::default();
+        draft.node.preset = Preset::default();
         key.field.show(&mut draft)
     };
     let Some(lan) = default_of(Preset::Lan) else { return "none".into() };

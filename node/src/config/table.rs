@@ -59,7 +59,7 @@ impl ConfigKind for Draft {
     ];
 
     fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
-        &mut self.config.transports
+        &mut self.settings.config.transports
     }
 
     fn topics(&mut self) -> &mut Vec<topic_keys::Draft> {

@@ -273,6 +273,7 @@ fn a_reload_is_live_or_needs_a_restart() {
 }
 
 #[test]
+#[expect(deprecated, reason = "the released accessors go on working")]
 fn relaying_is_a_live_setting() {
     let config = |text: &str| {
         let text = format!("node.cluster = \"c\"\nadmission = \"open\"\n{text}");

@@ -12,7 +12,6 @@ use self::access::Principals;
 use super::{
     key::{Key, keys},
     rule::{DurationRange, IntegerRange, NoDefault, OneOf, OrKeyword, SizeRange, ValueParser},
-    topic_retention,
 };
 
 /// A topic while its sources are merged.
@@ -121,10 +120,9 @@ pub(super) fn drafts(
 pub(super) fn retention(drafts: &[Draft]) -> BTreeMap<TopicName, Retention> {
     let kept = drafts.iter().filter(|draft| draft.keep_messages != 0);
     let named = kept.filter_map(|draft| {
-        Some((
-            draft.name.clone()?,
-            topic_retention::retention(draft.keep_messages, draft.keep_time),
-        ))
+        let mut retention = Retention::default();
+        (retention.messages, retention.max_age) = (draft.keep_messages, draft.keep_time);
+        Some((draft.name.clone()?, retention))
     });
     named.collect()
 }

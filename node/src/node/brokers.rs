@@ -25,7 +25,7 @@ impl Node {
     /// # }
     /// ```
     pub fn brokers(&self) -> Vec<(NodeId, Addr)> {
-        let policy = DialPolicy { schemes: None, ..self.0.config().reach.clone() };
+        let policy = DialPolicy { schemes: None, ..self.0.settings().config.reach.clone() };
         let mut brokers = self.0.gossip.brokers().borrow().clone();
         brokers.retain(|(_, addr)| self.may_dial_broker(&policy, addr));
         brokers.extend(self.0.announced.borrow().iter().map(|addr| (self.id(), addr.clone())));

@@ -8,7 +8,7 @@ use tracing::warn;
 #[cfg(feature = "broker")]
 use super::HostedBroker;
 use super::{Node, ReloadError, own_profile::OwnProfile, start::metadata};
-use crate::config::{Change, Config, Difference, Files, Loaded};
+use crate::config::{Config, Difference, Files, Loaded};
 
 impl Node {
     /// Returns the keys that [`reload`](Self::reload) would change.
@@ -16,9 +16,10 @@ impl Node {
     /// # Errors
     /// As for [`reload`](Self::reload), as far as they can be known beforehand.
     pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let Loaded { config, files, .. } = loaded;
+        let settings = loaded.to_settings();
+        let (config, files) = (&settings.config, &loaded.files);
         self.check_key(config, files)?;
-        let change = Change::between(&self.config(), config).into_live()?;
+        let change = self.settings().change_to(&settings).into_live()?;
         #[cfg(feature = "broker")]
         if let Some(broker) = self.broker() {
             crate::running_broker::keep_publish_window(broker, config.broker.config.clone())?;
@@ -45,7 +46,8 @@ impl Node {
     }
 
     async fn try_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let Loaded { config, files, .. } = loaded;
+        let settings = loaded.to_settings();
+        let (config, files) = (&settings.config, &loaded.files);
         let mut current = self.0.profile.lock().await;
         if self.0.is_leaving.load(Relaxed) {
             return Err(ReloadError::Over);
@@ -65,7 +67,7 @@ impl Node {
                 broker,
                 config.broker.config.clone(),
             )?)?;
-            broker.set_retention(config.topic_retention());
+            broker.set_retention(settings.broker.retention.clone());
             if let (Some(current), Some(new)) = (certificates, &loaded.certificates) {
                 current.replace_by(new);
             }
@@ -75,10 +77,10 @@ impl Node {
             profile != current.profile || files.ticket != self.0.endpoint.ticket();
         self.0.endpoint.set_ticket(files.ticket.clone());
         self.0.endpoint.set_admission(files.admission.clone());
-        self.0.gossip.set_relaying(config.relays());
+        self.0.gossip.set_relaying(settings.relay);
         *self.0.token.write() = files.token.clone();
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
-        *self.0.config() = config.clone();
+        *self.0.settings() = settings.clone();
         self.0.join_addrs.send_if_modified(|addrs| {
             let is_changed = *addrs != config.join;
             addrs.clone_from(&config.join);

@@ -31,7 +31,7 @@ use super::{
     own_profile::{Bound, OwnProfile},
     reload_status::ReloadStatus,
 };
-use crate::config::{Config, Loaded};
+use crate::config::{Config, Loaded, Settings};
 
 impl Node {
     /// Starts a node as [`start_with`](Self::start_with) does, but without its admin API.
@@ -39,7 +39,7 @@ impl Node {
         registry: Registry,
         loaded: &Loaded,
     ) -> Result<(Self, Inbox), StartError> {
-        let Loaded { config, files, .. } = loaded;
+        let (Settings { config, .. }, files) = (loaded.to_settings(), &loaded.files);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         config.configure(&registry)?;
         let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
@@ -61,17 +61,15 @@ impl Node {
         registry: Arc<Registry>,
         loaded: &Loaded,
     ) -> Result<(Self, Inbox), StartError> {
-        let Loaded { config, files, .. } = loaded;
+        let settings = loaded.to_settings();
+        let (config, files) = (&settings.config, &loaded.files);
         let addresses = listen(&endpoint, &config.listen).await?;
         #[cfg(feature = "broker")]
         let (broker, broker_addresses) = start_hosted_broker(&registry, loaded).await?;
         #[cfg(not(feature = "broker"))]
         let broker_addresses = Vec::new();
         let bound = Bound { node: &addresses, broker: &broker_addresses };
-        let interfaces = read_interfaces(bound);
-        let metadata = Bytes::copy_from_slice(metadata(config));
-        let own = OwnProfile::new(config, bound, advertise::usable(&interfaces), metadata)?;
-        warn_of_loopback(config, &addresses, &own);
+        let (own, interfaces) = first_profile(config, bound)?;
         let Inboxes { control, gossip, bulk } = inboxes;
         let gossip = Gossip::start(
             endpoint.clone(),
@@ -80,7 +78,7 @@ impl Node {
             own.profile.clone(),
             None,
         )?;
-        gossip.set_relaying(config.relays());
+        gossip.set_relaying(settings.relay);
         let gossip = Arc::new(gossip);
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
         let (ready_sender, is_ready) = watch::channel(false);
@@ -109,7 +107,7 @@ impl Node {
             addresses,
             broker_addresses,
             registry,
-            config: Mutex::new(config.clone()),
+            settings: Mutex::new(settings),
             advertised,
             announced: watch::Sender::new(own.broker_addresses()),
             profile: tokio::sync::Mutex::new(own),
@@ -147,6 +145,18 @@ async fn listen(endpoint: &Endpoint, addrs: &[Addr]) -> Result<Vec<Addr>, StartE
     Ok(bound)
 }
 
+/// Returns what the node advertises at first, and the addresses of this machine that it has considered.
+fn first_profile(
+    config: &Config,
+    bound: Bound<'_>,
+) -> Result<(OwnProfile, Vec<InterfaceAddress>), StartError> {
+    let interfaces = read_interfaces(bound);
+    let metadata = Bytes::copy_from_slice(metadata(config));
+    let own = OwnProfile::new(config, bound, advertise::usable(&interfaces), metadata)?;
+    warn_of_loopback(config, bound.node, &own);
+    Ok((own, interfaces))
+}
+
 /// Returns the addresses of this machine, if the node listens at an unspecified one.
 fn read_interfaces(bound: Bound<'_>) -> Vec<InterfaceAddress> {
     if !bound.has_unspecified() {
@@ -181,13 +191,14 @@ async fn start_hosted_broker(
     registry: &Registry,
     loaded: &Loaded,
 ) -> Result<(Option<HostedBroker>, Vec<Addr>), StartError> {
-    let Loaded { config, files, .. } = loaded;
+    let (settings, files) = (loaded.to_settings(), &loaded.files);
+    let config = &settings.config;
     if config.broker.listen.is_empty() {
         return Ok((None, Vec::new()));
     }
     let registry = crate::broker_transports::of_hosted_broker(registry, loaded)?;
     let broker = Broker::start(registry, Some(files.key.clone()), config.broker.config.clone())?;
-    broker.set_retention(config.topic_retention());
+    broker.set_retention(settings.broker.retention.clone());
     let addresses = crate::running_broker::listen(&broker, &config.broker.listen).await?;
     Ok((Some(HostedBroker { broker, certificates: loaded.certificates.clone() }), addresses))
 }

@@ -35,6 +35,7 @@ fn header<'a>(response: &'a str, name: &str) -> Option<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(deprecated, reason = "the released accessors go on working")]
 async fn the_admin_port_serves_the_page_to_browsers_but_no_data_without_the_token() {
     let configure = |config: &mut _, directory: &_| {
         by_tcp(config, directory);

@@ -19,7 +19,7 @@ impl Checks<'_, Draft> {
             Some(self.draft.config.broker.limits.memory),
         );
         self.check_topics();
-        let has_origins = !self.draft.origins.is_empty();
+        let has_origins = !self.draft.settings.admin_origins.is_empty();
         self.check_admin(&self.draft.config.admin.clone(), has_origins);
         self.check_transports();
         if self.draft.topics.is_empty() && !self.invalid_keys.contains("topics") {

@@ -3,7 +3,7 @@
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 
-use super::{Config, Draft};
+use super::{Config, Draft, Settings};
 use crate::{
     config::{
         Change,
@@ -24,12 +24,14 @@ use crate::{
 /// A checked configuration of a broker, and where each value comes from.
 #[derive(Debug)]
 pub struct Loaded {
-    /// The configuration.
+    /// The settings that version 0.2 has; [`to_settings`](Self::to_settings) returns all.
     pub config: Config,
     /// The contents of the files that it names.
     pub files: Files,
     /// The certificates, read and checked.
     pub(crate) certificates: Option<LiveCertificates>,
+    /// All settings as they were read. A program may have changed `config` since.
+    read: Settings,
     warnings: Vec<Problem>,
     locations: KeyLocations,
 }
@@ -49,6 +51,15 @@ impl Sources {
     /// # Errors
     /// [`Error`] with all problems.
     pub fn load_broker(&self, registry: &Registry) -> Result<Loaded, Error> {
+        let loaded = self.load_whole_broker(registry)?;
+        Settings::from(loaded.config.clone()).change_to(&loaded.read).warn_of_newer_keys();
+        Ok(loaded)
+    }
+
+    /// [`load_broker`](Self::load_broker) for a caller that uses the whole result, and so needs no
+    /// warning.
+    #[doc(hidden)]
+    pub fn load_whole_broker(&self, registry: &Registry) -> Result<Loaded, Error> {
         let mut diagnostics = Diagnostics::default();
         let (entries, completeness) = self.entries::<Draft>(&mut diagnostics);
         Loaded::read(entries, completeness, diagnostics, registry)
@@ -77,17 +88,32 @@ impl Change {
     }
 }
 
+impl Settings {
+    /// Returns what differs in `new`.
+    pub fn change_to(&self, new: &Self) -> Change {
+        Change::of(Draft::of(self.clone()), Draft::of(new.clone()))
+    }
+
+    /// Checks these settings, and reads the files that they name.
+    ///
+    /// # Errors
+    /// [`Error`] with all problems.
+    pub fn load(self, registry: &Registry) -> Result<Loaded, Error> {
+        let (mut draft, mut default) = (Draft::of(self.clone()), Draft::default());
+        let entries = entries_of(&mut draft, &mut default, |_| false);
+        let read = Loaded::read(entries, Completeness::Whole, Diagnostics::default(), registry)?;
+        // The values that were read back may be rounded.
+        Ok(Loaded { config: self.to_released(), read: self, ..read })
+    }
+}
+
 impl Loaded {
     /// Checks a configuration that a program has made, and reads the files that it names.
     ///
     /// # Errors
     /// [`Error`] with all problems.
     pub fn of(config: Config, registry: &Registry) -> Result<Self, Error> {
-        let (mut draft, mut default) = (Draft::of(config.clone()), Draft::default());
-        let entries = entries_of(&mut draft, &mut default, |_| false);
-        let read = Self::read(entries, Completeness::Whole, Diagnostics::default(), registry)?;
-        // The values that were read back may be rounded.
-        Ok(Self { config, ..read })
+        Settings::from(config).load(registry)
     }
 
     fn read(
@@ -114,7 +140,8 @@ impl Loaded {
         checks.run_of_broker();
         let Checks { draft, locations, invalid_keys, mut diagnostics, .. } = checks;
         let certificates = draft.certificates.clone();
-        let config = draft.finish();
+        let read = draft.finish();
+        let config = read.to_released();
         let mut loader = files::FileLoader {
             locations: &locations,
             invalid_keys: &invalid_keys,
@@ -126,7 +153,7 @@ impl Loaded {
         let node = key.clone().unwrap_or_else(SecretKey::generate);
         let certificates = loader.certificates(OF_BROKER, &certificates, &node);
         let warnings = diagnostics.finish()?.into_warnings();
-        Ok(Self { config, files: Files { key, token }, certificates, warnings, locations })
+        Ok(Self { config, files: Files { key, token }, certificates, read, warnings, locations })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
@@ -135,8 +162,13 @@ impl Loaded {
         &self.warnings
     }
 
-    /// Returns all settings with their values, in the order of the table.
+    /// Returns all settings, with the present values of [`config`](Self::config).
+    pub fn to_settings(&self) -> Settings {
+        self.read.clone().with_released(self.config.clone())
+    }
+
+    /// Returns all keys with their values, in the order of the table.
     pub fn settings(&self) -> Vec<Setting> {
-        merge::settings(&mut Draft::of(self.config.clone()), &self.locations, |_| Origin::Default)
+        merge::settings(&mut Draft::of(self.to_settings()), &self.locations, |_| Origin::Default)
     }
 }

@@ -20,7 +20,7 @@ impl Checks<'_, Draft> {
 
     fn listeners(&self) -> Vec<ListenAddr> {
         #[cfg(feature = "broker")]
-        let of_broker = &*self.draft.config.broker.listen;
+        let of_broker = &*self.draft.broker.listen;
         #[cfg(not(feature = "broker"))]
         let of_broker = &[];
         let listeners = ListenAddr::list("listen", &self.draft.listen);

@@ -54,7 +54,7 @@ pub(in crate::config) const GOSSIP: &[Key<Draft>] = keys! {
         "The record of an unknown member is refused if it is older than this, or as far in the future.";
     "gossip.resign_interval", Restart duration(S, YEAR), |c| c.gossip.resign_interval,
         "How often the node signs its record again; less than gossip.record_age_max.";
-    "gossip.relay", Live Boolean, |c| c.is_relaying,
+    "gossip.relay", Live Boolean, |c| c.settings.relay,
         "Whether the node relays conns between members that cannot dial each other.";
     "gossip.leave_asked", Restart integer(1, 1024), |c| c.gossip.leave_asked,
         "How many members a leaving node asks to confirm.";

@@ -14,7 +14,7 @@ use crate::config::{
 
 pub(in crate::config) const LISTEN: &[Key<Draft>] = keys! {
     Draft:
-    "broker.listen", Restart list(address()), |c| c.config.broker.listen,
+    "broker.listen", Restart list(address()), |c| c.broker.listen,
         "The addresses at which the node hosts a broker, whose topics are tables [[topics]]. Empty: it hosts none.";
 };
 
@@ -22,7 +22,7 @@ pub(in crate::config) const CERTIFICATES: &[Key<Draft>] =
     certificates!(Draft, "broker", |c| c.certificates);
 
 pub(in crate::config) const LIMITS: &[Key<Draft>] =
-    server_limits!(Draft, "broker", |c| c.config.broker.config.limits, c.publish_window);
+    server_limits!(Draft, "broker", |c| c.broker.config.limits, c.publish_window);
 
 pub(in crate::config) const PERFORMANCE: &[Key<Draft>] =
-    performance!(Draft, "broker", |c| c.config.broker.config.limits);
+    performance!(Draft, "broker", |c| c.broker.config.limits);

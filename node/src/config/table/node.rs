@@ -56,7 +56,7 @@ pub(in crate::config) const ADMIN: &[Key<Draft>] = keys! {
         "The address and port at which the admin API listens over TCP, for clients with the token.";
     "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.admin.token,
         "The file of that token: 16 to 256 letters, digits and signs. Only the user of the process may read it.";
-    "admin.origins", Live list(page_origin()), |c| c.origins,
+    "admin.origins", Live list(page_origin()), |c| c.settings.admin_origins,
         "Web pages of other origins that may use the admin API over TCP, with the token. Empty: only the page that it serves itself.";
 };
 

@@ -1,0 +1,66 @@
+//! Which nodes may be members of a cluster.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use rumormill_transport_api::NodeId;
+
+use crate::config::{self, ProgramValues};
+
+/// Which nodes may be members of a cluster. There is no default, and later versions add variants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Admission {
+    /// All nodes that know the name of the cluster. For tests, and networks that no attacker reaches.
+    Open,
+    /// These nodes and no others.
+    Nodes(BTreeSet<NodeId>),
+    /// Nodes that have a ticket.
+    Tickets {
+        /// The nodes whose keys sign tickets.
+        issuers: BTreeSet<NodeId>,
+        /// Files with signed lists of revoked tickets.
+        revocations: Vec<PathBuf>,
+    },
+}
+
+impl Admission {
+    /// Admits these nodes and no others.
+    pub fn nodes(nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        Self::Nodes(nodes.into_iter().collect())
+    }
+
+    /// Admits nodes with a ticket that one of these issuers has signed.
+    pub fn tickets(issuers: impl IntoIterator<Item = NodeId>) -> Self {
+        Self::Tickets { issuers: issuers.into_iter().collect(), revocations: Vec::new() }
+    }
+
+    /// Sets the keys that express this.
+    pub(crate) fn write(&self, into: &mut ProgramValues) {
+        match self {
+            Self::Open => into.set_text("admission", "open"),
+            Self::Nodes(nodes) => {
+                into.extend("admission.nodes", nodes.iter().map(NodeId::to_string))
+            }
+            Self::Tickets { issuers, revocations } => {
+                into.extend("admission.issuers", issuers.iter().map(NodeId::to_string));
+                // An empty list would override the lists that a file names.
+                if !revocations.is_empty() {
+                    let paths = revocations.iter().map(|path| path.display().to_string());
+                    into.extend("admission.revocations", paths);
+                }
+            }
+        }
+    }
+}
+
+impl From<config::Admission> for Admission {
+    fn from(admission: config::Admission) -> Self {
+        match admission {
+            config::Admission::Open => Self::Open,
+            config::Admission::Nodes(nodes) => Self::Nodes(nodes),
+            config::Admission::Tickets { issuers, revocations } => {
+                Self::Tickets { issuers, revocations }
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! All settings of a node, in types that can grow.
+//!
+//! The builder, the file, the environment and the flags fill [`Settings`], and the node reads nothing
+//! else. To add a key:
+//!
+//! 1. Add a field with its default to [`Settings`]; to [`BrokerSettings`] if it concerns hosted and
+//!    standalone brokers; or to `broker::Settings` if it concerns only the latter.
+//! 2. Add a row in `table/` that names it as `c.settings.field`. Reading, printing, the reference and
+//!    the differences of a reload follow from the row.
+//! 3. Apply it where the node or broker starts and, if the key is live, where it reloads.
+
+#[cfg(feature = "broker")]
+use std::collections::BTreeMap;
+
+#[cfg(feature = "broker")]
+use rumormill_broker::{Retention, TopicName};
+#[cfg(feature = "broker")]
+use rumormill_identity::PkiFiles;
+
+use super::Config;
+
+/// All settings of a node. Later versions add fields.
+///
+/// A [`Config`] converts into this with `into`.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The settings that version 0.1 has.
+    pub config: Config,
+    /// Whether the node relays connections between members that cannot dial each other; the default
+    /// is true.
+    pub relay: bool,
+    /// The origins of web pages that may use the admin API over TCP, with its token, as in
+    /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
+    pub admin_origins: Vec<Box<str>>,
+    /// Further settings of the hosted broker.
+    #[cfg(feature = "broker")]
+    pub broker: BrokerSettings,
+}
+
+/// The settings of a hosted or standalone broker that are newer than version 0.1.
+#[cfg(feature = "broker")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerSettings {
+    /// The files of the certificates by which the broker and its clients prove names over transports
+    /// that encrypt. The default is none: they prove node ids.
+    pub certificates: Option<PkiFiles>,
+    /// Which messages topics keep for later subscribers; by default none.
+    pub retention: BTreeMap<TopicName, Retention>,
+}
+
+impl Settings {
+    /// Returns `config` with the defaults of all newer settings.
+    pub(super) fn new(config: Config) -> Self {
+        Self {
+            config,
+            relay: true,
+            admin_origins: Vec::new(),
+            #[cfg(feature = "broker")]
+            broker: BrokerSettings::default(),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The builder of nodes, as a first program uses it.
+#![cfg(all(feature = "node", feature = "tcp", feature = "udp"))]
+
+use std::{fs, time::Duration};
+
+use rumormill::{
+    Admission, Node, NodeBuilder, Preset, Registry, StartError, config, endpoint::Class,
+    identity::SecretKey,
+};
+use tokio::time::timeout;
+
+#[tokio::test]
+async fn two_nodes_meet_and_exchange_a_request() {
+    let first = local().name(" first ").listen("tcp://127.0.0.1:0").listen("udp://127.0.0.1:0");
+    let (first, mut inbox) = first.start_with_inbox().await.unwrap();
+    assert_eq!((first.addresses().len(), &*first.name()), (2, " first "));
+    // A builder can move to another task.
+    let second = tokio::spawn(local().join(&first.addresses()[0]).start()).await.unwrap().unwrap();
+    timeout(TIMEOUT, second.ready()).await.unwrap();
+    let serve = async {
+        let request = inbox.recv().await.unwrap();
+        assert!(request.question.is_some());
+        first.reply(&request, "pong").unwrap();
+    };
+    let (reply, ()) = tokio::join!(second.request(first.id(), "ping", TIMEOUT), serve);
+    assert_eq!(reply.unwrap(), "pong");
+}
+
+#[tokio::test]
+async fn all_problems_are_reported_at_the_start() {
+    let builder = Node::builder("", Admission::Open)
+        .listen("127.0.0.1:0")
+        .join("tpc://127.0.0.1:1")
+        .set("gossip.probe_intervall", "1s")
+        .set("endpoint.max_conns", "many");
+    let Err(StartError::Config(error)) = builder.start().await else { panic!("it has started") };
+    let keys: Vec<_> = error.problems.iter().map(|problem| &*problem.key).collect();
+    let expected =
+        ["node.cluster", "listen", "join", "gossip.probe_intervall", "endpoint.max_conns"];
+    assert_eq!(keys, expected, "{error}");
+    assert!(error.to_string().contains("did you mean gossip.probe_interval?"), "{error}");
+}
+
+#[tokio::test]
+async fn messages_to_a_node_without_an_inbox_are_counted_and_block_no_sender() {
+    const COUNT: u64 = 1_000;
+    let small = || local().set("endpoint.inbox.messages", 4).set("endpoint.outbox.messages", 4);
+    let deaf = small().listen("tcp://127.0.0.1:0").start().await.unwrap();
+    let node = small().join_all(deaf.addresses()).start().await.unwrap();
+    timeout(TIMEOUT, node.ready()).await.unwrap();
+    let sender = node.sender(deaf.id()).unwrap();
+    for _ in 0..COUNT {
+        timeout(TIMEOUT, sender.send("unread")).await.expect("the sender is blocked").unwrap();
+    }
+    let all_are_counted = async {
+        while deaf.metrics().endpoint.class(Class::Bulk).overflowed != COUNT {
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(TIMEOUT, all_are_counted).await.unwrap();
+}
+
+#[test]
+fn steps_override_the_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("node.toml");
+    let text = "\u{feff}admission = 'open'\r\nlisten = ['udp://127.0.0.1:1']\r\njoin = ['tcp://127.0.0.1:2']\r\n\
+                [node]\r\ncluster = 'of file'\r\nname = 'of file'\r\n[gossip]\r\nrelay = false\r\n";
+    fs::write(&file, text).unwrap();
+    let builder = local().listen("tcp://127.0.0.1:3").set("node.name", "a").name("b").file(&file);
+    let settings = builder.load().unwrap().to_settings();
+    let config = &settings.config;
+    assert_eq!((&*config.node.cluster, &*config.node.name, settings.relay), ("test", "b", false));
+    assert_eq!(config.listen, ["tcp://127.0.0.1:3".parse().unwrap()]);
+    assert_eq!(config.join, ["tcp://127.0.0.1:2".parse().unwrap()]);
+    assert!(config.transports.is_empty(), "{config:?}");
+    let loaded = NodeBuilder::from_file(&file).load().unwrap();
+    assert_eq!(&*loaded.config.node.cluster, "of file");
+}
+
+#[test]
+fn open_admission_does_not_override_the_list_of_a_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, key) = (folder.path().join("node.toml"), SecretKey::generate());
+    fs::write(&file, format!("admission.nodes = ['{}']", key.node())).unwrap();
+    let error = local().identity(key).file(file).load().unwrap_err().to_string();
+    assert!(error.contains("admission.nodes is set, too"), "{error}");
+}
+
+#[tokio::test]
+async fn a_key_comes_from_memory_or_from_a_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, key) = (folder.path().join("node.key"), SecretKey::generate());
+    key.save(&file).unwrap();
+    let released = config::Admission::Nodes([key.node()].into());
+    let builder = || Node::builder("test", released.clone());
+    assert_eq!(builder().identity(key.clone()).start().await.unwrap().id(), key.node());
+    assert_eq!(builder().identity_file(file).start().await.unwrap().id(), key.node());
+    let empty = Node::builder("test", Admission::nodes([])).identity(key).start().await;
+    assert!(empty.unwrap_err().to_string().contains("no node may join"));
+}
+
+#[tokio::test]
+async fn only_the_transports_of_the_registry_are_used() {
+    let builder = local().registry(Registry::of([]).unwrap()).listen("tcp://127.0.0.1:0");
+    let error = builder.start().await.unwrap_err().to_string();
+    assert!(error.contains("no transport 'tcp'"), "{error}");
+}
+
+#[tokio::test]
+async fn typed_settings_are_checked_applied_and_reloaded() {
+    let invalid = local().settings(|settings| settings.config.endpoint.max_conns = 0);
+    assert!(invalid.load().unwrap_err().to_string().contains("endpoint.max_conns"));
+    let builder = local().settings(|settings| {
+        settings.relay = false;
+        settings.config.transports.clear();
+    });
+    let node = builder.start().await.unwrap();
+    assert!(!node.settings().relay);
+    let changed = node.reload(&local().load().unwrap()).await.unwrap();
+    assert_eq!(changed.iter().map(|it| &*it.key).collect::<Vec<_>>(), ["gossip.relay"]);
+    assert!(node.settings().relay);
+}
+
+fn local() -> NodeBuilder {
+    Node::builder("test", Admission::Open).preset(Preset::Local)
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);
