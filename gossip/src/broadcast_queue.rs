@@ -11,7 +11,7 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use rumormill_transport_api::NodeId;
 
-use crate::rumor::RumorId;
+use crate::signed::rumor::RumorId;
 
 /// Updates that are being gossiped.
 #[derive(Debug)]

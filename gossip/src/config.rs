@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::rumor::MAX_RUMOR;
+use crate::signed::rumor::MAX_RUMOR;
 
 /// The configuration of membership and rumors. All nodes of a cluster should have the same values.
 ///
@@ -102,6 +102,26 @@ pub struct Dissemination {
     pub repair_interval: Option<Duration>,
     /// How long a node waits for a requested rumor before it asks another one.
     pub pull_timeout: Duration,
+}
+
+impl Dissemination {
+    /// The longest rumor that is pushed whole, in bytes: the field [`small`](Self::small).
+    #[must_use]
+    pub fn max_pushed_len(&self) -> usize {
+        self.small
+    }
+
+    /// The longest rumor of this node, in bytes: the field [`longest`](Self::longest).
+    #[must_use]
+    pub fn max_len(&self) -> usize {
+        self.longest
+    }
+
+    /// How long a rumor is kept for other members: the field [`kept`](Self::kept).
+    #[must_use]
+    pub fn retention(&self) -> Duration {
+        self.kept
+    }
 }
 
 impl Default for Dissemination {

@@ -1,6 +1,8 @@
 //! What was refused or dropped, by reason.
 
-use crate::member_table::RecordRejection;
+pub(crate) mod relay;
+
+use crate::members::table::RecordRejection;
 
 /// Counters since the start. Everything that is refused or dropped is counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use rumormill_transport_api::NodeId;
 
-use crate::{MemberStatus, RecordState, RumorEvent, RumorReceiver, TestSigner};
+use crate::{Member, MemberStatus, RecordState, RumorEvent, RumorReceiver, TestSigner};
 
 /// [`RumorEvent`].
 #[deprecated(note = "renamed to `RumorEvent`")]
@@ -38,6 +38,14 @@ pub const MAX_PLACES: usize = crate::MAX_ADDRESSES_BYTES;
 /// [`MAX_RUMORS_MESSAGE`](crate::MAX_RUMORS_MESSAGE).
 #[deprecated(note = "renamed to `MAX_RUMORS_MESSAGE`")]
 pub const MAX_RUMORS: usize = crate::MAX_RUMORS_MESSAGE;
+
+impl Member {
+    /// [`status`](Self::status).
+    #[deprecated(note = "renamed to `status`")]
+    pub fn standing(&self) -> MemberStatus {
+        self.status()
+    }
+}
 
 impl MemberStatus {
     /// [`is_live`](Self::is_live).

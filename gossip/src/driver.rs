@@ -44,7 +44,9 @@ use crate::{
 };
 
 #[cfg(feature = "stream")]
-pub use event_stream::{EventStream, MissedEvents};
+pub use event_stream::EventStream;
+#[cfg(feature = "stream")]
+pub use event_stream::MissedEvents;
 #[doc(hidden)]
 pub use relay::recode_relay_message;
 pub use rumor_channel::{RumorEvent, RumorReceiver};
@@ -78,12 +80,20 @@ pub struct MemberInfo {
     pub name: Box<str>,
     /// The addresses that it advertises. Those that this version cannot parse are left out.
     pub addresses: Vec<Addr>,
-    /// Its status.
+    /// Its [`status`](Self::status).
     pub standing: MemberStatus,
     /// Its metadata; `None` until they are known here.
     pub metadata: Option<Bytes>,
     /// The version of its record.
     pub version: Version,
+}
+
+impl MemberInfo {
+    /// Its status: whether it is alive, suspected, failed or has left.
+    #[must_use]
+    pub fn status(&self) -> MemberStatus {
+        self.standing
+    }
 }
 
 /// The process that continues with this node's key, after this one has ended for it.

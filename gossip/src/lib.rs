@@ -83,58 +83,48 @@ mod swim;
 mod config;
 mod counters;
 mod output;
-mod relay_counters;
 mod time;
 
-mod awareness;
 mod broadcast_queue;
-mod key_conflict;
-mod leave;
-mod page_limit;
-mod probe;
+mod detector;
+mod members;
 mod push_pull;
-mod suspicion;
-
 mod rumors;
 
-mod member;
-mod member_table;
-mod metadata;
-mod names;
-mod tombstones;
-
-mod accusation;
-mod address;
-mod cursor;
-mod forget;
+mod encoding;
 mod message;
-mod record;
-mod rumor;
-mod signer;
+mod signed;
 
 mod deprecated;
 
-pub use address::{MAX_ADDRESS, pack, pack_broker, unpack, unpack_broker};
 pub use config::{Config, Dissemination, Lifeguard};
-pub use counters::Counters;
-pub use cursor::Malformed;
+pub use counters::{Counters, relay::RelayCounters};
 pub use deprecated::*;
+#[cfg(feature = "stream")]
+pub use driver::EventStream;
+#[cfg(feature = "stream")]
+pub use driver::MissedEvents;
 #[doc(hidden)]
 pub use driver::recode_relay_message;
-#[cfg(feature = "stream")]
-pub use driver::{EventStream, MissedEvents};
 pub use driver::{Gossip, JoinError, KeyConflict, MemberInfo, RumorEvent, RumorReceiver};
-pub use forget::ForgetError;
-pub use leave::LeaveReport;
-pub use member::{Member, MemberStatus};
+pub use encoding::{
+    address::{MAX_ADDRESS, pack, pack_broker, unpack, unpack_broker},
+    malformed::Malformed,
+};
+pub use members::{
+    forget::ForgetError,
+    leave::LeaveReport,
+    member::{Member, MemberStatus},
+};
 pub use message::{MAX_MESSAGE, MAX_RUMORS_MESSAGE};
 pub use output::{Event, Input, Output, Via};
-pub use record::{
-    MAX_ADDRESSES, MAX_ADDRESSES_BYTES, MAX_METADATA, MAX_NAME, MAX_RECORD, MAX_TICKET, Profile,
-    ProfileError, Record, RecordState, Version,
+pub use signed::{
+    record::{
+        MAX_ADDRESSES, MAX_ADDRESSES_BYTES, MAX_METADATA, MAX_NAME, MAX_RECORD, MAX_TICKET,
+        Profile, ProfileError, Record, RecordState, Version,
+    },
+    rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
+    signer::{Grant, Signer, TestSigner},
 };
-pub use relay_counters::RelayCounters;
-pub use rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId};
-pub use signer::{Grant, Signer, TestSigner};
 pub use swim::{Start, Swim};
 pub use time::Time;

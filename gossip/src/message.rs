@@ -7,14 +7,19 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    accusation::{Accusation, RawAccusation},
-    cursor::{Malformed, array, slice},
-    forget::{FORGOTTEN_UPDATE, Forgotten},
+    encoding::malformed::Malformed,
+    members::forget::{FORGOTTEN_UPDATE, Forgotten},
     output::Via,
-    record::{MAX_METADATA, MAX_RECORD, Record, Version},
-    rumor::{ANNOUNCEMENT_UPDATE, Announcement, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, RawRumor},
     rumors::wire::{DigestEntry, WantedNumbers, Watermark, put_all, read_all},
+    signed::{
+        accusation::{Accusation, RawAccusation},
+        record::{MAX_METADATA, MAX_RECORD, Record, Version},
+        rumor::{
+            ANNOUNCEMENT_UPDATE, Announcement, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, RawRumor,
+        },
+    },
 };
+use rumormill_transport_api::cursor::{array, slice};
 
 /// A received message. Its updates are not verified yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,7 +207,7 @@ pub(crate) fn encode_record(record: &Record) -> Bytes {
 }
 
 pub(crate) fn encode_accusation(accusation: &Accusation) -> Bytes {
-    let mut buf = BytesMut::with_capacity(1 + crate::accusation::ACCUSATION_LEN);
+    let mut buf = BytesMut::with_capacity(1 + crate::signed::accusation::ACCUSATION_LEN);
     buf.put_u8(ACCUSATION_UPDATE);
     accusation.put(&mut buf);
     buf.freeze()
@@ -277,7 +282,7 @@ fn read_fingerprints(rest: &mut &[u8]) -> Result<Vec<u64>, Malformed> {
 fn read_metadata(rest: &mut &[u8]) -> Result<Bytes, Malformed> {
     let len = usize::from(rest.try_get_u16()?);
     if len <= MAX_METADATA {
-        slice(rest, len).map(Bytes::copy_from_slice)
+        Ok(Bytes::copy_from_slice(slice(rest, len)?))
     } else {
         Err(Malformed::Long)
     }
@@ -306,11 +311,13 @@ impl Update {
 mod tests {
     use super::*;
     use crate::{
-        accusation::AccusationKind,
-        cursor::tests::for_each_corruption,
-        record::tests::record,
-        rumor::tests::rumor,
-        signer::{ClusterSigner, TestSigner},
+        encoding::malformed::tests::for_each_corruption,
+        signed::{
+            accusation::AccusationKind,
+            record::tests::record,
+            rumor::tests::rumor,
+            signer::{ClusterSigner, TestSigner},
+        },
     };
 
     fn updates() -> Vec<Bytes> {

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    leave::LeaveReport,
-    record::{Profile, Version},
-    rumor::{Gap, Rumor},
+    members::leave::LeaveReport,
+    signed::{
+        record::{Profile, Version},
+        rumor::{Gap, Rumor},
+    },
 };
 
 /// An input of the state machine.

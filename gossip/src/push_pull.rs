@@ -4,19 +4,23 @@
 //! and with the fingerprints that it does not know; the first then sends those members. Neither
 //! keeps state between these steps, and equal tables cost eight bytes a member.
 
+pub(crate) mod page_limit;
+
 use std::collections::BTreeSet;
 
 use bytes::{BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    member::{Member, MemberStatus, fingerprint},
-    member_table::MemberTable,
+    members::{
+        member::{Member, MemberStatus, fingerprint},
+        table::MemberTable,
+    },
     message::{
         Body, MAX_FINGERPRINTS, MAX_PAGE, StateRequest, encode_accusation, encode_body,
         encode_record,
     },
-    record::{Record, RecordState},
+    signed::record::{Record, RecordState},
 };
 
 /// All members that a node knows, including itself.
@@ -153,8 +157,13 @@ mod tests {
     use crate::{
         config::Config,
         message::{Message, Update},
-        record::{Profile, tests::header, tests::record},
-        signer::{ClusterSigner, Grant, TestSigner},
+        signed::{
+            record::{
+                Profile,
+                tests::{header, record},
+            },
+            signer::{ClusterSigner, Grant, TestSigner},
+        },
         time::Time,
     };
 

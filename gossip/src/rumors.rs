@@ -35,17 +35,19 @@ use bytes::Bytes;
 use rumormill_transport_api::{NodeId, Rate, RateUsage};
 
 use crate::{
-    accusation::short_id,
     broadcast_queue::BroadcastQueue,
     config::Dissemination,
     counters::Counters,
-    rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
     rumors::{
         delivery_window::{DeliveryWindow, NumberRange},
         pulls::Pulls,
         quota::{Quota, QuotaUsage},
         store::Store,
         watermarks::Watermarks,
+    },
+    signed::{
+        accusation::short_id,
+        rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
     },
     time::Time,
 };

@@ -20,23 +20,22 @@ use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    awareness::Awareness,
     broadcast_queue::{BroadcastQueue, UpdateKey},
     config::Config,
     counters::Counters,
-    forget::Forgotten,
-    key_conflict::Process,
-    leave::Leave,
-    member::Member,
-    member_table::MemberTable,
+    detector::{awareness::Awareness, probe::Prober},
+    members::{
+        forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
+        metadata::MetadataStore, table::MemberTable,
+    },
     message::encode_record,
-    metadata::MetadataStore,
     output::{Event, Input, Output, Via},
-    page_limit::PageLimit,
-    probe::Prober,
-    record::{Profile, ProfileError, Record, RecordHeader, RecordState, Version},
+    push_pull::page_limit::PageLimit,
     rumors::RumorState,
-    signer::{ClusterSigner, Signer},
+    signed::{
+        record::{Profile, ProfileError, Record, RecordHeader, RecordState, Version},
+        signer::{ClusterSigner, Signer},
+    },
     time::Time,
 };
 

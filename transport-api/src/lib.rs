@@ -200,6 +200,9 @@ mod serve;
 mod serde_text;
 mod submit;
 
+#[doc(hidden)]
+pub mod cursor;
+
 mod deprecated;
 
 /// What the macros of this crate use.

@@ -1,6 +1,7 @@
 //! Readers for the parts of a frame. Each removes what it reads from the front of `rest`.
 
 use bytes::{Buf, Bytes, TryGetError};
+pub(super) use rumormill_transport_api::cursor::{array, take};
 
 /// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,17 +29,6 @@ impl From<TryGetError> for Malformed {
     fn from(_: TryGetError) -> Self {
         Self::Short
     }
-}
-
-/// Reads `len` bytes without a copy.
-pub(super) fn take(rest: &mut Bytes, len: usize) -> Result<Bytes, Malformed> {
-    if len <= rest.len() { Ok(rest.split_to(len)) } else { Err(Malformed::Short) }
-}
-
-pub(super) fn array<const N: usize>(rest: &mut Bytes) -> Result<[u8; N], Malformed> {
-    let mut array = [0; N];
-    rest.try_copy_to_slice(&mut array)?;
-    Ok(array)
 }
 
 /// Reads a name: one byte of length and that many bytes of UTF-8. It is borrowed from `whole`, of

@@ -28,7 +28,7 @@ fn the_order_of_records_makes_no_difference() {
         }
         let member = observer.member(SUBJECT).expect("it is a member");
         assert_eq!(
-            (Some(member.record()), member.standing()),
+            (Some(member.record()), member.status()),
             (newest.as_ref(), MemberStatus::Alive)
         );
     });

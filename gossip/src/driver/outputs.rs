@@ -80,7 +80,7 @@ impl Driver {
     }
 
     fn publish_brokers(&self) {
-        let live = self.swim.members().filter(|member| member.standing().is_live());
+        let live = self.swim.members().filter(|member| member.status().is_live());
         let brokers = live.map(Member::record).flat_map(|record| {
             record.addresses.iter().filter_map(|it| Some((record.node, unpack_broker(it).ok()?)))
         });
@@ -96,7 +96,7 @@ impl Driver {
             node: record.node,
             name: record.name.clone(),
             addresses: unpack_all(&record.addresses),
-            standing: member.standing(),
+            standing: member.status(),
             metadata: self.swim.metadata(record.node),
             version: record.version,
         }

@@ -76,7 +76,7 @@ impl Driver {
             return;
         }
         for peer in self.endpoint.peers() {
-            let status = self.swim.member(peer.node).map(Member::standing);
+            let status = self.swim.member(peer.node).map(Member::status);
             let failures = self.failures(&peer);
             let is_lost = failures.is_some();
             if let Some(change) = self.reachability.update(peer.node, status, is_lost, now)

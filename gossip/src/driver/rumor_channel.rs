@@ -203,7 +203,7 @@ mod tests {
     use std::pin::pin;
 
     use super::*;
-    use crate::rumor::tests::rumor;
+    use crate::signed::rumor::tests::rumor;
 
     impl RumorChannel {
         /// The number of queued events, and their bytes.

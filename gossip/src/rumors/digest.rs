@@ -7,13 +7,12 @@ use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    accusation::short_id,
-    rumor::RumorId,
     rumors::{
         LocalOrigin, RemoteOrigin, RumorState,
         delivery_window::DeliveryWindow,
         wire::{DigestEntry, Watermark},
     },
+    signed::{accusation::short_id, rumor::RumorId},
     time::Time,
 };
 

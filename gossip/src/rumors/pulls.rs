@@ -10,7 +10,7 @@ use std::{
 
 use rumormill_transport_api::NodeId;
 
-use crate::{rumor::RumorId, time::Time};
+use crate::{signed::rumor::RumorId, time::Time};
 
 /// The rumors that were requested and have not arrived.
 #[derive(Debug)]

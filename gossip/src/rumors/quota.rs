@@ -6,7 +6,7 @@ use rumormill_transport_api::{Rate, RateUsage};
 
 use crate::{
     config::Dissemination,
-    rumor::{MAX_RUMOR, RUMOR_OVERHEAD},
+    signed::rumor::{MAX_RUMOR, RUMOR_OVERHEAD},
     time::Time,
 };
 

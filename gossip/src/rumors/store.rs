@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    rumor::{Rumor, RumorId},
+    signed::rumor::{Rumor, RumorId},
     time::Time,
 };
 
@@ -76,7 +76,7 @@ fn cost(rumor: &Rumor) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rumor::tests::rumor;
+    use crate::signed::rumor::tests::rumor;
 
     fn at(seconds: u64) -> Time {
         Time(Duration::from_secs(seconds))

@@ -6,8 +6,8 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use super::*;
 use crate::{
-    rumor::tests::rumor,
     rumors::wire::{DigestEntry, Watermark},
+    signed::rumor::tests::rumor,
 };
 
 struct TestState {

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{accusation::ShortId, rumors::wire::Watermark, time::Time};
+use crate::{rumors::wire::Watermark, signed::accusation::ShortId, time::Time};
 
 /// How far each origin had come when this node joined.
 #[derive(Debug)]

@@ -3,10 +3,10 @@
 use bytes::{Buf, BufMut, BytesMut};
 
 use crate::{
-    accusation::ShortId,
-    cursor::{Malformed, array, slice},
-    rumor::RumorId,
+    encoding::malformed::Malformed,
+    signed::{accusation::ShortId, rumor::RumorId},
 };
+use rumormill_transport_api::cursor::{array, slice};
 
 /// Which rumors of an origin a node has received in one epoch. It is not signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +132,7 @@ impl WantedNumbers {
 
     fn one(id: RumorId) -> Self {
         let RumorId { origin, epoch, number } = id;
-        Self { by: crate::accusation::short_id(origin), epoch, first: number, map: 1 }
+        Self { by: crate::signed::accusation::short_id(origin), epoch, first: number, map: 1 }
     }
 
     /// The requested numbers.

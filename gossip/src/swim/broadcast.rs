@@ -4,12 +4,14 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    accusation::{ShortId, short_id},
     output::Output,
-    record::RecordState,
-    rumor::{Announcement, BroadcastError, Gap, RUMOR_OVERHEAD, RawRumor, Rumor, RumorId},
     rumors::RumorPrecheck,
-    signer::Signer,
+    signed::{
+        accusation::{ShortId, short_id},
+        record::RecordState,
+        rumor::{Announcement, BroadcastError, Gap, RUMOR_OVERHEAD, RawRumor, Rumor, RumorId},
+        signer::Signer,
+    },
     swim::{MAX_OUTPUTS, Swim, timers::next_tick},
     time::Time,
 };

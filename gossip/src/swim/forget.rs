@@ -5,13 +5,17 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
-    accusation::AccusationKind,
-    forget::{ForgetError, Forgotten},
-    member::MemberStatus,
+    members::{
+        forget::{ForgetError, Forgotten},
+        member::MemberStatus,
+    },
     message::{Body, encode_accusation, encode_body, encode_record},
     output::Via,
-    record::{Record, RecordState},
-    signer::Signer,
+    signed::{
+        accusation::AccusationKind,
+        record::{Record, RecordState},
+        signer::Signer,
+    },
     swim::Swim,
     time::Time,
 };

@@ -7,13 +7,14 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::debug;
 
 use crate::{
-    key_conflict::Resolution,
-    member_table::Freshness,
+    members::{key_conflict::Resolution, table::Freshness},
     message::{Body, Update, encode_record},
     output::{Event, Output, Via},
-    record::{Record, RecordState, Version},
-    rumor::Rumor,
-    signer::{Grant, Signer},
+    signed::{
+        record::{Record, RecordState, Version},
+        rumor::Rumor,
+        signer::{Grant, Signer},
+    },
     swim::Swim,
     time::Time,
 };

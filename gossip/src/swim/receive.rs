@@ -8,13 +8,12 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    member::MemberStatus,
+    detector::probe::AckMatch,
+    members::member::MemberStatus,
     message::{Body, Message, StateRequest, encode_body},
     output::{Event, Via},
-    probe::AckMatch,
     push_pull,
-    record::Version,
-    signer::Signer,
+    signed::{record::Version, signer::Signer},
     swim::Swim,
     time::Time,
 };

@@ -5,12 +5,10 @@ use rand::Rng;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    accusation::short_id,
     message::{Body, MAX_PAGE, encode_body},
     output::Via,
-    rumor::RumorId,
     rumors::wire::{DigestEntry, ListItem, WantedNumbers, Watermark},
-    signer::Signer,
+    signed::{accusation::short_id, rumor::RumorId, signer::Signer},
     swim::{Swim, timers::next_tick},
     time::Time,
 };

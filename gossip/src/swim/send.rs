@@ -6,12 +6,11 @@ use rumormill_transport_api::NodeId;
 use tracing::trace;
 
 use crate::{
-    accusation::AccusationKind,
     broadcast_queue::UpdateKey,
     message::{Body, encode_accusation, encode_body, encode_record},
     output::{Output, Via},
     push_pull::{self, LocalState},
-    signer::Signer,
+    signed::{accusation::AccusationKind, signer::Signer},
     swim::Swim,
     time::Time,
 };

@@ -6,9 +6,11 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
-    accusation::{Accusation, AccusationKind},
-    probe::Probe,
-    signer::Signer,
+    detector::probe::Probe,
+    signed::{
+        accusation::{Accusation, AccusationKind},
+        signer::Signer,
+    },
     swim::Swim,
     time::Time,
 };

@@ -10,13 +10,15 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 
 use super::*;
 use crate::{
-    accusation::{Accusation, AccusationKind},
     config::{Dissemination, Lifeguard},
-    member::MemberStatus,
+    members::member::MemberStatus,
     message::{Body, Message, Update, encode_accusation, encode_body},
-    record::tests::{header, record},
-    rumor::tests::rumor,
-    signer::{Grant, TestSigner},
+    signed::{
+        accusation::{Accusation, AccusationKind},
+        record::tests::{header, record},
+        rumor::tests::rumor,
+        signer::{Grant, TestSigner},
+    },
 };
 
 /// A node with its clock and random numbers.
@@ -96,7 +98,7 @@ impl TestNode {
     }
 
     fn standing(&self, byte: u8) -> MemberStatus {
-        self.swim.member(node(byte)).unwrap().standing()
+        self.swim.member(node(byte)).unwrap().status()
     }
 }
 

@@ -7,13 +7,10 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    leave::Leave,
-    member::MemberStatus,
+    members::{leave::Leave, member::MemberStatus, metadata::MetadataRequest},
     message::{Body, encode_body},
-    metadata::MetadataRequest,
     output::{Output, Via},
-    record::RecordState,
-    signer::Signer,
+    signed::{record::RecordState, signer::Signer},
     swim::{EXPIRE_EVERY, Swim},
     time::Time,
 };

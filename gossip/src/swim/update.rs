@@ -7,15 +7,19 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::{debug, trace};
 
 use crate::{
-    accusation::{Accusation, AccusationKind, RawAccusation, short_id},
-    key_conflict::reports_conflict,
-    member_table::{Freshness, MemberChange, RecordRejection},
+    detector::suspicion::Timing,
+    members::{
+        key_conflict::reports_conflict,
+        names::{ClaimBasis, NameClaim},
+        table::{Freshness, MemberChange, RecordRejection},
+    },
     message::{Update, encode_accusation, encode_record},
-    names::{ClaimBasis, NameClaim},
     output::{Event, Output},
-    record::{Record, RecordState},
-    signer::{Grant, Signer},
-    suspicion::Timing,
+    signed::{
+        accusation::{Accusation, AccusationKind, RawAccusation, short_id},
+        record::{Record, RecordState},
+        signer::{Grant, Signer},
+    },
     swim::Swim,
     time::Time,
 };

@@ -93,7 +93,7 @@ fn removals(config: &Config, seeds: u64) -> (usize, usize, f64) {
         failures += net.count(|event| matches!(event, Event::Failed { .. }));
         suspicions += net.count(|event| matches!(event, Event::Suspected { .. }));
         let all = net.hosts.iter().flat_map(|host| host.swim.members());
-        failed_members += all.filter(|member| !member.standing().is_live()).count();
+        failed_members += all.filter(|member| !member.status().is_live()).count();
     }
     let periods = seeds * u64::from(PERIODS) * SIZE as u64;
     (failures, failed_members, suspicions as f64 / periods as f64)

@@ -108,19 +108,19 @@ impl Host {
     #[must_use]
     pub fn trusts(&self, at: usize) -> bool {
         let member = self.swim.member(id(at));
-        member.is_none_or(|member| member.standing() == MemberStatus::Alive)
+        member.is_none_or(|member| member.status() == MemberStatus::Alive)
     }
 
     /// Whether it lists a node as a live member.
     #[must_use]
     pub fn has_live_member(&self, node: NodeId) -> bool {
-        self.swim.member(node).is_some_and(|member| member.standing().is_live())
+        self.swim.member(node).is_some_and(|member| member.status().is_live())
     }
 
     pub(super) fn member_view(&self, node: NodeId) -> Option<MemberView> {
         let member = self.swim.member(node)?;
         let record = member.record();
-        let (standing, version, session) = (member.standing(), record.version, record.session);
+        let (standing, version, session) = (member.status(), record.version, record.session);
         Some(MemberView { node, standing, version, session, bytes: record.whole().clone() })
     }
 

@@ -235,7 +235,7 @@ impl Net {
         for &host in &all {
             let running = all.iter().copied().filter(|at| *at != host).collect();
             let members = self.hosts[host].swim.members();
-            let live = members.filter(|member| member.standing().is_live());
+            let live = members.filter(|member| member.status().is_live());
             let listed = live.filter_map(|member| host_index(member.record().node)).collect();
             self.see(Observation::FinalMembers { host, listed, running });
         }

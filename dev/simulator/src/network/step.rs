@@ -238,7 +238,7 @@ impl Net {
         let epoch = rest.first_chunk().map_or(0, |epoch| u64::from_be_bytes(*epoch));
         let member = self.hosts[host].swim.member(leaver);
         let knows = member.is_some_and(|member| {
-            member.standing() == MemberStatus::Left && member.record().version.epoch == epoch
+            member.status() == MemberStatus::Left && member.record().version.epoch == epoch
         });
         self.see(Observation::LeaveConfirmed { host, leaver, epoch, knows });
     }

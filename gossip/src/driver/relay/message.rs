@@ -3,7 +3,8 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_transport_api::NodeId;
 
-use crate::{Malformed, cursor::array};
+use crate::Malformed;
+use rumormill_transport_api::cursor::array;
 
 /// A message of a relayed conn. A member sends it to a relay, which passes it on to the other one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -189,7 +190,7 @@ const MAX_LEN: usize = HEAD + MAX_DATA;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{cursor::tests::for_each_corruption, message::Message};
+    use crate::{encoding::malformed::tests::for_each_corruption, message::Message};
 
     fn messages() -> Vec<RelayMessage> {
         let bodies = [

@@ -1,7 +1,7 @@
 //! Tests of forgetting members on request.
 
 use super::*;
-use crate::forget::{ForgetError, Forgotten};
+use crate::members::forget::{ForgetError, Forgotten};
 
 /// Members without rumors and real conns, and the messages between them.
 struct Cluster {
@@ -74,7 +74,7 @@ impl Cluster {
     }
 
     fn standing(&self, at: usize, byte: u8) -> Option<MemberStatus> {
-        self.nodes[at].swim.member(node(byte)).map(Member::standing)
+        self.nodes[at].swim.member(node(byte)).map(Member::status)
     }
 
     /// Checks what each connected node thinks of each other node.

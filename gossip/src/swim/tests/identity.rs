@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::*;
-use crate::rumor::Rumor;
+use crate::signed::rumor::Rumor;
 
 /// Processes, and the network between them.
 struct World {
@@ -112,7 +112,7 @@ impl TestProcess {
     /// Whether it lists the other process, and not just one with the same key, as alive.
     fn lists(&self, other: &Self) -> bool {
         self.swim.member(other.node()).is_some_and(|member| {
-            member.standing() == MemberStatus::Alive && member.record().session == other.session()
+            member.status() == MemberStatus::Alive && member.record().session == other.session()
         })
     }
 }

@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 use super::*;
 use crate::{
     message::MAX_PAGE,
-    record::tests::header,
-    rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor},
     rumors::wire::{DigestEntry, WantedNumbers, Watermark},
+    signed::{
+        record::tests::header,
+        rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor},
+    },
 };
 
 /// A cluster of nodes, and the network between them.

@@ -74,7 +74,7 @@ fn replayed_records_do_not_bring_a_dead_node_back() {
         (0..3).for_each(|to| world.replay(to, node((to as u8 + 1) % 3), &records));
         world.pass(SECOND);
         for process in world.running() {
-            let standing = process.swim.member(node(7)).map(Member::standing);
+            let standing = process.swim.member(node(7)).map(Member::status);
             assert!(standing.is_none_or(|it| it == MemberStatus::Failed), "{standing:?}");
         }
     }
@@ -99,7 +99,7 @@ fn earlier_records_do_not_revive_a_member_whose_last_one_has_a_wrong_date() {
             let newcomer = world.start(8, 8, 0, Some(0));
             world.pass(10 * SECOND);
             world.replay(newcomer, node(1), &[earlier]);
-            let standing = world.processes[newcomer].swim.member(node(7)).map(Member::standing);
+            let standing = world.processes[newcomer].swim.member(node(7)).map(Member::status);
             let is_live = standing.is_some_and(MemberStatus::is_live);
             assert!(!is_live, "{standing:?}, left: {has_left}, ahead: {ahead}");
         }

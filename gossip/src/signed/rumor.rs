@@ -11,10 +11,13 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    accusation::{ShortId, short_id},
-    cursor::{Malformed, array, slice},
-    signer::{ClusterSigner, Signer},
+    encoding::malformed::Malformed,
+    signed::{
+        accusation::{ShortId, short_id},
+        signer::{ClusterSigner, Signer},
+    },
 };
+use rumormill_transport_api::cursor::{array, slice};
 
 /// A message from one member to all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -222,8 +225,8 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::{
-        cursor::{end, tests::for_each_corruption},
-        signer::TestSigner,
+        encoding::malformed::{end, tests::for_each_corruption},
+        signed::signer::TestSigner,
     };
 
     /// A rumor of node `by`, signed by [`TestSigner`].
@@ -246,7 +249,7 @@ pub(crate) mod tests {
     fn a_rumor_is_these_bytes() {
         let rumor = Rumor::sign(0x0102, 3, b"rumor", &signer(1));
         let hex: String = rumor.whole()[1..].iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(hex, include_str!("../tests/rumor.hex").trim());
+        assert_eq!(hex, include_str!("../../tests/rumor.hex").trim());
         assert_eq!((&rumor.bytes[..], rumor.whole().len()), (&b"rumor"[..], RUMOR_OVERHEAD + 5));
         let raw = read(rumor.whole()).unwrap();
         assert_eq!((raw.resolve(signer(1).node()), raw.len()), (rumor, 5));

@@ -6,10 +6,13 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    address::MAX_ADDRESS,
-    cursor::{Malformed, array, end, short_slice},
-    signer::{ClusterSigner, Signer},
+    encoding::{
+        address::MAX_ADDRESS,
+        malformed::{Malformed, end, short_slice},
+    },
+    signed::signer::{ClusterSigner, Signer},
 };
+use rumormill_transport_api::cursor::array;
 
 /// What a member has published about itself, with its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -270,7 +273,7 @@ pub(crate) mod tests {
     use rumormill_identity::SecretKey;
 
     use super::*;
-    use crate::{cursor::tests::for_each_corruption, signer::TestSigner};
+    use crate::{encoding::malformed::tests::for_each_corruption, signed::signer::TestSigner};
 
     pub(crate) fn header(epoch: u64, n: u32) -> RecordHeader {
         RecordHeader {
@@ -319,7 +322,7 @@ pub(crate) mod tests {
     fn a_record_is_these_bytes() {
         let record = Record::sign(header(0x0102, 3), profile(), &signer(1));
         let hex: String = record.whole().iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(hex, include_str!("../tests/record.hex").trim());
+        assert_eq!(hex, include_str!("../../tests/record.hex").trim());
         let read = Record::read(record.whole()).unwrap();
         assert_eq!(read, record);
         assert!(read.is_genuine(&signer(2)), "any node can verify it");

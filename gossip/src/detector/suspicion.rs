@@ -8,8 +8,8 @@ use std::time::Duration;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    accusation::AccusationKind,
     config::{Config, scaled},
+    signed::accusation::AccusationKind,
     time::Time,
 };
 

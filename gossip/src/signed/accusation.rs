@@ -10,10 +10,13 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    cursor::{Malformed, array},
-    record::Version,
-    signer::{ClusterSigner, Signer},
+    encoding::malformed::Malformed,
+    signed::{
+        record::Version,
+        signer::{ClusterSigner, Signer},
+    },
 };
+use rumormill_transport_api::cursor::array;
 
 /// An accusation whose parties are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,7 +128,7 @@ mod tests {
     use rumormill_identity::SecretKey;
 
     use super::*;
-    use crate::cursor::tests::for_each_corruption;
+    use crate::encoding::malformed::tests::for_each_corruption;
 
     const ABOUT: NodeId = NodeId([9; 32]);
     const VERSION: Version = Version { epoch: 0x0102, n: 3 };
@@ -147,7 +150,7 @@ mod tests {
         let hex: String = whole.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(
             (whole.len(), hex.as_str()),
-            (ACCUSATION_LEN, include_str!("../tests/accusation.hex").trim())
+            (ACCUSATION_LEN, include_str!("../../tests/accusation.hex").trim())
         );
         let raw = RawAccusation::read(&mut &whole[..]).unwrap();
         assert_eq!(raw.resolve(ABOUT, signer(1).node()), accusation);

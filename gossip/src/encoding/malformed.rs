@@ -1,6 +1,7 @@
-//! Reads fixed layouts from untrusted bytes.
+//! Why bytes cannot be decoded, and the checks of lengths that decoders share.
 
 use bytes::{Buf, TryGetError};
+use rumormill_transport_api::cursor::slice;
 
 /// Why a message, record or address could not be decoded. No part of it was used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
@@ -25,22 +26,10 @@ impl From<TryGetError> for Malformed {
     }
 }
 
-/// Reads `N` bytes.
-pub(crate) fn array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], Malformed> {
-    let mut array = [0; N];
-    rest.try_copy_to_slice(&mut array)?;
-    Ok(array)
-}
-
-/// Reads a slice of this length.
-pub(crate) fn slice<'a>(rest: &mut &'a [u8], len: usize) -> Result<&'a [u8], Malformed> {
-    rest.split_off(..len).ok_or(Malformed::Short)
-}
-
 /// Reads a slice that is preceded by its length in one byte.
 pub(crate) fn short_slice<'a>(rest: &mut &'a [u8], max: usize) -> Result<&'a [u8], Malformed> {
     let len = usize::from(rest.try_get_u8()?);
-    if len <= max { slice(rest, len) } else { Err(Malformed::Long) }
+    if len <= max { Ok(slice(rest, len)?) } else { Err(Malformed::Long) }
 }
 
 /// Checks that no bytes are left over.

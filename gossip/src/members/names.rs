@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill_transport_api::NodeId;
 
-use crate::signer::Grant;
+use crate::signed::signer::Grant;
 
 /// The names of live members, each with its claims.
 #[derive(Debug, Default)]

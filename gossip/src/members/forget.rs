@@ -4,10 +4,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    cursor::{Malformed, array},
-    member::MemberStatus,
-    record::Version,
+    encoding::malformed::Malformed, members::member::MemberStatus, signed::record::Version,
 };
+use rumormill_transport_api::cursor::array;
 
 /// Why a member cannot be forgotten. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

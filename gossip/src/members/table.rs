@@ -12,15 +12,19 @@ use std::{
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    accusation::{Accusation, AccusationKind, ShortId, short_id},
     config::Config,
-    member::{Member, MemberStatus},
-    names::Names,
-    record::{Record, RecordState, Version},
-    signer::Grant,
-    suspicion::{Suspicion, Timing},
+    detector::suspicion::{Suspicion, Timing},
+    members::{
+        member::{Member, MemberStatus},
+        names::Names,
+        tombstones::{Removal, Tombstone, Tombstones},
+    },
+    signed::{
+        accusation::{Accusation, AccusationKind, ShortId, short_id},
+        record::{Record, RecordState, Version},
+        signer::Grant,
+    },
     time::Time,
-    tombstones::{Removal, Tombstone, Tombstones},
 };
 
 /// All known members, except this node.

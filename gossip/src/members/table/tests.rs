@@ -1,7 +1,7 @@
 //! Tests of the rules by which the member table changes.
 
 use super::*;
-use crate::{
+use crate::signed::{
     record::{Profile, RecordHeader, Version, tests::record},
     signer::{ClusterSigner, TestSigner},
 };
@@ -200,7 +200,7 @@ fn a_short_id_matches_all_node_ids_that_begin_with_it() {
     });
     for twin in twins {
         let signer = ClusterSigner::new(TestSigner(twin), "test");
-        let header = crate::record::tests::header(1, 1);
+        let header = crate::signed::record::tests::header(1, 1);
         table.admit(Record::sign(header, Profile::default(), &signer), &Grant::Member, NOW);
     }
     assert!(table.matching([7; 8]).eq(twins));

@@ -8,7 +8,7 @@ use std::{
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    record::{Record, Version},
+    signed::record::{Record, Version},
     time::Time,
 };
 
@@ -91,7 +91,7 @@ impl Tombstones {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::tests::record;
+    use crate::signed::record::tests::record;
 
     fn at(seconds: u64) -> Time {
         Time(Duration::from_secs(seconds))

@@ -16,7 +16,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use crate::{
-    record::{Record, Version},
+    signed::record::{Record, Version},
     time::Time,
 };
 
@@ -182,7 +182,7 @@ mod tests {
     use rumormill_transport_api::NodeId;
 
     use super::*;
-    use crate::{
+    use crate::signed::{
         record::{
             Profile, RecordHeader,
             tests::{header, record},

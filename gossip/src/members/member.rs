@@ -3,11 +3,13 @@
 use blake3::Hasher;
 
 use crate::{
-    accusation::Accusation,
-    names::{ClaimBasis, NameClaim},
-    record::{Record, RecordState},
-    signer::Grant,
-    suspicion::Suspicion,
+    detector::suspicion::Suspicion,
+    members::names::{ClaimBasis, NameClaim},
+    signed::{
+        accusation::Accusation,
+        record::{Record, RecordState},
+        signer::Grant,
+    },
     time::Time,
 };
 
@@ -76,7 +78,7 @@ impl Member {
     }
 
     /// Its status.
-    pub fn standing(&self) -> MemberStatus {
+    pub fn status(&self) -> MemberStatus {
         self.standing
     }
 

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_transport_api::Addr;
 
-use crate::cursor::{Malformed, array, end, short_slice};
+use crate::encoding::malformed::{Malformed, end, short_slice};
+use rumormill_transport_api::cursor::array;
 
 /// Bytes of an address, at most.
 pub const MAX_ADDRESS: usize = 128;
@@ -98,7 +99,7 @@ fn text(bytes: &[u8]) -> Result<&str, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cursor::tests::for_each_corruption;
+    use crate::encoding::malformed::tests::for_each_corruption;
 
     fn check(text: &str, len: usize) {
         let addr: Addr = text.parse().unwrap();

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
-use crate::{record::metadata_hash, time::Time};
+use crate::{signed::record::metadata_hash, time::Time};
 
 /// The metadata of other members, and the requests for those that are missing.
 #[derive(Debug, Default)]

@@ -1,0 +1,5 @@
+//! Failure detection: probes and suspicions, with the extensions of Lifeguard.
+
+pub(crate) mod awareness;
+pub(crate) mod probe;
+pub(crate) mod suspicion;
