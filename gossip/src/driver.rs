@@ -349,9 +349,11 @@ impl Gossip {
     /// Unlike [`events`](Self::events), it also reports what happened before the call. Cancel-safe.
     pub async fn key_conflict(&self) -> KeyConflict {
         let mut conflict = self.key_conflict.clone();
-        match conflict.wait_for(Option::is_some).await.as_deref() {
-            Ok(Some(conflict)) => conflict.clone(),
-            Ok(None) | Err(_) => pending().await,
+        // The guard ends with this statement, so that the future is `Send`.
+        let found = conflict.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
+        match found {
+            Some(conflict) => conflict,
+            None => pending().await,
         }
     }
 
