@@ -1,28 +1,17 @@
-//! Every public item of the last release, used as a dependant would use it.
+//! Every public item of each release, used as a dependant would use it.
 //!
-//! There is nothing to run: a public item that is gone or has changed is a compiler error here. Mend
-//! the item, or keep its old form beside the new one; these files stay as they are until the next
-//! release.
+//! There is nothing to run: a public item that is gone or has changed is a compiler error here. Fix
+//! the item, or keep its old form beside the new one; the fixtures never change.
 #![cfg(unix)]
 #![expect(deprecated, reason = "released names stay, and may be deprecated")]
 #![expect(clippy::implied_bounds_in_impls, reason = "each trait is checked by itself")]
+#![expect(unused_must_use, reason = "only the type of a field is checked")]
 
 mod by_hand;
 /// Stands for the code of all dependants, and is written by the program `record`.
 mod fixtures {
-    mod broker;
-    mod endpoint;
-    mod facade;
-    mod gossip;
-    mod identity;
-    mod registry;
-    mod transport_api;
-    mod transport_conformance;
-    mod transport_mem;
-    mod transport_quic;
-    mod transport_tcp;
-    mod transport_udp;
-    mod transport_unix;
+    mod v0_1;
+    mod v0_2;
 }
 
 /// Compiles while a field has the type that is named.

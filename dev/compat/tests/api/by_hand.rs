@@ -2,7 +2,7 @@
 
 use rumormill_gossip::Signer;
 use rumormill_identity::{Purpose, SIGNATURE};
-use rumormill_transport_api::{AnyTransport, NodeId};
+use rumormill_transport_api::{AnyTransport, Caps, Error, Factory, NodeId, submit};
 use rumormill_transport_conformance::{Fixture, suite};
 
 /// A signer with the methods alone that have to be there. (The traits of transports are implemented
@@ -31,4 +31,19 @@ fn _suite() {
     }
 
     suite!(Fixture::new(transport(), "tcp://127.0.0.1:0"));
+}
+
+#[test]
+fn a_submitted_factory_is_linked() {
+    assert!(Factory::linked().any(|factory| factory.scheme == "submitted"));
+}
+
+submit! {
+    Factory {
+        scheme: "submitted",
+        provider: "a program for 0.2",
+        caps: Caps::STREAM,
+        options: &[],
+        build: |_| Err(Error::unsupported("carrying messages", "take a real transport")),
+    }
 }

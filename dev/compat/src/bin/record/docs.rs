@@ -4,7 +4,7 @@ use serde_json::Value;
 
 /// A crate as rustdoc describes it.
 pub(crate) struct Docs {
-    /// The crate's name in Rust code.
+    /// The path of the crate's root in a program.
     pub(crate) name: String,
     json: Value,
 }

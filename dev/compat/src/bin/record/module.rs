@@ -34,14 +34,21 @@ pub(crate) struct Missing {
 impl Module {
     /// Uses of everything that the crate offers.
     pub(crate) fn of(docs: &Docs, paths: &Paths) -> Self {
-        let scope = Scope { docs, paths, this: "", elided: "" };
-        let mut uses = Uses::default();
-        for public in &publics(docs) {
-            uses.add(&scope, public);
-        }
-        let (functions, missing) = traits::implementations(&scope);
-        uses.functions.extend(functions);
-        uses.missing.extend(missing);
+        let uses = Uses::of(docs, paths, &publics(docs));
+        Self { code: uses.code(&docs.name), missing: uses.missing }
+    }
+
+    /// Uses of those items of a crate that other crates export, by their paths there.
+    pub(crate) fn of_reexports(docs: &Docs, paths: &Paths) -> Self {
+        let exported = publics(docs).into_iter().filter_map(|Public { item, .. }| {
+            let Found::Here(found) = item else { return None };
+            let path = paths.get(&docs.definition(&found["id"])?)?.into();
+            Some(Public { path, item, others: Vec::new() })
+        });
+        let mut uses = Uses::of(docs, paths, &exported.collect::<Vec<_>>());
+        // A program cannot write what names an item that is not exported.
+        let own = format!("::{}::", docs.name);
+        uses.functions.retain(|function| !function.code(&mut BTreeSet::new()).contains(&own));
         Self { code: uses.code(&docs.name), missing: uses.missing }
     }
 }
@@ -58,12 +65,24 @@ struct Uses {
 }
 
 impl Uses {
+    fn of(docs: &Docs, paths: &Paths, publics: &[Public<'_>]) -> Self {
+        let scope = Scope { docs, paths, this: "", elided: "" };
+        let mut uses = Self::default();
+        for public in publics {
+            uses.add(&scope, public);
+        }
+        let (functions, missing) = traits::implementations(&scope);
+        uses.functions.extend(functions);
+        uses.missing.extend(missing);
+        uses
+    }
+
     fn add(&mut self, scope: &Scope<'_>, public: &Public<'_>) {
         let path = &*public.path;
         self.imports.extend(public.others.iter().cloned());
         let item = match public.item {
             Found::Crate => return self.crates.push(path.into()),
-            Found::Elsewhere => return self.imports.push(path.into()),
+            Found::Elsewhere(_) => return self.imports.push(path.into()),
             Found::Here(item) => item,
         };
         let functions = match kind(&item["inner"]) {

@@ -21,12 +21,12 @@ pub(crate) struct Public<'a> {
 }
 
 /// What a path leads to.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 pub(crate) enum Found<'a> {
     /// Another crate, whole.
     Crate,
-    /// An item of another crate.
-    Elsewhere,
+    /// An item of another crate, with the id by which this crate knows it.
+    Elsewhere(&'a Value),
     /// An item of the crate itself.
     Here(&'a Value),
 }
@@ -39,6 +39,28 @@ impl Paths {
             let definition = docs.definition(&item["id"]);
             self.0.extend(definition.map(|definition| (definition, public.path)));
         }
+    }
+
+    /// Adds the items of the crate `inner` that other crates export, under the first such path.
+    pub(crate) fn add_reexports<'a>(
+        &mut self,
+        inner: &Docs,
+        others: impl Iterator<Item = &'a Docs>,
+    ) {
+        let prefix = format!("{}::", inner.name);
+        for docs in others {
+            for public in publics(docs) {
+                let Found::Elsewhere(id) = public.item else { continue };
+                if let Some(definition) = docs.definition(id).filter(|it| it.starts_with(&prefix)) {
+                    self.0.entry(definition).or_insert(public.path);
+                }
+            }
+        }
+    }
+
+    /// Returns the public path of the item that is defined at this path, if it has one.
+    pub(crate) fn get(&self, definition: &str) -> Option<&str> {
+        self.0.get(definition).map(String::as_str)
     }
 
     /// What a user writes for an item that is defined at this path.
@@ -75,7 +97,7 @@ fn walk<'a>(docs: &'a Docs, module: &'a Value, path: &str, found: &mut Vec<(Stri
             _ => (text(&item["name"]), Found::Here(item)),
         };
         let path = if name == "*" { path.into() } else { format!("{path}::{name}") };
-        if name != "*" || target == Found::Elsewhere {
+        if name != "*" || matches!(target, Found::Elsewhere(_)) {
             found.push((path.clone(), target));
         }
         if let Found::Here(module) = target {
@@ -84,18 +106,20 @@ fn walk<'a>(docs: &'a Docs, module: &'a Value, path: &str, found: &mut Vec<(Stri
     }
 }
 
-fn import_of<'a>(docs: &'a Docs, id: &Value) -> Found<'a> {
+fn import_of<'a>(docs: &'a Docs, id: &'a Value) -> Found<'a> {
     match (docs.item(id), docs.definition(id)) {
         (Some(item), _) => Found::Here(item),
         (None, Some(path)) if !path.contains("::") => Found::Crate,
-        (None, _) => Found::Elsewhere,
+        (None, _) => Found::Elsewhere(id),
     }
 }
 
 /// What a user writes for an item of a crate that is not recorded here.
 fn foreign(definition: &str) -> String {
     let (module, name) = definition.rsplit_once("::").unwrap_or(("", definition));
-    let module = FOREIGN.iter().find(|row| row.0 == module).map_or(module, |row| row.1);
+    let row = FOREIGN.iter().find(|row| row.0 == definition);
+    let row = row.or_else(|| FOREIGN.iter().find(|row| row.0 == module));
+    let module = row.map_or(module, |row| row.1);
     let module = match module.split_once("::") {
         Some(("core" | "alloc", rest)) => format!("std::{rest}"),
         _ => module.into(),
@@ -107,7 +131,7 @@ fn foreign(definition: &str) -> String {
     }
 }
 
-/// Private modules of other crates, and the public ones that have the same items.
+/// Private modules of other crates, or single items in them, and the public modules that have them.
 const FOREIGN: &[(&str, &str)] = &[
     ("alloc::collections::btree::map", "std::collections"),
     ("alloc::collections::btree::set", "std::collections"),
@@ -116,11 +140,13 @@ const FOREIGN: &[(&str, &str)] = &[
     ("bytes::bytes_mut", "bytes"),
     ("core::future::future", "std::future"),
     ("core::iter::traits::collect", "std::iter"),
+    ("core::iter::traits::exact_size", "std::iter"),
     ("core::iter::traits::iterator", "std::iter"),
     ("core::net::ip_addr", "std::net"),
     ("core::net::socket_addr", "std::net"),
     ("core::num::nonzero", "std::num"),
     ("core::ops::arith", "std::ops"),
+    ("core::ops::deref", "std::ops"),
     ("core::ops::function", "std::ops"),
     ("core::ops::range", "std::ops"),
     ("core::str::traits", "std::str"),
@@ -133,7 +159,11 @@ const FOREIGN: &[(&str, &str)] = &[
     ("rustls::enums", "rustls"),
     ("rustls::error", "rustls"),
     ("rustls::server::server_conn", "rustls"),
+    ("rustls::server::server_conn::ResolvesServerCert", "rustls::server"),
+    ("rustls::verify::ClientCertVerifier", "rustls::server::danger"),
     ("rustls_pki_types", "rustls::pki_types"),
+    ("serde_core::de", "serde"),
+    ("serde_core::ser", "serde"),
     ("serde_json::value", "serde_json"),
     ("std::collections::hash::map", "std::collections"),
     ("std::collections::hash::set", "std::collections"),
@@ -145,7 +175,9 @@ const FOREIGN: &[(&str, &str)] = &[
     ("tokio::io::read_buf", "tokio::io"),
     ("tokio::net::tcp::split_owned", "tokio::net::tcp"),
     ("tokio::net::unix::split_owned", "tokio::net::unix"),
+    ("tokio::runtime::handle", "tokio::runtime"),
     ("tokio::sync::mpsc::bounded", "tokio::sync::mpsc"),
+    ("tokio::time::instant", "tokio::time"),
 ];
 
 /// What needs no path.

@@ -10,7 +10,7 @@ use crate::{
     types::Scope,
 };
 
-/// A trait as a bound: what it demands, its associated types, and a call of each method.
+/// A trait as a bound: what it demands, its associated types and constants, and a call of each method.
 ///
 /// # Errors
 /// What cannot be written as Rust text.
@@ -40,6 +40,13 @@ pub(crate) fn definition(
     for item in list(&body["items"]).iter().filter_map(|id| scope.docs.item(id)) {
         let name = text(&item["name"]);
         match kind(&item["inner"]) {
+            ("assoc_const", body) => functions.push(Function {
+                path: format!("{path}::{name}"),
+                generics: generics.clone(),
+                output: scope.ty(&body["type"])?,
+                body: format!("{THIS}::{name}"),
+                ..Function::default()
+            }),
             ("assoc_type", body) => {
                 let bounds = scope.bounds(&body["bounds"])?;
                 functions.push(same(name, &format!("{THIS}::{name}"), bounds));
@@ -69,6 +76,7 @@ pub(crate) fn implementations(scope: &Scope<'_>) -> (Vec<Function>, Vec<Missing>
         let is_relied_on = body["trait"].is_object()
             && body["blanket_impl"].is_null()
             && body["is_negative"] != true
+            && !is_hidden(scope, &body["for"])
             && !INCIDENTAL.contains(&name);
         if !is_relied_on {
             continue;
@@ -90,6 +98,13 @@ pub(crate) fn implementations(scope: &Scope<'_>) -> (Vec<Function>, Vec<Missing>
     }
     groups.sort_by(|a, b| a.ty.cmp(&b.ty));
     (groups.into_iter().map(Implementations::function).collect(), missing)
+}
+
+/// Whether a type is one of this crate to which no documented path leads.
+fn is_hidden(scope: &Scope<'_>, ty: &Value) -> bool {
+    let id = &ty["resolved_path"]["id"];
+    let definition = scope.docs.item(id).and_then(|_| scope.docs.definition(id));
+    definition.is_some_and(|definition| scope.paths.get(&definition).is_none())
 }
 
 /// What one `impl` says.
