@@ -23,5 +23,5 @@ impl fmt::Display for Finding {
 #[track_caller]
 pub fn assert_clean(findings: impl IntoIterator<Item = Finding>) {
     let lines: Vec<String> = findings.into_iter().map(|finding| finding.to_string()).collect();
-    assert!(lines.is_empty(), "{} to mend:\n{}", lines.len(), lines.join("\n"));
+    assert!(lines.is_empty(), "{} to fix:\n{}", lines.len(), lines.join("\n"));
 }

@@ -2,6 +2,7 @@
 
 pub mod cycles;
 mod finding;
+pub mod growth;
 pub mod markdown;
 pub mod modules;
 pub mod shape;

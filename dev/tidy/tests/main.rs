@@ -2,6 +2,7 @@
 
 mod cycles;
 mod docs;
+mod growth;
 mod layers;
 mod packages;
 mod rust_version;
