@@ -63,6 +63,8 @@ fn check(case: Case, sent: Measurement, received: Measurement) -> Result<(), Str
         return Err(format!("{} were sent, {} arrived", sent.count, received.count));
     }
     let min_rate = match case.work {
+        // An unoptimised run only shows that the case works.
+        _ if cfg!(debug_assertions) => f64::MIN_POSITIVE,
         Work::Stream(size) => (1e7 / size as f64).min(1000.0),
         _ => 5.0,
     };
