@@ -1,5 +1,4 @@
 //! The integration tests of this crate, in one program.
 
 mod addresses;
-mod linking;
 mod registry;

@@ -1,7 +1,6 @@
 //! The integration tests of this crate, in one program.
 
 mod api;
-mod mixed_versions;
 mod programs;
 
 // The recorded modules of `api` name it at the root.

@@ -1,4 +1,4 @@
-//! Small programs in the names of the last release, which have to go on working.
+//! Small programs in the names of 0.1, which have to go on working.
 #![cfg(unix)]
 #![expect(deprecated, reason = "released names stay, and may be deprecated")]
 

@@ -8,18 +8,8 @@ use super::{
     programs::{Programs, Version},
 };
 
-#[test]
-fn clients_of_the_last_release_use_this_broker() -> Outcome {
-    check_broker(Version::Current)
-}
-
-#[test]
-fn clients_use_a_broker_of_the_last_release() -> Outcome {
-    check_broker(Version::Last)
-}
-
-fn check_broker(version: Version) -> Outcome {
-    let Some(programs) = Programs::get() else { return Ok(()) };
+/// Runs a broker of this version with clients of the other one.
+pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
     let folder = tempdir()?;
     let [socket, admin] = ["socket", "admin"].map(|it| folder.path().join(it));
     let listen =

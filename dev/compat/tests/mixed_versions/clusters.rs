@@ -9,36 +9,16 @@ use super::{
     process::Process,
     programs::{
         Programs,
-        Version::{Current, Last},
+        Version::{Current, Released},
     },
 };
 
-#[test]
-fn both_versions_form_one_cluster_over_tcp() -> Outcome {
-    check_cluster("tcp")
-}
-
-#[test]
-fn both_versions_form_one_cluster_over_udp() -> Outcome {
-    check_cluster("udp")
-}
-
-#[test]
-fn both_versions_form_one_cluster_over_quic() -> Outcome {
-    check_cluster("quic")
-}
-
-#[test]
-fn both_versions_form_one_cluster_over_unix() -> Outcome {
-    check_cluster("unix")
-}
-
-fn check_cluster(scheme: &str) -> Outcome {
-    let Some(programs) = Programs::get() else { return Ok(()) };
+/// Runs two nodes of each version, replaces two by the other version, and kills them.
+pub(crate) fn check(programs: &Programs, scheme: &str) -> Outcome {
     let folder = tempdir()?;
     let mut nodes: Vec<Node> = Vec::new();
     // Each joins one of the other version.
-    for (number, version) in [Last, Current, Last, Current].into_iter().enumerate() {
+    for (number, version) in [Released, Current, Released, Current].into_iter().enumerate() {
         let home = folder.path().join(number.to_string());
         let listen = match scheme {
             "unix" => format!("unix://{}/socket", home.display()),

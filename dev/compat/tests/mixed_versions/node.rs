@@ -19,7 +19,7 @@ pub(crate) struct Node {
     pub(crate) id: String,
     pub(crate) addr: String,
     pub(crate) process: Process,
-    programs: &'static Programs,
+    programs: Programs,
     config: PathBuf,
     admin: String,
 }
@@ -27,7 +27,7 @@ pub(crate) struct Node {
 impl Node {
     /// Creates a key and a configuration in `folder`, and starts the node.
     pub(crate) fn create(
-        programs: &'static Programs,
+        programs: &Programs,
         version: Version,
         folder: &Path,
         listen: &str,
@@ -38,7 +38,7 @@ impl Node {
         let keygen = ["keygen", key.to_str().ok_or("a strange path")?];
         Process::start(programs.path(version), &keygen)?.finish()?;
         let join: Vec<&str> = join.map(|node| &*node.addr).into_iter().collect();
-        // The last release dials no sockets in other directories.
+        // 0.1 dials no sockets in other directories.
         let reach = folder.parent().ok_or("a strange path")?;
         let text = format!(
             "listen = [{listen:?}]\njoin = {join:?}\nadmission = \"open\"\n\
@@ -49,7 +49,7 @@ impl Node {
         Self::start(programs, version, config)
     }
 
-    fn start(programs: &'static Programs, version: Version, config: PathBuf) -> Outcome<Self> {
+    fn start(programs: &Programs, version: Version, config: PathBuf) -> Outcome<Self> {
         let path = config.to_str().ok_or("a strange path")?;
         let admin = config.with_file_name("admin").display().to_string();
         let process =
@@ -57,7 +57,7 @@ impl Node {
         let id = text(&process.wait_for(&json!({ "event": "started" }))?["node"])?;
         let addr = text(&process.wait_for(&json!({ "event": "listening" }))?["address"])?;
         process.wait_for(&json!({ "event": "ready" }))?;
-        Ok(Self { version, id, addr, process, programs, config, admin })
+        Ok(Self { version, id, addr, process, programs: programs.clone(), config, admin })
     }
 
     /// Stops the node, and starts the other version with the same key and configuration.
@@ -65,7 +65,7 @@ impl Node {
         self.command(&["leave"])?.finish()?;
         let Self { version, process, programs, config, .. } = self;
         process.finish()?;
-        Self::start(programs, version.other(), config)
+        Self::start(&programs, version.other(), config)
     }
 
     /// Starts a command of the other version that asks this node.

@@ -1,0 +1,58 @@
+//! Nodes, brokers and clients of each release work together with those of this commit.
+//!
+//! `.ci/run releases` builds the programs and runs these tests. `RUMORMILL_RELEASES` names another
+//! folder with `rumormill-0.1` and `rumormill-0.2`, and `RUMORMILL` another current program.
+#![cfg(target_os = "linux")]
+
+mod brokers;
+mod clusters;
+
+mod node;
+mod process;
+mod programs;
+
+use std::{error::Error, time::Duration};
+
+/// Declares the tests with one release. Each further argument is the test of a cluster, and its scheme.
+macro_rules! tests {
+    ($module:ident, $release:literal, $($cluster:ident: $scheme:literal),+) => {
+        mod $module {
+            use crate::{Outcome, brokers, clusters, programs::{Programs, Version}};
+
+            $(#[test]
+            fn $cluster() -> Outcome {
+                clusters::check(&Programs::of($release)?, $scheme)
+            })+
+
+            #[test]
+            fn released_clients_use_this_broker() -> Outcome {
+                brokers::check(&Programs::of($release)?, Version::Current)
+            }
+
+            #[test]
+            fn clients_use_a_released_broker() -> Outcome {
+                brokers::check(&Programs::of($release)?, Version::Released)
+            }
+        }
+    };
+}
+
+tests!(v0_1, "0.1",
+    both_versions_form_one_cluster_over_quic: "quic",
+    both_versions_form_one_cluster_over_tcp: "tcp",
+    both_versions_form_one_cluster_over_udp: "udp",
+    both_versions_form_one_cluster_over_unix: "unix"
+);
+tests!(v0_2, "0.2",
+    both_versions_form_one_cluster_over_quic: "quic",
+    both_versions_form_one_cluster_over_tcp: "tcp",
+    both_versions_form_one_cluster_over_udp: "udp",
+    both_versions_form_one_cluster_over_unix: "unix",
+    both_versions_form_one_cluster_over_ws: "ws"
+);
+
+/// How a test ends.
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+
+/// The deadline of everything that is waited for.
+const DEADLINE: Duration = Duration::from_secs(60);
