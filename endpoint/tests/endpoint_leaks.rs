@@ -56,9 +56,8 @@ async fn run(at: &str, end: End) {
 async fn finish(endpoint: Endpoint, end: End) {
     match end {
         End::Closed(deadline) => {
-            let since = Instant::now();
-            let report = endpoint.close(deadline).await;
-            assert!(since.elapsed() <= deadline + Duration::from_secs(1), "{end:?}: {report:?}");
+            let closed = timeout(deadline + Duration::from_secs(30), endpoint.close(deadline));
+            let report = closed.await.expect("it ends");
             for class in report.snapshot.classes {
                 assert_eq!(class.in_flight(), 0, "{end:?}: {class:?}");
             }

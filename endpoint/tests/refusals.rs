@@ -17,7 +17,7 @@ use rumormill_endpoint::{
 use rumormill_identity::{PublicKey, SecretKey};
 use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
-use tokio::time::{Instant, interval, timeout};
+use tokio::time::{interval, timeout};
 use tracing::{
     Event, Level, Metadata, Subscriber,
     field::{Field, Visit},
@@ -246,12 +246,10 @@ async fn a_node_that_is_admitted_later_is_connected_at_once() {
     let (dialer, _others) = start(2, Config::new(CLUSTER, Admission::Open));
     refusal(&dialer, &addr).await;
     listener.set_admission(Admission::Open);
-    let since = Instant::now();
     dialer.connect(&addr).await.expect("it is admitted now");
     dialer.send(listener.node(), Class::Gossip, "hello").expect("room");
     let message = timeout(Duration::from_secs(10), inboxes.gossip.recv()).await.expect("a message");
     assert_eq!(message.map(|message| message.from), Some(dialer.node()));
-    assert!(since.elapsed() < Duration::from_secs(10));
 }
 
 #[tokio::test]

@@ -129,23 +129,10 @@ fn in_namespaces(test: &str, run: fn()) {
             assert!(output.status.success(), "{}", text(&output));
             return;
         }
-        Ok(output) if output.status.code() == Some(NOT_FOUND) => {
-            require_tools(&text(&output));
-            text(&output)
-        }
         Ok(output) => text(&output),
-        Err(error) => {
-            require_tools(&error.to_string());
-            error.to_string()
-        }
+        Err(error) => error.to_string(),
     };
-    eprintln!("skipped: no network namespace can be made: {reason}");
-}
-
-/// Fails where all tools have to be there.
-fn require_tools(problem: &str) {
-    let is_ci = env::var("CI").is_ok_and(|value| value == "true");
-    assert!(!is_ci, "a tool is missing: {problem}");
+    rumormill_skip::skip(format!("no network namespace can be made: {reason}"));
 }
 
 fn text(output: &Output) -> String {
@@ -229,8 +216,6 @@ async fn wait_for(node: &Node, addresses: &[impl AsRef<str>]) {
 }
 
 const INSIDE: &str = "RUMORMILL_TEST_IN_NAMESPACES";
-/// The exit code of a shell that does not find a command.
-const NOT_FOUND: i32 = 127;
 const SET_UP: &str = r#"
 mount -t tmpfs none /run
 ip netns add test

@@ -1,12 +1,6 @@
 //! Conns with the client and the server of OpenSSL, which speak DTLS 1.2.
 
-use std::{
-    env,
-    io::{ErrorKind, Write},
-    path::Path,
-    process::Stdio,
-    time::Duration,
-};
+use std::{io::ErrorKind, path::Path, process::Stdio, time::Duration};
 
 use rcgen::PKCS_ECDSA_P256_SHA256;
 use rumormill_transport_api::{Error, Listener, PeerIdentity, Target, Transport};
@@ -36,9 +30,8 @@ impl OpenSsl {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = match command.kill_on_drop(true).spawn() {
             Ok(child) => child,
-            Err(error) if error.kind() == ErrorKind::NotFound && !is_ci() => {
-                let skipped = writeln!(std::io::stdout(), "skipped: openssl is not installed");
-                skipped.expect("standard output");
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                rumormill_skip::skip("openssl is not installed");
                 return None;
             }
             Err(error) => panic!("starting openssl: {error}"),
@@ -56,10 +49,6 @@ impl OpenSsl {
     async fn recv(&mut self) -> Option<String> {
         soon(self.stdout.next_line()).await.expect("text")
     }
-}
-
-fn is_ci() -> bool {
-    env::var("CI").is_ok_and(|value| value == "true")
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! Tests of what is specific to TLS: identities, sessions, closing, and invalid input.
 
 #![expect(clippy::unwrap_used, reason = "what fails outside of a test function fails its test too")]
-#![expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 
 mod node;
 mod raw_peer;

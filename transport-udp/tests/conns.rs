@@ -230,7 +230,9 @@ async fn names_and_wildcards_can_be_dialled() {
 #[tokio::test]
 async fn ipv6_works_where_there_is_any() {
     let udp = Udp::default();
-    let Ok(mut listener) = udp.listen(&addr("udp://[::1]:0")).await else { return };
+    let Ok(mut listener) = udp.listen(&addr("udp://[::1]:0")).await else {
+        return rumormill_skip::skip("there is no IPv6");
+    };
     let (dialled, accepted) = connect(&udp, &mut listener).await;
     assert_eq!(dialled.info.local, accepted.info.remote);
     let v4 = addr("udp://127.0.0.1:9");
@@ -241,7 +243,9 @@ async fn ipv6_works_where_there_is_any() {
 #[tokio::test]
 async fn both_families_can_share_a_port() {
     let udp = Udp::default();
-    let Ok(v6) = udp.listen(&addr("udp://[::]:0")).await else { return };
+    let Ok(v6) = udp.listen(&addr("udp://[::]:0")).await else {
+        return rumormill_skip::skip("there is no IPv6");
+    };
     let port = socket_addr(v6.addr()).port();
     let v4 = udp.listen(&addr(&format!("udp://0.0.0.0:{port}"))).await;
     assert!(!matches!(v4, Err(Error::Io { .. })), "{v4:?}");

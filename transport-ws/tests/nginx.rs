@@ -1,12 +1,6 @@
 //! Conns through nginx, which many installations have before a WebSocket.
 
-use std::{
-    env,
-    io::{ErrorKind, Write},
-    path::Path,
-    process::Stdio,
-    time::Duration,
-};
+use std::{io::ErrorKind, path::Path, process::Stdio, time::Duration};
 
 use rumormill_transport_api::{Addr, Conn, Error, Listener, Transport, Writer, bytes::Bytes};
 use rumormill_transport_ws::Ws;
@@ -40,17 +34,12 @@ fn nginx(directory: &Path, port: u16, upstream: &str, tls: &str) -> Option<Child
     command.args(["-e", "stderr", "-p"]).arg(directory).arg("-c").arg(directory.join("nginx.conf"));
     match command.stdin(Stdio::null()).kill_on_drop(true).spawn() {
         Ok(child) => Some(child),
-        Err(error) if error.kind() == ErrorKind::NotFound && !is_ci() => {
-            writeln!(std::io::stdout(), "skipped: nginx is not installed")
-                .expect("standard output");
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            rumormill_skip::skip("nginx is not installed");
             None
         }
         Err(error) => panic!("starting nginx: {error}"),
     }
-}
-
-fn is_ci() -> bool {
-    env::var("CI").is_ok_and(|value| value == "true")
 }
 
 /// Starts nginx on a free port, and waits until it listens. `tls` are its directives for TLS, if it

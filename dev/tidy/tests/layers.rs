@@ -102,6 +102,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("compat", &[]),
+    ("skip", &[]),
     ("tidy", &[]),
 ];
 /// The only packages that may link transports. Others take an `AnyTransport` and branch on `Caps`.
@@ -118,7 +119,7 @@ const BELOW_TRANSPORTS: &[&str] = &[
     "web-listener",
 ];
 /// What the tests of a transport may need besides. Tests of several transports are in `rumormill`.
-const TESTS_OF_TRANSPORTS: &[&str] = &["registry", "transport-conformance"];
+const TESTS_OF_TRANSPORTS: &[&str] = &["registry", "skip", "transport-conformance"];
 
 /// Members that need a newer Rust than the workspace, and declare it. No default feature needs them.
 const NEWER_RUST: &[&str] = &["transport-dtls"];

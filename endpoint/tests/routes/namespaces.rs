@@ -8,7 +8,7 @@ use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inboxes};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::routes::node::pause;
 
@@ -26,22 +26,15 @@ fn set_up() {
     let exe = env::current_exe().expect("this program has a path");
     let mut command = Command::new("unshare");
     command.args(["-Urnm", "sh", "-ec", NETWORK]).env("EXE", exe).env(SIDE, "outside");
-    let (problem, is_tool_missing) = match command.output() {
+    match command.output() {
         Ok(done) if done.status.success() => {
             let output = String::from_utf8_lossy(&done.stdout);
             assert!(output.contains("1 passed"), "the test did not run: {output}");
-            return;
         }
         Ok(done) if done.status.code() == Some(FAILED) => panic!("{done:#?}"),
-        Ok(done) => {
-            let problem = String::from_utf8_lossy(&done.stderr).into_owned();
-            (problem, done.status.code() == Some(NOT_FOUND))
-        }
-        Err(error) => (format!("`unshare` is not there: {error}"), true),
-    };
-    let is_ci = env::var("CI").as_deref() == Ok("true");
-    assert!(!(is_ci && is_tool_missing), "{problem}");
-    eprintln!("skipped: {problem}");
+        Ok(done) => rumormill_skip::skip(String::from_utf8_lossy(&done.stderr)),
+        Err(error) => rumormill_skip::skip(format!("`unshare` does not run: {error}")),
+    }
 }
 
 fn run(test: impl Future<Output = ()>) {
@@ -85,11 +78,10 @@ async fn outside() {
         [Duration::ZERO, 4 * NAT_TIMEOUT, 4 * NAT_TIMEOUT].into_iter().enumerate()
     {
         pause(silence).await;
-        let since = Instant::now();
         let reply = endpoint.request(node(1), "who is there?", LONG).await;
         assert_eq!(reply.as_deref(), Ok(&b"who is there?"[..]), "round {round}");
-        // A dial would take 3 s.
-        assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
+        let links = endpoint.snapshot().links;
+        assert_eq!((links.dialled, links.failed_dials), (0, 0), "round {round} waited for a dial");
     }
     let status = endpoint.peer_status(node(1)).expect("it is known");
     assert!(status.route.is_some_and(|route| route.rest().starts_with("10.99.0.2:")));
@@ -103,8 +95,6 @@ const IDLE: Duration = Duration::from_secs(1);
 const NAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The exit code of a test program with a failed test.
 const FAILED: i32 = 101;
-/// The exit code of a shell that does not find a command.
-const NOT_FOUND: i32 = 127;
 /// Creates the namespaces `router` and `inside`. The router lets conns out, and none in.
 const NETWORK: &str = r#"
 mount -t tmpfs none /run

@@ -1,4 +1,6 @@
 //! Tests of failing routes over sockets of this machine, in real time.
+//!
+//! How long each step may take is tested in virtual time, in `blocked` and `failover`.
 
 use std::{
     path::PathBuf,
@@ -11,7 +13,7 @@ use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, AnyTransport, Context, Factory, Timeouts};
 use rumormill_transport_conformance::{Faults, Faulty, Traffic};
-use tokio::time::{Instant, timeout};
+use tokio::time::{interval, timeout};
 
 const SCHEMES: [&str; 3] = ["udp", "tcp", "unix"];
 /// Short timeouts, since the tests run in real time.
@@ -20,8 +22,6 @@ const TIMEOUTS: Timeouts = Timeouts {
     read: Duration::from_secs(1),
     write: Duration::from_secs(1),
 };
-/// The additional time that a busy machine may need.
-const SLACK: Duration = Duration::from_secs(2);
 const LONG: Duration = Duration::from_secs(20);
 
 /// A node over real transports that can be blocked.
@@ -125,9 +125,9 @@ impl Pair {
         self.number.to_string()
     }
 
-    /// Sends a message or a request. Returns the scheme that carried it, and how long it took.
-    async fn exchange(&mut self, class: Class) -> (String, Duration) {
-        let (text, since) = (self.next(), Instant::now());
+    /// Sends a message or a request. Returns the scheme that carried it.
+    async fn exchange(&mut self, class: Class) -> String {
+        let text = self.next();
         let to = self.b.endpoint.node();
         let scheme = |message: &Message| message.via.scheme().to_owned();
         match class {
@@ -140,26 +140,27 @@ impl Pair {
                 };
                 let (reply, scheme) = tokio::join!(request, timeout(LONG, reply_to_request));
                 assert_eq!(reply.as_deref(), Ok(text.as_bytes()));
-                (scheme.expect("it came, as it was answered"), since.elapsed())
+                scheme.expect("it came, as it was answered")
             }
             Class::Control | Class::Gossip => {
                 self.a.endpoint.send(to, Class::Control, text.clone()).expect("room");
                 let message = timeout(LONG, self.b.inboxes.control.recv()).await;
                 let message = message.expect("it comes").expect("it is open");
                 assert_eq!(message.bytes, text);
-                (scheme(&message), since.elapsed())
+                scheme(&message)
             }
         }
     }
 
     /// Exchanges messages until `scheme` carries them again.
-    async fn wait_for_scheme(&mut self, class: Class, scheme: &str) -> Duration {
-        let since = Instant::now();
-        while self.exchange(class).await.0 != scheme {
-            assert!(since.elapsed() < LONG, "{scheme} is not used");
-            tokio::time::sleep_until(Instant::now() + Duration::from_millis(20)).await;
-        }
-        since.elapsed()
+    async fn wait_for_scheme(&mut self, class: Class, scheme: &str) {
+        let mut ticks = interval(Duration::from_millis(20));
+        let returned = async {
+            while self.exchange(class).await != scheme {
+                ticks.tick().await;
+            }
+        };
+        timeout(LONG, returned).await.unwrap_or_else(|_| panic!("{scheme} is not used"));
     }
 
     async fn close(self) {
@@ -172,45 +173,36 @@ impl Pair {
     }
 }
 
-async fn fails_and_returns(class: Class, preferred: &str, traffic: Traffic, detection: Duration) {
+async fn fails_and_returns(class: Class, preferred: &str, traffic: Traffic) {
     let mut pair = Pair::start().await;
-    assert_eq!(pair.exchange(class).await.0, preferred);
+    assert_eq!(pair.exchange(class).await, preferred);
     pair.set_traffic(preferred, traffic);
-    let (scheme, took) = pair.exchange(class).await;
-    assert!(scheme != preferred && took < detection + SLACK, "{scheme} after {took:?}");
-    let mut slowest = Duration::ZERO;
     for _ in 0..50 {
-        let (scheme, took) = pair.exchange(class).await;
-        assert_ne!(scheme, preferred);
-        slowest = slowest.max(took);
+        assert_ne!(pair.exchange(class).await, preferred);
     }
-    assert!(slowest < detection / 2 + Duration::from_millis(200), "{slowest:?}");
     pair.set_traffic(preferred, Traffic::Open);
-    let took = pair.wait_for_scheme(class, preferred).await;
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    pair.wait_for_scheme(class, preferred).await;
     pair.close().await;
 }
 
 #[tokio::test]
 async fn a_unix_socket_is_blackholed() {
-    let detection = TIMEOUTS.read + TIMEOUTS.dial;
-    fails_and_returns(Class::Bulk, "unix", Traffic::Blackholed, detection).await;
+    fails_and_returns(Class::Bulk, "unix", Traffic::Blackholed).await;
 }
 
 #[tokio::test]
 async fn a_unix_socket_is_refused() {
-    fails_and_returns(Class::Bulk, "unix", Traffic::Refused, Duration::ZERO).await;
+    fails_and_returns(Class::Bulk, "unix", Traffic::Refused).await;
 }
 
 #[tokio::test]
 async fn packets_are_blackholed() {
-    let detection = TIMEOUTS.read * 2 / 5 + TIMEOUTS.dial;
-    fails_and_returns(Class::Control, "udp", Traffic::Blackholed, detection).await;
+    fails_and_returns(Class::Control, "udp", Traffic::Blackholed).await;
 }
 
 #[tokio::test]
 async fn packets_are_refused() {
-    fails_and_returns(Class::Control, "udp", Traffic::Refused, Duration::ZERO).await;
+    fails_and_returns(Class::Control, "udp", Traffic::Refused).await;
 }
 
 /// A tcp conn of an address that the machine has lost never ends by itself while nothing is sent.

@@ -21,7 +21,7 @@ fn tool(command: &mut Command) -> Option<(bool, String)> {
             Some((output.status.success(), String::from_utf8_lossy(&text).into_owned()))
         }
         Err(error) => {
-            eprintln!("left out: {:?} cannot be run: {error}", command.get_program());
+            rumormill_skip::skip(format!("{:?} cannot be run: {error}", command.get_program()));
             None
         }
     }
@@ -44,7 +44,8 @@ fn systemd_accepts_the_units() {
 
 fn check_unit(unit: &str) {
     let version = tool(Command::new("systemd-analyze").arg("--version"));
-    let Some((true, version)) = version else { return };
+    let Some((has_run, version)) = version else { return };
+    assert!(has_run, "{version}");
     let version = version.split_whitespace().nth(1).and_then(|it| it.parse::<u32>().ok());
     let folder = folder();
     let file = folder.path().join("rumormill.service");
@@ -179,7 +180,7 @@ fn the_manifest_is_yaml_whose_parts_fit_together() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/kubernetes.yaml");
     let has_yaml = tool(Command::new("python3").args(["-c", "import yaml"]));
     if has_yaml.is_none_or(|(has_it, _)| !has_it) {
-        eprintln!("left out: there is no python3 with yaml");
+        rumormill_skip::skip("there is no python3 with yaml");
         return;
     }
     let parsed = tool(Command::new("python3").args(["-c", script, path]));

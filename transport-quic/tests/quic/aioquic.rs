@@ -1,7 +1,6 @@
 //! A test with a client that shares no code with this project: aioquic, in Python.
 
 use std::{
-    io::Write,
     path::Path,
     process::{Command, Stdio},
 };
@@ -24,9 +23,7 @@ fn has_aioquic() -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_python_client_exchanges_messages() {
     if !has_aioquic() {
-        let reason = "skipped: python3 has no aioquic (pip install aioquic)";
-        writeln!(std::io::stdout(), "{reason}").expect("standard output");
-        return;
+        return rumormill_skip::skip("python3 has no aioquic");
     }
     let dir = tempfile::tempdir().unwrap();
     let key = SecretKey::generate();

@@ -1,6 +1,6 @@
 //! Tests of how programs start and end.
 
-use std::{fs, future::pending, process::Command, time::Duration};
+use std::{fs, future::pending, process::Command, sync::mpsc, thread, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{
@@ -145,16 +145,22 @@ fn a_runtime_that_ends_leaves_a_program_its_time() {
 fn a_runtime_that_ends_waits_for_all_programs_at_once() {
     let mut stdio = running("exec sleep 600");
     stdio.settings.grace = Duration::from_secs(1);
-    let end = block_on(async {
-        let mut conns = Vec::new();
-        for _ in 0..6 {
-            conns.push(dial(&stdio, SHELL).await.unwrap());
-        }
-        drop(conns);
-        Instant::now()
+    let (ended, end) = mpsc::sync_channel(1);
+    thread::spawn(move || {
+        let dropped = block_on(async {
+            let mut conns = Vec::new();
+            for _ in 0..60 {
+                conns.push(dial(&stdio, SHELL).await.unwrap());
+            }
+            let dropped = Instant::now();
+            drop(conns);
+            dropped
+        });
+        ended.send(dropped.elapsed())
     });
-    let waited = end.elapsed();
-    assert!((1..4).contains(&waited.as_secs()), "{waited:?}");
+    // To wait for one after the other would take a minute.
+    let waited = end.recv_timeout(Duration::from_secs(50)).expect("the runtime ends");
+    assert!(waited >= Duration::from_secs(1), "{waited:?}");
 }
 
 #[test]
