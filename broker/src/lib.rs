@@ -53,10 +53,7 @@ mod report;
 mod stats;
 mod topic_name;
 
-mod buffer_pool;
-mod members;
 mod memory;
-mod pattern_index;
 mod server;
 mod topic;
 

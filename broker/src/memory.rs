@@ -1,5 +1,7 @@
 //! The limit for the memory that messages take.
 
+mod buffer_pool;
+
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
@@ -7,7 +9,7 @@ use std::sync::{
 
 use bytes::Bytes;
 
-use crate::buffer_pool::PooledBuffer;
+pub(crate) use buffer_pool::PooledBuffer;
 
 /// A limit for bytes of messages, shared by all topics. Cheap to clone.
 #[derive(Clone, Debug)]

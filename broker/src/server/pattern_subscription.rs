@@ -9,10 +9,13 @@ use std::{
 use bytes::Bytes;
 use rumormill_transport_api::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
-use super::{shared_topic::SharedTopic, sink::Sink};
+use super::{
+    members::{Assigned, Intake, Members},
+    shared_topic::SharedTopic,
+    sink::Sink,
+};
 use crate::{
     ConnId, TopicName,
-    members::{Assigned, Intake, Members},
     memory::MemoryPermit,
     wire::{Matched, SubscriptionName},
 };

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use super::{
     BrokerInner, conn::ClientConn, created_topics::SUBSCRIBER_LEN, deferred::Deferred,
-    pattern_subscription::PatternSubscription, sink::Sink,
+    members::Intake, pattern_subscription::PatternSubscription, sink::Sink,
 };
 use crate::{
     Access, ConnId, Routing, TopicName,
-    members::Intake,
     memory::MemoryPermit,
     wire::{
         BrokerFrame, Deliver, EndReason, LENGTH_PREFIX_LEN, RefusedWhy, Subscribe, Subscribed,

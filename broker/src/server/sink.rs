@@ -2,7 +2,8 @@
 
 use std::{ops::BitOrAssign, sync::Arc};
 
-use crate::{ConnId, TopicName, members::Waiting, topic::TakenBlock};
+use super::members::Waiting;
+use crate::{ConnId, TopicName, topic::TakenBlock};
 
 /// A member whose conn has one queue for all topics. So it gets the messages of a publisher in their
 /// order, whatever their topics, and its limit is that of its [`Backlog`](super::backlog::Backlog).

@@ -5,8 +5,11 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use rumormill_transport_api::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
-use super::{pattern_subscription::PatternSubscription, shared_topic::SharedTopic};
-use crate::{TopicName, pattern_index::PatternIndex};
+use super::{
+    pattern_index::PatternIndex, pattern_subscription::PatternSubscription,
+    shared_topic::SharedTopic,
+};
+use crate::TopicName;
 
 /// The topics of a broker, behind a lock that is taken before those of topics.
 #[derive(Default)]

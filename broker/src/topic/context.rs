@@ -7,8 +7,7 @@ use bytes::Bytes;
 use super::{Capacity, ConnId};
 use crate::{
     TopicConfig, TopicName,
-    buffer_pool::PooledBuffer,
-    memory::{MemoryLimiter, MemoryPermit},
+    memory::{MemoryLimiter, MemoryPermit, PooledBuffer},
     stats::{TopicStats, UndeliveredRange, UndeliveredState},
     wire::{Annotation, Block, BrokerFrame, Deliver, EndReason, GapReason, RefusedWhy, Subscribed},
 };

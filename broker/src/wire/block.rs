@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use bytes::{Buf, Bytes};
 
 use super::{LENGTH_PREFIX_LEN, Malformed};
-use crate::buffer_pool::PooledBuffer;
+use crate::memory::PooledBuffer;
 
 /// A sequence of messages, each with its length before it. The lengths are known to be correct.
 /// Cheap to clone.

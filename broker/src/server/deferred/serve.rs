@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::Deferred;
 use crate::{
     ConnId,
-    members::{Assigned, Intake},
     server::{
+        members::{Assigned, Intake},
         pattern_subscription::{PatternSubscription, by_group, in_random_turn},
         ready_topic::ReadyTopic,
         shared_topic::{SharedTopic, TopicState},
