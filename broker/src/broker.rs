@@ -33,7 +33,7 @@ impl Broker {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
@@ -115,7 +115,7 @@ impl Broker {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
@@ -199,7 +199,7 @@ impl Broker {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;

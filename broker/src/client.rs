@@ -1,5 +1,6 @@
 //! A client of a broker. It publishes and subscribes over one conn, and reconnects when it is lost.
 
+mod client_error;
 mod config;
 mod delivery;
 mod delivery_batch;
@@ -8,9 +9,14 @@ mod headers;
 mod message;
 mod report;
 
+mod connect;
 mod publish_batch;
+mod publish_builder;
 mod publisher;
+mod replies;
+mod request_builder;
 mod requester;
+mod subscribe_builder;
 mod subscription;
 
 mod connection;
@@ -28,11 +34,14 @@ mod topic_queue;
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
 use tokio::sync::broadcast;
 
+pub use client_error::ClientError;
 pub use config::{AckPolicy, ClientConfig, SubscribeOptions};
+pub use connect::connect;
 pub use delivery::{Delivery, Gap, SubscriptionEvent};
 pub use delivery_batch::{DeliveryBatch, DeliveryRef, DeliveryRefs, SubscriptionBatch};
 pub use error::{
@@ -42,20 +51,23 @@ pub use headers::{HeaderError, Headers};
 pub use message::Message;
 pub use publish_ack::{PublishAckFuture, Receipt};
 pub use publish_batch::PublishBatch;
+pub use publish_builder::PublishBuilder;
 pub use publisher::Publisher;
 pub use report::{ClientEvent, ClientReport, ClientStats};
+pub use request_builder::RequestBuilder;
 pub use requester::{RequestError, Requester};
+pub use subscribe_builder::SubscribeBuilder;
 pub use subscription::Subscription;
 
-use crate::{
-    TopicName,
-    wire::{RefusedWhy, StartAt},
-};
+use crate::{TopicName, wire::StartAt};
 use handle::ClientHandle;
-use inbox::Inbox;
 use inner::{ClientInner, FIRST_CONN};
+use replies::Replies;
 
 /// A client of a broker. It reconnects when its conn is lost. Cheap to clone.
+///
+/// [`connect`] returns one. [`publish_to`](Self::publish_to), [`subscribe_to`](Self::subscribe_to) and
+/// [`request`](Self::request) are all that most programs need.
 ///
 /// The client lives until [`close`](Self::close), or until all its clones, [`Publisher`]s and
 /// [`Subscription`]s are dropped. In that case, messages that were not sent are lost.
@@ -66,6 +78,7 @@ use inner::{ClientInner, FIRST_CONN};
 #[derive(Clone, Debug)]
 pub struct Client {
     handle: Arc<ClientHandle>,
+    replies: Arc<Replies>,
 }
 
 impl Client {
@@ -78,12 +91,12 @@ impl Client {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     /// let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// client.publisher("events".parse()?).publish("hello")?;
+    /// client.publish_to("events", "hello").await?;
     /// assert_eq!(client.close(Duration::from_secs(5)).await, ClientReport::default());
     /// # Ok(())
     /// # }
@@ -105,10 +118,140 @@ impl Client {
         let established = handshake::connect_any(&registry, &addrs, &config).await?;
         let inner = Arc::new(ClientInner::new(registry, addrs, config));
         inner.opened(&established, FIRST_CONN);
-        Ok(Self { handle: Arc::new(ClientHandle::start(inner, established)) })
+        let handle = Arc::new(ClientHandle::start(inner, established));
+        Ok(Self { replies: Arc::new(Replies::new(Arc::clone(&handle))), handle })
     }
 
-    /// Returns a publisher for a topic. Whether the topic exists shows with the first message.
+    /// Publishes a message, and waits until the broker has accepted it.
+    ///
+    /// ```
+    /// # use std::{sync::Arc, time::Duration};
+    /// # use rumormill_broker::*;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
+    /// # let topics = [(">".parse()?, TopicConfig::default())].into();
+    /// # let broker = Broker::start(registry, None, Config { topics, ..Config::default() })?;
+    /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
+    /// # let client = connect(addr.to_string()).await?;
+    /// client.publish_to("events", "hello").await?;
+    /// let receipt = client.publish_to("events", "again").header("Trace", "7").await?;
+    /// assert_eq!(receipt.seq, 2);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Any number of these calls may wait at once. Each waits for room in the client's buffer and then
+    /// for the receipt, both for at most twice [`ClientConfig::acknowledge`].
+    ///
+    /// If the future is dropped, the message may be published.
+    ///
+    /// # Errors
+    /// [`ClientError`]. Only with [`PublishError::Uncertain`] it is not known whether the message is
+    /// published.
+    pub fn publish_to(&self, topic: impl AsRef<str>, payload: impl Into<Bytes>) -> PublishBuilder {
+        PublishBuilder::new(Arc::clone(&self.handle), topic.as_ref(), payload.into())
+    }
+
+    /// Publishes the messages of a batch in order and without receipts, which is the fastest way to
+    /// publish many. It waits while 256 KiB are not sent yet. The batch is empty after this.
+    ///
+    /// ```
+    /// # use std::{sync::Arc, time::Duration};
+    /// # use rumormill_broker::*;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
+    /// # let topics = [(">".parse()?, TopicConfig::default())].into();
+    /// # let broker = Broker::start(registry, None, Config { topics, ..Config::default() })?;
+    /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
+    /// # let client = connect(addr.to_string()).await?;
+    /// let mut batch = PublishBatch::default();
+    /// for reading in 0..1000_u32 {
+    ///     batch.push(reading.to_be_bytes());
+    /// }
+    /// client.publish_batch_to("readings", &mut batch).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// [`events`](Self::events) and [`stats`](Self::stats) show what the broker refuses. There is no
+    /// order between these messages and those of [`publish_to`](Self::publish_to).
+    ///
+    /// It may wait as long as there is no broker. Cancel-safe: messages that were not accepted are
+    /// still in the batch.
+    ///
+    /// # Errors
+    /// [`ClientError`]. Messages that were not accepted are still in the batch.
+    pub async fn publish_batch_to(
+        &self,
+        topic: impl AsRef<str>,
+        batch: &mut PublishBatch,
+    ) -> Result<(), ClientError> {
+        let publisher = self.publisher(publish_builder::single_topic(topic.as_ref())?);
+        Ok(publisher.publish_batch_when_room(batch).await?)
+    }
+
+    /// Subscribes to a topic, or to the fanout topics that a pattern covers, as soon as there is a
+    /// conn. Waits for the broker's reply for up to
+    /// [`Timeouts::read`](rumormill_transport_api::Timeouts::read).
+    ///
+    /// ```
+    /// # use std::{sync::Arc, time::Duration};
+    /// # use rumormill_broker::*;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
+    /// # let topics = [(">".parse()?, TopicConfig::default())].into();
+    /// # let broker = Broker::start(registry, None, Config { topics, ..Config::default() })?;
+    /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
+    /// # let client = connect(addr.to_string()).await?;
+    /// let events = client.subscribe_to("events").await?;
+    /// let orders = client.subscribe_to("orders.>").group("mailers").await?;
+    /// let prices = client.subscribe_to("prices").start(StartAt::Last).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Cancel-safe: no subscription is left behind.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub fn subscribe_to(&self, topic: impl AsRef<str>) -> SubscribeBuilder {
+        SubscribeBuilder::new(Arc::clone(&self.handle), topic.as_ref())
+    }
+
+    /// Publishes a request, and waits for the first reply. Any number of requests may wait at once.
+    ///
+    /// ```
+    /// # use std::{sync::Arc, time::Duration};
+    /// # use rumormill_broker::*;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
+    /// # let topics = [(">".parse()?, TopicConfig::default())].into();
+    /// # let broker = Broker::start(registry, None, Config { topics, ..Config::default() })?;
+    /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
+    /// # let client = connect(addr.to_string()).await?;
+    /// match client.request("time", "now?").timeout(Duration::from_secs(1)).await {
+    ///     Ok(reply) => println!("{:?}", reply.payload),
+    ///     Err(ClientError::Request(RequestError::NoResponders)) => println!("no clock is there"),
+    ///     Err(error) => return Err(error.into()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// If the future is dropped, the request may be published.
+    ///
+    /// # Errors
+    /// [`ClientError`]; at once if no subscriber can get the request. The broker needs a pattern in its
+    /// configuration that covers `_INBOX.>`.
+    pub fn request(&self, topic: impl AsRef<str>, payload: impl Into<Bytes>) -> RequestBuilder {
+        RequestBuilder::new(Arc::clone(&self.replies), self.publish_to(topic, payload))
+    }
+
+    /// Returns a publisher for a topic, whose calls need not wait. Whether the topic exists shows with the first message.
     pub fn publisher(&self, topic: TopicName) -> Publisher {
         Publisher::new(Arc::clone(&self.handle), topic)
     }
@@ -122,149 +265,25 @@ impl Client {
     /// # Errors
     /// [`PublishError`]. The message was not accepted. The future has the later ones.
     pub fn publish(&self, message: &Message) -> Result<PublishAckFuture, PublishError> {
-        let (name, block) = message.encode();
-        if TopicName::MAX_LEN < name.len() {
-            return Err(PublishError::Refused(RefusedWhy::BadName));
-        }
-        self.handle.inner().with_outbox(|outbox, _| outbox.publish_named(name, block))
+        self.handle.inner().publish_message(message)
     }
 
-    /// Returns a requester, which publishes requests and receives the replies.
+    /// Returns a requester, which receives any number of replies to a request.
     ///
     /// # Errors
     /// [`SubscribeError`]. The broker needs a pattern in its configuration that covers `_INBOX.>`.
     pub async fn requester(&self) -> Result<Requester, SubscribeError> {
-        Requester::open(self.clone()).await
+        Requester::open(Arc::clone(&self.handle)).await
     }
 
-    /// Subscribes to a topic, or to all fanout topics that a pattern covers, as soon as there is a
-    /// conn. The client needs access to all topics of a pattern. Waits for the broker's reply for up to
-    /// [`Timeouts::read`](rumormill_transport_api::Timeouts::read).
-    ///
-    /// ```
-    /// # use std::{sync::Arc, time::Duration};
-    /// # use rumormill_broker::*;
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
-    /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
-    /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
-    /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
-    /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let events = client.subscribe("events".parse()?, SubscribeOptions::default()).await?;
-    /// assert_eq!(events.routing(), Routing::Fanout);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// Cancel-safe: no subscription is left behind.
-    ///
-    /// # Errors
-    /// [`SubscribeError`].
-    pub async fn subscribe(
-        &self,
-        topic: TopicName,
-        options: SubscribeOptions,
-    ) -> Result<Subscription, SubscribeError> {
-        self.open_subscription(topic, None, None, options).await
-    }
-
-    /// Subscribes to a fanout topic, beginning with messages that it [keeps](crate::Retention). What it
-    /// does not have any more shows as a gap. Without such messages, and for queues, this is the same as
-    /// [`subscribe`](Self::subscribe).
-    ///
-    /// ```
-    /// # use std::{sync::Arc, time::Duration};
-    /// # use rumormill_broker::*;
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let topics = [("events".parse()?, TopicConfig::default())].into();
-    /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
-    /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
-    /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let (start, options) = (wire::StartAt::Last, SubscribeOptions::default());
-    /// let events = client.subscribe_from("events".parse()?, start, options).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// Cancel-safe: no subscription is left behind.
-    ///
-    /// # Errors
-    /// [`SubscribeError`]. Patterns are refused: they begin with new messages.
-    pub async fn subscribe_from(
-        &self,
-        topic: TopicName,
-        start: StartAt,
-        options: SubscribeOptions,
-    ) -> Result<Subscription, SubscribeError> {
-        if topic.is_pattern() {
-            return Err(SubscribeError::Refused(RefusedWhy::BadName));
-        }
-        self.open_subscription(topic, None, Some(start), options).await
-    }
-
-    /// Subscribes to a fanout topic or a pattern as a member of a group. Each message goes to one
-    /// member of the group, and slow members get less. Other groups and subscribers get it, too.
-    /// Groups are named as topics are; those of different topics or patterns have nothing in common.
-    ///
-    /// ```
-    /// # use std::{sync::Arc, time::Duration};
-    /// # use rumormill_broker::*;
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let topics = [("events".parse()?, TopicConfig::default())].into();
-    /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
-    /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
-    /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let options = SubscribeOptions::default();
-    /// let mut events = client.subscribe_group("events".parse()?, "mailers".parse()?, options).await?;
-    /// client.publisher("events".parse()?).publish("hello")?;
-    /// assert!(matches!(events.next().await, Some(SubscriptionEvent::Message(_))));
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// Cancel-safe: no subscription is left behind.
-    ///
-    /// # Errors
-    /// [`SubscribeError`]. The broker refuses queues, where each message goes to one subscriber
-    /// anyway.
-    pub async fn subscribe_group(
-        &self,
-        topic: TopicName,
-        group: TopicName,
-        options: SubscribeOptions,
-    ) -> Result<Subscription, SubscribeError> {
-        self.open_subscription(topic, Some(&group), None, options).await
-    }
-
-    async fn open_subscription(
+    pub(crate) async fn open_subscription(
         &self,
         topic: TopicName,
         group: Option<&TopicName>,
         start: Option<StartAt>,
         options: SubscribeOptions,
     ) -> Result<Subscription, SubscribeError> {
-        let config = &self.handle.inner().config;
-        if !self.handle.inner().outbox().is_open() {
-            return Err(SubscribeError::Closed);
-        }
-        let inbox =
-            Inbox::new(topic.clone(), group, start, options.window.unwrap_or(config.window));
-        if TopicName::MAX_LEN < inbox.name.len() {
-            return Err(SubscribeError::Refused(RefusedWhy::BadName));
-        }
-        let inbox = Arc::new(inbox);
-        if !self.handle.add_subscription(&inbox) {
-            return Err(SubscribeError::Already(topic));
-        }
-        let reply = Subscription::open(Arc::clone(&self.handle), inbox, options.settle).await;
-        let result = reply.ok_or(SubscribeError::Timeout(config.timeouts.read))?;
-        result.map_err(|ended| subscription::subscribe_error(ended, &topic))
+        Subscription::open(Arc::clone(&self.handle), topic, group, start, options).await
     }
 
     /// Returns a receiver of the client's events from now on. A slow receiver misses the oldest

@@ -64,7 +64,8 @@ pub struct TopicConfig {
     pub max_bytes: usize,
     /// The length of the longest message in bytes; 1 MiB by default. Longer ones are refused.
     pub max_message_size: usize,
-    /// What happens when one of those limits is reached.
+    /// What happens when one of those limits is reached. The default drops the oldest messages, so
+    /// begin a queue with [`queue`](Self::queue).
     pub policy: OverflowPolicy,
     /// How long one subscriber may block a topic before it is disconnected; 5 s by default.
     pub block_timeout: Duration,
@@ -151,6 +152,14 @@ pub enum Principal {
     Uid(u32),
     /// A process of this group, over a Unix socket.
     Gid(u32),
+}
+
+impl TopicConfig {
+    /// Returns the configuration of a queue that drops no message that it has accepted for lack of
+    /// room: while it is full, its publishers wait.
+    pub fn queue() -> Self {
+        Self { routing: Routing::Queue, policy: OverflowPolicy::Block, ..Self::default() }
+    }
 }
 
 impl Limits {

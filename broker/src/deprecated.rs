@@ -1,11 +1,13 @@
-//! Names of the first release, for programs that were written with them.
+//! Names of earlier releases, for programs that were written with them.
 
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    AckPolicy, ConnectAttemptError, Delivery, DisconnectReason, OverflowPolicy, PublishAckFuture,
-    Side, Stats, Subscription, SubscriptionEvent, TopicConfig, TopicName, Undelivered,
-    UndeliveredRange, UndeliveredState, proof_digest, wire::NONCE,
+    AckPolicy, Client, ConnectAttemptError, Delivery, DisconnectReason, OverflowPolicy,
+    PublishAckFuture, Side, Stats, SubscribeError, SubscribeOptions, Subscription,
+    SubscriptionEvent, TopicConfig, TopicName, Undelivered, UndeliveredRange, UndeliveredState,
+    proof_digest,
+    wire::{NONCE, RefusedWhy, StartAt},
 };
 
 /// [`ConnectAttemptError`].
@@ -58,6 +60,52 @@ pub fn proof(
     broker_nonce: &[u8; NONCE],
 ) -> [u8; 32] {
     proof_digest(side, client, client_nonce, broker, broker_nonce)
+}
+
+impl Client {
+    /// [`subscribe_to`](Self::subscribe_to).
+    ///
+    /// # Errors
+    /// [`SubscribeError`].
+    #[deprecated(note = "use `subscribe_to(topic)`")]
+    pub async fn subscribe(
+        &self,
+        topic: TopicName,
+        options: SubscribeOptions,
+    ) -> Result<Subscription, SubscribeError> {
+        self.open_subscription(topic, None, None, options).await
+    }
+
+    /// [`subscribe_to`](Self::subscribe_to) with a [`start`](crate::SubscribeBuilder::start).
+    ///
+    /// # Errors
+    /// [`SubscribeError`]. Patterns are refused: they begin with new messages.
+    #[deprecated(note = "use `subscribe_to(topic).start(start)`")]
+    pub async fn subscribe_from(
+        &self,
+        topic: TopicName,
+        start: StartAt,
+        options: SubscribeOptions,
+    ) -> Result<Subscription, SubscribeError> {
+        if topic.is_pattern() {
+            return Err(SubscribeError::Refused(RefusedWhy::BadName));
+        }
+        self.open_subscription(topic, None, Some(start), options).await
+    }
+
+    /// [`subscribe_to`](Self::subscribe_to) with a [`group`](crate::SubscribeBuilder::group).
+    ///
+    /// # Errors
+    /// [`SubscribeError`].
+    #[deprecated(note = "use `subscribe_to(topic).group(group)`")]
+    pub async fn subscribe_group(
+        &self,
+        topic: TopicName,
+        group: TopicName,
+        options: SubscribeOptions,
+    ) -> Result<Subscription, SubscribeError> {
+        self.open_subscription(topic, Some(&group), None, options).await
+    }
 }
 
 impl Subscription {

@@ -7,9 +7,7 @@
 //! ```
 //! use std::{sync::Arc, time::Duration};
 //!
-//! use rumormill_broker::{
-//!     Broker, Client, ClientConfig, Config, SubscribeOptions, SubscriptionEvent, TopicConfig,
-//! };
+//! use rumormill_broker::{Broker, Config, SubscriptionEvent, TopicConfig};
 //! use rumormill_registry::Registry;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -17,13 +15,12 @@
 //! let registry = Arc::new(Registry::of([rumormill_transport_tcp::FACTORY])?);
 //! let topics = [("events".parse()?, TopicConfig::default())].into();
 //! let config = Config { topics, ..Config::default() };
-//! let broker = Broker::start(registry.clone(), None, config)?;
+//! let broker = Broker::start(registry, None, config)?;
 //! let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
 //!
-//! let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-//! let mut events = client.subscribe("events".parse()?, SubscribeOptions::default()).await?;
-//! let publisher = client.publisher("events".parse()?);
-//! let receipt = publisher.publish_acknowledged("hello").await?;
+//! let client = rumormill_broker::connect(addr.to_string()).await?;
+//! let mut events = client.subscribe_to("events").await?;
+//! let receipt = client.publish_to("events", "hello").await?;
 //! assert_eq!(receipt.subscribers, 1);
 //! match events.next().await {
 //!     Some(SubscriptionEvent::Message(message)) => assert_eq!(message.payload, "hello"),
@@ -61,11 +58,12 @@ mod deprecated;
 
 pub use broker::Broker;
 pub use client::{
-    AckPolicy, Client, ClientConfig, ClientEvent, ClientReport, ClientStats, ConnectAttemptError,
-    ConnectError, Delivery, DeliveryBatch, DeliveryRef, DeliveryRefs, DisconnectReason, Ended, Gap,
-    HeaderError, Headers, Message, PublishAckFuture, PublishBatch, PublishError, Publisher,
-    Receipt, RequestError, Requester, SubscribeError, SubscribeOptions, Subscription,
-    SubscriptionBatch, SubscriptionEvent,
+    AckPolicy, Client, ClientConfig, ClientError, ClientEvent, ClientReport, ClientStats,
+    ConnectAttemptError, ConnectError, Delivery, DeliveryBatch, DeliveryRef, DeliveryRefs,
+    DisconnectReason, Ended, Gap, HeaderError, Headers, Message, PublishAckFuture, PublishBatch,
+    PublishBuilder, PublishError, Publisher, Receipt, RequestBuilder, RequestError, Requester,
+    SubscribeBuilder, SubscribeError, SubscribeOptions, Subscription, SubscriptionBatch,
+    SubscriptionEvent, connect,
 };
 pub use config::{
     Access, Config, Limits, OverflowPolicy, Principal, Retention, Routing, TopicConfig,
@@ -76,3 +74,4 @@ pub use proof::{Side, proof_digest};
 pub use report::{Changes, ConnStats, CutReason, Stats, StopReport, Undelivered};
 pub use stats::{ConnId, Dropped, TopicStats, Traffic, UndeliveredRange, UndeliveredState};
 pub use topic_name::{NameError, TopicName};
+pub use wire::StartAt;

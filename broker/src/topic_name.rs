@@ -214,6 +214,12 @@ impl fmt::Display for TopicName {
     }
 }
 
+impl AsRef<str> for TopicName {
+    fn as_ref(&self) -> &str {
+        &self.0
+    }
+}
+
 impl Borrow<str> for TopicName {
     fn borrow(&self) -> &str {
         &self.0

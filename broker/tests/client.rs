@@ -13,3 +13,4 @@ mod random_patterns;
 mod requests;
 mod retention;
 pub(crate) mod test_broker;
+mod text_calls;

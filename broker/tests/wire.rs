@@ -62,6 +62,7 @@ fn client_frames() -> Vec<(&'static str, ClientFrame<'static>)> {
     vec![
         ("Hello", ClientFrame::Hello(Hello { nonce, node: None })),
         ("Hello of a node", ClientFrame::Hello(Hello { nonce, node: Some(client) })),
+        ("Hello for headers", ClientFrame::Hello(Hello { nonce, node: None }.with_headers())),
         ("Prove", ClientFrame::Prove { signature: signature(Side::Client) }),
         ("Publish", ClientFrame::Publish(Publish { topic, receipt: None, block: block.clone() })),
         ("Publish for a receipt", ClientFrame::Publish(Publish { topic, receipt: Some(8), block })),

@@ -177,7 +177,7 @@ pub(crate) enum Error {
     /// The broker refused a subscription.
     #[cfg(feature = "broker")]
     #[error("cannot subscribe to {topic}")]
-    Subscribe { topic: rumormill_broker::TopicName, source: rumormill_broker::SubscribeError },
+    Subscribe { topic: rumormill_broker::TopicName, source: Box<rumormill_broker::ClientError> },
     /// The broker has no topics for replies.
     #[cfg(feature = "broker")]
     #[error("cannot receive replies; the broker needs a topic with the name '_INBOX.>' or '>'")]

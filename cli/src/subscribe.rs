@@ -12,7 +12,7 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rumormill_broker::{
-    AckPolicy, Client, ClientConfig, Delivery, Gap, SubscribeError, SubscribeOptions, Subscription,
+    AckPolicy, Client, ClientConfig, ClientError, Delivery, Gap, SubscribeError, Subscription,
     SubscriptionEvent, TopicName,
     wire::{RefusedWhy, StartAt},
 };
@@ -110,31 +110,36 @@ async fn print_messages(
     };
     let remaining = Arc::new(AtomicU64::new(args.count.unwrap_or(u64::MAX)));
     for topic in args.topics {
-        let subscription = subscribe(client, topic, args.group.clone(), args.start).await?;
-        output::note(format_args!("subscribed to {}", subscription.topic()));
+        let subscription = subscribe(client, topic, args.group.as_ref(), args.start).await?;
         readers.spawn(read(subscription, printer, remaining.clone()));
     }
     join_readers(readers).await
 }
 
-async fn subscribe(
+/// Subscribes, and says so. The caller acks the messages of a queue.
+pub(crate) async fn subscribe(
     client: &Client,
     topic: TopicName,
-    group: Option<TopicName>,
+    group: Option<&TopicName>,
     start: Option<StartAt>,
 ) -> Result<Subscription> {
-    let options = SubscribeOptions { settle: AckPolicy::Manual, ..SubscribeOptions::default() };
-    let subscribed = match (group, start) {
-        (Some(group), _) => match client.subscribe_group(topic.clone(), group, options).await {
-            Err(SubscribeError::Refused(RefusedWhy::UnknownTopic)) => {
-                return Err(Error::NoGroups { topic });
-            }
-            subscribed => subscribed,
-        },
-        (None, Some(start)) => client.subscribe_from(topic.clone(), start, options).await,
-        (None, None) => client.subscribe(topic.clone(), options).await,
-    };
-    subscribed.map_err(|source| Error::Subscribe { topic, source })
+    let mut subscribe = client.subscribe_to(&topic).ack_policy(AckPolicy::Manual);
+    if let Some(group) = group {
+        subscribe = subscribe.group(group);
+    }
+    if let Some(start) = start {
+        subscribe = subscribe.start(start);
+    }
+    let subscription = subscribe.await.map_err(|error| match error {
+        ClientError::Subscribe(SubscribeError::Refused(RefusedWhy::UnknownTopic))
+            if group.is_some() =>
+        {
+            Error::NoGroups { topic }
+        }
+        source => Error::Subscribe { topic, source: source.into() },
+    })?;
+    output::note(format_args!("subscribed to {}", subscription.topic()));
+    Ok(subscription)
 }
 
 fn start(text: &str) -> std::result::Result<StartAt, String> {
@@ -216,7 +221,7 @@ fn write(lines: &[u8]) -> io::Result<()> {
     stdout.flush()
 }
 
-fn print_gap(topic: &TopicName, gap: &Gap) {
+pub(crate) fn print_gap(topic: &TopicName, gap: &Gap) {
     let Gap { from, to, reason } = gap;
     match gap.missing() {
         Some(count) => {
@@ -282,7 +287,7 @@ fn escape(text: &str) -> String {
 }
 
 /// How long the readers and the client may take to end, each. The last acks are sent meanwhile.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same after a signal.
 const INTERRUPTED_CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Bytes that are collected before they are written.

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::StreamExt;
 use rumormill::{
     Node,
-    broker::{Broker, Client, ClientConfig, SubscribeOptions, SubscriptionEvent, TopicConfig},
+    broker::{Broker, Client, ClientConfig, SubscriptionEvent, TopicConfig},
     config::{Admission, Config, Preset},
     endpoint::Inbox,
     gossip::{Event, RumorEvent},
@@ -76,7 +76,7 @@ async fn a_subscription_is_a_stream_that_ends_with_its_client() {
     let addr = broker.listen(&"tcp://127.0.0.1:0".parse().unwrap()).await.unwrap();
     let client = Client::connect(registry, [addr], ClientConfig::default()).await.unwrap();
     let topic = || "news".parse().unwrap();
-    let mut news = client.subscribe(topic(), SubscribeOptions::default()).await.unwrap();
+    let mut news = client.subscribe_to(topic()).await.unwrap();
     for number in 0..4_u8 {
         client.publisher(topic()).publish_acknowledged([number]).await.unwrap();
     }

@@ -66,7 +66,8 @@ impl Default for ClientConfig {
     }
 }
 
-/// The options of a subscription.
+/// The options of the deprecated ways to subscribe. [`SubscribeBuilder`](crate::SubscribeBuilder) has
+/// the same.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SubscribeOptions {
     /// Bytes that may be in flight or unacked. With `None`, the default, [`ClientConfig::window`].

@@ -167,6 +167,7 @@ fn handle_frame(
     match BrokerFrame::decode(frame)? {
         BrokerFrame::Welcome(_) => return Err(DisconnectReason::Unexpected),
         BrokerFrame::Deliver(deliver) => {
+            let deliver = deliver.annotated()?;
             let inbox = inner.subscriptions().inbox(deliver.topic).cloned();
             let Some(inbox) = inbox else { return Ok(()) };
             inner.received.fetch_add(deliver.block.count().into(), Relaxed);

@@ -38,7 +38,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Returns the headers. Subscriptions to patterns and of groups get them, and others do not.
+    /// Returns the headers. A broker of 0.2 sends them only to patterns and groups.
     pub fn headers(&self) -> Headers {
         let headers = self.annotation.as_ref().map(|annotation| annotation.headers.clone());
         headers.map(Headers::from).unwrap_or_default()

@@ -106,7 +106,8 @@ impl<'a> DeliveryRef<'a> {
         self.payload
     }
 
-    /// Returns the message so that it can be kept, or be [acked](crate::Subscription::ack) with
+    /// Returns the message with its headers, so that it can be kept, or be
+    /// [acked](crate::Subscription::ack) with
     /// [`AckPolicy::Manual`](crate::AckPolicy::Manual). It shares the buffer of the whole batch.
     pub fn to_delivery(&self) -> Delivery {
         let DeliveryBatch { redelivered, ref block, conn, ref annotation, .. } = *self.batch;

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::Rng;
 use rumormill_identity::{PublicKey, Purpose};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
@@ -76,14 +75,14 @@ struct Handshake<'a> {
 
 impl Handshake<'_> {
     async fn exchange(mut self, addr: Addr) -> Result<Established, ConnectAttemptError> {
-        let mut nonce = [0; NONCE];
-        rand::rng().fill_bytes(&mut nonce);
         // If the transport proves node ids, it has proven this client's too. The broker needs no
         // other proof.
         let is_proven = matches!(self.info.proof, Some(PeerIdentity::Node(_)));
         let key = self.config.key.as_ref().filter(|_| !is_proven);
         let node = key.map(|key| key.node());
-        let sent = self.send(&ClientFrame::Hello(Hello { nonce, node })).await;
+        let hello = Hello { nonce: rand::random(), node }.with_headers();
+        let nonce = hello.nonce;
+        let sent = self.send(&ClientFrame::Hello(hello)).await;
         let welcome = self.recv_welcome().await;
         // A full broker refuses a conn without reading the Hello, so the reason may come although
         // the Hello could not be sent.

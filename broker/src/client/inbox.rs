@@ -274,12 +274,12 @@ impl Inbox {
             // This comes before `skip_known`, so that a refused block shows as a gap later.
             Routing::Fanout if max_bytes < state.unacked_bytes => return Err(Overrun),
             Routing::Fanout if state.skip_known(&mut received, end) == 0 => return Ok(()),
-            Routing::Fanout => state.unacked_bytes += received.block.bytes().len(),
+            Routing::Fanout => state.unacked_bytes += received.block.cost(),
             Routing::Queue => {
                 // The oldest blocks have been here for longer than the broker waits for acks.
                 // Others get them.
                 state.drop_stale(max_bytes);
-                state.queued_bytes += received.block.bytes().len();
+                state.queued_bytes += received.block.cost();
             }
         }
         state.entries.push_back(Entry::Block(received, routing));
@@ -452,7 +452,7 @@ impl State {
             let at = self.entries.iter().position(Entry::is_of_queue);
             let stale = at.and_then(|at| self.entries.remove(at));
             let Some(Entry::Block(stale, _)) = stale else { return };
-            self.queued_bytes = self.queued_bytes.saturating_sub(stale.block.bytes().len());
+            self.queued_bytes = self.queued_bytes.saturating_sub(stale.block.cost());
         }
     }
 

@@ -19,6 +19,7 @@ use super::{
     error::DisconnectReason,
     handshake::Established,
     inbox::Inbox,
+    message::Message,
     outbox::{AckTiming, ConnParams, Outbox},
     publish_ack::{Outcomes, PublishAckFuture, complete_all},
     publish_batch::PublishBatch,
@@ -27,8 +28,8 @@ use super::{
     topic_queue::{MAX_BLOCK_LEN, PublishAckMode},
 };
 use crate::{
-    ClientConfig, PublishError,
-    wire::{Block, encoded_len},
+    ClientConfig, PublishError, TopicName,
+    wire::{Block, RefusedWhy, encoded_len},
 };
 
 /// The state that handles and tasks share. The lock order is: `subscriptions`, `outbox`, then an
@@ -109,6 +110,38 @@ impl ClientInner {
             self.wake.notify_one();
         }
         result
+    }
+
+    pub(super) fn publish_message(
+        &self,
+        message: &Message,
+    ) -> Result<PublishAckFuture, PublishError> {
+        let (name, block) = message.encode();
+        if TopicName::MAX_LEN < name.len() {
+            return Err(PublishError::Refused(RefusedWhy::BadName));
+        }
+        self.with_outbox(|outbox, _| outbox.publish_named(name, block))
+    }
+
+    /// Calls `publish` until it finds room, each time when fewer than `max_waiting` bytes wait.
+    pub(super) async fn when_room<T>(
+        &self,
+        max_waiting: u64,
+        mut publish: impl FnMut() -> Result<T, PublishError>,
+    ) -> Result<T, PublishError> {
+        loop {
+            match publish() {
+                Err(PublishError::Full) => (),
+                done => return done,
+            }
+            let mut room = std::pin::pin!(self.room.notified());
+            room.as_mut().enable();
+            self.outbox().wait_for_room(max_waiting);
+            match publish() {
+                Err(PublishError::Full) => room.await,
+                done => return done,
+            }
+        }
     }
 
     /// Calls `work` with the outbox. Then completes acks, and notifies the write loop and

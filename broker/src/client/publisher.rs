@@ -43,7 +43,7 @@ impl Publisher {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
@@ -76,7 +76,7 @@ impl Publisher {
     /// Those of `publish`, except `Full`.
     pub async fn publish_when_room(&self, message: impl AsRef<[u8]>) -> Result<(), PublishError> {
         let message = message.as_ref();
-        self.when_room(u64::MAX, || self.publish(message)).await
+        self.handle.inner().when_room(u64::MAX, || self.publish(message)).await
     }
 
     /// Publishes the messages of a batch, in order and without receipts, like
@@ -124,7 +124,7 @@ impl Publisher {
     ) -> Result<(), PublishError> {
         let inner = self.handle.inner();
         let publish = || inner.publish_batch(self.queue_index, batch, MAX_UNSENT_BYTES);
-        self.when_room(MAX_UNSENT_BYTES, publish).await
+        inner.when_room(MAX_UNSENT_BYTES, publish).await
     }
 
     /// Publishes a message with a receipt. This never waits, so any number of messages may be in
@@ -136,7 +136,7 @@ impl Publisher {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
@@ -170,7 +170,7 @@ impl Publisher {
         message: impl AsRef<[u8]>,
     ) -> Result<PublishAckFuture, PublishError> {
         let message = message.as_ref();
-        self.when_room(u64::MAX, || self.submit(message)).await
+        self.handle.inner().when_room(u64::MAX, || self.submit(message)).await
     }
 
     /// Publishes a message and waits for its receipt, at most twice as long as
@@ -188,28 +188,6 @@ impl Publisher {
         let submitted = self.submit(message)?;
         let max_wait = 2 * self.handle.inner().config.acknowledge;
         timeout(max_wait, submitted).await.unwrap_or(Err(PublishError::Uncertain))
-    }
-
-    /// Calls `publish` until it finds room, each time when fewer than `max_waiting` bytes wait.
-    async fn when_room<T>(
-        &self,
-        max_waiting: u64,
-        mut publish: impl FnMut() -> Result<T, PublishError>,
-    ) -> Result<T, PublishError> {
-        let inner = self.handle.inner();
-        loop {
-            match publish() {
-                Err(PublishError::Full) => (),
-                done => return done,
-            }
-            let mut room = std::pin::pin!(inner.room.notified());
-            room.as_mut().enable();
-            inner.outbox().wait_for_room(max_waiting);
-            match publish() {
-                Err(PublishError::Full) => room.await,
-                done => return done,
-            }
-        }
     }
 }
 

@@ -1,12 +1,12 @@
 //! Requests and their replies.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Client, Delivery, Message, PublishError, SubscribeError, SubscribeOptions, Subscription,
-    SubscriptionEvent,
+    Delivery, Message, PublishError, SubscribeError, Subscription, SubscriptionEvent,
+    handle::ClientHandle, replies::subscribe_to_replies,
 };
 use crate::{TopicName, wire::GapReason};
 
@@ -17,7 +17,7 @@ use crate::{TopicName, wire::GapReason};
 /// `_INBOX.>`.
 #[derive(Debug)]
 pub struct Requester {
-    client: Client,
+    handle: Arc<ClientHandle>,
     replies: Subscription,
     /// What the topics for replies begin with. Each request has one of its own.
     prefix: Box<str>,
@@ -43,11 +43,9 @@ pub enum RequestError {
 }
 
 impl Requester {
-    pub(super) async fn open(client: Client) -> Result<Self, SubscribeError> {
-        let prefix = format!("_INBOX.{:016x}", rand::random::<u64>());
-        let topic = format!("{prefix}.*").parse().map_err(|_| SubscribeError::Closed)?;
-        let replies = client.subscribe(topic, SubscribeOptions::default()).await?;
-        Ok(Self { client, replies, prefix: prefix.into(), last: 0 })
+    pub(super) async fn open(handle: Arc<ClientHandle>) -> Result<Self, SubscribeError> {
+        let (prefix, replies) = subscribe_to_replies(Arc::clone(&handle)).await?;
+        Ok(Self { handle, replies, prefix: prefix.into(), last: 0 })
     }
 
     /// Publishes a request and waits for the first reply. Further ones are returned by
@@ -88,7 +86,7 @@ impl Requester {
         let Ok(reply_to) = self.reply_topic().parse::<TopicName>() else {
             return Err(RequestError::Missed);
         };
-        let receipt = self.client.publish(&request.with_reply_to(reply_to))?;
+        let receipt = self.handle.inner().publish_message(&request.with_reply_to(reply_to))?;
         let receipt = timeout_at(deadline, receipt).await;
         match receipt.map_err(|_| RequestError::Timeout(max_wait))?? {
             receipt if receipt.subscribers == 0 => Err(RequestError::NoResponders),

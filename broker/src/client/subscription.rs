@@ -13,17 +13,17 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    config::AckPolicy,
+    config::{AckPolicy, ClientConfig, SubscribeOptions},
     delivery::{Delivery, Gap, SubscriptionEvent},
     delivery_batch::{DeliveryBatch, SubscriptionBatch},
-    error::Ended,
+    error::{Ended, SubscribeError},
     handle::ClientHandle,
     inbox::{AckNotice, Entry, Inbox, ReceivedBlock, TakeResult, Unacked},
     outbox::AckTiming,
 };
 use crate::{
     Routing, TopicName,
-    wire::{AckKind, Annotation, encoded_len, message_at},
+    wire::{AckKind, Annotation, RefusedWhy, StartAt, encoded_len, message_at},
 };
 
 /// The messages of a topic, as they arrive.
@@ -64,22 +64,36 @@ struct Current {
     redelivered: u8,
     conn: u64,
     routing: Routing,
-    /// The bytes to ack, if they are not those of the block.
+    /// The bytes that count for the window.
     len: usize,
     annotation: Option<Arc<Annotation>>,
 }
 
 impl Subscription {
-    /// Waits until the broker has replied. Returns `None` after a timeout.
+    /// Subscribes, and waits until the broker has replied. Cancel-safe.
     pub(super) async fn open(
         handle: Arc<ClientHandle>,
-        inbox: Arc<Inbox>,
-        ack_policy: AckPolicy,
-    ) -> Option<Result<Self, Ended>> {
+        topic: TopicName,
+        group: Option<&TopicName>,
+        start: Option<StartAt>,
+        options: SubscribeOptions,
+    ) -> Result<Self, SubscribeError> {
+        let ClientConfig { window, timeouts, .. } = handle.inner().config;
+        if !handle.inner().outbox().is_open() {
+            return Err(SubscribeError::Closed);
+        }
+        let inbox = Inbox::new(topic.clone(), group, start, options.window.unwrap_or(window));
+        if TopicName::MAX_LEN < inbox.name.len() {
+            return Err(SubscribeError::Refused(RefusedWhy::BadName));
+        }
+        let inbox = Arc::new(inbox);
+        if !handle.add_subscription(&inbox) {
+            return Err(SubscribeError::Already(topic));
+        }
         let subscription = Self {
             handle,
             inbox,
-            ack_policy,
+            ack_policy: options.settle,
             taken: VecDeque::new(),
             current: None,
             last_topic: None,
@@ -87,9 +101,11 @@ impl Subscription {
             ended: None,
             is_removed: false,
         };
-        let reply_timeout = subscription.handle.inner().config.timeouts.read;
-        let status = subscription.inbox.wait_for(Inbox::status);
-        Some(timeout(reply_timeout, status).await.ok()?.map(|_| subscription))
+        match timeout(timeouts.read, subscription.inbox.wait_for(Inbox::status)).await {
+            Ok(Ok(_)) => Ok(subscription),
+            Ok(Err(ended)) => Err(subscribe_error(ended, &topic)),
+            Err(_) => Err(SubscribeError::Timeout(timeouts.read)),
+        }
     }
 
     /// Returns the topic, or the pattern.
@@ -111,8 +127,8 @@ impl Subscription {
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let mut orders = client.subscribe("orders.*.new".parse()?, SubscribeOptions::default()).await?;
-    /// client.publisher("orders.eu.new".parse()?).publish("a book")?;
+    /// let mut orders = client.subscribe_to("orders.*.new").await?;
+    /// client.publish_to("orders.eu.new", "a book").await?;
     /// orders.next().await;
     /// assert_eq!(orders.last_topic().as_str(), "orders.eu.new");
     /// # Ok(())
@@ -137,13 +153,13 @@ impl Subscription {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let mut events = client.subscribe("events".parse()?, SubscribeOptions::default()).await?;
-    /// client.publisher("events".parse()?).publish("hello")?;
+    /// let mut events = client.subscribe_to("events").await?;
+    /// client.publish_to("events", "hello").await?;
     /// while let Some(event) = events.next().await {
     ///     match event {
     ///         SubscriptionEvent::Message(message) => println!("{}: {:?}", message.seq, message.payload),
@@ -180,8 +196,8 @@ impl Subscription {
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let mut events = client.subscribe("events".parse()?, SubscribeOptions::default()).await?;
-    /// client.publisher("events".parse()?).publish("hello")?;
+    /// let mut events = client.subscribe_to("events").await?;
+    /// client.publish_to("events", "hello").await?;
     /// while let Some(batch) = events.next_batch().await {
     ///     match batch {
     ///         SubscriptionBatch::Messages(messages) => {
@@ -282,6 +298,7 @@ impl Subscription {
                     let ReceivedBlock { first: seq, redelivered, block, conn, topic, len } =
                         received;
                     self.last_topic = topic;
+                    let len = if len == 0 { block.cost() } else { len };
                     let annotation = block.annotation().cloned();
                     let (end, block) = (seq + u64::from(block.count()), block.into_bytes());
                     let current = Current {
@@ -333,10 +350,9 @@ impl Subscription {
 
     /// Acks the current block of a fanout topic when the user has got all of its messages.
     fn finish_block(&mut self) {
-        if let Some(Current { block, seq, conn, routing, len, .. }) = self.current.take()
+        if let Some(Current { seq, conn, routing, len, .. }) = self.current.take()
             && routing == Routing::Fanout
         {
-            let len = if len == 0 { block.len() } else { len };
             let notice = self.inbox.ack_through(conn, seq.wrapping_sub(1), len);
             self.schedule_acks(notice);
         }
@@ -358,14 +374,13 @@ impl Subscription {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let registry = Arc::new(rumormill_registry::Registry::of([rumormill_transport_tcp::FACTORY])?);
-    /// # let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+    /// # let queue = TopicConfig::queue();
     /// # let topics = [("events".parse()?, TopicConfig::default()), ("tasks".parse()?, queue)].into();
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let options = SubscribeOptions { settle: AckPolicy::Manual, ..SubscribeOptions::default() };
-    /// let mut tasks = client.subscribe("tasks".parse()?, options).await?;
-    /// client.publisher("tasks".parse()?).publish("work")?;
+    /// let mut tasks = client.subscribe_to("tasks").ack_policy(AckPolicy::Manual).await?;
+    /// client.publish_to("tasks", "work").await?;
     /// if let Some(SubscriptionEvent::Message(task)) = tasks.next().await {
     ///     match std::str::from_utf8(&task.payload) {
     ///         Ok(_) => tasks.ack(&task),
@@ -461,13 +476,11 @@ impl Drop for Subscription {
 }
 
 /// Returns the error for a subscription that has ended before it began.
-pub(super) fn subscribe_error(ended: Ended, topic: &TopicName) -> crate::SubscribeError {
+fn subscribe_error(ended: Ended, topic: &TopicName) -> SubscribeError {
     match ended {
-        Ended::Broker(reason) => crate::SubscribeError::Ended(reason),
-        Ended::Closed => crate::SubscribeError::Closed,
-        Ended::Refused(crate::wire::RefusedWhy::AlreadySubscribed) => {
-            crate::SubscribeError::Already(topic.clone())
-        }
-        Ended::Refused(why) => crate::SubscribeError::Refused(why),
+        Ended::Broker(reason) => SubscribeError::Ended(reason),
+        Ended::Closed => SubscribeError::Closed,
+        Ended::Refused(RefusedWhy::AlreadySubscribed) => SubscribeError::Already(topic.clone()),
+        Ended::Refused(why) => SubscribeError::Refused(why),
     }
 }

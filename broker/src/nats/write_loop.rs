@@ -115,21 +115,25 @@ impl WriteLoop {
         let subscriptions = self.conn.subscriptions();
         let Some(subscription) = subscriptions.of_queue(&ready.topic.name) else { return };
         let wanted = usize::try_from(subscription.wanted(ConnId::BROKER)).unwrap_or(usize::MAX);
-        let (limit, mut frames) =
-            (FetchLimit { bytes: usize::MAX, messages: wanted }, Batch::default());
+        let (limit, mut frames) = (
+            FetchLimit { bytes: usize::MAX, messages: wanted, has_headers: true },
+            Batch::default(),
+        );
         let id = self.conn.client.id;
         let has_more = self.deferred.with(&ready.topic, |state, now, out| {
             state.topic.take(now, id, limit, &mut frames, out)
         });
         for frame in frames.iter() {
             let frame = Bytes::from(frame.parts().concat());
-            if let Ok(BrokerFrame::Deliver(deliver)) = BrokerFrame::decode(&frame) {
+            if let Ok(BrokerFrame::Deliver(deliver)) = BrokerFrame::decode(&frame)
+                && let Ok(deliver) = deliver.annotated()
+            {
                 let (first, count) = (deliver.first, deliver.block.count());
                 let block = TakenBlock {
                     first,
                     count,
+                    annotation: deliver.block.annotation().cloned(),
                     bytes: deliver.block.into_bytes(),
-                    annotation: None,
                 };
                 // This is the write loop, and the window of the queue limits the backlog.
                 let _ = subscription.push(&ready.topic.name, block);

@@ -29,6 +29,8 @@ pub(crate) struct Established {
     pub(crate) identities: Box<[PeerIdentity]>,
     /// How long it may send nothing, as the Welcome said.
     pub(crate) idle: Duration,
+    /// Whether it has asked for headers in all subscriptions.
+    pub(crate) wants_headers: bool,
     /// Frames that arrived together with the last frame of the handshake.
     pub(crate) early_frames: Vec<Bytes>,
 }
@@ -63,6 +65,7 @@ pub(crate) async fn handshake(
     Ok(Established {
         identities: identities.into(),
         idle: limits.idle,
+        wants_headers: hello.wants_headers(),
         early_frames: frames.into(),
     })
 }

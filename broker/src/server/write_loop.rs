@@ -22,6 +22,8 @@ pub(crate) struct WriteLoop {
     /// The length of the longest frame that the transport can carry.
     transport_max_frame: usize,
     idle: Duration,
+    /// Whether the client has asked for headers in all subscriptions.
+    wants_headers: bool,
     batch: Batch,
     /// Topics that have messages for the conn.
     ready_topics: VecDeque<ReadyTopic>,
@@ -34,12 +36,14 @@ impl WriteLoop {
         conn: &Arc<ClientConn>,
         info: &Info,
         idle: Duration,
+        wants_headers: bool,
     ) -> Self {
         Self {
             inner: inner.clone(),
             conn: conn.clone(),
             transport_max_frame: info.caps.max_message,
             idle,
+            wants_headers,
             batch: Batch::default(),
             ready_topics: VecDeque::new(),
             deferred: Deferred::new(inner),
@@ -102,8 +106,11 @@ impl WriteLoop {
                 break;
             }
             let Some(ready) = self.ready_topics.pop_front() else { break };
-            let limit =
-                FetchLimit { bytes: MAX_BATCH_BYTES - bytes, messages: limits.batch_size - frames };
+            let limit = FetchLimit {
+                bytes: MAX_BATCH_BYTES - bytes,
+                messages: limits.batch_size - frames,
+                has_headers: self.wants_headers,
+            };
             if let Some(subscription) = &ready.subscription {
                 self.take_matched(&ready.topic, subscription, limit);
                 continue;
@@ -137,7 +144,8 @@ impl WriteLoop {
         let bytes = limit.bytes.min(usize::try_from(room).unwrap_or(usize::MAX));
         // Several members get messages in small parts, so that each of them gets some.
         let max_messages = if count == 1 { limit.messages } else { MAX_SHARED_MESSAGES };
-        let limit = FetchLimit { bytes, messages: limit.messages.min(max_messages) };
+        let limit =
+            FetchLimit { bytes, messages: limit.messages.min(max_messages), has_headers: true };
         let (mut frames, id) = (Batch::default(), subscription.id);
         let taken = deferred.with(topic, |state, now, out| {
             conn.outbox.take_control(batch);

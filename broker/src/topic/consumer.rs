@@ -96,7 +96,7 @@ impl Consumer {
     /// Returns how many of the block's first `max` messages fit into the window. If the consumer
     /// has no messages, at least one.
     pub(super) fn fitting(&self, block: &Block, max: u32) -> u32 {
-        let (room, len) = (self.window.saturating_sub(self.load), block.bytes().len() as u64);
+        let (room, len) = (self.window.saturating_sub(self.load), block.cost() as u64);
         if block.count() <= max && len <= room {
             return block.count();
         }
@@ -105,7 +105,8 @@ impl Consumer {
     }
 
     fn fitting_in(&self, block: &Block, max: u32, room: u64) -> u32 {
-        let mut left = room;
+        let headers = block.cost() - block.bytes().len();
+        let mut left = room.saturating_sub(headers as u64);
         let fits = |len: &usize| {
             let needed = (LENGTH_PREFIX_LEN + len) as u64;
             left.checked_sub(needed).inspect(|rest| left = *rest).is_some()
@@ -115,7 +116,7 @@ impl Consumer {
 
     /// Assigns messages to the consumer.
     pub(super) fn assign(&mut self, range: MessageRange) {
-        let bytes = range.block.bytes().len() as u64;
+        let bytes = range.block.cost() as u64;
         self.load += bytes;
         self.unsent_bytes += bytes;
         self.unsent.push_back(range);
@@ -139,7 +140,7 @@ impl Consumer {
     pub(super) fn next(&mut self, remaining: FetchRemaining) -> Option<MessageRange> {
         let messages = u32::try_from(remaining.messages).unwrap_or(u32::MAX);
         let front = self.unsent.front_mut()?;
-        let len = front.block.bytes().len();
+        let len = front.block.cost();
         if !remaining.admits(len) {
             return None;
         }
@@ -148,7 +149,7 @@ impl Consumer {
         } else {
             front.split_front(messages)
         };
-        self.unsent_bytes -= range.block.bytes().len() as u64;
+        self.unsent_bytes -= range.block.cost() as u64;
         Some(range)
     }
 
@@ -174,7 +175,7 @@ impl Consumer {
             at = range.last() + 1;
             let early = range.split_front(from.saturating_sub(found) as u32);
             let middle = range.split_front((to.min(at) - range.first) as u32);
-            self.load -= middle.block.bytes().len() as u64;
+            self.load -= middle.block.cost() as u64;
             ranges.push(middle);
             for range in [early, range] {
                 self.add_unacked(range, deadline, deadlines);

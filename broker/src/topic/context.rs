@@ -69,15 +69,8 @@ impl TopicContext {
     pub(super) fn frame(&self, block: &Block, permit: MemoryPermit) -> Frame {
         let (name, len) = (self.name.as_str(), self.frame_len(block));
         let mut frame = PooledBuffer::with_capacity(len);
-        if let Some(Annotation { reply_to, headers, .. }) = block.annotation().map(|it| &**it)
-            && name.len() + reply_to.len() < TopicName::MAX_LEN
-        {
-            Deliver::put_head(&format!("{name} {reply_to}"), self.next, 0, &mut *frame);
-            frame.extend_from_slice(&(headers.len() as u32).to_be_bytes());
-            frame.extend_from_slice(headers);
-        } else {
-            Deliver::put_head(name, self.next, 0, &mut *frame);
-        }
+        let annotation = block.annotation().map(|annotation| &**annotation);
+        Deliver::put_annotated_head(name, (self.next, 0), annotation, &mut *frame);
         let head = frame.len();
         frame.extend_from_slice(block.bytes());
         Frame { bytes: permit.attach(frame), head, annotation: block.annotation().cloned() }

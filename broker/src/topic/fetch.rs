@@ -132,11 +132,11 @@ impl<'a> Fetch<'a> {
         let messages = (end - from.seq).min(self.remaining.messages as u64);
         let to = entry.after(from, messages, u64::MAX);
         let block = entry.offset(from)..entry.offset(to);
-        let len = block.len();
+        let len = block.len() + entry.headers_len();
         if !subscriber.in_flight.admits(len) || !self.remaining.admits(len) {
             return false;
         }
-        let is_known = entry.annotation.is_none() || subscriber.conn.is_subscription();
+        let is_known = entry.annotation.is_none() || self.remaining.has_headers;
         let is_whole = entry.head != 0 && messages == u64::from(entry.count) && is_known;
         if is_whole {
             self.into.push(entry.frame.clone())

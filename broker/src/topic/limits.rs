@@ -21,6 +21,9 @@ impl Capacity {
 pub(crate) struct FetchLimit {
     pub(crate) bytes: usize,
     pub(crate) messages: usize,
+    /// Whether it gets headers and topics for replies. Clients of 0.1 and 0.2 cannot read them outside
+    /// of patterns and groups.
+    pub(crate) has_headers: bool,
 }
 
 /// What is left of a [`FetchLimit`].
@@ -29,11 +32,12 @@ pub(super) struct FetchRemaining {
     pub(super) messages: usize,
     bytes: usize,
     is_untouched: bool,
+    pub(super) has_headers: bool,
 }
 
 impl From<FetchLimit> for FetchRemaining {
-    fn from(FetchLimit { bytes, messages }: FetchLimit) -> Self {
-        Self { messages, bytes, is_untouched: true }
+    fn from(FetchLimit { bytes, messages, has_headers }: FetchLimit) -> Self {
+        Self { messages, bytes, is_untouched: true, has_headers }
     }
 }
 

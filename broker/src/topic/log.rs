@@ -151,6 +151,11 @@ impl LogEntry {
             .saturating_sub(self.head as usize + LENGTH_PREFIX_LEN * self.count as usize)
     }
 
+    /// Returns the bytes of the headers, which count for windows.
+    pub(super) fn headers_len(&self) -> usize {
+        self.annotation.as_deref().map_or(0, Annotation::cost)
+    }
+
     /// Returns the offset of a position in the frame.
     pub(super) fn offset(&self, position: Position) -> usize {
         let lengths = LENGTH_PREFIX_LEN as u64 * (position.seq - self.start.seq);

@@ -295,13 +295,16 @@ impl Queue {
         let mut heads = BytesMut::new();
         while let Some(range) = consumer.next(remaining) {
             let (count, block) = (range.block.count(), range.block.bytes().clone());
-            remaining.subtract(count as usize, block.len());
+            remaining.subtract(count as usize, range.block.cost());
             context.stats.delivered.add(count, range.block.payload());
             if 0 < range.deliveries {
                 context.stats.redelivered += u64::from(count);
             }
             heads.reserve(Deliver::head_len(name));
-            Deliver::head(name, range.first, range.deliveries, &mut heads);
+            let annotation = range.block.annotation().filter(|_| remaining.has_headers);
+            let (numbers, annotation) =
+                ((range.first, range.deliveries), annotation.map(|it| &**it));
+            Deliver::put_annotated_head(name, numbers, annotation, &mut heads);
             into.push_parts([heads.split().freeze(), block]);
             consumer.add_unacked(range, deadline, &mut self.ack_deadlines);
         }

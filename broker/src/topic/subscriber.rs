@@ -135,7 +135,7 @@ impl Subscriber {
     /// Returns the length in bytes of the block from `at` to the message `end`.
     fn block_len(&self, entry: &LogEntry, end: u64) -> usize {
         let to = entry.after(self.at, end - self.at.seq, u64::MAX);
-        entry.offset(to) - entry.offset(self.at)
+        entry.offset(to) - entry.offset(self.at) + entry.headers_len()
     }
 
     /// Moves past the next gap after it was sent.

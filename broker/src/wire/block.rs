@@ -36,6 +36,11 @@ pub(crate) struct Original {
 }
 
 impl Annotation {
+    /// Returns the bytes that the headers take in a block.
+    pub(crate) fn cost(&self) -> usize {
+        encoded_len(self.headers.len())
+    }
+
     /// Returns the bytes that it takes in memory.
     pub(crate) fn stored_len(&self) -> usize {
         let original = self.original.as_ref().map(|it| it.reply_to.len() + it.headers.len());
@@ -106,9 +111,7 @@ impl Block {
 
     /// Returns the bytes that the block takes, with headers.
     pub(crate) fn cost(&self) -> usize {
-        let headers =
-            self.annotation.as_ref().map(|annotation| encoded_len(annotation.headers.len()));
-        self.bytes.len() + headers.unwrap_or(0)
+        self.bytes.len() + self.annotation.as_deref().map_or(0, Annotation::cost)
     }
 
     /// Returns the number of messages. It is 0 only for the default block and after all were taken.

@@ -5,11 +5,11 @@ use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::NodeId;
 
 use super::{
-    Block, EndReason, GapReason, MAX_TEXT_LEN, Malformed, NONCE, RefusedWhy,
+    Annotation, Block, EndReason, GapReason, MAX_TEXT_LEN, Malformed, NONCE, RefusedWhy,
     client_frame::{KIND, cut, flag, named, put_name},
     cursor::{array, end, name, take, text},
 };
-use crate::Routing;
+use crate::{Routing, TopicName};
 
 /// A frame from a broker. Names are borrowed from its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -271,6 +271,31 @@ impl<'a> Deliver<'a> {
         into.put_u8(redelivered);
         put_name(topic, into);
         into.put_u64(first);
+    }
+
+    /// Appends what comes before the block of a message with headers or a topic for replies. What a
+    /// name has no room for is left out.
+    pub(crate) fn put_annotated_head(
+        topic: &str,
+        (first, redelivered): (u64, u8),
+        annotation: Option<&Annotation>,
+        into: &mut impl BufMut,
+    ) {
+        let has_room = |len: usize| topic.len() + len < TopicName::MAX_LEN;
+        let Some(Annotation { reply_to, headers, .. }) = annotation.filter(|_| has_room(0)) else {
+            return Self::put_head(topic, first, redelivered, into);
+        };
+        let reply_to = if has_room(reply_to.len()) { reply_to } else { "" };
+        Self::put_head(&format!("{topic} {reply_to}"), first, redelivered, into);
+        into.put_u32(headers.len() as u32);
+        into.put_slice(headers);
+    }
+
+    /// Moves the topic for replies out of the name, and the headers out of the block, if there are any.
+    pub(crate) fn annotated(self) -> Result<Self, Malformed> {
+        let Some((topic, reply_to)) = self.topic.split_once(' ') else { return Ok(self) };
+        let block = self.block.annotated(reply_to).ok_or(Malformed::Short)?;
+        Ok(Self { topic, block, ..self })
     }
 
     /// Returns the length of what [`head`](Self::head) appends, in bytes.

@@ -55,7 +55,8 @@ pub enum ClientFrame<'a> {
 /// The first frame of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Random bytes. If the broker has a key, it signs them.
+    /// Random bytes, of which the first eight may [ask for headers](Self::with_headers). If the broker
+    /// has a key, it signs them.
     pub nonce: [u8; NONCE],
     /// The node that the client claims to be. With `None`, it has the identity that the transport
     /// proves, if any.
@@ -169,6 +170,22 @@ impl<'a> ClientFrame<'a> {
 }
 
 impl Hello {
+    /// Asks for messages with their headers and their topics for replies, in all subscriptions.
+    ///
+    /// This is said in the nonce, since brokers of 0.1 and 0.2 refuse any other change to a Hello.
+    #[must_use]
+    pub fn with_headers(mut self) -> Self {
+        self.nonce[..FEATURES_MARK.len()].copy_from_slice(FEATURES_MARK);
+        self.nonce[FEATURES_MARK.len()] = HEADERS_FEATURE;
+        self
+    }
+
+    /// Returns whether the client has asked for that.
+    pub fn wants_headers(&self) -> bool {
+        let features = self.nonce.strip_prefix(FEATURES_MARK).and_then(<[u8]>::first);
+        features.is_some_and(|features| features & HEADERS_FEATURE != 0)
+    }
+
     fn decode(rest: &mut Bytes) -> Result<Self, Malformed> {
         if array(rest)? != MAGIC {
             return Err(Malformed::Value { what: "the magic of a Hello", value: 0 });
@@ -283,6 +300,9 @@ pub(super) fn cut(text: &str, max_len: usize) -> &str {
 
 pub(super) const KIND: &str = "the kind of a frame";
 const RUN_LEN: usize = 12;
+/// What a nonce begins with whose next byte has a bit for each feature of the client.
+const FEATURES_MARK: &[u8; 7] = b"rmbfeat";
+const HEADERS_FEATURE: u8 = 1;
 
 const HELLO: u8 = 0x01;
 const PROVE: u8 = 0x02;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rumormill_broker::{
     Client, Config, Delivery, Message, OverflowPolicy, PublishError, RequestError, Requester,
-    SubscribeOptions, Subscription, TopicConfig, wire::RefusedWhy,
+    Subscription, TopicConfig, wire::RefusedWhy,
 };
 
 use crate::client::{
@@ -20,7 +20,7 @@ async fn broker(scheme: &str, policy: OverflowPolicy) -> TestBroker {
 }
 
 async fn subscribe(client: &Client, pattern: &str) -> Subscription {
-    let subscribed = client.subscribe(name(pattern), SubscribeOptions::default());
+    let subscribed = client.subscribe_to(pattern);
     within(subscribed).await.expect("covered")
 }
 
@@ -35,7 +35,7 @@ fn parts(delivery: &Delivery) -> (Option<String>, Option<String>, &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_arrive_at_patterns_and_the_payload_everywhere() {
+async fn headers_arrive_by_name_and_by_pattern() {
     for policy in [OverflowPolicy::DropOldest, OverflowPolicy::Block] {
         for scheme in TRANSPORTS {
             let server = broker(scheme, policy).await;
@@ -53,7 +53,7 @@ async fn headers_arrive_at_patterns_and_the_payload_everywhere() {
                 let (seven, back) = (Some("7".into()), Some("back".into()));
                 if count % 2 == 0 {
                     assert_eq!(parts(&at_all), (seven, back, &b"x"[..]));
-                    assert_eq!(parts(&at_one), (None, None, &b"x"[..]));
+                    assert_eq!(parts(&at_one), parts(&at_all));
                 } else {
                     assert_eq!(parts(&at_all), (None, None, &b"plain"[..]));
                 }

@@ -186,7 +186,7 @@ pub(crate) fn topic() -> TopicName {
 }
 
 /// Waits for at most a minute of virtual time.
-pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
+pub(crate) async fn within<T>(work: impl IntoFuture<Output = T>) -> T {
     timeout(Duration::from_secs(60), work).await.expect("it comes")
 }
 

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rumormill_broker::{
-    Broker, Client, ClientConfig, Config, OverflowPolicy, Routing, SubscribeOptions, Subscription,
-    TopicConfig, TopicName,
+    Broker, Client, ClientConfig, Config, OverflowPolicy, Routing, Subscription, TopicConfig,
+    TopicName,
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context};
@@ -78,7 +78,7 @@ impl TestBroker {
 
     pub(crate) async fn subscribe(&self, topic: &str) -> Subscription {
         let client = self.client().await;
-        let subscribed = client.subscribe(name(topic), SubscribeOptions::default());
+        let subscribed = client.subscribe_to(topic);
         within(subscribed).await.expect("it is there")
     }
 }

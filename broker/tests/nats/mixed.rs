@@ -22,7 +22,7 @@ async fn headers_and_the_topic_for_replies_pass_both_ways() {
     let got = message(&mut pattern).await;
     assert_eq!(got.headers().iter().collect::<Vec<_>>(), [("Trace", "7")]);
     assert_eq!((got.reply_to(), &*got.payload), (Some(name("back")), &b"hi"[..]));
-    assert_eq!(message(&mut plain).await.payload, "hi");
+    assert_eq!(message(&mut plain).await, got);
 
     let down = Message::new(name("down"), "ho").with_reply_to(name("back"));
     let client = test.client().await;
@@ -197,4 +197,14 @@ async fn a_subject_without_a_topic_is_refused_and_has_no_responders() {
     assert_eq!(refused, wanted);
     let status = nats.exchange("PUB $JS.API.INFO _INBOX.a.1 0\r\n\r\n").await;
     assert_eq!(status, "HMSG _INBOX.a.1 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nats_consumer_of_a_queue_gets_headers_and_the_topic_for_replies() {
+    let (_test, addr) = start(config([("tasks", TopicConfig::queue())]), "").await;
+    let mut nats = RawClient::with(&addr, "SUB tasks 1\r\n").await;
+    nats.send("HPUB tasks back 22 24\r\nNATS/1.0\r\nTrace: 8\r\n\r\nho\r\n").await;
+    for line in ["HMSG tasks 1 back 22 24", "NATS/1.0", "Trace: 8", "", "ho"] {
+        assert_eq!(nats.line().await.trim_end(), line);
+    }
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use rumormill_broker::{
     ListenError, Routing, TopicConfig, TopicName,
-    wire::{AckKind, BrokerFrame, ClientFrame},
+    wire::{AckKind, BrokerFrame, ClientFrame, Hello},
 };
 
-use super::raw_client::{RawClient, TestBroker, topics, wait_until, with, within};
+use super::raw_client::{RawClient, TestBroker, block, topics, wait_until, with, within};
 
 async fn every_subscriber_gets_every_message(scheme: &str) {
     let server = TestBroker::on(scheme, topics(&["t", "u"])).await;
@@ -105,4 +105,29 @@ async fn messages_of_a_lost_consumer_are_redelivered() {
     stays.subscribe("queue").await;
     drop(gone);
     assert_eq!(take(&mut stays).await, (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_client_that_asks_for_headers_gets_them() {
+    let server =
+        TestBroker::new(with([("t", TopicConfig::default()), ("q", TopicConfig::queue())])).await;
+    let hello = Hello { nonce: [7; 32], node: None };
+    for topic in ["t", "q"] {
+        let name = format!("{topic} back");
+        for (hello, wanted) in [
+            (hello.clone(), (topic, block(&["x"]))),
+            (hello.clone().with_headers(), (&name, block(&["A: 1\r\n", "x"]))),
+        ] {
+            let mut client = server.dial().await;
+            client.send(ClientFrame::Hello(hello)).await;
+            client.next_frame().await.expect("a Welcome");
+            client.subscribe(topic).await;
+            client.publish(&name, None, &["A: 1\r\n", "x"]).await;
+            let frame = client.next_frame().await.expect("the message");
+            let Ok(BrokerFrame::Deliver(deliver)) = BrokerFrame::decode(&frame) else {
+                panic!("{frame:?} instead of the message");
+            };
+            assert_eq!((deliver.topic, deliver.block), wanted);
+        }
+    }
 }

@@ -8,9 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_broker::{
-    Client, Publisher, Routing, SubscribeOptions, Subscription, SubscriptionEvent, TopicName,
-};
+use rumormill_broker::{Client, Publisher, Routing, Subscription, SubscriptionEvent, TopicName};
 use rumormill_transport_api::{
     Addr, Histogram,
     sync::{Mutex, MutexGuard},
@@ -95,8 +93,9 @@ impl<'a> TopicBench<'a> {
     }
 
     async fn subscribe(&self, client: &Client) -> Result<Subscription> {
-        let subscribed = client.subscribe(self.topic.clone(), SubscribeOptions::default()).await;
-        subscribed.map_err(|source| Error::Subscribe { topic: self.topic.clone(), source })
+        let subscribed = client.subscribe_to(self.topic.as_str()).await;
+        subscribed
+            .map_err(|source| Error::Subscribe { topic: self.topic.clone(), source: source.into() })
     }
 
     /// Publishes one message at a time for a fifth of the time, and then as fast as the slowest

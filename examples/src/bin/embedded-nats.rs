@@ -7,9 +7,7 @@
 
 use std::{env, process::ExitCode, sync::Arc};
 
-use rumormill::broker::{
-    Broker, Client, ClientConfig, Config, Message, SubscribeOptions, SubscriptionEvent, TopicConfig,
-};
+use rumormill::broker::{self, Broker, Config, SubscriptionEvent, TopicConfig};
 use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code};
 
 #[tokio::main(flavor = "current_thread")]
@@ -21,22 +19,22 @@ async fn run(addr: &str) -> Outcome<()> {
     let registry = Arc::new(rumormill::registry()?);
     // With this pattern, clients may use any subject.
     let topics = [(">".parse()?, TopicConfig::default())].into();
-    let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
+    let broker = Broker::start(registry, None, Config { topics, ..Config::default() })?;
 
     let own = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
-    let client = Client::connect(registry, [own], ClientConfig::default()).await?;
-    let options = SubscribeOptions::default();
-    let mut requests =
-        client.subscribe_group("upper".parse()?, "service".parse()?, options).await?;
+    let client = broker::connect(own.to_string()).await?;
+    let mut requests = client.subscribe_to("upper").group("service").await?;
     println!("NATS clients connect to {}", broker.listen(&addr.parse()?).await?);
 
     let respond = async {
         while let Some(event) = requests.next().await {
             let SubscriptionEvent::Message(request) = event else { continue };
             let Some(reply_to) = request.reply_to() else { continue };
-            let reply = Message::new(reply_to, request.payload.to_ascii_uppercase());
-            // The receipt is not needed.
-            drop(client.publish(&reply)?);
+            if let Err(error) =
+                client.publish_to(reply_to, request.payload.to_ascii_uppercase()).await
+            {
+                println!("a reply was not published: {error}");
+            }
         }
         Outcome::Ok(())
     };

@@ -13,8 +13,7 @@
 use std::{env, process::ExitCode};
 
 use rumormill::broker::{
-    Broker, Client, ClientConfig, Config, Routing, SubscribeOptions, Subscription,
-    SubscriptionEvent, TopicConfig,
+    Broker, Client, ClientConfig, Config, Routing, Subscription, SubscriptionEvent, TopicConfig,
 };
 use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code, parse_broker_args, shared_registry};
 
@@ -40,14 +39,12 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
             .await?)
     };
     let (alice, bob, carol) = (connect().await?, connect().await?, connect().await?);
-    let mut quick = alice.subscribe("news".parse()?, SubscribeOptions::default()).await?;
+    let mut quick = alice.subscribe_to("news").await?;
     // With a window of one, the next message comes after the ack of the one before.
-    let one_by_one = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
-    let mut slow = bob.subscribe("news".parse()?, one_by_one).await?;
+    let mut slow = bob.subscribe_to("news").window(1).await?;
 
-    let publisher = carol.publisher("news".parse()?);
     for number in 1..=MESSAGES {
-        let receipt = publisher.publish_acknowledged(format!("headline {number}")).await?;
+        let receipt = carol.publish_to("news", format!("headline {number}")).await?;
         next(&mut quick).await?;
         if number == 1 {
             println!("message 1 was queued for {} subscribers", receipt.subscribers);

@@ -12,8 +12,8 @@
 use std::{collections::BTreeSet, env, process::ExitCode};
 
 use rumormill::broker::{
-    AckPolicy, Broker, Client, ClientConfig, Config, Delivery, Routing, SubscribeOptions,
-    Subscription, SubscriptionEvent, TopicConfig,
+    AckPolicy, Broker, Client, ClientConfig, Config, Delivery, Subscription, SubscriptionEvent,
+    TopicConfig,
 };
 use rumormill_examples::{CLOSE_TIMEOUT, Outcome, exit_code, parse_broker_args, shared_registry};
 use tokio::task::JoinSet;
@@ -25,8 +25,8 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     let (addr, faults) = parse_broker_args(arguments)?;
-    let jobs = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
-    let config = Config { topics: [("jobs".parse()?, jobs)].into(), ..Config::default() };
+    let config =
+        Config { topics: [("jobs".parse()?, TopicConfig::queue())].into(), ..Config::default() };
     let broker = Broker::start(shared_registry(faults)?, None, config)?;
     let addr = broker.listen(&addr).await?;
     println!("the broker listens at {addr}");
@@ -36,14 +36,13 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
             .await?)
     };
     let producer = connect().await?;
-    let publisher = producer.publisher("jobs".parse()?);
     for number in 1..=JOBS {
-        publisher.publish_acknowledged(format!("job {number}")).await?;
+        producer.publish_to("jobs", format!("job {number}")).await?;
     }
     println!("{JOBS} jobs wait for workers");
 
     let crashing_client = connect().await?;
-    let mut subscription = crashing_client.subscribe("jobs".parse()?, ONE_BY_ONE).await?;
+    let mut subscription = subscribe(&crashing_client).await?;
     let job = next_job(&mut subscription).await?;
     println!("a worker takes {}, and dies", text(&job));
     drop((subscription, crashing_client));
@@ -52,7 +51,7 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     let (done, mut finished) = tokio::sync::mpsc::channel(16);
     for name in ["alice", "bob"] {
         let client = connect().await?;
-        let mut subscription = client.subscribe("jobs".parse()?, ONE_BY_ONE).await?;
+        let mut subscription = subscribe(&client).await?;
         let done = done.clone();
         workers.spawn(async move {
             while let Ok(job) = next_job(&mut subscription).await {
@@ -80,6 +79,11 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     Ok(())
 }
 
+/// With a window of one, the next job comes after the ack of the one before.
+async fn subscribe(client: &Client) -> Outcome<Subscription> {
+    Ok(client.subscribe_to("jobs").window(1).ack_policy(AckPolicy::Manual).await?)
+}
+
 async fn next_job(subscription: &mut Subscription) -> Outcome<Delivery> {
     loop {
         match subscription.next().await {
@@ -94,7 +98,4 @@ fn text(job: &Delivery) -> String {
     String::from_utf8_lossy(&job.payload).into_owned()
 }
 
-/// The next job comes after the ack of the one before.
-const ONE_BY_ONE: SubscribeOptions =
-    SubscribeOptions { window: Some(1), settle: AckPolicy::Manual };
 const JOBS: u32 = 10;

@@ -4,7 +4,7 @@ use super::{Entry, Gap, Inbox, Overrun, Phase, ReceivedBlock, State};
 use crate::{
     Routing, TopicName,
     client::error::DisconnectReason,
-    wire::{BrokerFrame, GapReason, Malformed, Matched},
+    wire::{BrokerFrame, Deliver, GapReason, Malformed, Matched},
 };
 
 impl Inbox {
@@ -24,13 +24,8 @@ impl Inbox {
                 if max_bytes < state.unacked_bytes {
                     return Err(Overrun.into());
                 }
-                let (first, redelivered) = (deliver.first, deliver.redelivered);
-                let (name, block) = match deliver.topic.split_once(' ') {
-                    Some((name, reply_to)) => (name, deliver.block.annotated(reply_to)),
-                    None => (deliver.topic, Some(deliver.block)),
-                };
-                let block = block.ok_or(Malformed::Short)?;
-                let topic = Some(state.matched_topic(name)?);
+                let Deliver { topic, first, redelivered, block } = deliver.annotated()?;
+                let topic = Some(state.matched_topic(topic)?);
                 let (count, len) = (block.count(), matched.frame.len());
                 let conn = state.conn;
                 state.unacked_bytes += len;

@@ -115,6 +115,7 @@ impl RandomTest {
 
     fn take(&mut self, conn: u64) {
         let limit = FetchLimit {
+            has_headers: false,
             bytes: self.rng.random_range(1..100),
             messages: self.rng.random_range(1..20),
         };
@@ -256,7 +257,10 @@ impl RandomTest {
         self.harness.topic.stop_accepting();
         for _ in 0..1_000 {
             for conn in 1..5 {
-                self.take_up_to(conn, FetchLimit { bytes: 1 << 20, messages: 1 << 20 });
+                self.take_up_to(
+                    conn,
+                    FetchLimit { bytes: 1 << 20, messages: 1 << 20, has_headers: false },
+                );
                 if let Some(queued) = self.model.subscribers.get_mut(&conn)
                     && let Some(last) = std::mem::take(&mut queued.sent).pop_back()
                 {

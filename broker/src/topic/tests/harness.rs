@@ -48,7 +48,8 @@ pub(super) enum ReceivedItem {
     Gap(u64, u64),
 }
 
-pub(super) const ALL: FetchLimit = FetchLimit { bytes: 1 << 20, messages: 1_000_000 };
+pub(super) const ALL: FetchLimit =
+    FetchLimit { bytes: 1 << 20, messages: 1_000_000, has_headers: false };
 pub(super) const WINDOW: usize = 1_000;
 pub(super) const EPOCH: u64 = 7;
 

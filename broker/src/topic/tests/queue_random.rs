@@ -107,7 +107,7 @@ impl RandomTest {
     fn take(&mut self, conn: u64) {
         let bytes = self.rng.random_range(1..60);
         let messages = self.rng.random_range(1..12);
-        self.take_up_to(conn, FetchLimit { bytes, messages });
+        self.take_up_to(conn, FetchLimit { bytes, messages, has_headers: false });
     }
 
     fn take_up_to(&mut self, conn: u64, limit: FetchLimit) -> bool {

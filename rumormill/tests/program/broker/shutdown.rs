@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc, time::Duration}
 
 use rumormill::{
     Addr,
-    broker::{Client, ClientConfig, SubscribeOptions, Subscription, SubscriptionEvent, TopicName},
+    broker::{Client, ClientConfig, Subscription, SubscriptionEvent, TopicName},
 };
 use rustix::process::Signal;
 use tokio::time::timeout;
@@ -45,7 +45,7 @@ async fn every_acked_message_is_delivered_or_reported_at_shutdown() {
     let (mut receiving, mut subscribers) = (Vec::new(), Vec::new());
     for _ in 0..3 {
         let client = connect(&addr).await;
-        let subscribed = client.subscribe(topic.clone(), SubscribeOptions::default()).await;
+        let subscribed = client.subscribe_to(&topic).await;
         receiving.push(tokio::spawn(receive(subscribed.expect("a subscription"))));
         subscribers.push(client);
     }

@@ -24,8 +24,7 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
         for wanted in steps {
             while clients.len() < wanted {
                 let client = connect(&servers.ours.tcp).await?;
-                let options = SubscribeOptions::default();
-                subscriptions.push(client.subscribe(FANOUT.parse()?, options).await?);
+                subscriptions.push(client.subscribe_to(FANOUT).await?);
                 clients.push(client);
             }
             resident.push(Usage::of(process)?.resident);

@@ -3,8 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_broker::{
-    self as broker, Client, ClientConfig, PublishBatch, PublishError, SubscribeOptions,
-    Subscription, SubscriptionBatch, SubscriptionEvent, TopicName,
+    self as broker, Client, ClientConfig, PublishBatch, PublishError, Subscription, SubscriptionBatch, SubscriptionEvent, TopicName,
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
@@ -84,7 +83,7 @@ pub(crate) struct Subscriber {
 impl Subscriber {
     pub(crate) async fn connect(server: &Addr, topic: TopicName, calls: Calls) -> Outcome<Self> {
         let client = connect(server).await?;
-        let subscription = client.subscribe(topic, SubscribeOptions::default()).await?;
+        let subscription = client.subscribe_to(topic).await?;
         Ok(Self { client, subscription, calls })
     }
 

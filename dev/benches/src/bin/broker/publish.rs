@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rumormill_broker::{ClientConfig, Publisher, SubscribeOptions, SubscriptionEvent};
+use rumormill_broker::{ClientConfig, Publisher, SubscriptionEvent};
 use rustix::thread::set_current_timer_slack;
 use tokio::runtime::{Builder, Runtime};
 
@@ -65,8 +65,7 @@ fn start(runtime: &Runtime, servers: &Servers, config: &ClientConfig) -> Outcome
     runtime.block_on(async {
         let client = connect_as(&servers.ours.tcp, config.clone()).await?;
         let other = connect(&servers.ours.tcp).await?;
-        let options = SubscribeOptions::default();
-        let mut subscription = other.subscribe(FANOUT.parse()?, options).await?;
+        let mut subscription = other.subscribe_to(FANOUT).await?;
         tokio::spawn(async move {
             let _other = other;
             while let Some(SubscriptionEvent::Message(_) | SubscriptionEvent::Gap(_)) =

@@ -4,7 +4,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use rumormill_broker::{
-    Broker, Config, Limits, Stats, SubscribeOptions, TopicConfig, TopicName,
+    Broker, Config, Limits, Stats, TopicConfig, TopicName,
     wire::{Block, BlockBuilder, ClientFrame, Hello, Publish, Subscribe},
 };
 use rumormill_registry::Registry;
@@ -91,7 +91,7 @@ impl Case {
         let topic: TopicName = if self.patterns == 0 { FANOUT.parse()? } else { "*".parse()? };
         for _ in 0..self.subscribers {
             let client = connect(addr).await?;
-            let subscribed = client.subscribe(topic.clone(), SubscribeOptions::default());
+            let subscribed = client.subscribe_to(&topic);
             let mut subscription = subscribed.await?;
             subscribers.spawn(async move {
                 let _client = client;
