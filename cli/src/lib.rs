@@ -48,6 +48,8 @@ mod ping;
 mod publish;
 #[cfg(feature = "admin")]
 mod reload;
+#[cfg(feature = "broker")]
+mod reply;
 #[cfg(feature = "admin")]
 mod request;
 #[cfg(feature = "admin")]
@@ -199,6 +201,9 @@ enum Command {
     /// Reload the configuration of a running node
     #[cfg(feature = "admin")]
     Reload(reload::Args),
+    /// Reply to the requests of a topic of a broker
+    #[cfg(feature = "broker")]
+    Reply(reply::Args),
     /// Send a request to a member, and print its reply
     #[cfg(feature = "admin")]
     Request(request::Args),
@@ -313,7 +318,7 @@ impl Command {
             Self::Node(_) => Builder::new_multi_thread(),
             Self::Serve(_) => Builder::new_multi_thread(),
             #[cfg(feature = "broker")]
-            Self::Sub(_) => Builder::new_multi_thread(),
+            Self::Reply(_) | Self::Sub(_) => Builder::new_multi_thread(),
             #[cfg(feature = "broker")]
             Self::Bench(args) if args.broker.is_some() => Builder::new_multi_thread(),
             #[cfg(all(feature = "broker", feature = "node"))]
@@ -376,6 +381,8 @@ impl Command {
             Self::Serve(args) => serve::run(args).await,
             #[cfg(feature = "admin")]
             Self::Status(args) => status::run(args).await,
+            #[cfg(feature = "broker")]
+            Self::Reply(args) => reply::run(args).await,
             #[cfg(feature = "broker")]
             Self::Sub(args) => subscribe::run(args).await,
             #[cfg(feature = "node")]

@@ -1,7 +1,7 @@
 //! `rumormill pub`: publishes messages to a topic.
 
 mod bounded_lines;
-mod message_args;
+pub(crate) mod message_args;
 
 use std::{
     collections::VecDeque,

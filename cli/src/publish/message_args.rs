@@ -66,7 +66,7 @@ pub(super) fn single_topic(text: &str) -> std::result::Result<TopicName, String>
     Ok(topic)
 }
 
-fn header(text: &str) -> std::result::Result<(String, String), String> {
+pub(crate) fn header(text: &str) -> std::result::Result<(String, String), String> {
     let (name, value) = text.split_once(':').ok_or("a header has a colon, as in 'Trace: 7'")?;
     let value = value.trim();
     Headers::default().push(name, value).map_err(|error| error.to_string())?;

@@ -277,3 +277,21 @@ fn patterns_groups_and_requests_reach_other_clients() {
     assert!(unheard.stderr.contains("no client is subscribed to the topic"), "{unheard:?}");
     assert_eq!(stop(broker).code, Some(0));
 }
+
+#[test]
+fn reply_serves_the_requests_of_topics_and_queues() {
+    let folder = Folder::new();
+    let topics = ["--topic", ">", "--topic", "jobs:queue"];
+    let (broker, addr) = folder.broker(&[&["--listen", "tcp://127.0.0.1:0"], &topics[..]].concat());
+    for (args, expected) in [(&["time", "noon"][..], "noon"), (&["jobs"], "now?")] {
+        let reply = DaemonCommand::command("reply").args(args);
+        let reply = reply.args(&["-n", "1", "--broker", &addr]).start();
+        reply.wait_for_stderr(|line| line.starts_with("subscribed to "));
+        assert_eq!(publish(&addr, &[args[0], "no request", "--ack"]).code, Some(0));
+        assert_eq!(publish(&addr, &[args[0], "now?", "--request", "60s"]).stdout, [expected]);
+        let reply = reply.finish();
+        assert_eq!(reply.code, Some(0), "{reply:?}");
+        assert_eq!(reply.stdout, ["no request", "now?"]);
+    }
+    assert_eq!(stop(broker).code, Some(0));
+}
