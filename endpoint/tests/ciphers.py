@@ -6,7 +6,7 @@ from primitives import P
 
 
 # X25519 (RFC 7748).
-def x25519(scalar, point):
+def x25519(scalar: bytes, point: bytes) -> bytes:
     k = int.from_bytes(scalar, "little") & 2**254 - 8 | 2**254
     u = int.from_bytes(point, "little") % 2**255
     a, b, c, d = 1, 0, u, 1
@@ -29,16 +29,16 @@ ALICE, BOB = (
 assert x25519(ALICE, BOB).hex() == "4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742"
 
 
-def pad(data):
+def pad(data: bytes) -> bytes:
     return data + bytes(-len(data) % 16)
 
 
-def xor(text, stream):
-    return bytes(i ^ j for i, j in zip(text, stream))
+def xor(text: bytes, stream: bytes) -> bytes:
+    return bytes(i ^ j for i, j in zip(text, stream, strict=False))
 
 
 # ChaCha20-Poly1305 (RFC 8439).
-def chacha20_block(key, counter, nonce):
+def chacha20_block(key: bytes, counter: int, nonce: bytes) -> bytes:
     words = b"expand 32-byte k" + key + counter.to_bytes(4, "little") + nonce
     start = [int.from_bytes(words[i : i + 4], "little") for i in range(0, 64, 4)]
     x = start[:]
@@ -50,14 +50,14 @@ def chacha20_block(key, counter, nonce):
                 x[to] = (x[to] + x[by]) % 2**32
                 x[of] ^= x[to]
                 x[of] = (x[of] << bits | x[of] >> 32 - bits) % 2**32
-    return b"".join(((i + j) % 2**32).to_bytes(4, "little") for i, j in zip(x, start))
+    return b"".join(((i + j) % 2**32).to_bytes(4, "little") for i, j in zip(x, start, strict=True))
 
 
-def chacha20(key, nonce, text):
+def chacha20(key: bytes, nonce: bytes, text: bytes) -> bytes:
     return xor(text, b"".join(chacha20_block(key, i + 1, nonce) for i in range(len(text) // 64 + 1)))
 
 
-def poly1305(key, nonce, head, text):
+def poly1305(key: bytes, nonce: bytes, head: bytes, text: bytes) -> bytes:
     once = chacha20_block(key, 0, nonce)
     r = int.from_bytes(once[:16], "little") & 0x0FFFFFFC0FFFFFFC0FFFFFFC0FFFFFFF
     message = pad(head) + pad(text) + len(head).to_bytes(8, "little") + len(text).to_bytes(8, "little")
@@ -68,11 +68,11 @@ def poly1305(key, nonce, head, text):
 
 
 # AES-128 (FIPS 197) in GCM (NIST SP 800-38D).
-def double(a):
+def double(a: int) -> int:
     return a << 1 ^ (0x11B if a & 0x80 else 0)
 
 
-def s_box():
+def s_box() -> list[int]:
     box, p, q = [0x63] * 256, 1, 1
     for _ in range(255):
         # Each p times its q is 1: one is multiplied by 3, the other one divided by it.
@@ -88,7 +88,7 @@ def s_box():
 S_BOX = s_box()
 
 
-def round_keys(key):
+def round_keys(key: bytes) -> list[bytes]:
     words, constant = [key[i : i + 4] for i in range(0, 16, 4)], 1
     while len(words) < 44:
         last = words[-1]
@@ -99,24 +99,24 @@ def round_keys(key):
     return [b"".join(words[i : i + 4]) for i in range(0, 44, 4)]
 
 
-def aes_block(keys, block):
+def aes_block(keys: list[bytes], block: bytes) -> bytes:
     state = xor(block, keys[0])
     for key in keys[1:]:
-        state = [S_BOX[state[(i + i % 4 * 4) % 16]] for i in range(16)]
+        state = bytes(S_BOX[state[(i + i % 4 * 4) % 16]] for i in range(16))
         if key is not keys[-1]:
             columns = [state[i : i + 4] for i in range(0, 16, 4)]
             turned = [(c[i], c[(i + 1) % 4], c[(i + 2) % 4], c[(i + 3) % 4]) for c in columns for i in range(4)]
-            state = [double(a) ^ double(b) ^ b ^ c ^ d for a, b, c, d in turned]
+            state = bytes(double(a) ^ double(b) ^ b ^ c ^ d for a, b, c, d in turned)
         state = xor(state, key)
     return state
 
 
-def aes_gcm(key, nonce, text):
+def aes_gcm(key: bytes, nonce: bytes, text: bytes) -> bytes:
     keys = round_keys(key)
     return xor(text, b"".join(aes_block(keys, nonce + (i + 2).to_bytes(4, "big")) for i in range(len(text) // 16 + 1)))
 
 
-def ghash(key, nonce, head, text):
+def ghash(key: bytes, nonce: bytes, head: bytes, text: bytes) -> bytes:
     keys = round_keys(key)
     factor = int.from_bytes(aes_block(keys, bytes(16)), "big")
     message = pad(head) + pad(text) + (8 * len(head)).to_bytes(8, "big") + (8 * len(text)).to_bytes(8, "big")
@@ -134,25 +134,25 @@ def ghash(key, nonce, head, text):
 CIPHERS = {1: (16, aes_gcm, ghash), 2: (32, chacha20, poly1305)}
 
 
-def expand(secret, name, length):
+def expand(secret: bytes, name: bytes, length: int) -> bytes:
     return hmac.digest(secret, b"rumormill 1 " + name + b"\1", "sha256")[:length]
 
 
 class Half:
     """What encrypts the frames of one side, "dialer" or "listener"."""
 
-    def __init__(self, cipher, secret, side):
+    def __init__(self, cipher: int, secret: bytes, side: bytes) -> None:
         length, self.encrypt, self.tag = CIPHERS[cipher]
         self.key, self.iv = expand(secret, side + b" key", length), expand(secret, side + b" iv", 12)
 
-    def nonce(self, head):
+    def nonce(self, head: bytes) -> bytes:
         return xor(self.iv, bytes(3) + head[2:3] + head[11:19])
 
-    def seal(self, head, text):
+    def seal(self, head: bytes, text: bytes) -> bytes:
         text = self.encrypt(self.key, self.nonce(head), text)
         return head + text + self.tag(self.key, self.nonce(head), head, text)
 
-    def open(self, frame):
+    def open(self, frame: bytes) -> bytes:
         head, text, tag = frame[:19], frame[19:-16], frame[-16:]
         assert head[:2] == b"\1\x12" and tag == self.tag(self.key, self.nonce(head), head, text)
         return self.encrypt(self.key, self.nonce(head), text)

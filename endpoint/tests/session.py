@@ -14,11 +14,11 @@ from ciphers import BASE_POINT, Half, expand, x25519
 from primitives import derive_key, public_key, sign, verifies
 
 
-def receive():
+def receive() -> bytes:
     return bytes.fromhex(sys.stdin.readline())
 
 
-def send(message):
+def send(message: bytes) -> None:
     print(message.hex(), flush=True)
 
 
@@ -30,7 +30,7 @@ send(hello + bytes(2))
 
 answer = receive()
 assert answer[:2] == b"\1\7" and answer[2:10] == cluster[:8] and answer[54:70] == hello[54:70]
-listener, its_key = answer[10:42], answer[-32:]
+its_node, its_key = answer[10:42], answer[-32:]
 
 secret_key = os.urandom(32)
 head = bytes([1, 8, cipher, 0]) + x25519(secret_key, BASE_POINT)
@@ -41,7 +41,7 @@ send(head + signature + hmac.digest(expand(secret, b"dialer proof", 32), transcr
 
 confirmed = receive()
 signature, proof = confirmed[2:66], confirmed[66:]
-assert confirmed[:2] == b"\1\x09" and verifies(listener, b"rumormill.listn" + transcript, signature)
+assert confirmed[:2] == b"\1\x09" and verifies(its_node, b"rumormill.listn" + transcript, signature)
 assert proof == hmac.digest(expand(secret, b"listener proof", 32), transcript + signature, "sha256")
 
 dialer, listener = (Half(cipher, secret, side) for side in (b"dialer", b"listener"))

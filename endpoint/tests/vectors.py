@@ -1,4 +1,4 @@
-"""Opens the recorded exchanges and encrypted frames of docs/reference/wire.md: a second implementation, to test the first.
+"""Opens the recorded exchanges and encrypted frames of docs/reference/wire.md with a second implementation.
 
 It reads the page on standard input, and prints what the frame of each cipher holds.
 """
@@ -16,7 +16,10 @@ cluster = derive_key("rumormill 1 cluster", b"test")
 for cipher, prefix in ((1, "AES "), (2, "")):
     hello, answer, confirm, confirmed, tag, frame = (
         bytes.fromhex(vectors[name])
-        for name in ("marked Hello", *(prefix + row for row in ("KeyAnswer", "Confirm", "Confirmed", "key tag", "encrypted frame")))
+        for name in (
+            "marked Hello",
+            *(prefix + row for row in ("KeyAnswer", "Confirm", "Confirmed", "key tag", "encrypted frame")),
+        )
     )
     head, dialer_proof, listener_proof = confirm[:36], confirm[36:], confirmed[2:]
     assert head[:4] == bytes([1, 8, cipher, 0]) and answer[-41] == cipher % 2

@@ -112,8 +112,9 @@ for name in three two one; do
     kill -TERM "${process[$name]}"
     wait "${process[$name]}" || fail "node $name ended with $?"
 done
-says one ' left node1[a-z0-9]* "three"$' && says one ' left node1[a-z0-9]* "two"$' ||
-    fail "node one does not see that the others have left"
+for name in three two; do
+    says one " left node1[a-z0-9]* \"$name\"\$" || fail "node one does not see that $name has left"
+done
 left=$(find "$folder" -type s)
 [ -z "$left" ] || fail "sockets are left: $left"
 echo "three nodes joined, received rumors, and left"
