@@ -37,6 +37,14 @@ pub fn violations(file: &File) -> Vec<Finding> {
     findings
 }
 
+/// Returns a finding for each line by which a test decides alone whether it may be skipped.
+pub fn own_skips(file: &File) -> Vec<Finding> {
+    let remedy = "call rumormill_skip::skip, which fails the test with CI=true";
+    let lines = (1..).zip(file.text.lines());
+    let skips = lines.filter(|(_, line)| SKIPS.iter().any(|skip| line.contains(skip)));
+    skips.map(|(number, line)| Finding::new(&file.path, number, line.trim(), remedy)).collect()
+}
+
 /// Returns a finding for each file over 400 lines, if more than one in ten files is that long.
 pub fn long_files(files: &[File]) -> Vec<Finding> {
     let is_long = |file: &&File| LONG_FILE_LINES < lines_without_tests(file);
@@ -107,6 +115,7 @@ const LONG_FILE_LINES: usize = 400;
 const VAGUE_NAMES: &[&str] = &["common", "helper", "helpers", "misc", "util", "utils"];
 const NOTES: &[&str] = &["FIXME", "TODO", "XXX"];
 const RULERS: &[&str] = &["----", "====", "####", "~~~~"];
+const SKIPS: &[&str] = &["(\"CI\")", "println!(\"skipped", "println!(\"left out"];
 /// What clippy does not report.
 const BANNED_CODE: &[(&str, &str)] = &[
     ("#[ignore", "make the test run everywhere, or delete it"),
@@ -148,6 +157,12 @@ mod tests {
         }
         assert_eq!(count("a/src/utils.rs", "//! A file."), 1);
         assert_eq!(count("a/build.rs", "fn main() {}"), 1);
+    }
+
+    #[test]
+    fn skips_past_the_shared_function_are_reported() {
+        let text = "eprintln!(\"skipped: a\");\nenv::var(\"CI\");\nskip(\"there is no a\");";
+        assert_eq!(own_skips(&File::new("a/tests/b.rs", text)).len(), 2);
     }
 
     #[test]

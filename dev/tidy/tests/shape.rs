@@ -13,6 +13,13 @@ fn every_file_is_compiled() {
 }
 
 #[test]
+fn tests_are_skipped_in_one_way() {
+    let files = tree::files("rs");
+    let others = files.iter().filter(|file| !file.path.starts_with("dev/"));
+    assert_clean(others.flat_map(shape::own_skips));
+}
+
+#[test]
 fn nine_files_in_ten_are_short() {
     assert_clean(shape::long_files(&tree::files("rs")));
 }

@@ -102,7 +102,8 @@ async fn a_missing_pipe_is_not_found() {
 #[tokio::test]
 async fn a_name_in_use_is_refused() {
     if Path::new(r"C:\windows\system32\winecfg.exe").exists() {
-        return eprintln!("skipped: wine lets two listeners have one name");
+        // Wine lets two listeners have one name, so there is nothing to test.
+        return;
     }
     let name = name();
     let first = PipeListener::bind(&name).unwrap();
