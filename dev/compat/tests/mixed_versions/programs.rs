@@ -31,10 +31,10 @@ impl Programs {
             |name, default| env::var_os(name).map_or_else(|| target.join(default), Into::into);
         let released = path("RUMORMILL_RELEASES", "releases").join(format!("rumormill-{release}"));
         let current = path("RUMORMILL", "debug/rumormill");
-        match [&released, &current].into_iter().find(|program| !program.exists()) {
-            Some(missing) => Err(format!("no {}: run .ci/run releases", missing.display()).into()),
-            None => Ok(Self { released, current }),
+        if let Some(missing) = [&released, &current].into_iter().find(|path| !path.exists()) {
+            return Err(format!("no {}: run .ci/run releases", missing.display()).into());
         }
+        Ok(Self { released, current })
     }
 
     pub(crate) fn path(&self, version: Version) -> &Path {
