@@ -1,5 +1,7 @@
 //! Addresses of transports: `scheme://rest?option=value`.
 
+pub(crate) mod url;
+
 use std::{borrow::Cow, fmt, net::Ipv6Addr, str::FromStr};
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -23,7 +25,11 @@ use crate::{Error, Options, Result, excerpt};
 /// - The whole address is at most [`Addr::MAX_LEN`] bytes of UTF-8 without control characters,
 ///   encoded or not, because peers send addresses and they end up in logs.
 ///
-/// Two addresses are equal if their decoded parts are equal. The order of options does not matter.
+/// The schemes of the web (`ws`, `wss` and `wt`) are written as URLs are: they may have a
+/// [`path`](Self::path) and leave out the default port, as in `wss://example.com/events`.
+///
+/// Two addresses are equal if their decoded parts and their [`name`](Self::name)s are equal.
+/// The order of options does not matter.
 ///
 /// ```
 /// use rumormill_transport_api::Addr;
@@ -40,7 +46,15 @@ use crate::{Error, Options, Result, excerpt};
 pub struct Addr {
     scheme: Box<str>,
     rest: Box<str>,
+    /// `None` if it would be empty. Most addresses have none, and errors that hold an address stay small.
+    extra: Option<Box<Extra>>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Extra {
     options: Options,
+    /// The host name, with its port if it had one, that was resolved to the socket address in `rest`.
+    name: Option<Box<str>>,
 }
 
 /// The purpose of an address. A transport may take an address for one purpose only: port 0 can be
@@ -70,7 +84,7 @@ impl Addr {
     /// [`Error::Address`] if the scheme is malformed, `rest` holds a control character, or the
     /// text form would exceed [`Addr::MAX_LEN`].
     pub fn new(scheme: &str, rest: &str) -> Result<Self> {
-        let addr = Self { scheme: scheme.into(), rest: rest.into(), options: Options::default() };
+        let addr = Self { scheme: scheme.into(), rest: rest.into(), extra: None };
         addr.check().map_err(|problem| Error::address(format!("{scheme}://{rest}"), problem))?;
         Ok(addr)
     }
@@ -87,7 +101,8 @@ impl Addr {
 
     /// Returns the options behind `?`.
     pub fn options(&self) -> &Options {
-        &self.options
+        static NONE: Options = Options::new();
+        self.extra.as_ref().map_or(&NONE, |extra| &extra.options)
     }
 
     /// Returns this address without its options.
@@ -96,7 +111,7 @@ impl Addr {
     /// options.
     #[must_use]
     pub fn without_options(mut self) -> Self {
-        self.options = Options::default();
+        self.extra = Extra::of(Options::new(), self.extra.and_then(|extra| extra.name));
         self
     }
 
@@ -116,8 +131,8 @@ impl Addr {
             Some((rest, options)) => (rest, parse_options(options)?),
             None => (tail, Options::default()),
         };
-        let addr =
-            Self { scheme: scheme.into(), rest: decode(&encode_interface(rest))?.into(), options };
+        let rest = decode(&encode_interface(rest))?.into();
+        let addr = Self { scheme: scheme.into(), rest, extra: Extra::of(options, None) };
         addr.check()?;
         Ok(addr)
     }
@@ -125,7 +140,7 @@ impl Addr {
     fn check(&self) -> std::result::Result<(), String> {
         check_scheme(&self.scheme)?;
         check_printable(&self.rest)?;
-        for (key, value) in self.options.iter() {
+        for (key, value) in self.options().iter() {
             check_key(key)?;
             check_printable(value)?;
         }
@@ -135,6 +150,12 @@ impl Addr {
             }
             _ => Ok(()),
         }
+    }
+}
+
+impl Extra {
+    fn of(options: Options, name: Option<Box<str>>) -> Option<Box<Self>> {
+        (!options.is_empty() || name.is_some()).then(|| Box::new(Self { options, name }))
     }
 }
 
@@ -150,7 +171,7 @@ impl fmt::Display for Addr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", self.scheme, encode(&self.rest))?;
         let mut separator = '?';
-        for (key, value) in self.options.iter() {
+        for (key, value) in self.options().iter() {
             write!(f, "{separator}{key}={}", utf8_percent_encode(value, RESERVED))?;
             separator = '&';
         }

@@ -1,5 +1,8 @@
 //! Factories, which transport crates register, and the context from which they build a transport.
 
+pub(crate) mod counters;
+pub(crate) mod submit;
+
 use std::{
     any::{Any, TypeId},
     collections::HashMap,

@@ -10,6 +10,18 @@
 //! | [`Reader`] | `recv` (and `recv_batch`) |
 //! | [`Writer`] | `send`, `close` |
 //!
+//! The rest of the contract is what these traits take and return:
+//!
+//! | subject | types |
+//! |---|---|
+//! | where to dial or listen | [`Addr`], [`Options`], [`Target`], [`Expect`] |
+//! | an open connection | [`Conn`], [`Info`], [`Caps`], [`PeerIdentity`] |
+//! | messages | [`Batch`], [`ReceivedBatch`], [`Idempotent`] |
+//! | failures | [`Error`] |
+//! | choice at run time | [`Factory`], [`Context`], [`submit!`], [`AnyTransport`] |
+//!
+//! All other items are [helpers](#helpers), which a transport may use or ignore.
+//!
 //! # Three rules
 //!
 //! 1. **An error ends a half.** A [`Reader`] or [`Writer`] that returned an error is finished, and
@@ -36,6 +48,17 @@
 //! messages as slices of the buffer into which they were read. Neither allocates anything per message.
 //! [`Batch::push`] and [`Reader::recv`] pass messages as [`Bytes`](bytes::Bytes), which is better for
 //! those that are long, shared or kept. All of them send and receive the same messages.
+//!
+//! # Helpers
+//!
+//! | job | items |
+//! |---|---|
+//! | messages over a byte stream | [`FrameReader`], [`FrameWriter`], [`Framing`] |
+//! | hosts and IP addresses | [`HostPort`], [`race`], [`canonical`], [`source_of`] |
+//! | accepting within bounds | [`AcceptErrors`], [`Handshakes`], [`EventLoops`] |
+//! | a server for any transport | [`serve`], [`accept_next`] |
+//! | limits and measurements | [`Rate`], [`LogLimiter`], [`backoff_delay`], [`Histogram`] |
+//! | text for users | [`quantity`], [`nearest`], [`excerpt`], [`with_causes`] |
 //!
 //! # Writing a transport
 //!
@@ -162,43 +185,24 @@
 
 mod transport;
 
-mod accept_errors;
 mod addr;
-mod backoff;
-mod batch;
-#[doc(hidden)]
-pub mod buffer_pool;
 mod caps;
 mod conn;
 mod error;
-mod idempotent;
-
-mod counters;
-mod factory;
-mod histogram;
-mod host_port;
-mod json_line;
-mod log_limiter;
 mod node_id;
 mod options;
-mod presets;
-pub mod quantity;
-pub mod race;
-mod rate;
-mod received;
-mod suggest;
-#[doc(hidden)]
-pub mod sync;
-
-mod erased;
-mod event_loops;
-mod frame;
-mod handshakes;
-mod serve;
-
 #[cfg(feature = "serde")]
 mod serde_text;
-mod submit;
+
+mod batch;
+mod idempotent;
+mod received;
+
+mod erased;
+mod factory;
+
+mod common;
+mod helpers;
 
 #[doc(hidden)]
 pub mod cursor;
@@ -208,39 +212,53 @@ mod deprecated;
 /// What the macros of this crate use.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::submit::Submission;
+    pub use crate::factory::submit::Submission;
 }
 
 pub use bytes;
 pub use deprecated::*;
 pub use inventory;
 
-pub use accept_errors::AcceptErrors;
+// The contract.
 pub use addr::{Addr, AddrUse};
-pub use backoff::backoff_delay;
 pub use batch::{Batch, Message};
 pub use caps::{Caps, Delivery, End};
 pub use conn::{Conn, Expect, Info, PeerIdentity, Target};
-pub use counters::{Counter, Counters};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
 pub use error::{Error, Result, excerpt, with_causes};
-pub use event_loops::{EventLoop, EventLoops};
-pub use factory::{Context, Credentials, Extensions, Factory};
-pub use frame::{FrameReader, FrameWriter, Framing};
-pub use handshakes::Handshakes;
-pub use histogram::Histogram;
-pub use host_port::{HostPort, bind_error, interface_error, unspecified_to_loopback};
+pub use factory::{
+    Context, Credentials, Extensions, Factory,
+    counters::{Counter, Counters},
+};
 pub use idempotent::Idempotent;
-#[doc(hidden)]
-pub use json_line::json_line;
-pub use log_limiter::{LogLimiter, Unlogged};
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};
-pub use presets::{Buffers, Timeouts};
-pub use rate::{EventLimiter, Rate, RateUsage};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
-pub use serve::{
-    Backoff, Limits, Server, ServerStats, accept_next, serve, warn_if_descriptors_are_exhausted,
-};
-pub use suggest::nearest;
 pub use transport::{Listener, MAX_RECV, Reader, Transport, Writer};
+
+// Parts that transports are built from.
+pub use helpers::{
+    accept_errors::AcceptErrors,
+    event_loops::{EventLoop, EventLoops},
+    frame::{FrameReader, FrameWriter, Framing},
+    handshakes::Handshakes,
+    host_port::{HostPort, bind_error, interface_error, unspecified_to_loopback},
+    ip::{canonical, source_of},
+    presets::{Buffers, Timeouts},
+    race,
+    serve::{
+        Backoff, Limits, Server, ServerStats, accept_next, serve, warn_if_descriptors_are_exhausted,
+    },
+};
+
+// Tools that all crates share.
+pub use common::{
+    backoff::backoff_delay,
+    histogram::Histogram,
+    log_limiter::{LogLimiter, Unlogged},
+    quantity,
+    rate::{EventLimiter, Rate, RateUsage},
+    suggest::nearest,
+};
+#[doc(hidden)]
+pub use common::{buffer_pool, json_line::json_line, sync};

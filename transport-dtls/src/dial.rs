@@ -21,7 +21,7 @@ pub(crate) async fn dial(
     settings: Settings,
     counters: Arc<Counters>,
 ) -> Result<DtlsConn> {
-    let host = HostPort::parse_to_dial(&target.addr)?.certificate_name();
+    let host = HostPort::parse_named(&target.addr)?.certificate_name();
     let anywhere = (Ipv4Addr::UNSPECIFIED, 0).into();
     // An expectation that cannot be checked is refused before anything is opened.
     let name = config.credentials.server_name(target, &host, anywhere)?;

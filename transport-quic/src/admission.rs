@@ -2,7 +2,7 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
     time::Duration,
 };
 
@@ -212,15 +212,9 @@ impl Source {
     /// Returns the source of an address: an IPv4 address, or the network of an IPv6 address, in
     /// which one host may have any number.
     pub(crate) fn of(ip: IpAddr) -> Self {
-        match ip.to_canonical() {
-            IpAddr::V6(ip) => Self(Ipv6Addr::from_bits(ip.to_bits() & NETWORK).into()),
-            ip => Self(ip),
-        }
+        Self(rumormill_transport_api::source_of(ip))
     }
 }
-
-/// The mask of the first 64 bits.
-const NETWORK: u128 = !(u64::MAX as u128);
 
 #[cfg(test)]
 mod tests {

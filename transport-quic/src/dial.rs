@@ -3,8 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use rumormill_transport_api::{
-    Addr, AddrUse, Batch, Error, HostPort, Idempotent, Result, Target, Writer, interface_error,
-    race::race,
+    Addr, Batch, Error, HostPort, Idempotent, Result, Target, Writer, interface_error, race::race,
 };
 
 use crate::{
@@ -12,7 +11,7 @@ use crate::{
     conn::conn,
     conn_cache::{Attempt, ConnKey},
     early_request::EarlyRequest,
-    failure, resolve,
+    failure,
     shared_connection::SharedConnection,
     socket::{Socket, addr, source_towards},
 };
@@ -51,8 +50,8 @@ async fn open(
     early: Option<Arc<EarlyRequest>>,
 ) -> Result<(QuicConn, Progress)> {
     let settings = inner.settings.with_dialled(target.addr.options())?;
-    let host_port = HostPort::parse_for(&target.addr, AddrUse::Dial)?;
-    let mut remotes = resolve::to_dial(&target.addr, &host_port).await?;
+    let host_port = HostPort::parse_named(&target.addr)?;
+    let mut remotes = HostPort::resolve_to_dial(&target.addr).await?;
     let socket = inner.sockets.listener_socket(target, &mut remotes)?;
     let context = Arc::new(DialContext {
         inner: inner.clone(),

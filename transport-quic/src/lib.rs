@@ -120,7 +120,6 @@ mod config;
 mod failure;
 mod full_mtu_hosts;
 mod initial_conns;
-mod resolve;
 mod socket;
 mod sockets;
 mod stateless_reset;

@@ -9,13 +9,13 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use rumormill_transport_api::{Addr, Error, Listener, Result, bind_error};
+use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Listener, Result, bind_error};
 use tokio::{sync::mpsc, task::AbortHandle};
 
 use crate::{
     Inner, QuicConn, QuicReader, QuicWriter, Settings, config,
     incoming::{EarlyLimit, IncomingHandshakes},
-    resolve, settings,
+    settings,
     socket::{Socket, addr},
 };
 
@@ -37,7 +37,8 @@ impl QuicListener {
         let early_bytes = settings::early_bytes(at.options())?.unwrap_or(*early_bytes);
         let server = config::server(tls, &settings, early_bytes)?;
         let mut result = Err(io::ErrorKind::NotFound.into());
-        for local in resolve::to_bind(at).await? {
+        let locals = HostPort::parse_for_stream(at, AddrUse::Listen)?.resolve().await;
+        for local in locals.map_err(|source| Error::io(format!("resolving {at}"), source))? {
             result = Socket::open(local, &settings, resets, Some(server.clone()))
                 .map_err(|source| bind_error(local, source));
             if result.is_ok() {

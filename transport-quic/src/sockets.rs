@@ -8,11 +8,11 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, HostPort, Result, Target,
+    Addr, HostPort, Result, Target, canonical,
     sync::{Mutex, MutexGuard},
 };
 
-use crate::{resolve::canonical, socket::Socket};
+use crate::socket::Socket;
 
 /// The sockets that dials can use.
 #[derive(Default)]

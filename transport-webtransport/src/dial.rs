@@ -7,9 +7,7 @@ use std::{
 };
 
 use quinn::{ConnectError, Connection, ConnectionError, TransportErrorCode};
-use rumormill_transport_api::{
-    Addr, AddrUse, Error, HostPort, Result, Target, race::race, unspecified_to_loopback,
-};
+use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Result, Target, race::race};
 use tokio::time::timeout;
 use web_transport_proto::{ConnectRequest, ConnectResponse};
 
@@ -19,7 +17,6 @@ use crate::{
     http3::{ControlStreams, cut, open_stream},
     request::{refused, url},
     session::Session,
-    sockets::resolve,
     verifier::Verifier,
 };
 
@@ -27,8 +24,9 @@ use crate::{
 pub(crate) async fn dial(inner: &Arc<Inner>, target: &Target) -> Result<WtConn> {
     target.refuse_expectation()?;
     target.refuse_from()?;
-    let (addr, settings) = (&target.addr, inner.settings.with(target.addr.options())?);
-    let host_port = HostPort::parse_for_stream(addr, AddrUse::Dial)?;
+    let (addr, settings) = (&target.addr, inner.settings.for_addr(&target.addr)?);
+    HostPort::parse_for_stream(addr, AddrUse::Dial)?;
+    let host_port = HostPort::parse_named(addr)?;
     let request = ConnectRequest::new(url(addr, &host_port, &settings)?);
     let unreachable = |source| Error::Unreachable { addr: addr.clone(), source };
     let attempt = async {
@@ -56,9 +54,7 @@ async fn connect(
 ) -> Result<Connection> {
     let verifier = Arc::new(Verifier::new(settings)?);
     let config = config::client(verifier.clone().config()?, settings)?;
-    let remotes = resolve(host_port).await;
-    let remotes = remotes.map_err(|source| Error::Unreachable { addr: addr.clone(), source })?;
-    let remotes = remotes.into_iter().map(unspecified_to_loopback).collect();
+    let remotes = HostPort::resolve_to_dial(addr).await?;
     let (inner, addr, name) = (inner.clone(), addr.clone(), host_port.certificate_name());
     race(remotes, move |remote: SocketAddr| {
         let (inner, addr, name) = (inner.clone(), addr.clone(), name.clone());

@@ -159,12 +159,12 @@ impl Transport for WebTransport {
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WtListener> {
-        let settings = self.inner.settings.with(addr.options())?;
+        let settings = self.inner.settings.for_addr(addr)?;
         WtListener::bind(addr, settings, self.inner.clone()).await
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        let settings = self.inner.settings.with(addr.options())?;
+        let settings = self.inner.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose)?;
         if purpose != AddrUse::Listen {
             Verifier::new(&settings)?;

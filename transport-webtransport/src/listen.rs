@@ -51,7 +51,7 @@ impl WtListener {
         let failed = |source| Error::io(format!("listening at {at}"), source);
         let host_port = HostPort::parse_for_stream(at, AddrUse::Listen)?;
         let mut result = Err(io::ErrorKind::NotFound.into());
-        for addr in sockets::resolve(&host_port).await.map_err(failed)? {
+        for addr in host_port.resolve().await.map_err(failed)? {
             let opened = sockets::open(addr, Some(server.clone()));
             result = opened.map_err(|source| bind_error(addr, source));
             if result.is_ok() {

@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroUsize, ops::RangeInclusive, path::PathBuf, time::Duration};
 
-use rumormill_transport_api::{Caps, End, Framing, OptionSpec, Options, Result};
+use rumormill_transport_api::{Addr, Caps, End, Framing, OptionSpec, Options, Result};
 use rumormill_web_listener::{Origins, UrlPath, WebFiles};
 
 use crate::CertHashes;
@@ -112,6 +112,12 @@ impl Settings {
             path: path.unwrap_or_else(|| self.path.clone()),
             web: WebFiles::overridden(self.web.as_ref(), options)?,
         })
+    }
+
+    /// Returns these settings, overridden by the options and the path of `addr`.
+    pub(crate) fn for_addr(&self, addr: &Addr) -> Result<Self> {
+        let settings = self.with(addr.options())?;
+        Ok(Self { path: UrlPath::of(addr)?.unwrap_or(settings.path), ..settings })
     }
 
     /// Returns the capabilities of a conn. It counts as secure only at a dialer that verifies the

@@ -1,7 +1,6 @@
 //! UDP sockets, and those that dials share.
 
 use std::{
-    collections::VecDeque,
     future::Future,
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -11,9 +10,8 @@ use std::{
 };
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
-use rumormill_transport_api::{HostPort, race, sync::Mutex};
+use rumormill_transport_api::sync::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::lookup_host;
 
 /// The sockets that only dial, one for each family of addresses. The first dial that needs one opens it.
 #[derive(Debug, Default)]
@@ -56,25 +54,6 @@ pub(crate) fn open(at: SocketAddr, server: Option<ServerConfig>) -> io::Result<E
     // No option to reuse the address is set: for UDP it would let another process take it.
     socket.bind(&at.into())?;
     Endpoint::new(EndpointConfig::default(), server, socket.into(), Arc::new(TokioRuntime))
-}
-
-/// Returns the socket addresses of a host in the order in which to try them.
-pub(crate) async fn resolve(host_port: &HostPort) -> io::Result<VecDeque<SocketAddr>> {
-    match host_port {
-        HostPort::Socket(addr) => Ok(VecDeque::from([canonical(*addr)])),
-        HostPort::Name { host, port } => match lookup_host((&**host, *port)).await {
-            Ok(addrs) => Ok(race::order(addrs.map(canonical))),
-            Err(source) => Err(host_port.lookup_error(source)),
-        },
-    }
-}
-
-/// Returns an IPv4 address that is mapped into IPv6 as IPv4, since our sockets for IPv6 refuse it.
-fn canonical(addr: SocketAddr) -> SocketAddr {
-    match addr.ip().to_canonical() {
-        ip if ip.is_ipv4() => (ip, addr.port()).into(),
-        _ => addr,
-    }
 }
 
 /// The size of both buffers of the kernel, in bytes. It silently uses less if its limit is lower.

@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub(crate) async fn dial(target: &Target, settings: &Settings) -> Result<WsConn> {
-    let host = host_header(&HostPort::parse_to_dial(&target.addr)?);
+    let host = host_header(&HostPort::parse_named(&target.addr)?);
     let connected = tcp::dial(&target.addr, settings.tcp).await?;
     let mut info = connected.info(FACTORY.scheme, settings.caps())?;
     info.remote = with_path(&info.remote, &settings.path)?;

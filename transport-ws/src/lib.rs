@@ -101,16 +101,16 @@ impl Transport for Ws {
     async fn dial(&self, target: &Target) -> Result<WsConn> {
         target.refuse_expectation()?;
         target.refuse_from()?;
-        dial::dial(target, &self.settings.with(target.addr.options())?).await
+        dial::dial(target, &self.settings.for_addr(&target.addr)?).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WsListener> {
-        let settings = self.settings.with(addr.options())?;
+        let settings = self.settings.for_addr(addr)?;
         WsListener::bind(addr, settings, self.counters.clone()).await
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        self.settings.with(addr.options())?;
+        self.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose).map(drop)
     }
 }

@@ -3,7 +3,7 @@
 use std::{num::NonZeroUsize, ops::RangeInclusive, time::Duration};
 
 use rumormill_tcp_socket as tcp;
-use rumormill_transport_api::{Caps, End, EventLoops, OptionSpec, Options, Result};
+use rumormill_transport_api::{Addr, Caps, End, EventLoops, OptionSpec, Options, Result};
 use rumormill_web_listener::{Origins, UrlPath};
 
 /// Settings of a [`Ws`](crate::Ws) transport, or of one listener or dial.
@@ -74,6 +74,12 @@ impl Settings {
         }
         options.check(Self::OPTIONS)?;
         self.overridden(options)
+    }
+
+    /// Returns these settings, overridden by the options and the path of `addr`.
+    pub(crate) fn for_addr(&self, addr: &Addr) -> Result<Self> {
+        let settings = self.with(addr.options())?;
+        Ok(Self { path: UrlPath::of(addr)?.unwrap_or(settings.path), ..settings })
     }
 
     /// Like [`with`](Self::with), but ignores unknown keys, which the caller has checked.

@@ -84,17 +84,17 @@ impl Transport for Wss {
 
     async fn dial(&self, target: &Target) -> Result<WssConn> {
         target.refuse_from()?;
-        let settings = self.settings.with(target.addr.options())?;
+        let settings = self.settings.for_addr(&target.addr)?;
         dial::dial(target, &self.config, &settings).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<WssListener> {
-        let settings = self.settings.with(addr.options())?;
+        let settings = self.settings.for_addr(addr)?;
         WssListener::bind(addr, self.config.clone(), settings, self.counters.clone()).await
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
-        self.settings.with(addr.options())?;
+        self.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose).map(drop)
     }
 }

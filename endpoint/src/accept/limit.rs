@@ -1,10 +1,6 @@
 //! Limits the accepted conns of each source address, so that none can take all of them.
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv6Addr},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use rumormill_transport_api::{
     HostPort, Info, Rate, RateUsage,
@@ -112,10 +108,7 @@ impl Drop for AcceptPermit {
 
 fn source(info: &Info) -> Option<IpAddr> {
     let Ok(HostPort::Socket(socket)) = HostPort::parse(&info.remote) else { return None };
-    Some(match socket.ip().to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-        v4 => v4,
-    })
+    Some(rumormill_transport_api::source_of(socket.ip()))
 }
 
 /// The number of conns that each source may have, however few are accepted.

@@ -1,15 +1,9 @@
 //! Connects to an address.
 
-use std::{
-    collections::VecDeque,
-    io,
-    net::{IpAddr, SocketAddr},
-};
+use std::{io, net::SocketAddr};
 
-use rumormill_transport_api::{
-    Addr, AddrUse, Error, HostPort, Result, interface_error, race, unspecified_to_loopback,
-};
-use tokio::net::{TcpStream, lookup_host};
+use rumormill_transport_api::{Addr, Error, HostPort, Result, interface_error, race::race};
+use tokio::net::TcpStream;
 
 use crate::{
     Settings,
@@ -22,34 +16,8 @@ use crate::{
 /// [`Error::Address`] if `to` has no host and port, [`Error::Unreachable`] if no peer answers,
 /// [`Error::Io`] for an error of this side.
 pub async fn dial(to: &Addr, settings: Settings) -> Result<Connected> {
-    let host_port = HostPort::parse_for(to, AddrUse::Dial)?;
-    let connected = match resolve(host_port).await {
-        Ok(addrs) => {
-            let addrs = addrs.into_iter().map(unspecified_to_loopback).collect();
-            race::race(addrs, move |addr| connect(addr, settings)).await
-        }
-        Err(error) => Err(error),
-    };
-    connected.map_err(|source| failure(to, source))
-}
-
-/// Returns the addresses of a host in the order in which to try them.
-pub(crate) async fn resolve(host_port: HostPort) -> io::Result<VecDeque<SocketAddr>> {
-    match host_port {
-        HostPort::Socket(addr) => Ok(VecDeque::from([canonical(addr)])),
-        HostPort::Name { ref host, port } => match lookup_host((&**host, port)).await {
-            Ok(addrs) => Ok(race::order(addrs.map(canonical))),
-            Err(source) => Err(host_port.lookup_error(source)),
-        },
-    }
-}
-
-/// Returns an IPv4 address that is mapped into IPv6 as IPv4, since our sockets for IPv6 refuse it.
-fn canonical(addr: SocketAddr) -> SocketAddr {
-    match addr.ip().to_canonical() {
-        ip @ IpAddr::V4(_) => (ip, addr.port()).into(),
-        IpAddr::V6(_) => addr,
-    }
+    let addrs = HostPort::resolve_to_dial(to).await?;
+    race(addrs, move |addr| connect(addr, settings)).await.map_err(|source| failure(to, source))
 }
 
 async fn connect(to: SocketAddr, settings: Settings) -> io::Result<Connected> {

@@ -18,7 +18,6 @@ use tokio::net::{self, TcpStream};
 use crate::{
     Settings,
     connected::{Connected, prepare},
-    dial::resolve,
 };
 
 /// A listening socket.
@@ -44,7 +43,7 @@ impl ListeningSocket {
         settings: Settings,
         counters: Arc<Counters>,
     ) -> Result<Self> {
-        let addrs = resolve(HostPort::parse_for_stream(at, AddrUse::Listen)?).await;
+        let addrs = HostPort::parse_for_stream(at, AddrUse::Listen)?.resolve().await;
         let addrs = addrs.map_err(|e| failure(at, e))?;
         let mut result = Err(io::ErrorKind::NotFound.into());
         for addr in addrs {

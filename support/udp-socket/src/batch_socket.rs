@@ -12,9 +12,10 @@ use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 use socket2::{Domain, Protocol, Type};
 use tokio::{io::Interest, net::UdpSocket, task::coop};
 
+use rumormill_transport_api::canonical;
+
 use crate::{
     Settings,
-    canonical_addr::canonical,
     kernel::{self, IcmpError},
     recv_batch::RecvBatch,
 };

@@ -12,10 +12,11 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
 };
 
+use rumormill_transport_api::canonical;
+
 use crate::{
     Gate, Settings, Verdict,
     batch_socket::{BatchReceiver, BatchSocket},
-    canonical_addr::canonical,
     conn_table::{ConnTable, DialError, Full, Id},
     inbox::{CloseReason, Inbox, InboxLimiter, Pushed},
     kernel::IcmpError,

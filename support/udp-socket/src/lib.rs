@@ -15,7 +15,6 @@ mod other_addrs;
 mod settings;
 
 mod path;
-mod resolve;
 mod route;
 
 mod gso;
@@ -27,7 +26,6 @@ mod inbox;
 mod recv_batch;
 
 mod batch_socket;
-mod canonical_addr;
 mod kernel;
 
 pub use conn::{UdpReader, UdpWriter};

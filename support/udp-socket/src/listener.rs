@@ -2,7 +2,9 @@
 
 use std::{fmt, future::poll_fn, io, sync::Arc};
 
-use rumormill_transport_api::{Addr, Conn, Counters, Error, Listener, Result, bind_error};
+use rumormill_transport_api::{
+    Addr, AddrUse, Conn, Counters, Error, HostPort, Listener, Result, bind_error,
+};
 use tokio::task::coop;
 
 use crate::{
@@ -10,7 +12,6 @@ use crate::{
     conn::{self, UdpReader, UdpWriter},
     conn_inner::ConnInner,
     demux::AcceptState,
-    resolve,
     socket::Socket,
 };
 
@@ -32,7 +33,8 @@ impl UdpListener {
         gate: Option<Arc<dyn Gate>>,
     ) -> Result<Self> {
         let mut result = Err(io::ErrorKind::NotFound.into());
-        for local in resolve::to_bind(at).await? {
+        let locals = HostPort::parse_for(at, AddrUse::Listen)?.resolve().await;
+        for local in locals.map_err(|source| Error::io(format!("resolving {at}"), source))? {
             let accept = AcceptState::Open { listener: None, gate: gate.clone() };
             result = Socket::open(local, settings, counters.clone(), accept)
                 .map_err(|source| bind_error(local, source));

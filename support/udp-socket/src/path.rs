@@ -7,7 +7,9 @@ use std::{
 
 use rumormill_transport_api::Caps;
 
-use crate::{canonical_addr::canonical, kernel};
+use rumormill_transport_api::canonical;
+
+use crate::kernel;
 
 /// The path to a peer.
 #[derive(Clone, Copy)]

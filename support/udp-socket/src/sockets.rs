@@ -12,13 +12,12 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
 };
 
+use rumormill_transport_api::canonical;
+
 use crate::{
-    Gate, Settings, UdpListener, UdpReader, UdpWriter,
-    canonical_addr::canonical,
-    conn,
+    Gate, Settings, UdpListener, UdpReader, UdpWriter, conn,
     demux::AcceptState,
     path::Path,
-    resolve,
     route::Route,
     socket::{Socket, is_unreachable},
 };
@@ -62,7 +61,7 @@ impl Sockets {
         target: &Target,
         limits: Settings,
     ) -> Result<Conn<UdpReader, UdpWriter>> {
-        let remotes = resolve::to_dial(&target.addr).await?;
+        let remotes = single_peers(&target.addr).await?;
         // Nothing is awaited from here on, so a dropped future has opened nothing.
         self.dial_one_of(target, &remotes, limits)
     }
@@ -189,4 +188,17 @@ fn of_family(socket: &Socket, remotes: &[SocketAddr]) -> Vec<SocketAddr> {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
+}
+
+/// Returns the socket addresses of the peer at `addr`, at least one, in the order in which to try
+/// them.
+async fn single_peers(addr: &Addr) -> Result<Vec<SocketAddr>> {
+    let mut remotes = Vec::from(HostPort::resolve_to_dial(addr).await?);
+    remotes.retain(|remote| !remote.ip().is_multicast() && remote.ip() != Ipv4Addr::BROADCAST);
+    if remotes.is_empty() {
+        return Err(
+            addr.malformed("leads to no single peer; groups and broadcasts are not dialled")
+        );
+    }
+    Ok(remotes)
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use rumormill_transport_api::{Error, excerpt};
+use rumormill_transport_api::{Addr, Error, excerpt};
 
 /// The path in a URL: `/` and then letters, digits and `-._~!$'()*+,;:@/`.
 ///
@@ -11,6 +11,22 @@ use rumormill_transport_api::{Error, excerpt};
 pub struct UrlPath(Arc<str>);
 
 impl UrlPath {
+    /// Returns the path of `addr`, which is behind its host or in its option `path`.
+    ///
+    /// # Errors
+    /// [`Error::Address`] for a malformed path behind the host, or for two different paths.
+    /// [`Error::Option`] for a malformed option.
+    pub fn of(addr: &Addr) -> Result<Option<Self>, Error> {
+        match (addr.path(), addr.options().get("path")) {
+            (None, _) => Ok(None),
+            (Some(path), Some(option)) if path == option => option.parse().map(Some),
+            (Some(_), Some(_)) => Err(addr.malformed("has two paths; remove the option 'path'")),
+            (Some(path), None) => path.parse().map(Some).map_err(|_| {
+                addr.malformed("has characters in its path that a URL encodes; use others")
+            }),
+        }
+    }
+
     /// Returns the path as text.
     pub fn as_str(&self) -> &str {
         &self.0

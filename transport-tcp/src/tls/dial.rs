@@ -14,7 +14,7 @@ pub(super) async fn dial(
     config: &TlsConfig,
     settings: Settings,
 ) -> Result<TlsConn> {
-    let host = HostPort::parse_to_dial(&target.addr)?.certificate_name();
+    let host = HostPort::parse_named(&target.addr)?.certificate_name();
     // An expectation that TLS cannot check is refused before anything is opened.
     server_name(config.tls.server_name(target, &host, (Ipv4Addr::UNSPECIFIED, 0).into())?)?;
     let connected = rumormill_tcp_socket::dial(&target.addr, settings.tcp).await?;

@@ -19,7 +19,7 @@ pub(super) async fn dial(
     config: &TlsConfig,
     settings: &Settings,
 ) -> Result<WssConn> {
-    let (addr, host_port) = (&target.addr, HostPort::parse_to_dial(&target.addr)?);
+    let (addr, host_port) = (&target.addr, HostPort::parse_named(&target.addr)?);
     let host = host_port.certificate_name();
     let web_servers = settings.ca.as_deref().map(|ca| config.web_servers(ca)).transpose()?;
     let config = web_servers.as_ref().unwrap_or(&config.nodes);

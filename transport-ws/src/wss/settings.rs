@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use rumormill_transport_api::{Caps, OptionSpec, Options, Result};
-use rumormill_web_listener::WebFiles;
+use rumormill_transport_api::{Addr, Caps, OptionSpec, Options, Result};
+use rumormill_web_listener::{UrlPath, WebFiles};
 
 use super::FACTORY;
 
@@ -58,6 +58,13 @@ impl Settings {
             web: WebFiles::overridden(self.web.as_ref(), options)?,
             ws: self.ws.overridden(options)?,
         })
+    }
+
+    /// Returns these settings, overridden by the options and the path of `addr`.
+    pub(super) fn for_addr(&self, addr: &Addr) -> Result<Self> {
+        let mut settings = self.with(addr.options())?;
+        settings.ws.path = UrlPath::of(addr)?.unwrap_or(settings.ws.path);
+        Ok(settings)
     }
 
     pub(super) fn caps(&self) -> Caps {

@@ -2,8 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
 };
+
+use crate::source_of;
 
 /// The pending handshakes: silent ones, each with an `S`; queued ones, which wait for a slot, each
 /// with a `W`; and those that have a slot.
@@ -77,7 +79,7 @@ impl<S, W> HandshakeTable<S, W> {
     /// Adds a handshake whose dialer has not sent anything yet.
     pub(super) fn insert_silent(&mut self, from: IpAddr, silent: S) -> HandshakeId {
         self.len += 1;
-        let id = HandshakeId { source: source(from), seq: self.next() };
+        let id = HandshakeId { source: source_of(from), seq: self.next() };
         self.change(id.source, |entry| entry.silent.insert(id.seq, silent));
         id
     }
@@ -174,14 +176,6 @@ impl<S> Source<S> {
     }
 }
 
-/// Returns the source that an address belongs to.
-fn source(from: IpAddr) -> IpAddr {
-    match from.to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & !u128::from(u64::MAX)).into(),
-        ip => ip,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -266,14 +260,5 @@ mod tests {
         table.release_slot(slot);
         assert!(table.sources.is_empty() && table.silent.is_empty() && table.slot_queue.is_empty());
         assert_eq!((table.len(), table.free_slots, table.waiting.len()), (0, 2, 0));
-    }
-
-    #[test]
-    fn one_host_is_one_source() {
-        let parsed = |text: &str| source(text.parse().unwrap());
-        assert_eq!(parsed("2001:db8::1"), parsed("2001:db8::ffff:0:1:2"));
-        assert_ne!(parsed("2001:db8::1"), parsed("2001:db8:0:1::1"));
-        assert_eq!(parsed("::ffff:10.0.0.1"), parsed(A));
-        assert_ne!(parsed(A), parsed(B));
     }
 }

@@ -1,11 +1,14 @@
 //! The `host:port` in addresses of IP transports.
 
 use std::{
+    collections::VecDeque,
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
 };
 
-use crate::{Addr, AddrUse, Result, addr::looks_like_ipv6, excerpt};
+use tokio::task::spawn_blocking;
+
+use crate::{Addr, AddrUse, Error, Result, addr::looks_like_ipv6, canonical, excerpt, race};
 
 /// The `host:port` in the rest of an address: a literal IP address or a name to resolve.
 ///
@@ -27,18 +30,27 @@ pub enum HostPort {
 }
 
 impl HostPort {
-    /// Parses the rest of `addr`.
+    /// Parses the rest of `addr`. The [path](Addr::path) of a URL is ignored, and a URL without a port
+    /// has the default one of its scheme.
     ///
     /// # Errors
-    /// [`Error::Address`](crate::Error::Address), which says what to write instead.
+    /// [`Error::Address`], which says what to write instead.
     pub fn parse(addr: &Addr) -> Result<Self> {
-        let text = addr.rest();
+        let text = addr.split_path().0;
+        let lacks_port = !text.is_empty() && (text.ends_with(']') || !text.contains(':'));
+        match addr.default_port() {
+            Some(port) if lacks_port => Self::parse_text(addr, &format!("{text}:{port}")),
+            _ => Self::parse_text(addr, text),
+        }
+    }
+
+    fn parse_text(addr: &Addr, text: &str) -> Result<Self> {
         if let Ok(socket) = text.parse() {
             return Ok(Self::Socket(socket));
         }
         let (host, port) = match split_interface(text) {
             Some(host_port) => host_port,
-            None => split_host_port(addr)?,
+            None => split_host_port(addr, text)?,
         };
         // `u16::from_str` accepts a leading `+`.
         match port.parse() {
@@ -63,6 +75,17 @@ impl HostPort {
             0 => Err(addr.malformed("has port 0, which can only be listened on; write the port that the peer listens on")),
             _ => Ok(host_port),
         }
+    }
+
+    /// Returns the host to request and verify when `addr` is dialled: its [`name`](Addr::name) if it
+    /// was resolved before, and else the host in its rest.
+    ///
+    /// # Errors
+    /// As [`parse_to_dial`](Self::parse_to_dial).
+    pub fn parse_named(addr: &Addr) -> Result<Self> {
+        let host_port = Self::parse_to_dial(addr)?;
+        let port = host_port.port();
+        Ok(addr.name().map_or(host_port, |name| Self::Name { host: name.into(), port }))
     }
 
     /// Parses the rest of `addr` for this purpose. A link-local address needs its network interface.
@@ -136,6 +159,34 @@ impl HostPort {
                 host.strip_suffix('.').unwrap_or(host).into()
             }
             Self::Socket(socket) => socket.ip().to_canonical().to_string(),
+        }
+    }
+
+    /// Returns the [`canonical`] socket addresses of the host, in the [order](race::order) in which to
+    /// try them. The system resolves a name, which takes as long as its name servers take.
+    ///
+    /// # Errors
+    /// The [reason](Self::lookup_error) why the name was not resolved.
+    pub async fn resolve(&self) -> io::Result<VecDeque<SocketAddr>> {
+        let name = match self {
+            Self::Name { host, port } => (host.to_string(), *port),
+            Self::Socket(socket) => return Ok([canonical(*socket)].into()),
+        };
+        match spawn_blocking(move || name.to_socket_addrs()).await? {
+            Ok(found) => Ok(race::order(found.map(canonical))),
+            Err(source) => Err(self.lookup_error(source)),
+        }
+    }
+
+    /// Returns the socket addresses of the peer at `addr`, as [`resolve`](Self::resolve) does. An
+    /// unspecified address becomes the loopback address.
+    ///
+    /// # Errors
+    /// As [`parse_for`](Self::parse_for), and [`Error::Unreachable`] if the name is not resolved.
+    pub async fn resolve_to_dial(addr: &Addr) -> Result<VecDeque<SocketAddr>> {
+        match Self::parse_for(addr, AddrUse::Dial)?.resolve().await {
+            Ok(found) => Ok(found.into_iter().map(unspecified_to_loopback).collect()),
+            Err(source) => Err(Error::Unreachable { addr: addr.clone(), source }),
         }
     }
 
@@ -215,8 +266,8 @@ fn is_interface_name(name: &str) -> bool {
         && !name.chars().all(|c| c.is_ascii_digit())
 }
 
-fn split_host_port(addr: &Addr) -> Result<(&str, &str)> {
-    let (scheme, text) = (addr.scheme(), addr.rest());
+fn split_host_port<'a>(addr: &Addr, text: &'a str) -> Result<(&'a str, &'a str)> {
+    let scheme = addr.scheme();
     if text.is_empty() {
         return Err(addr.malformed(format!("has no host; write {scheme}://host:port")));
     }

@@ -1,0 +1,13 @@
+//! Parts that transports are built from. The contract requires none of them.
+
+pub(crate) mod host_port;
+pub(crate) mod ip;
+pub mod race;
+
+pub(crate) mod frame;
+pub(crate) mod presets;
+
+pub(crate) mod accept_errors;
+pub(crate) mod event_loops;
+pub(crate) mod handshakes;
+pub(crate) mod serve;
