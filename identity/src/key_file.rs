@@ -8,7 +8,10 @@ use std::{
 
 use zeroize::Zeroizing;
 
-use crate::{Error, Result, private_file};
+use crate::{
+    Error, Result,
+    private_file::{self, Content},
+};
 
 /// Reads a file of secrets in UTF-8, of up to 256 KiB, which only its owner may access.
 ///
@@ -16,21 +19,26 @@ use crate::{Error, Result, private_file};
 /// As for [`SecretKey::load`](crate::SecretKey::load); the error contains the path of the file.
 pub fn read_secret_text(path: &Path) -> Result<Zeroizing<String>> {
     let (file, metadata) = open(path)?;
-    private_file::check_owner(path, &metadata)?;
-    text(path, file, "is not in UTF-8; save it as plain text, in UTF-8")
+    private_file::check_owner(path, &metadata, Content::OwnSecret)?;
+    text(path, &secret_bytes(path, file)?, "is not in UTF-8; save it as plain text, in UTF-8")
 }
 
 /// Reads a file in PEM that contains a secret.
-pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>> {
+pub(crate) fn read_secret(path: &Path, content: Content) -> Result<Zeroizing<String>> {
     let (file, metadata) = open(path)?;
-    private_file::check_owner(path, &metadata)?;
-    Ok(trimmed_lines(&text(path, file, NO_PEM)?))
+    private_file::check_owner(path, &metadata, content)?;
+    Ok(trimmed_lines(&text(path, &secret_bytes(path, file)?, NO_PEM)?))
 }
 
 /// Reads a file that may be public.
 #[cfg(feature = "tls")]
 pub(crate) fn read_public(path: &Path) -> Result<Zeroizing<String>> {
-    Ok(trimmed_lines(&text(path, open(path)?.0, NO_PEM)?))
+    let mut bytes = Vec::new();
+    let read = open(path)?.0.take(MAX_BUNDLE_LEN as u64 + 1).read_to_end(&mut bytes);
+    if read.map_err(|source| io_error("reading", path, source))? > MAX_BUNDLE_LEN {
+        return Err(malformed(path, "is longer than 16 MiB, and so no file of certificates"));
+    }
+    Ok(trimmed_lines(&text(path, &bytes, NO_PEM)?))
 }
 
 /// Creates a file that only its owner can read. If it cannot be written completely, it is removed.
@@ -74,7 +82,7 @@ fn check_kind(path: &Path, metadata: &Metadata) -> Result<()> {
     }
 }
 
-fn text(path: &Path, file: File, not_utf8: &'static str) -> Result<Zeroizing<String>> {
+fn secret_bytes(path: &Path, file: File) -> Result<Zeroizing<Vec<u8>>> {
     // The full size at once, so that growing leaves no copy of the secret behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_FILE_LEN + 1));
     let read = file.take(MAX_FILE_LEN as u64 + 1).read_to_end(&mut bytes);
@@ -82,11 +90,15 @@ fn text(path: &Path, file: File, not_utf8: &'static str) -> Result<Zeroizing<Str
     if MAX_FILE_LEN < len {
         return Err(malformed(path, "is longer than 256 KiB, and so no key"));
     }
+    Ok(bytes)
+}
+
+fn text(path: &Path, bytes: &[u8], not_utf8: &'static str) -> Result<Zeroizing<String>> {
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
         return Err(malformed(path, "is in UTF-16; save it as plain text, in UTF-8"));
     }
     // Editors on Windows begin a text with a byte-order mark.
-    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
+    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     match std::str::from_utf8(text) {
         Ok(text) => Ok(Zeroizing::new(text.into())),
         Err(_) => Err(malformed(path, not_utf8)),
@@ -127,6 +139,9 @@ pub(crate) fn pem_problem(text: &str, problem: &'static str) -> &'static str {
     let is_invisible = |c: char| matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
     match text {
         _ if !text.contains("BEGIN") => problem,
+        _ if text.contains("ENCRYPTED") => {
+            "has a key that needs a passphrase; decrypt it with `openssl pkey -in FILE -out NEW`"
+        }
         _ if text.trim().lines().count() == 1 => {
             "has all of its lines in one, as variables and YAML may join them; copy the original file"
         }
@@ -143,5 +158,8 @@ pub(crate) fn pem_problem(text: &str, problem: &'static str) -> &'static str {
 const NO_PEM: &str = "is no text; keys and certificates are read in PEM";
 const BEGIN: &str = "-----BEGIN";
 const END: &str = "-----END";
-/// Bytes of a file, at most: room for many certificates, and little memory.
+/// The maximum length of a file of certificates. The bundles of operating systems have up to 1 MiB.
+#[cfg(feature = "tls")]
+const MAX_BUNDLE_LEN: usize = 16 << 20;
+/// The maximum length of a file with a secret, which may also have the chain of a certificate.
 const MAX_FILE_LEN: usize = 256 << 10;

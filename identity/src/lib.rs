@@ -27,6 +27,7 @@ mod signature;
 mod timestamp;
 
 mod error;
+mod file_watch;
 mod key_file;
 mod private_file;
 
@@ -39,10 +40,11 @@ mod deprecated;
 
 pub use deprecated::*;
 pub use error::{Error, Result};
+pub use file_watch::{FileVersion, FileWatch};
 pub use key_file::read_secret_text;
 pub use pki::PkiFiles;
 #[cfg(feature = "tls")]
-pub use pki::{read_certificate_key, read_certificates};
+pub use pki::{SYSTEM_AUTHORITIES, read_authorities, read_certificate_key, read_certificates};
 pub use secret_key::SecretKey;
 pub use signature::{PublicKey, Purpose, SIGNATURE_LEN, Side};
 pub use timestamp::{ClockDifference, Timestamp};

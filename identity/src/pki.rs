@@ -6,7 +6,9 @@ mod load;
 use std::path::PathBuf;
 
 #[cfg(feature = "tls")]
-pub use self::load::{read_certificate_key, read_certificates};
+pub use self::load::{
+    SYSTEM_AUTHORITIES, read_authorities, read_certificate_key, read_certificates,
+};
 
 /// The files of a public key infrastructure, in PEM. With them, peers are verified by names that an
 /// authority has certified, not by their nodes' keys.

@@ -2,6 +2,17 @@
 
 pub(crate) use system::{check_owner, create};
 
+/// What a file contains. It decides whether the group may read a file of root, which is how Debian's
+/// group `ssl-cert` and the secrets of Kubernetes pass a key to a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// Several servers share it, so the group may read it.
+    #[cfg(feature = "tls")]
+    CertificateKey,
+    /// It is for this process alone, so the group may read it only if the process is not root.
+    OwnSecret,
+}
+
 #[cfg(unix)]
 mod system {
     use std::{
@@ -11,6 +22,7 @@ mod system {
         path::Path,
     };
 
+    use super::Content;
     use crate::{Error, Result};
 
     /// Creates a file, which has its permissions from the start.
@@ -19,15 +31,42 @@ mod system {
     }
 
     /// Refuses a file that other users can read, or that belongs to another user.
-    pub(crate) fn check_owner(path: &Path, metadata: &Metadata) -> Result<()> {
-        let (mode, uid) = (metadata.mode() & 0o7777, metadata.uid());
-        if mode & 0o077 != 0 {
+    pub(crate) fn check_owner(path: &Path, metadata: &Metadata, content: Content) -> Result<()> {
+        let user = rustix::process::geteuid().as_raw();
+        check(path, (metadata.uid(), metadata.mode() & 0o7777), user, content)
+    }
+
+    fn check(path: &Path, (uid, mode): (u32, u32), user: u32, content: Content) -> Result<()> {
+        let group_may_read = uid == ROOT && (user != ROOT || content != Content::OwnSecret);
+        if mode & if group_may_read { 0o037 } else { 0o077 } != 0 {
             return Err(Error::Exposed { path: path.into(), mode });
         }
-        if uid == 0 || uid == rustix::process::geteuid().as_raw() {
+        if uid == ROOT || uid == user {
             Ok(())
         } else {
             Err(Error::Foreign { path: path.into(), uid })
+        }
+    }
+
+    const ROOT: u32 = 0;
+
+    #[cfg(test)]
+    mod tests {
+        use super::*;
+
+        #[test]
+        fn a_group_may_read_a_file_of_root() {
+            let passes = |file, user, content| check(Path::new("key"), file, user, content).is_ok();
+            for mode in [0o640, 0o440] {
+                assert!(passes((ROOT, mode), 1000, Content::OwnSecret));
+                assert!(!passes((ROOT, mode), ROOT, Content::OwnSecret));
+                assert!(!passes((1000, mode), 1000, Content::OwnSecret));
+                #[cfg(feature = "tls")]
+                assert!(passes((ROOT, mode), ROOT, Content::CertificateKey));
+            }
+            for mode in [0o660, 0o644, 0o650] {
+                assert!(!passes((ROOT, mode), 1000, Content::OwnSecret), "{mode:o}");
+            }
         }
     }
 }
@@ -43,6 +82,7 @@ mod system {
         process::{Command, Stdio},
     };
 
+    use super::Content;
     use crate::Result;
 
     /// Creates an empty file, restricts it to its owner, and only then opens it for the secret.
@@ -58,7 +98,7 @@ mod system {
 
     /// The permissions of a key that exists are not checked.
     #[expect(clippy::unnecessary_wraps, reason = "other systems can refuse a file")]
-    pub(crate) fn check_owner(_: &Path, _: &Metadata) -> Result<()> {
+    pub(crate) fn check_owner(_: &Path, _: &Metadata, _: Content) -> Result<()> {
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use rand::{RngExt, rand_core::UnwrapErr, rngs::SysRng};
 use rumormill_transport_api::NodeId;
 use zeroize::Zeroizing;
 
-use crate::{Error, Result, key_file};
+use crate::{Error, Result, key_file, private_file::Content};
 
 /// The secret key of a node (Ed25519, RFC 8032).
 ///
@@ -50,7 +50,7 @@ impl SecretKey {
     /// access the file (this is checked on Unix only), [`Malformed`](crate::Error::Malformed),
     /// [`Io`](crate::Error::Io).
     pub fn load(path: impl AsRef<Path>) -> Result<Self> {
-        let text = key_file::read_secret(path.as_ref())?;
+        let text = key_file::read_secret(path.as_ref(), Content::OwnSecret)?;
         Self::parse(&text).ok_or_else(|| key_file::not_found(path.as_ref(), &text, NO_KEY))
     }
 

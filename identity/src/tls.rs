@@ -18,6 +18,7 @@ mod node_verifier;
 mod server_name;
 mod session_certificate;
 mod session_storage;
+mod web_verifier;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -43,6 +44,7 @@ pub use ecdsa_certificate::EcdsaCertificate;
 pub use error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, alert_error, handshake_error};
 pub use live_credentials::LiveCredentials;
 pub use named_server::NamedServer;
+pub use web_verifier::web_verifier;
 
 use self::{
     authority_verifier::AuthorityVerifier, name_verifier::NameVerifier,
@@ -133,6 +135,18 @@ impl Tls {
     /// The configuration for dialing.
     pub fn client(&self) -> &Arc<ClientConfig> {
         &self.client
+    }
+
+    /// Returns a configuration for dialing a host that may be a node or a web server. It sends the real
+    /// name of the host, and accepts the certificate of any [node](node_of), or one that an authority of
+    /// the system has issued for that name. The caller checks which node it is.
+    pub fn client_of_nodes_and_web(&self) -> ClientConfig {
+        let mut client = ClientConfig::clone(&self.client);
+        client
+            .dangerous()
+            .set_certificate_verifier(Arc::new(web_verifier::NodeOrWebVerifier::default()));
+        client.enable_sni = true;
+        client
     }
 
     /// The configuration for accepting.
@@ -250,7 +264,7 @@ pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
 fn client(credentials: &Credentials) -> Result<ClientConfig> {
     let verifier: Arc<dyn ServerCertVerifier> = match Trust::of(credentials) {
         Trust::Nodes => Arc::new(NodeVerifier::new(provider())),
-        Trust::Names => Arc::new(server_verifier(credentials)?),
+        Trust::Names => Arc::new(server_verifier(&credentials.authorities)?),
     };
     let mut client = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -262,8 +276,8 @@ fn client(credentials: &Credentials) -> Result<ClientConfig> {
     Ok(client)
 }
 
-fn server_verifier(credentials: &Credentials) -> Result<AuthorityVerifier> {
-    let builder = WebPkiServerVerifier::builder_with_provider(roots(credentials)?, provider());
+fn server_verifier(authorities: &[Vec<u8>]) -> Result<AuthorityVerifier> {
+    let builder = WebPkiServerVerifier::builder_with_provider(roots(authorities)?, provider());
     builder.build().map(AuthorityVerifier).map_err(|e| unusable("authorities", &e))
 }
 
@@ -271,8 +285,10 @@ fn client_verifier(credentials: &Credentials) -> Result<Arc<dyn ClientCertVerifi
     match Trust::of(credentials) {
         Trust::Nodes => Ok(Arc::new(NodeVerifier::new(provider()))),
         Trust::Names => {
-            let builder =
-                WebPkiClientVerifier::builder_with_provider(roots(credentials)?, provider());
+            let builder = WebPkiClientVerifier::builder_with_provider(
+                roots(&credentials.authorities)?,
+                provider(),
+            );
             let inner = builder.build().map_err(|e| unusable("authorities", &e))?;
             Ok(Arc::new(NameVerifier(inner)))
         }
@@ -311,13 +327,16 @@ fn certified_key_error(error: &rustls::Error) -> Error {
     }
 }
 
-fn roots(credentials: &Credentials) -> Result<Arc<RootCertStore>> {
-    let mut roots = RootCertStore::empty();
-    for authority in &credentials.authorities {
-        let added = roots.add(CertificateDer::from(authority.clone()));
-        added.map_err(|e| unusable("ca", &e))?;
+/// Returns the authorities that TLS can use, at least one. Large bundles have some that it cannot.
+fn roots(authorities: &[Vec<u8>]) -> Result<Arc<RootCertStore>> {
+    let (mut roots, mut failure) = (RootCertStore::empty(), None);
+    for authority in authorities {
+        failure = roots.add(CertificateDer::from(authority.as_slice())).err().or(failure);
     }
-    Ok(roots.into())
+    match failure {
+        Some(error) if roots.is_empty() => Err(unusable("ca", &error)),
+        _ => Ok(roots.into()),
+    }
 }
 
 fn unusable(key: &str, problem: &dyn std::fmt::Display) -> Error {

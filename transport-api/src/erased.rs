@@ -67,6 +67,10 @@ impl Transport for AnyTransport {
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.0.check_addr(addr, purpose)
     }
+
+    fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
+        self.0.check_files(addr, purpose)
+    }
 }
 
 impl Listener for AnyListener {
@@ -156,6 +160,7 @@ trait ErasedTransport: Send + Sync {
     ) -> BoxFuture<'a, AnyConn>;
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, AnyListener>;
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()>;
+    fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()>;
 }
 
 impl<T: Transport> ErasedTransport for T {
@@ -181,6 +186,10 @@ impl<T: Transport> ErasedTransport for T {
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         Transport::check_addr(self, addr, purpose)
+    }
+
+    fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
+        Transport::check_files(self, addr, purpose)
     }
 }
 

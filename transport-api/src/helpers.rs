@@ -2,7 +2,9 @@
 
 pub(crate) mod host_port;
 pub(crate) mod ip;
+pub(crate) mod ip_network;
 pub mod race;
+pub(crate) mod tuning;
 
 pub(crate) mod frame;
 pub(crate) mod presets;

@@ -5,7 +5,7 @@
 //!
 //! | trait | verbs |
 //! |---|---|
-//! | [`Transport`] | `dial`, `listen` (and `dial_with_request`, `caps`, `check_addr`) |
+//! | [`Transport`] | `dial`, `listen` (and `dial_with_request`, `caps`, `check_addr`, `check_files`) |
 //! | [`Listener`] | `accept` (and its `addr`) |
 //! | [`Reader`] | `recv` (and `recv_batch`) |
 //! | [`Writer`] | `send`, `close` |
@@ -54,7 +54,8 @@
 //! | job | items |
 //! |---|---|
 //! | messages over a byte stream | [`FrameReader`], [`FrameWriter`], [`Framing`] |
-//! | hosts and IP addresses | [`HostPort`], [`race`], [`canonical`], [`source_of`] |
+//! | hosts and IP addresses | [`HostPort`], [`race`], [`IpNetwork`], [`canonical`], [`source_of`] |
+//! | socket options that a system may refuse | [`request_option`], [`request_buffer_size`] |
 //! | accepting within bounds | [`AcceptErrors`], [`Handshakes`], [`EventLoops`] |
 //! | a server for any transport | [`serve`], [`accept_next`] |
 //! | limits and measurements | [`Rate`], [`LogLimiter`], [`backoff_delay`], [`Histogram`] |
@@ -244,11 +245,13 @@ pub use helpers::{
     handshakes::Handshakes,
     host_port::{HostPort, bind_error, interface_error, unspecified_to_loopback},
     ip::{canonical, source_of},
+    ip_network::{IpNetwork, IpNetworkError},
     presets::{Buffers, Timeouts},
     race,
     serve::{
         Backoff, Limits, Server, ServerStats, accept_next, serve, warn_if_descriptors_are_exhausted,
     },
+    tuning::{request_buffer_size, request_option},
 };
 
 // Tools that all crates share.

@@ -115,6 +115,19 @@ pub trait Transport: Send + Sync + 'static {
         let _ = (addr, purpose);
         Ok(())
     }
+
+    /// Reads the files that `dial` or `listen` would read for `addr`, such as certificates, and checks
+    /// them. It opens no socket, and blocks as long as the file system does.
+    ///
+    /// Programs call it after [`check_addr`](Self::check_addr) for the addresses in their
+    /// configuration. The default reads nothing.
+    ///
+    /// # Errors
+    /// [`Option`](crate::Error::Option), with the key of the option that names the file.
+    fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
+        let _ = (addr, purpose);
+        Ok(())
+    }
 }
 
 /// A listener, which accepts conns.

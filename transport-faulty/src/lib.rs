@@ -120,6 +120,10 @@ impl<T: Transport> Transport for Faulty<T> {
         Ok(FaultyListener { inner, shared: self.shared.clone() })
     }
 
+    fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
+        self.inner.check_files(addr, purpose)
+    }
+
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.inner.check_addr(addr, purpose)
     }

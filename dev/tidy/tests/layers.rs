@@ -130,7 +130,7 @@ const FOUNDING: &str =
 /// The external crates that were added later. Each needs a sentence in docs/internals/decisions.md.
 const ADDED: &str = "aes anstyle-query base64 bech32 blake3 clap clap_complete data-encoding dimpl futures-core \
     http-body-util humantime hyper hyper-util if-addrs interprocess itoa listenfd memchr nix percent-encoding \
-    quinn-proto quinn-udp ring rustix rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
+    quinn-proto quinn-udp ring rustix rustls-native-certs rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
     tungstenite url web-transport-proto widestring windows-service";
 /// The external crates that only tests may use. Each needs such a sentence, too.
 const TESTS: &str = "allocation-counter cargo_metadata curve25519-dalek futures-util \

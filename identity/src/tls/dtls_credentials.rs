@@ -80,7 +80,7 @@ impl DtlsCredentials {
         if !parsed.subject_public_key_info().as_ref().ends_with(pair.public_key().as_ref()) {
             return Err(unusable("cert", &"it is the certificate of another key"));
         }
-        let listener = server_verifier(credentials)?;
+        let listener = server_verifier(&credentials.authorities)?;
         let verifiers = Some(Verifiers { listener, dialer: client_verifier(credentials)? });
         Ok(Self { certificate, key, verifiers })
     }

@@ -35,11 +35,12 @@ impl NamedServer {
         };
         let verifier: Arc<dyn ClientCertVerifier> = match ca {
             None => Arc::new(NoClientAuth),
-            Some(_) => {
-                WebPkiClientVerifier::builder_with_provider(roots(&credentials)?, provider())
-                    .build()
-                    .map_err(|error| unusable("ca", &error))?
-            }
+            Some(_) => WebPkiClientVerifier::builder_with_provider(
+                roots(&credentials.authorities)?,
+                provider(),
+            )
+            .build()
+            .map_err(|error| unusable("ca", &error))?,
         };
         let mut config = server(verifier, Arc::new(certified(&credentials)?))?;
         check_dates(&credentials, Timestamp::now())?;

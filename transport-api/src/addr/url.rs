@@ -68,7 +68,7 @@ impl Addr {
 
     /// Whether this is a URL that leaves out its port, or was [resolved](Self::resolved_to) from one.
     pub fn has_default_port(&self) -> bool {
-        let host = self.resolved_host().unwrap_or(self.split_path().0);
+        let host = self.resolved_host().unwrap_or_else(|| self.split_path().0);
         self.default_port().is_some() && lacks_port(host)
     }
 

@@ -8,7 +8,11 @@ use std::{
 
 use tokio::task::spawn_blocking;
 
-use crate::{Addr, AddrUse, Error, Result, addr::looks_like_ipv6, canonical, excerpt, race};
+use crate::{
+    Addr, AddrUse, Error, Result,
+    addr::{looks_like_ipv6, url::lacks_port},
+    canonical, excerpt, race,
+};
 
 /// The `host:port` in the rest of an address: a literal IP address or a name to resolve.
 ///
@@ -37,9 +41,8 @@ impl HostPort {
     /// [`Error::Address`], which says what to write instead.
     pub fn parse(addr: &Addr) -> Result<Self> {
         let text = addr.split_path().0;
-        let lacks_port = !text.is_empty() && (text.ends_with(']') || !text.contains(':'));
         match addr.default_port() {
-            Some(port) if lacks_port => Self::parse_text(addr, &format!("{text}:{port}")),
+            Some(port) if lacks_port(text) => Self::parse_text(addr, &format!("{text}:{port}")),
             _ => Self::parse_text(addr, text),
         }
     }

@@ -223,7 +223,8 @@ fn variants(addr: &Addr) -> impl Iterator<Item = Addr> {
     let scheme = addr.scheme().to_owned();
     let misspelt =
         rests.into_iter().map(move |rest| Addr::new(&scheme, &rest).expect("an address"));
-    misspelt.chain([unknown_option(addr)])
+    // The default port of a URL is not ours to use.
+    misspelt.filter(|addr| !addr.has_default_port()).chain([unknown_option(addr)])
 }
 
 fn unknown_option(addr: &Addr) -> Addr {
