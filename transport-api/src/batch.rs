@@ -4,7 +4,7 @@ use std::{fmt, mem, ops::Range, sync::OnceLock};
 
 use bytes::{Bytes, BytesMut};
 
-use crate::{buffer_pool, helpers::frame::HEADER_LEN};
+use crate::{buffer_pool, parts::frame::HEADER_LEN};
 
 /// A queue of messages to send, first in, first out.
 ///

@@ -202,8 +202,8 @@ mod received;
 mod erased;
 mod factory;
 
-mod common;
-mod helpers;
+mod parts;
+mod primitives;
 
 #[doc(hidden)]
 pub mod cursor;
@@ -238,7 +238,7 @@ pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
 pub use transport::{Listener, MAX_RECV, Reader, Transport, Writer};
 
 // Parts that transports are built from.
-pub use helpers::{
+pub use parts::{
     accept_errors::AcceptErrors,
     event_loops::{EventLoop, EventLoops},
     frame::{FrameReader, FrameWriter, Framing},
@@ -255,7 +255,7 @@ pub use helpers::{
 };
 
 // Tools that all crates share.
-pub use common::{
+pub use primitives::{
     backoff::backoff_delay,
     histogram::Histogram,
     log_limiter::{LogLimiter, Unlogged},
@@ -264,4 +264,4 @@ pub use common::{
     suggest::nearest,
 };
 #[doc(hidden)]
-pub use common::{buffer_pool, json_line::json_line, sync};
+pub use primitives::{buffer_pool, json_line::json_line, sync};

@@ -278,7 +278,8 @@ fn split_host_port<'a>(addr: &Addr, text: &'a str) -> Result<(&'a str, &'a str)>
         return Err(addr.malformed(bracket_problem(scheme, inside)));
     }
     let Some((host, port)) = text.rsplit_once(':') else {
-        let text = excerpt(text);
+        // Only URLs have a path.
+        let text = excerpt(text.split('/').find(|host| !host.is_empty()).unwrap_or("host"));
         return Err(addr.malformed(format!(
             "has no port; write {scheme}://{text}:PORT, where 0 lets the system choose"
         )));
