@@ -1,5 +1,7 @@
 //! The admin API of a fake node, over real sockets.
 
+mod released_bytes;
+
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -70,7 +72,7 @@ impl NodeApi for FakeNode {
     }
 
     fn metrics(&self) -> Metrics {
-        self.node.metrics()
+        released_bytes::with_counts(self.node.metrics())
     }
 
     fn last_reload(&self) -> Option<LastReload> {
@@ -78,11 +80,17 @@ impl NodeApi for FakeNode {
     }
 
     fn join_attempts(&self) -> Vec<JoinAttempt> {
-        self.node.join_attempts()
+        released_bytes::join_attempts()
     }
 
     fn refusals(&self) -> Vec<RecentRefusal> {
-        self.node.endpoint().recent_refusals()
+        self.node
+            .endpoint()
+            .recent_refusals()
+            .pop()
+            .map(released_bytes::fixed)
+            .into_iter()
+            .collect()
     }
 
     fn token(&self) -> Option<Token> {
@@ -102,7 +110,7 @@ impl NodeApi for FakeNode {
     }
 
     fn rumors(&self) -> Option<RumorReceiver> {
-        None
+        NodeApi::rumors(&self.node)
     }
 
     async fn broadcast(&self, bytes: Bytes) -> Result<RumorId, BroadcastError> {
