@@ -14,3 +14,4 @@ mod program;
 mod relay;
 mod started_programs;
 mod streams;
+mod transport_options;
