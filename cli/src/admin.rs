@@ -8,10 +8,11 @@ use std::{
 };
 
 use rumormill_node::{
-    admin::{AdminAddr, Client, default_socket},
+    admin::{AdminAddr, Client, ClientError, default_socket},
     config::{Loaded, Sources, Token},
 };
 use rumormill_registry::Registry;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::{Error, Result, output};
@@ -126,6 +127,12 @@ fn token(path: &Path) -> Result<String> {
 /// Prints a reply of the node as one line of JSON.
 pub(crate) fn print_json(reply: &Value) -> Result<()> {
     output::json(reply)
+}
+
+/// Reads a reply as one of the types of the admin API. `--json` prints the reply itself instead, with the
+/// fields that the node's version has.
+pub(crate) fn typed<T: DeserializeOwned>(client: &Client, reply: &Value) -> Result<T> {
+    T::deserialize(reply).map_err(|_| ClientError::Foreign { place: client.addr().clone() }.into())
 }
 
 /// Encodes the NODE argument of a command for the query of a URL.

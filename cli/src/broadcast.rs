@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use rumormill_node::json::RumorId;
+
 use crate::{
     Result,
     admin::{AdminArgs, TextOrStdin, print_json},
@@ -26,9 +28,8 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     if args.admin.json {
         print_json(&client.post_json("/broadcast", rumor).await?)?
     } else {
-        let id = client.post_json("/broadcast", rumor).await?;
-        let origin = escape(id["origin"].as_str().unwrap_or_default());
-        output::line(format_args!("{origin} {}", id["number"]))?;
+        let id: RumorId = client.post_as("/broadcast", rumor).await?;
+        output::line(format_args!("{} {}", escape(&id.origin), id.number))?;
     }
     Ok(ExitCode::SUCCESS)
 }

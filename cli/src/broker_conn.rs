@@ -74,13 +74,13 @@ impl ConnectArgs {
     async fn cluster_brokers(&self) -> Result<Vec<Addr>> {
         let default = rumormill_node::admin::default_socket;
         let node = super::admin::client(self.admin.as_ref(), self.token.as_deref(), default)?;
-        let (brokers, registry) = (node.get_json("/brokers").await?, Registry::linked()?);
+        let brokers: Vec<rumormill_node::json::BrokerAddress> = node.get_as("/brokers").await?;
+        let registry = Registry::linked()?;
         // An address that comes from another program never starts one.
         let is_remote = |addr: &Addr| {
             registry.factories().any(|it| it.scheme == addr.scheme() && !it.caps.local_only)
         };
-        let rows = brokers.as_array().into_iter().flatten();
-        let addrs = rows.filter_map(|row| row["address"].as_str()?.parse().ok());
+        let addrs = brokers.iter().filter_map(|broker| broker.address.parse().ok());
         let addrs: Vec<_> = addrs.map(Addr::without_options).filter(is_remote).collect();
         if addrs.is_empty() {
             return Err(Error::NoClusterBroker { addr: node.addr().clone() });

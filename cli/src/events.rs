@@ -2,13 +2,16 @@
 
 use std::{collections::HashMap, process::ExitCode, time::Duration};
 
-use rumormill_node::admin::{Client, ClientError};
+use rumormill_node::{
+    admin::{Client, ClientError},
+    json::{Event, EventKind, Member, Payload},
+};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::{
     Error, Result,
-    admin::{AdminArgs, print_json},
+    admin::{AdminArgs, print_json, typed},
     columns::{Style, display_width, escape, wrap},
     output,
     signals::Signals,
@@ -43,7 +46,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
 async fn follow(args: &Args) -> Result<()> {
     let client = args.admin.client()?;
     let path = match args.history {
-        // Nodes of the first release know no history.
+        // Nodes of version 0.1 know no history.
         0 => "/events".into(),
         count => format!("/events?history={count}"),
     };
@@ -58,11 +61,14 @@ async fn follow(args: &Args) -> Result<()> {
         // A line that is no JSON ends the stream, as if the node had hung up.
         let value = line.and_then(|line| serde_json::from_slice::<Value>(&line).ok());
         let Some(value) = value else { break };
-        has_ended = value["event"] == "end";
+        let event: Event = typed(&client, &value)?;
+        has_ended = matches!(event.kind, EventKind::End(_));
         if args.admin.json {
             print_json(&value)?
         } else {
-            output::line(names.text(&value, &client).await)?
+            // The line has the name of the event even if this version does not know it.
+            let what = value["event"].as_str().unwrap_or_default();
+            output::line(names.text(what, &event, &client).await)?
         }
     }
     if has_ended { Ok(()) } else { Err(Error::NodeClosed { addr: client.addr().clone() }) }
@@ -78,13 +84,13 @@ struct NameCache {
 
 impl NameCache {
     /// Formats an event as text, after fetching the names of members if its node is unknown.
-    async fn text(&mut self, value: &Value, client: &Client) -> String {
-        let node = subject(value);
+    async fn text(&mut self, what: &str, event: &Event, client: &Client) -> String {
+        let node = subject(&event.kind);
         if node.is_some_and(|id| !self.by_id.contains_key(id)) {
             self.refresh(client).await;
         }
         let name = node.and_then(|id| self.by_id.get(id)).map(String::as_str);
-        line(value, name.unwrap_or_default(), self.style)
+        line(what, event, name.unwrap_or_default(), self.style)
     }
 
     /// Fetches the names, at most once in a second: an id that is no member's is looked up at each
@@ -94,28 +100,33 @@ impl NameCache {
             return;
         }
         self.fetched = Some(Instant::now());
-        let members = client.get_json("/members").await.unwrap_or_default();
-        let text = |member: &Value, key: &str| member[key].as_str().unwrap_or_default().to_owned();
-        let named = members.as_array().into_iter().flatten();
-        self.by_id = named.map(|member| (text(member, "node"), text(member, "name"))).collect();
+        let members: Vec<Member> = client.get_as("/members").await.unwrap_or_default();
+        self.by_id = members.into_iter().map(|member| (member.node, member.name)).collect();
     }
 }
 
 /// Returns the node that an event is about.
-fn subject(value: &Value) -> Option<&str> {
-    ["node", "from", "origin", "holder"].iter().find_map(|key| value[*key].as_str())
+fn subject(event: &EventKind) -> Option<&str> {
+    match event {
+        EventKind::Node(snapshot) => Some(&snapshot.info.node),
+        EventKind::NameConflict(conflict) => Some(&conflict.holder),
+        EventKind::Rumor(rumor) => Some(&rumor.id.origin),
+        EventKind::Gap(gap) => Some(&gap.origin),
+        EventKind::Message(message) => Some(&message.from),
+        _ => event.member().map(|member| &*member.node),
+    }
 }
 
 /// Formats an event, whose node has this name, as a line of text. If whole values do not fit into a
 /// line of a terminal, they are shortened, and the text is wrapped.
-fn line(value: &Value, name: &str, style: Style) -> String {
-    let time = rfc3339(Duration::from_millis(value["at_ms"].as_u64().unwrap_or_default()));
-    let lead = format!("{time} {:<9} ", escape(value["event"].as_str().unwrap_or("?")));
+fn line(what: &str, event: &Event, name: &str, style: Style) -> String {
+    let time = rfc3339(Duration::from_millis(event.at.at_ms));
+    let lead = format!("{time} {:<9} ", escape(what));
     let text = |style: Style| {
-        let id = subject(value).map(|id| style.id(id)).unwrap_or_default();
+        let id = subject(&event.kind).map(|id| style.id(id)).unwrap_or_default();
         let node =
             if name.is_empty() { id } else { format!("{id} {}", style.text(name, NAME_WIDTH)) };
-        format!("{node:<14} {}", detail(value, style)).trim_end().to_owned()
+        format!("{node:<14} {}", detail(&event.kind, style)).trim_end().to_owned()
     };
     let whole = text(Style::Pipe);
     if display_width(&lead) + display_width(&whole) <= style.width() {
@@ -125,25 +136,32 @@ fn line(value: &Value, name: &str, style: Style) -> String {
 }
 
 /// Formats what an event has beyond its name and its node.
-fn detail(value: &Value, style: Style) -> String {
-    let text = |value: &Value| style.text(value.as_str().unwrap_or_default(), PAYLOAD_WIDTH);
-    let id = |key: &str| value[key].as_str().map(|id| style.id(id)).unwrap_or_default();
-    let payload = || match (&value["payload"]["text"], &value["payload"]["base64"]) {
-        (Value::Null, Value::Null) => String::new(),
-        (Value::Null, base64) => format!("base64 {}", text(base64)),
-        (payload, _) => text(payload),
+fn detail(event: &EventKind, style: Style) -> String {
+    let text = |text: &str| style.text(text, PAYLOAD_WIDTH);
+    let payload = |payload: &Payload| match (&payload.text, &payload.base64) {
+        (Some(payload), _) => text(payload),
+        (None, Some(base64)) => format!("base64 {}", text(base64)),
+        (None, None) => String::new(),
     };
-    match value["event"].as_str().unwrap_or_default() {
-        "suspected" | "failed" => format!("by {}", id("by")),
-        "rumor" => format!("{}: {}", value["number"], payload()),
-        "gap" => format!("rumors {} to {} are lost", value["from"], value["to"]),
-        "message" if value["question"] == true => format!("question: {}", payload()),
-        "message" => payload(),
-        "missed" => format!("{} {} were missed", value["count"], text(&value["what"])),
-        "name_conflict" => format!("and {} are both '{}'", id("rival"), text(&value["name"])),
-        "identity_conflict" => "another process has started with the key of this node".into(),
-        "node" => format!("of cluster '{}'", text(&value["cluster"])),
-        "end" => text(&value["reason"]),
+    match event {
+        EventKind::Suspected(member) | EventKind::Failed(member) => {
+            format!("by {}", style.id(member.by.as_deref().unwrap_or_default()))
+        }
+        EventKind::Rumor(rumor) => format!("{}: {}", rumor.id.number, payload(&rumor.payload)),
+        EventKind::Gap(gap) => format!("rumors {} to {} are lost", gap.from, gap.to),
+        EventKind::Message(message) if message.is_request => {
+            format!("question: {}", payload(&message.payload))
+        }
+        EventKind::Message(message) => payload(&message.payload),
+        EventKind::Missed(missed) => format!("{} {} were missed", missed.count, text(&missed.what)),
+        EventKind::NameConflict(conflict) => {
+            format!("and {} are both '{}'", style.id(&conflict.rival), text(&conflict.name))
+        }
+        EventKind::IdentityConflict(_) => {
+            "another process has started with the key of this node".into()
+        }
+        EventKind::Node(snapshot) => format!("of cluster '{}'", text(&snapshot.info.cluster)),
+        EventKind::End(end) => text(&end.reason),
         _ => String::new(),
     }
 }
@@ -160,6 +178,15 @@ mod tests {
     use super::*;
 
     const TERMINAL: Style = Style::Terminal(80);
+
+    fn line(value: &Value, name: &str, style: Style) -> String {
+        let event = serde_json::from_value(value.clone()).unwrap();
+        super::line(value["event"].as_str().unwrap(), &event, name, style)
+    }
+
+    fn detail(value: &Value, style: Style) -> String {
+        super::detail(&serde_json::from_value(value.clone()).unwrap(), style)
+    }
 
     #[test]
     fn values_are_cut_only_if_they_do_not_fit() {
@@ -189,7 +216,7 @@ mod tests {
         assert_eq!(detail(&bytes, TERMINAL), "question: base64 /wA=");
         let missed = json!({ "event": "missed", "what": "events", "count": 7 });
         assert_eq!(detail(&missed, TERMINAL), "7 events were missed");
-        assert_eq!(detail(&Value::Null, TERMINAL), "");
+        assert_eq!(detail(&json!({ "event": "of a later version" }), TERMINAL), "");
         let long =
             json!({ "event": "message", "payload": { "text": "x".repeat(5000) + "\u{1b}" } });
         assert_eq!(detail(&long, TERMINAL).chars().count(), PAYLOAD_WIDTH);

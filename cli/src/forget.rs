@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use serde_json::Value;
+use rumormill_node::json::NamedNode;
 
 use crate::{
     Result,
-    admin::{AdminArgs, percent_encode, print_json},
+    admin::{AdminArgs, percent_encode, print_json, typed},
     columns::escape,
     output,
 };
@@ -27,33 +27,35 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     let path = format!("/forget?node={}", percent_encode(&args.node));
-    let forgotten = args.admin.client()?.post_json(&path, "").await?;
+    let client = args.admin.client()?;
+    let forgotten = client.post_json(&path, "").await?;
     if args.admin.json {
         print_json(&forgotten)?
     } else {
-        output::line(text(&forgotten))?
+        output::line(text(&typed(&client, &forgotten)?))?
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn text(forgotten: &Value) -> String {
-    let node = escape(forgotten["node"].as_str().unwrap_or_default());
-    match forgotten["name"].as_str().filter(|name| !name.is_empty()) {
-        Some(name) => format!("forgot {node} {name:?}"),
-        None => format!("forgot {node}"),
+fn text(forgotten: &NamedNode) -> String {
+    let node = escape(&forgotten.node);
+    match &*forgotten.name {
+        "" => format!("forgot {node}"),
+        name => format!("forgot {node} {name:?}"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
     #[test]
     fn the_name_of_the_member_is_quoted_and_escaped() {
         let forgotten = json!({ "node": "node1qyq", "name": "\u{1b}[2J" });
-        assert_eq!(text(&forgotten), r#"forgot node1qyq "\u{1b}[2J""#);
-        assert_eq!(text(&json!({ "node": "node1qyq", "name": "" })), "forgot node1qyq");
+        let text = |value| text(&from_value(value).unwrap());
+        assert_eq!(text(forgotten), r#"forgot node1qyq "\u{1b}[2J""#);
+        assert_eq!(text(json!({ "node": "node1qyq", "name": "" })), "forgot node1qyq");
     }
 }

@@ -2,12 +2,12 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use rumormill_node::json::NamedNode;
 use rumormill_transport_api::Addr;
-use serde_json::Value;
 
 use crate::{
     Result,
-    admin::{AdminArgs, percent_encode, print_json},
+    admin::{AdminArgs, percent_encode, print_json, typed},
     columns::escape,
     output,
 };
@@ -33,14 +33,14 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     if args.admin.json {
         print_json(&joined)?
     } else {
-        output::line(text(&joined, &args.addr))?
+        output::line(text(&typed(&client, &joined)?, &args.addr))?
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn text(joined: &Value, addr: &Addr) -> String {
-    let node = escape(joined["node"].as_str().unwrap_or_default());
-    let name = joined["name"].as_str().filter(|name| !name.is_empty());
+fn text(joined: &NamedNode, addr: &Addr) -> String {
+    let node = escape(&joined.node);
+    let name = Some(&joined.name).filter(|name| !name.is_empty());
     let name = name.map(|name| format!(" {name:?}")).unwrap_or_default();
     format!("joined {node}{name} at {addr}")
 }
@@ -50,7 +50,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(40);
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
@@ -59,8 +59,11 @@ mod tests {
         let addr = "tcp://10.0.0.7:7946".parse().unwrap();
         let joined = json!({ "node": "node1qyq", "name": "\u{1b}[2J\n" });
         let expected = r#"joined node1qyq "\u{1b}[2J\n" at tcp://10.0.0.7:7946"#;
-        assert_eq!(text(&joined, &addr), expected);
+        assert_eq!(text(&from_value(joined).unwrap(), &addr), expected);
         let unnamed = json!({ "node": "node1qyq", "name": "" });
-        assert_eq!(text(&unnamed, &addr), "joined node1qyq at tcp://10.0.0.7:7946");
+        assert_eq!(
+            text(&from_value(unnamed).unwrap(), &addr),
+            "joined node1qyq at tcp://10.0.0.7:7946"
+        );
     }
 }

@@ -2,12 +2,11 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::admin::ClientError;
-use serde_json::Value;
+use rumormill_node::{admin::ClientError, json::LeaveReport};
 
 use crate::{
     Result,
-    admin::{AdminArgs, print_json},
+    admin::{AdminArgs, print_json, typed},
     output,
 };
 
@@ -35,33 +34,34 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
         }
         node => drop(node?),
     }
-    let report = client.with_deadline(LEAVE_TIMEOUT).post_json("/leave", "").await?;
+    let client = client.with_deadline(LEAVE_TIMEOUT);
+    let reply = client.post_json("/leave", "").await?;
+    let report = typed(&client, &reply)?;
     if args.admin.json {
-        print_json(&report)?
+        print_json(&reply)?
     } else {
         output::line(text(&report))?
     }
-    if is_confirmed(&report["leave"]) { Ok(ExitCode::SUCCESS) } else { Ok(ExitCode::FAILURE) }
+    if is_confirmed(&report) { Ok(ExitCode::SUCCESS) } else { Ok(ExitCode::FAILURE) }
 }
 
-fn text(report: &Value) -> String {
-    let unsent = match report["unsent"].as_u64().unwrap_or_default() {
+fn text(report: &LeaveReport) -> String {
+    let unsent = match report.unsent {
         0 => String::new(),
         unsent => format!("; {unsent} messages were not sent"),
     };
-    let leave = &report["leave"];
-    if leave.is_object() {
-        let (confirmed, live) = (&leave["confirmed"], &leave["live"]);
-        format!("the node has left; {confirmed} of {live} members have confirmed it{unsent}")
-    } else {
-        format!("the node has ended; it was no member any more{unsent}")
+    match &report.leave {
+        Some(leave) => {
+            let (confirmed, live) = (leave.confirmed, leave.live);
+            format!("the node has left; {confirmed} of {live} members have confirmed it{unsent}")
+        }
+        None => format!("the node has ended; it was no member any more{unsent}"),
     }
 }
 
 /// Whether enough members have confirmed for all to learn of it: three, or all if there are fewer.
-fn is_confirmed(leave: &Value) -> bool {
-    let count = |key: &str| leave[key].as_u64().unwrap_or_default();
-    count("live").min(3) <= count("confirmed")
+fn is_confirmed(report: &LeaveReport) -> bool {
+    report.leave.as_ref().is_none_or(|leave| leave.confirmed >= leave.live.min(3))
 }
 
 /// The HTTP status with which a broker answers what only a node can.
@@ -77,16 +77,17 @@ mod tests {
 
     #[test]
     fn an_unconfirmed_leave_is_a_failure() {
-        let leave =
-            |confirmed, live| json!({ "asked": live, "confirmed": confirmed, "live": live });
+        let leave = |confirmed: u64, live: u64| {
+            let leave = json!({ "asked": live, "confirmed": confirmed, "live": live });
+            serde_json::from_value(json!({ "leave": leave, "unsent": 2 })).unwrap()
+        };
         assert!(
             is_confirmed(&leave(3, 9)) && is_confirmed(&leave(1, 1)) && is_confirmed(&leave(0, 0))
         );
         assert!(!is_confirmed(&leave(2, 9)) && !is_confirmed(&leave(0, 1)));
-        assert!(is_confirmed(&Value::Null));
-        let report = json!({ "leave": leave(3, 9), "unsent": 2 });
+        assert!(is_confirmed(&LeaveReport::default()));
         let expected =
             "the node has left; 3 of 9 members have confirmed it; 2 messages were not sent";
-        assert_eq!(text(&report), expected);
+        assert_eq!(text(&leave(3, 9)), expected);
     }
 }

@@ -5,10 +5,12 @@ mod table;
 
 use std::{collections::HashMap, process::ExitCode};
 
+use rumormill_node::json::Member;
+
 use self::{filter::Filter, table::table};
 use crate::{
     Result,
-    admin::{AdminArgs, print_json},
+    admin::{AdminArgs, print_json, typed},
     columns::Style,
     output,
 };
@@ -28,20 +30,21 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
-    let members = args.admin.client()?.get_json("/members").await?;
-    let members = members.as_array().map(Vec::as_slice).unwrap_or_default();
-    let listed = args.filter.apply(members);
+    let client = args.admin.client()?;
+    let reply = client.get_json("/members").await?;
+    let members: Vec<Member> = typed(&client, &reply)?;
+    let listed: Vec<_> = members.iter().filter(|member| args.filter.matches(member)).collect();
     if args.admin.json {
-        print_json(&listed.iter().copied().cloned().collect())?;
+        let rows = members.iter().zip(reply.as_array().into_iter().flatten());
+        let rows = rows.filter(|(member, _)| args.filter.matches(member));
+        print_json(&rows.map(|(_, row)| row.clone()).collect())?;
     } else if !listed.is_empty() {
-        let names: HashMap<_, _> = members
-            .iter()
-            .filter_map(|it| Some((it["node"].as_str()?, it["name"].as_str()?)))
-            .collect();
+        let names: HashMap<_, _> =
+            members.iter().map(|member| (&*member.node, &*member.name)).collect();
         table(&listed, &names, Style::of_stdout()).iter().try_for_each(output::line)?;
     }
     if listed.is_empty() {
-        output::note(args.filter.describe_mismatch(members));
+        output::note(args.filter.describe_mismatch(&members));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -6,10 +6,6 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-#[cfg(feature = "node")]
-use base64::Engine;
-#[cfg(feature = "node")]
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::{
@@ -98,15 +94,6 @@ pub(crate) fn message_object(level: &str, text: &str) -> Value {
 /// Prints a message that is a JSON object.
 pub(crate) fn object(object: Value) {
     stderr_line(&json_line(&object));
-}
-
-/// Adds a payload to an object: as `text` if it is UTF-8, and else as `base64`. The other one is null.
-#[cfg(feature = "node")]
-pub(crate) fn with_payload(mut object: Value, bytes: &[u8]) -> Value {
-    let text = std::str::from_utf8(bytes).ok();
-    object["text"] = text.into();
-    object["base64"] = text.is_none().then(|| STANDARD.encode(bytes)).into();
-    object
 }
 
 /// Prints a message that the next one overwrites, if standard error is a terminal.

@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use serde_json::Value;
+use rumormill_node::json::{Difference, Reloaded};
 
 use crate::{
     Result,
@@ -31,8 +31,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
         print_json(&client.post_json(path, "").await?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let reloaded = client.post_json(path, "").await?;
-    let changed = reloaded["changed"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let Reloaded { changed, .. } = client.post_as(path, "").await?;
     changed.iter().try_for_each(|difference| output::line(text(difference)))?;
     if args.dry_run {
         let result = if changed.is_empty() { "no key would change" } else { "nothing has changed" };
@@ -43,9 +42,9 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn text(difference: &Value) -> String {
-    let text = |key: &str| escape(difference[key].as_str().unwrap_or("none"));
-    format!("{}: {} -> {}", text("key"), text("from"), text("to"))
+fn text(Difference { key, from, to, .. }: &Difference) -> String {
+    let [from, to] = [from, to].map(|value| escape(value.as_deref().unwrap_or("none")));
+    format!("{}: {from} -> {to}", escape(key))
 }
 
 /// Longer than the node waits for its program to reload.

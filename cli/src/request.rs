@@ -2,6 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use rumormill_node::json::Payload;
 use serde_json::json;
 
 use crate::{
@@ -38,7 +39,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     );
     let reply = client.with_deadline(args.deadline + GRACE).post(&path, request).await?;
     if args.admin.json {
-        print_json(&json!({ "payload": output::with_payload(json!({}), &reply) }))?;
+        print_json(&json!({ "payload": Payload::new(&reply) }))?;
     } else {
         output::payload(&reply)?;
     }

@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use rumormill_node::json::Sent;
+
 use crate::{
     Result,
     admin::{AdminArgs, TextOrStdin, percent_encode, print_json},
@@ -30,9 +32,8 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     if args.admin.json {
         print_json(&client.post_json(&path, message).await?)?
     } else {
-        let reply = client.post_json(&path, message).await?;
-        let to = escape(reply["to"].as_str().unwrap_or_default());
-        output::note(format_args!("{} bytes are queued for {to}", reply["bytes"]));
+        let sent: Sent = client.post_as(&path, message).await?;
+        output::note(format_args!("{} bytes are queued for {}", sent.bytes, escape(&sent.to)));
     }
     Ok(ExitCode::SUCCESS)
 }

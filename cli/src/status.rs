@@ -2,8 +2,11 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::node::metrics_reference;
-use serde_json::Value;
+use rumormill_node::{
+    admin::{Client, ClientError},
+    json::{JoinAttempt, MessageCounts, NodeInfo, Process, RoundTrips, Status},
+    node::metrics_reference,
+};
 
 use crate::{
     Result,
@@ -37,14 +40,21 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
         }
         (_, true) => print_json(&client.get_json("/status").await?)?,
         (false, false) => {
-            let status = client.get_json("/status").await?;
-            let metrics = client.get("/metrics").await?;
+            let (status, process) = (client.get_as("/status").await?, process(&client).await?);
             let page = Page { style: Style::of_stdout(), lines: Vec::new() };
-            let lines = page.format(&status, &String::from_utf8_lossy(&metrics));
+            let lines = page.format(&status, &process);
             lines.iter().try_for_each(output::line)?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the process of the node. Nothing is known of that of version 0.1.
+async fn process(client: &Client) -> Result<Process> {
+    match client.get_as("/process").await {
+        Err(ClientError::Refused { status: 404, .. }) => Ok(Process::default()),
+        process => Ok(process?),
+    }
 }
 
 /// The lines of a page.
@@ -54,49 +64,46 @@ struct Page {
 }
 
 impl Page {
-    /// Formats the status of a node and some of its metrics.
-    fn format(mut self, status: &Value, metrics: &str) -> Vec<String> {
-        let text = |key: &str| status[key].as_str().unwrap_or_default();
-        for title in ["node", "name", "cluster", "version"] {
-            self.push(title, text(title));
-        }
-        self.push("ready", if status["ready"] == true { "yes" } else { "no" });
-        // Nodes of the first release report only where they listen.
-        let addresses = match &status["advertised"] {
-            Value::Null => texts(&status["addresses"]),
-            advertised => texts(advertised),
-        };
-        let listen = texts(&status["listen"]);
-        // A node at 0.0.0.0 advertises other addresses than it listens at.
-        let listen = if listen == addresses { Vec::new() } else { listen };
-        self.push_all("addresses", addresses);
-        self.push_all("listens at", listen);
-        let statuses = ["alive", "suspected", "failed", "left"];
-        let counts = statuses.map(|it| format!("{} {it}", self.count(&status["members"][it])));
+    /// Formats the status of a node and its process.
+    fn format(mut self, status: &Status, process: &Process) -> Vec<String> {
+        self.push_node(&status.info);
+        let count = |name: &str| self.style.number(status.members.get(name).copied().unwrap_or(0));
+        let counts =
+            ["alive", "suspected", "failed", "left"].map(|name| format!("{} {name}", count(name)));
         self.push("members", &format!("{}, besides itself", counts.join(", ")));
-        if 0 < status["unreachable"].as_u64().unwrap_or_default() {
-            let count = self.count(&status["unreachable"]);
-            self.push(
-                "",
-                &format!(
-                    "{count} live ones cannot be reached; `rumormill members` has the reasons"
-                ),
-            );
+        let [unreachable, rejected, lost] =
+            [status.unreachable, status.rejected, status.rumors_lost]
+                .map(|count| self.style.number(count));
+        if status.unreachable > 0 {
+            let hint = "`rumormill members` has the reasons";
+            self.push("", &format!("{unreachable} live ones cannot be reached; {hint}"));
         }
-        self.push("refused", &format!("{} frames and handshakes", self.count(&status["rejected"])));
-        self.push("lost", &format!("{} rumors", self.count(&status["rumors_lost"])));
-        self.push_process(metrics);
-        if let Some(reload) = status["last_reload"].as_object() {
-            let result = if reload["applied"] == true { "applied" } else { "refused" };
-            self.push(
-                "reloaded",
-                &format!("{}: {result}", reload["time"].as_str().unwrap_or_default()),
-            );
+        self.push("refused", &format!("{rejected} frames and handshakes"));
+        self.push("lost", &format!("{lost} rumors"));
+        self.push_process(process);
+        if let Some(reload) = &status.last_reload {
+            let result = if reload.applied { "applied" } else { "refused" };
+            self.push("reloaded", &format!("{}: {result}", reload.at.time));
         }
-        self.push_join_attempts(&status["join_attempts"]);
-        self.push_table(self.messages(&status["messages"]));
-        self.push_table(self.transports(&status["transports"]));
+        self.push_join_attempts(&status.join_attempts);
+        self.push_table(self.messages(status));
+        self.push_table(self.transports(status));
         self.lines
+    }
+
+    fn push_node(&mut self, info: &NodeInfo) {
+        self.push("node", &info.node);
+        self.push("name", &info.name);
+        self.push("cluster", &info.cluster);
+        self.push("version", &info.version);
+        self.push("ready", if info.ready { "yes" } else { "no" });
+        // Nodes of version 0.1 report only where they listen.
+        let addresses = info.advertised.as_ref().unwrap_or(&info.addresses);
+        self.push_all("addresses", addresses);
+        // A node at 0.0.0.0 advertises other addresses than it listens at.
+        if info.listen != *addresses {
+            self.push_all("listens at", &info.listen);
+        }
     }
 
     /// Adds a title and a text, which is wrapped at the width of a terminal.
@@ -117,33 +124,22 @@ impl Page {
         self.lines.extend(align(&rows, 1));
     }
 
-    /// Adds for how long the process has run, and its memory, as far as there are metrics of it.
-    fn push_process(&mut self, metrics: &str) {
-        let value = |name: &str| {
-            let mut values =
-                metrics.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-            values.next()?.parse::<f64>().ok()
-        };
-        let uptime = value("process_uptime_seconds").map(|it| format!("up {}", self.style.age(it)));
-        let memory = value("process_resident_memory_bytes").map(|bytes| match self.style {
+    /// Adds for how long the process has run, and its memory, as far as they are known.
+    fn push_process(&mut self, process: &Process) {
+        let uptime = process.uptime_seconds.map(|time| format!("up {}", self.style.age(time)));
+        let memory = process.resident_memory_bytes.map(|bytes| match self.style {
             Style::Pipe => format!("{bytes} bytes of memory"),
-            Style::Terminal(_) => {
-                format!("{} MB of memory", self.style.number((bytes / 1e6) as u64))
-            }
+            Style::Terminal(_) => format!("{} MB of memory", self.style.number(bytes / 1_000_000)),
         });
         let parts: Vec<_> = uptime.into_iter().chain(memory).collect();
         self.push_all("process", (!parts.is_empty()).then(|| parts.join(", ")));
     }
 
     /// Adds the last attempts to join, the latest first.
-    fn push_join_attempts(&mut self, attempts: &Value) {
-        let attempts = attempts.as_array().map(Vec::as_slice).unwrap_or_default();
-        let text = |attempt: &Value| {
-            let text = |key: &str| attempt[key].as_str().unwrap_or_default().to_owned();
-            match attempt["reason"].as_str() {
-                Some(reason) => format!("{} {} failed: {reason}", text("time"), text("address")),
-                None => format!("{} {} joined {}", text("time"), text("address"), text("node")),
-            }
+    fn push_join_attempts(&mut self, attempts: &[JoinAttempt]) {
+        let text = |JoinAttempt { address, node, reason, at, .. }: &JoinAttempt| match reason {
+            Some(reason) => format!("{} {address} failed: {reason}", at.time),
+            None => format!("{} {address} joined {}", at.time, node.as_deref().unwrap_or_default()),
         };
         self.push_all("join", attempts.iter().take(MAX_JOIN_ATTEMPTS).map(text));
         let hidden = attempts.len().saturating_sub(MAX_JOIN_ATTEMPTS);
@@ -152,17 +148,21 @@ impl Page {
         }
     }
 
-    fn messages(&self, messages: &Value) -> Vec<Vec<String>> {
-        let columns = ["sent", "carried", "uncertain", "dropped", "delivered", "overflowed"];
-        let head = ["MESSAGES".into()].into_iter().chain(columns.map(str::to_uppercase)).collect();
+    fn messages(&self, status: &Status) -> Vec<Vec<String>> {
+        let head =
+            ["MESSAGES", "SENT", "CARRIED", "UNCERTAIN", "DROPPED", "DELIVERED", "OVERFLOWED"];
+        let head = head.map(String::from).to_vec();
         let rows = ["control", "gossip", "bulk"].map(|class| {
-            let counts = columns.map(|column| self.count(&messages[class][column]));
+            let MessageCounts { sent, carried, uncertain, dropped, delivered, overflowed, .. } =
+                status.messages.get(class).cloned().unwrap_or_default();
+            let counts = [sent, carried, uncertain, dropped, delivered, overflowed];
+            let counts = counts.map(|count| self.style.number(count));
             [class.into()].into_iter().chain(counts).collect()
         });
         [head].into_iter().chain(rows).collect()
     }
 
-    fn transports(&self, transports: &Value) -> Vec<Vec<String>> {
+    fn transports(&self, status: &Status) -> Vec<Vec<String>> {
         let (unit, size) = match self.style {
             Style::Pipe => ("BYTES", 1),
             Style::Terminal(_) => ("KB", 1000),
@@ -173,35 +173,26 @@ impl Page {
             format!("{unit} OUT"),
             "P50/P99 MS".into(),
         ]);
-        let rows = transports.as_object().into_iter().flatten().map(|(scheme, numbers)| {
-            let counts = ["conns", "dialled", "accepted", "failed_dials"];
-            let counts = counts.map(|key| self.count(&numbers[key]));
-            let bytes = ["bytes_in", "bytes_out"].map(|key| {
-                self.style.number(numbers[key].as_u64().unwrap_or_default().div_ceil(size))
-            });
-            let times = self.round_trip(&numbers["round_trip_seconds"]);
+        let rows = status.transports.iter().map(|(scheme, numbers)| {
+            let counts = [numbers.conns, numbers.dialled, numbers.accepted, numbers.failed_dials];
+            let counts = counts.map(|count| self.style.number(count));
+            let bytes = [numbers.bytes_in, numbers.bytes_out];
+            let bytes = bytes.map(|bytes| self.style.number(bytes.div_ceil(size)));
+            let times = self.round_trip(numbers.round_trip_seconds.as_ref());
             [escape(scheme)].into_iter().chain(counts).chain(bytes).chain([times]).collect()
         });
         [head.collect()].into_iter().chain(rows).collect()
     }
 
     /// Formats the median and the 99th percentile of the time from a request to its reply.
-    fn round_trip(&self, times: &Value) -> String {
-        let [p50, p99] = ["p50", "p99"].map(|key| times[key].as_f64().map(|seconds| seconds * 1e3));
-        match (self.style, p50, p99) {
-            (Style::Pipe, Some(p50), Some(p99)) => format!("{p50:.3}/{p99:.3}"),
-            (Style::Terminal(_), Some(p50), Some(p99)) => format!("{p50:.1}/{p99:.1}"),
-            _ => "-".into(),
+    fn round_trip(&self, times: Option<&RoundTrips>) -> String {
+        let Some(times) = times else { return "-".into() };
+        let (p50, p99) = (times.p50 * 1e3, times.p99 * 1e3);
+        match self.style {
+            Style::Pipe => format!("{p50:.3}/{p99:.3}"),
+            Style::Terminal(_) => format!("{p50:.1}/{p99:.1}"),
         }
     }
-
-    fn count(&self, value: &Value) -> String {
-        self.style.number(value.as_u64().unwrap_or_default())
-    }
-}
-
-fn texts(values: &Value) -> Vec<&str> {
-    values.as_array().into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
 /// Attempts to join that are listed.
@@ -209,13 +200,14 @@ const MAX_JOIN_ATTEMPTS: usize = 8;
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, from_value, json};
 
     use super::*;
     use crate::columns::display_width;
 
-    fn page(status: &Value, metrics: &str, style: Style) -> Vec<String> {
-        Page { style, lines: Vec::new() }.format(status, metrics)
+    fn page(status: &Value, process: &Value, style: Style) -> Vec<String> {
+        let (status, process) = (from_value(status.clone()), from_value(process.clone()));
+        Page { style, lines: Vec::new() }.format(&status.unwrap(), &process.unwrap())
     }
 
     #[test]
@@ -243,8 +235,8 @@ mod tests {
             "messages": { "gossip": class },
             "transports": { "quic": numbers },
         });
-        let metrics = "# HELP process_uptime_seconds x\nprocess_uptime_seconds 7300.5\nprocess_resident_memory_bytes 45000000\n";
-        let lines = page(&status, metrics, Style::Terminal(80));
+        let process = json!({ "uptime_seconds": 7300.5, "resident_memory_bytes": 45_000_000 });
+        let lines = page(&status, &process, Style::Terminal(80));
         let long: Vec<_> = lines.iter().filter(|line| 80 < display_width(line)).collect();
         assert!(long.iter().all(|line| !line[11..].contains(' ')), "{long:#?}");
         assert!(
@@ -262,9 +254,9 @@ mod tests {
         assert!(lines.iter().any(|line| line.starts_with(attempt)), "{lines:#?}");
         let joined = "           2026-12-18T07:00:00.123Z tcp://10.0.0.9:1 joined node1qyq";
         assert!(lines.contains(&joined.into()), "{lines:#?}");
-        assert!(10 < page(&Value::Null, "", Style::Terminal(80)).len());
+        assert!(10 < page(&json!({}), &json!({}), Style::Terminal(80)).len());
 
-        let lines = page(&status, metrics, Style::Pipe);
+        let lines = page(&status, &process, Style::Pipe);
         assert!(lines.contains(&"process    up 7300.500s, 45000000 bytes of memory".into()));
         let transport = lines.last().unwrap().split_whitespace().collect::<Vec<_>>();
         let expected =

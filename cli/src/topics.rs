@@ -5,8 +5,11 @@ use std::{
     time::Duration,
 };
 
-use rumormill_node::admin::{AdminAddr, Client, default_broker_socket};
-use serde_json::Value;
+use rumormill_node::{
+    admin::{AdminAddr, Client, default_broker_socket},
+    json::Topic,
+};
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::{
@@ -65,10 +68,10 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
 async fn show(args: &Args) -> Result<()> {
     let client = admin::client(args.admin.as_ref(), args.token.as_deref(), default_broker_socket)?;
     let style = Style::of_stdout();
-    let first = fetch(&client).await?;
     if args.json {
-        return print_json(&first);
+        return print_json(&fetch(&client).await?);
     }
+    let first: Vec<Topic> = fetch(&client).await?;
     if args.once {
         return table(&first, &Rates::none(), TOTALS, style).iter().try_for_each(output::line);
     }
@@ -78,7 +81,7 @@ async fn show(args: &Args) -> Result<()> {
     ticks.tick().await;
     loop {
         ticks.tick().await;
-        let topics = fetch(&client).await?;
+        let topics: Vec<Topic> = fetch(&client).await?;
         let now = Instant::now();
         let lines = table(&topics, &rates.until(now), RATES, style);
         match style {
@@ -93,8 +96,8 @@ async fn show(args: &Args) -> Result<()> {
     }
 }
 
-async fn fetch(client: &Client) -> Result<Value> {
-    let topics = client.get_json("/topics").await;
+async fn fetch<T: DeserializeOwned>(client: &Client) -> Result<T> {
+    let topics = client.get_as("/topics").await;
     topics.map_err(|source| match source {
         rumormill_node::admin::ClientError::Nobody { place: addr, source } => {
             Error::NoBroker { addr, source }
@@ -116,12 +119,8 @@ impl Rates {
         Self { before: BTreeMap::new(), at: None, seconds: 1.0 }
     }
 
-    fn since(topics: &Value, at: Instant) -> Self {
-        let rows = topics.as_array().into_iter().flatten();
-        let before = rows.map(|topic| {
-            let name = topic["topic"].as_str().unwrap_or_default().to_owned();
-            (name, [count(&topic["published"]), count(&topic["delivered"])])
-        });
+    fn since(topics: &[Topic], at: Instant) -> Self {
+        let before = topics.iter().map(|topic| (topic.topic.clone(), counts(topic)));
         Self { before: before.collect(), at: Some(at), seconds: 1.0 }
     }
 
@@ -140,26 +139,20 @@ impl Rates {
     }
 }
 
-fn table(topics: &Value, rates: &Rates, heads: [&str; 2], style: Style) -> Vec<String> {
+fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec<String> {
     let head = ["TOPIC", "ROUTING", "SUBS", heads[0], heads[1], "QUEUED", "DROPPED", "REFUSED"];
-    let rows = topics.as_array().into_iter().flatten().map(|topic| {
-        let name = topic["topic"].as_str().unwrap_or_default();
-        let [published, delivered] =
-            rates.of(name, [count(&topic["published"]), count(&topic["delivered"])]);
-        let sum = |value: &Value| {
-            let counts = value.as_object().into_iter().flatten().filter_map(|(_, it)| it.as_u64());
-            counts.fold(0, u64::saturating_add)
-        };
-        let mark = if topic["blocked"] == true { "*" } else { "" };
+    let rows = topics.iter().map(|topic| {
+        let name = &topic.topic;
+        let [published, delivered] = rates.of(name, counts(topic));
         let numbers = [
-            topic["subscribers"].as_u64().unwrap_or_default(),
+            topic.subscribers,
             published,
             delivered,
-            count(&topic["queued"]),
-            sum(&topic["dropped"]),
-            sum(&topic["refused"]),
+            topic.queued.messages,
+            topic.dropped.total(),
+            topic.refused.values().copied().fold(0, u64::saturating_add),
         ];
-        let routing = escape(topic["routing"].as_str().unwrap_or_default()) + mark;
+        let routing = escape(&topic.routing) + if topic.blocked { "*" } else { "" };
         let numbers = numbers.map(|number| style.number(number));
         [escape(name), routing].into_iter().chain(numbers).collect()
     });
@@ -174,8 +167,9 @@ fn table(topics: &Value, rates: &Rates, heads: [&str; 2], style: Style) -> Vec<S
     align(&rows.collect::<Vec<_>>(), 2)
 }
 
-fn count(traffic: &Value) -> u64 {
-    traffic["messages"].as_u64().unwrap_or_default()
+/// Returns the published and the delivered messages.
+fn counts(topic: &Topic) -> [u64; 2] {
+    [topic.published.messages, topic.delivered.messages]
 }
 
 const TOTALS: [&str; 2] = ["PUBLISHED", "DELIVERED"];
@@ -192,14 +186,15 @@ mod tests {
 
     use super::*;
 
-    fn topics(messages: u64) -> Value {
+    fn topics(messages: u64) -> Vec<Topic> {
         let traffic = |messages: u64| json!({ "messages": messages });
-        json!([{
+        let topics = json!([{
             "topic": "x".repeat(128), "routing": "fanout", "subscribers": 10_000, "blocked": true,
             "published": traffic(messages), "delivered": traffic(9 * messages),
             "queued": traffic(113_456), "dropped": { "oldest": 3, "newest": 4 },
             "refused": { "full": u64::MAX, "large": 1 },
-        }, { "topic": "b\u{1b}" }])
+        }, { "topic": "b\u{1b}" }]);
+        serde_json::from_value(topics).unwrap()
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The messages that a broker could not deliver before it stopped, as text and as JSON.
 
 use rumormill_broker::{StopReport, Undelivered, UndeliveredState};
+use rumormill_node::json;
 use serde_json::{Value, json};
 
 use crate::{output, quantity::counted};
@@ -33,23 +34,9 @@ fn line(Undelivered { conn, left }: &Undelivered) -> String {
     format!("left in {topic}: {messages}, {range}, {became}")
 }
 
+/// Returns the report as the admin API has it, as an event.
 pub(crate) fn value(report: &StopReport) -> Value {
-    let left = report.left.iter().map(|Undelivered { conn, left }| {
-        let state = match left.state {
-            UndeliveredState::Dropped => "dropped",
-            UndeliveredState::Held => "held",
-            UndeliveredState::Parked => "parked",
-            UndeliveredState::Queued => "queued",
-            UndeliveredState::Unconfirmed => "unconfirmed",
-        };
-        json!({
-            "topic": left.topic.as_str(),
-            "conn": conn,
-            "from": left.from,
-            "to": left.to,
-            "messages": left.messages,
-            "state": state,
-        })
-    });
-    json!({ "event": "stopped", "left": left.collect::<Value>(), "aborted": report.aborted })
+    let mut event = json!(json::StopReport::from(report));
+    event["event"] = "stopped".into();
+    event
 }

@@ -6,46 +6,8 @@
 //! `status`, `events`, `broadcast`, `send`, `request`, `join`, `forget`, `reload` and `leave` are others,
 //! and so is `curl --unix-socket PATH http://node/members`.
 //!
-//! | request | response |
-//! |---|---|
-//! | `GET /` | the live page for browsers, which asks for the token |
-//! | `GET /healthz` | 200 while the process runs; needs no token |
-//! | `GET /readyz` | 200 while the node takes part, 503 before and after; needs no token |
-//! | `GET /node` | id, name and cluster of the node, the addresses that it advertises, and those at which it listens |
-//! | `GET /members` | all members by id, including the node, and how it reaches each of them |
-//! | `GET /status` | the node, the number of members by status, and what became of messages |
-//! | `GET /metrics` | all metrics, for Prometheus |
-//! | `GET /process` | version, uptime and memory of the process, and what the last reload has changed, or why it was refused |
-//! | `GET /topics` | the topics of the broker, or of the hosted one |
-//! | `GET /conns` | the conns of that broker, oldest first |
-//! | `GET /brokers` | `node` and `address` for each address of the brokers that live members host |
-//! | `GET /events?history=0` | the node with its members, the last events if `history` asks for some, then events as they happen, one object a line, until the node leaves; `&max_payload=N` cuts the payloads |
-//! | `POST /broadcast` | the id of the rumor; the body is the rumor |
-//! | `POST /send?to=NODE` | the id of the node; the body is the message |
-//! | `POST /request?to=NODE&deadline=5s` | the bytes of the reply; the body is the request |
-//! | `POST /join?addr=ADDR` | id and name of the node at that address |
-//! | `POST /forget?node=NODE` | id and name of the member that the cluster forgets; it has failed or left |
-//! | `POST /reload?dry_run=true` | the keys that have changed, or would change |
-//! | `POST /leave` | how many members have confirmed the leave, once the node has left |
-//!
-//! A broker that is no node has `/healthz`, `/readyz`, `/metrics`, `/process`, `/topics`, `/conns`,
-//! `/reload` and `/leave`, which stops it.
-//!
-//! `NODE` is an id, `node1` with at least eight more characters of an id, or a name. Responses are
-//! JSON unless the table says otherwise. An error has a status of 400 or more, and the body
-//! `{"error": "…"}`. Bytes from other nodes are `{"text": "…"}` if they are UTF-8, and otherwise
-//! `{"base64": "…"}`.
-//!
-//! # Limits
-//! - 64 conns at a time for each listener. A further conn replaces the oldest one that has sent no
-//!   request. A conn carries one request: its headers may take 5 s and 16 KiB, its body 10 s and
-//!   [`max_message`](crate::config::Endpoint::max_message), and the client may take 30 s to read
-//!   the response.
-//! - 16 requests at a time that have a body or wait for other nodes. A further one waits 2 s, and
-//!   is then refused.
-//! - 16 event streams. The last 4,096 membership events are kept for them, and as many rumors and
-//!   messages, up to 4 MiB of each. A slow client does not delay others: it misses the oldest
-//!   events, and a line says how many (`{"event":"missed"}`).
+//! The module [`json`] has the types of the responses. docs/reference/admin-api.md lists the requests
+//! and the limits of the server.
 
 mod addr;
 mod client;
@@ -68,10 +30,11 @@ mod auth;
 mod broker_json;
 mod cors;
 mod counters;
-mod json;
+
 mod known_member;
 mod members_json;
 mod node_api;
+mod node_json;
 mod page;
 mod process_json;
 mod resolve;
@@ -88,6 +51,8 @@ use tokio::sync::watch;
 #[cfg(unix)]
 pub use crate::admin_server::inherit;
 pub use crate::admin_server::{Error, Hooks, Reload};
+#[doc(inline)]
+pub use crate::json;
 #[cfg(feature = "broker")]
 pub use addr::default_broker_socket;
 pub use addr::{AdminAddr, AdminAddrParseError, default_socket};

@@ -1,6 +1,6 @@
 //! Filters of `rumormill members`.
 
-use serde_json::Value;
+use rumormill_node::json::Member;
 
 /// Which members are listed. Each filter that is given has to match.
 #[derive(Debug, Default, clap::Args)]
@@ -18,16 +18,13 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    pub(super) fn apply<'a>(&self, members: &'a [Value]) -> Vec<&'a Value> {
-        let is_listed = |member: &&Value| {
-            self.has_status(member) && self.has_name(member) && self.has_transport(member)
-        };
-        members.iter().filter(is_listed).collect()
+    pub(super) fn matches(&self, member: &Member) -> bool {
+        self.has_status(member) && self.has_name(member) && self.has_transport(member)
     }
 
     /// Returns why no member is listed.
-    pub(super) fn describe_mismatch(&self, members: &[Value]) -> String {
-        let is_unmatched = |matches: &dyn Fn(&Value) -> bool| !members.iter().any(matches);
+    pub(super) fn describe_mismatch(&self, members: &[Member]) -> String {
+        let is_unmatched = |matches: &dyn Fn(&Member) -> bool| !members.iter().any(matches);
         let problems = [
             is_unmatched(&|it| self.has_status(it))
                 .then(|| format!("is {}", self.status.join(" or "))),
@@ -44,22 +41,20 @@ impl Filter {
         }
     }
 
-    fn has_status(&self, member: &Value) -> bool {
-        let status = member["standing"].as_str().unwrap_or_default();
-        self.status.is_empty() || self.status.iter().any(|wanted| wanted == status)
+    fn has_status(&self, member: &Member) -> bool {
+        self.status.is_empty() || self.status.contains(&member.status)
     }
 
-    fn has_name(&self, member: &Value) -> bool {
-        let name: Vec<_> = member["name"].as_str().unwrap_or_default().chars().collect();
+    fn has_name(&self, member: &Member) -> bool {
+        let name: Vec<_> = member.name.chars().collect();
         let is_match =
             |pattern: &String| matches_pattern(&pattern.chars().collect::<Vec<_>>(), &name);
         self.name.is_empty() || self.name.iter().any(is_match)
     }
 
-    fn has_transport(&self, member: &Value) -> bool {
-        let addresses = member["addresses"].as_array().into_iter().flatten();
-        let schemes = addresses.filter_map(|addr| Some(addr.as_str()?.split_once("://")?.0));
-        let mut schemes = schemes.chain(member["transport"].as_str());
+    fn has_transport(&self, member: &Member) -> bool {
+        let schemes = member.addresses.iter().filter_map(|addr| Some(addr.split_once("://")?.0));
+        let mut schemes = schemes.chain(member.transport.as_deref());
         self.transport.is_empty()
             || schemes.any(|scheme| self.transport.iter().any(|wanted| wanted == scheme))
     }
@@ -127,14 +122,16 @@ mod tests {
         let members = [
             json!({ "standing": "alive", "name": "db-1", "addresses": ["tcp://10.0.0.1:1"] }),
             json!({ "standing": "left", "name": "web", "addresses": [], "transport": "udp" }),
-        ];
+        ]
+        .map(|member| serde_json::from_value::<Member>(member).unwrap());
         let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
         let filter = |status: &[&str], name: &[&str], transport: &[&str]| Filter {
             status: texts(status),
             name: texts(name),
             transport: texts(transport),
         };
-        let count = |filter: &Filter| filter.apply(&members).len();
+        let count =
+            |filter: &Filter| members.iter().filter(|member| filter.matches(member)).count();
         assert_eq!(count(&Filter::default()), 2);
         assert_eq!(count(&filter(&["alive", "failed"], &["db-*"], &["tcp"])), 1);
         assert_eq!(count(&filter(&[], &["x", "w??"], &["udp"])), 1);

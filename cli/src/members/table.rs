@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use serde_json::Value;
+use rumormill_node::json::{AddressFailure, Member};
 
 use crate::columns::{GAP, Style, align, cut, display_width, escape, wrap};
 
 /// Formats members as a table. A pipe gets whole values. A terminal gets what fits, and below it a
 /// message for each live member that cannot be reached.
-pub(super) fn table(members: &[&Value], names: &HashMap<&str, &str>, style: Style) -> Vec<String> {
+pub(super) fn table(members: &[&Member], names: &HashMap<&str, &str>, style: Style) -> Vec<String> {
     let rows: Vec<_> = members.iter().map(|member| Row::of(member, names, style)).collect();
     match style {
         Style::Terminal(width) => {
@@ -46,44 +46,41 @@ enum Reach {
 }
 
 impl Row {
-    fn of(member: &Value, names: &HashMap<&str, &str>, style: Style) -> Self {
-        let text = |key: &str| member[key].as_str().unwrap_or_default();
-        let seconds = |key: &str| member[key].as_f64().filter(|seconds| 0.0 <= *seconds);
-        let reach = match member["reachable"].as_bool() {
+    fn of(member: &Member, names: &HashMap<&str, &str>, style: Style) -> Self {
+        let seconds = |seconds: Option<f64>| seconds.filter(|seconds| 0.0 <= *seconds);
+        let reach = match member.reachable {
             Some(true) => Reach::Yes,
             Some(false) => Reach::No,
             None => Reach::Unknown,
         };
-        let is_live = matches!(text("standing"), "alive" | "suspected");
-        let mark = if member["self"] == true { "*" } else { "" };
+        let is_live = matches!(&*member.status, "alive" | "suspected");
+        let mark = if member.is_self { "*" } else { "" };
         // The node itself may listen at other addresses than it advertises.
-        let advertised = member["advertised"].as_array();
-        let advertised = advertised.or_else(|| member["addresses"].as_array());
-        let addresses = advertised.into_iter().flatten();
-        let addresses: Vec<_> = addresses.filter_map(Value::as_str).map(escape).collect();
-        let reached = match (reach, member["through"].as_str()) {
+        let addresses = member.advertised.as_ref().unwrap_or(&member.addresses);
+        let addresses: Vec<_> = addresses.iter().map(|addr| escape(addr)).collect();
+        let reached = match (reach, member.through.as_deref()) {
             (Reach::Yes, Some(relay)) => {
                 let name = names.get(relay).filter(|name| !name.is_empty());
                 format!("through {}", name.map_or_else(|| escape(relay), |it| escape(it)))
             }
-            (Reach::Yes, None) => escape(text("transport")),
+            (Reach::Yes, None) => escape(member.transport.as_deref().unwrap_or_default()),
             (Reach::No, _) if is_live => "UNREACHABLE".into(),
             (Reach::No, _) => "no".into(),
             (Reach::Unknown, _) => String::new(),
         };
         let cells = [
-            escape(text("standing")) + mark,
-            escape(text("node")),
-            escape(text("name")),
+            escape(&member.status) + mark,
+            escape(&member.node),
+            escape(&member.name),
             reached,
-            seconds("round_trip_seconds").map_or_else(String::new, |it| round_trip(it, style)),
-            seconds("silent_seconds").map_or_else(String::new, |it| style.age(it)),
-            seconds("status_seconds").map_or_else(String::new, |it| style.age(it)),
+            seconds(member.round_trip_seconds).map_or_else(String::new, |it| round_trip(it, style)),
+            seconds(member.silent_seconds).map_or_else(String::new, |it| style.age(it)),
+            seconds(member.status_seconds).map_or_else(String::new, |it| style.age(it)),
             addresses.join(" "),
         ];
         let reasons = match reach {
             Reach::Yes => String::new(),
-            Reach::No | Reach::Unknown => reasons(&member["failures"]),
+            Reach::No | Reach::Unknown => reasons(&member.failures),
         };
         Self { cells: cells.map(or_dash), reasons, reach, is_live }
     }
@@ -105,12 +102,10 @@ impl Row {
 }
 
 /// Formats why addresses do not lead to a member.
-fn reasons(failures: &Value) -> String {
-    let failures = failures.as_array().into_iter().flatten().map(|failure| {
-        let text = |key: &str| escape(failure[key].as_str().unwrap_or_default());
-        format!("{}: {}", text("address"), text("reason"))
-    });
-    failures.collect::<Vec<_>>().join("; ")
+fn reasons(failures: &[AddressFailure]) -> String {
+    let failures = failures.iter();
+    let texts = failures.map(|failure| escape(&format!("{}: {}", failure.address, failure.reason)));
+    texts.collect::<Vec<_>>().join("; ")
 }
 
 fn or_dash(text: String) -> String {
@@ -167,21 +162,21 @@ const MIN_ADDRESS_WIDTH: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, from_value, json};
 
     use super::*;
 
     const ID: &str = "node1qyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqszqgpqyqsnp67e9";
     const LONG: &str = "udp://a-very-long-name-of-a-host.example.com:7946";
 
-    fn members() -> Vec<Value> {
+    fn members() -> Vec<Member> {
         let member = |name: &str, more: Value| {
             let mut member = json!({ "node": ID, "name": name, "standing": "alive", "self": false,
                 "addresses": [LONG, LONG], "status_seconds": 7_300.5, "silent_seconds": 0.4 });
             member.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
             member
         };
-        vec![
+        let members = vec![
             json!({ "node": ID, "name": "us", "standing": "alive", "addresses": [], "self": true }),
             member(
                 "\u{1b}[2J日本語日本語日本語日本語",
@@ -197,7 +192,8 @@ mod tests {
             ] }),
             ),
             member("gone", json!({ "reachable": false, "standing": "failed" })),
-        ]
+        ];
+        from_value(members.into()).unwrap()
     }
 
     #[test]
@@ -229,6 +225,7 @@ mod tests {
         let name = "a-name-of-more-than-16-letters";
         let member = json!({ "node": ID, "name": name, "standing": "alive", "reachable": true,
             "transport": "relay", "through": ID, "advertised": ["tcp://10.0.0.1:7946"] });
+        let member = from_value(member).unwrap();
         let line = |width| table(&[&member], &HashMap::new(), Style::Terminal(width)).remove(1);
         let whole =
             format!("alive   {ID}  {name}  through {ID}  -    -      -    tcp://10.0.0.1:7946");

@@ -86,8 +86,7 @@ impl NodeLoop {
         let members = self.node.members();
         for member in members.iter().filter(|member| member.standing.is_live()) {
             self.initial_members.insert(member.node);
-            let (node, info) = (member.node, Some(member));
-            self.printer.print(&PrintedEvent::Member { what: "joined", node, by: None, info });
+            self.printer.print(&PrintedEvent::Member(&Event::Joined(member.node), &members));
         }
         // Joining may take as long as it takes for others to start, and a boot must not wait for it.
         self.supervisor.notifier.ready();
@@ -149,28 +148,11 @@ impl NodeLoop {
 
     fn on_event(&mut self, event: &Event, members: &[MemberInfo]) {
         self.has_changed = true;
-        let (what, node, by) = match *event {
-            Event::Joined(node) if self.initial_members.remove(&node) => return,
-            Event::Joined(node) => ("joined", node, None),
-            Event::Suspected { node, by } => ("suspected", node, Some(by)),
-            Event::Cleared(node) => ("cleared", node, None),
-            Event::Failed { node, by } => ("failed", node, Some(by)),
-            Event::Returned(node) => ("returned", node, None),
-            Event::Updated(node) => ("updated", node, None),
-            Event::Described(node) => ("described", node, None),
-            Event::Left(node) => ("left", node, None),
-            // Two processes run with the key of this member.
-            Event::NameConflict { holder, rival, .. } if holder == rival => {
-                ("conflict", holder, None)
-            }
-            Event::NameConflict { ref name, holder, rival } => {
-                return self.printer.print(&PrintedEvent::NameConflict { name, holder, rival });
-            }
-            Event::IdentityConflict { .. } => return,
-        };
-        let index = members.binary_search_by_key(&node, |member| member.node).ok();
-        let info = index.and_then(|index| members.get(index));
-        self.printer.print(&PrintedEvent::Member { what, node, by, info });
+        match event {
+            Event::Joined(node) if self.initial_members.remove(node) => (),
+            Event::IdentityConflict { .. } => (),
+            _ => self.printer.print(&PrintedEvent::Member(event, members)),
+        }
     }
 
     fn on_rumor(&mut self, event: &RumorEvent) {

@@ -1,12 +1,12 @@
 //! What a node prints: events, rumors and messages, as text or as JSON.
 
 use rumormill_endpoint::Message;
-use rumormill_gossip::{Gap, MemberInfo, Rumor};
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_gossip::{Event, Gap, MemberInfo, Rumor, RumorEvent};
+use rumormill_node::json::{EventKind, MemberEvent, NameConflict};
+use rumormill_transport_api::{Addr, NodeId, json_line};
 use serde_json::{Value, json};
 
-use crate::{output::with_payload, quantity::counted, timestamp};
-use rumormill_transport_api::json_line;
+use crate::{quantity::counted, timestamp};
 
 /// The format of printed lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,20 +21,11 @@ pub(super) enum PrintedEvent<'a> {
     /// Rumors that are lost.
     Gap(&'a Gap),
     Listening(&'a Addr),
-    Member {
-        what: &'static str,
-        node: NodeId,
-        by: Option<NodeId>,
-        info: Option<&'a MemberInfo>,
-    },
+    /// An event of the membership, and all members by id.
+    Member(&'a Event, &'a [MemberInfo]),
     Message(&'a Message),
     /// Lines or events that were dropped, because they were not taken in time.
     Missed(u64),
-    NameConflict {
-        name: &'a str,
-        holder: NodeId,
-        rival: NodeId,
-    },
     Ready,
     Rumor(&'a Rumor),
     Started {
@@ -75,20 +66,12 @@ impl PrintedEvent<'_> {
                 format!("gap in the rumors from {origin}: {from} to {to} are lost")
             }
             Self::Listening(addr) => format!("listening on {addr}"),
-            Self::Member { what, node, by, info } => {
-                let name = info.map(|info| &*info.name).filter(|name| !name.is_empty());
-                let name = name.map(|name| format!(" {name:?}")).unwrap_or_default();
-                let by = by.map(|by| format!(" by {by}")).unwrap_or_default();
-                format!("{what} {node}{name}{by}")
-            }
+            Self::Member(event, members) => membership_text(&membership(event, members)),
             Self::Message(Message { from, bytes, question, .. }) => {
                 let what = if question.is_some() { "question" } else { "message" };
                 format!("{what} from {from}: {}", payload_text(bytes))
             }
             Self::Missed(count) => format!("missed {}", counted(*count, "line")),
-            Self::NameConflict { name, holder, rival } => {
-                format!("conflict of the name {name:?}: {holder} has it, and {rival} uses it, too")
-            }
             Self::Ready => "ready".into(),
             Self::Rumor(Rumor { origin, bytes, .. }) => {
                 format!("rumor from {origin}: {}", payload_text(bytes))
@@ -101,51 +84,59 @@ impl PrintedEvent<'_> {
     }
 
     fn object(&self) -> Value {
-        match self {
-            Self::Gap(Gap { origin, epoch, from, to }) => {
-                json!({ "event": "gap", "origin": id(origin), "epoch": epoch, "from": from, "to": to })
-            }
+        let of_rumor = |event| printed_object(&EventKind::of_rumor(&event, usize::MAX));
+        match *self {
+            Self::Gap(gap) => of_rumor(RumorEvent::Gap(*gap)),
             Self::Listening(addr) => json!({ "event": "listening", "address": addr.to_string() }),
-            Self::Member { what, node, by, info } => member(what, node, by.as_ref(), *info),
-            Self::Message(Message { from, via, bytes, question }) => {
-                let event = if question.is_some() { "question" } else { "message" };
-                let object = json!({ "event": event, "from": id(from), "via": via.to_string(),
-                    "question": question.is_some() });
-                with_payload(object, bytes)
-            }
+            Self::Member(event, members) => printed_object(&membership(event, members)),
+            Self::Message(message) => printed_object(&EventKind::of_message(message, usize::MAX)),
             Self::Missed(count) => json!({ "event": "missed", "count": count }),
-            Self::NameConflict { name, holder, rival } => {
-                let (holder, rival) = (id(holder), id(rival));
-                json!({ "event": "name-conflict", "name": name, "holder": holder, "rival": rival })
-            }
             Self::Ready => json!({ "event": "ready" }),
-            Self::Rumor(Rumor { origin, epoch, number, bytes, .. }) => {
-                let origin = id(origin);
-                let object =
-                    json!({ "event": "rumor", "origin": origin, "epoch": epoch, "number": number });
-                with_payload(object, bytes)
-            }
+            Self::Rumor(rumor) => of_rumor(RumorEvent::Rumor(rumor.clone())),
             Self::Started { node, name, cluster } => {
-                json!({ "event": "started", "node": id(node), "name": name, "cluster": cluster })
+                let node = node.to_string();
+                json!({ "event": "started", "node": node, "name": name, "cluster": cluster })
             }
         }
     }
 }
 
-fn member(what: &str, node: &NodeId, by: Option<&NodeId>, info: Option<&MemberInfo>) -> Value {
-    let addresses =
-        info.map(|info| info.addresses.iter().map(ToString::to_string).collect::<Value>());
-    json!({
-        "event": what,
-        "node": id(node),
-        "by": by.map(id),
-        "name": info.map(|info| &*info.name),
-        "addresses": addresses,
+fn membership(event: &Event, members: &[MemberInfo]) -> EventKind {
+    EventKind::of_membership(event, |node| {
+        let member = &members[members.binary_search_by_key(&node, |member| member.node).ok()?];
+        Some((&*member.name, &*member.addresses))
     })
 }
 
-fn id(node: &NodeId) -> String {
-    node.to_string()
+fn membership_text(event: &EventKind) -> String {
+    if let EventKind::NameConflict(NameConflict { name, holder, rival, .. }) = event {
+        return format!("conflict of the name {name:?}: {holder} has it, and {rival} uses it, too");
+    }
+    let what = json!(event)["event"].as_str().unwrap_or_default().to_owned();
+    let Some(MemberEvent { node, name, by, .. }) = event.member() else { return what };
+    let name = name.as_ref().filter(|name| !name.is_empty());
+    let name = name.map(|name| format!(" {name:?}")).unwrap_or_default();
+    let by = by.as_ref().map(|by| format!(" by {by}")).unwrap_or_default();
+    format!("{what} {node}{name}{by}")
+}
+
+/// Returns an event of the admin API in the released form of `rumormill node --json`, which differs in
+/// the place of payloads, in two names, and in that all events of a member have `by`.
+fn printed_object(event: &EventKind) -> Value {
+    let Value::Object(mut fields) = json!(event) else { return Value::Null };
+    if let Some(Value::Object(payload)) = fields.remove("payload") {
+        fields.remove("bytes");
+        fields.extend(payload);
+    }
+    if event.member().is_some() {
+        fields.entry("by").or_insert(Value::Null);
+    }
+    match event {
+        EventKind::Message(message) if message.is_request => fields["event"] = "question".into(),
+        EventKind::NameConflict(_) => fields["event"] = "name-conflict".into(),
+        _ => (),
+    }
+    fields.into()
 }
 
 /// Returns the beginning of a payload, escaped, so that it can neither control a terminal nor begin
@@ -203,8 +194,7 @@ mod tests {
     #[test]
     fn events_have_a_time_and_start_lines_stay_as_scripts_read_them() {
         let node = NodeId([7; 32]);
-        let left = PrintedEvent::Member { what: "left", node, by: None, info: None };
-        let line = OutputFormat::Text.line(&left);
+        let line = OutputFormat::Text.line(&PrintedEvent::Member(&Event::Left(node), &[]));
         let (time, text) = line.split_once(' ').unwrap();
         assert_eq!(
             (time.len(), text),
@@ -224,6 +214,31 @@ mod tests {
     }
 
     #[test]
+    fn objects_have_the_released_bytes() {
+        let (node, by) = (NodeId([7; 32]), NodeId([8; 32]));
+        let line = |event: PrintedEvent<'_>| {
+            json_line(&event.object()).replace(&node.to_string(), "A").replace(&by.to_string(), "B")
+        };
+        let member = |event: Event| line(PrintedEvent::Member(&event, &[]));
+        let conflict = |rival| Event::NameConflict { name: "n".into(), holder: node, rival };
+        let found = [
+            member(Event::Failed { node, by }),
+            member(conflict(node)),
+            member(conflict(by)),
+            line(PrintedEvent::Gap(&Gap { origin: node, epoch: 1, from: 2, to: 3 })),
+            line(PrintedEvent::Message(&Message { question: Some(1), ..message("?") })),
+        ];
+        let expected = [
+            r#"{"addresses":null,"by":"B","event":"failed","name":null,"node":"A"}"#,
+            r#"{"addresses":null,"by":null,"event":"conflict","name":null,"node":"A"}"#,
+            r#"{"event":"name-conflict","holder":"A","name":"n","rival":"B"}"#,
+            r#"{"epoch":1,"event":"gap","from":2,"origin":"A","to":3}"#,
+            r#"{"base64":null,"event":"question","from":"A","question":true,"text":"?","via":"tcp://127.0.0.1:1"}"#,
+        ];
+        assert_eq!(found, expected);
+    }
+
+    #[test]
     fn json_has_the_whole_payload() {
         let parse = |event: &PrintedEvent<'_>| {
             serde_json::from_str::<Value>(&OutputFormat::Json.line(event)).unwrap()
@@ -239,8 +254,8 @@ mod tests {
         let object = parse(&PrintedEvent::Message(&message(vec![0xff; 3])));
         assert_eq!((&object["base64"], &object["text"]), (&json!("////"), &Value::Null));
         let node = NodeId([7; 32]);
-        let joined = PrintedEvent::Member { what: "joined", node, by: None, info: None };
-        let fields = parse(&joined).as_object().map(|it| it.keys().cloned().collect::<Vec<_>>());
+        let joined = parse(&PrintedEvent::Member(&Event::Joined(node), &[]));
+        let fields = joined.as_object().map(|it| it.keys().cloned().collect::<Vec<_>>());
         assert_eq!(fields.unwrap(), ["addresses", "by", "event", "name", "node", "time"]);
         let controls = "a\nb\u{9b}2J\u{7f}\u{202e}\u{e0001}é";
         let line = OutputFormat::Json.line(&PrintedEvent::Message(&message(controls)));

@@ -12,6 +12,7 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use rumormill_transport_api::excerpt;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -33,7 +34,7 @@ use super::unix_socket as socket;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use rumormill::{
 ///     Admission, Node,
-///     admin::{AdminAddr, Client},
+///     admin::{AdminAddr, Client, json::Member},
 /// };
 ///
 /// # let directory = tempfile::tempdir()?;
@@ -42,8 +43,8 @@ use super::unix_socket as socket;
 /// let node = builder.start().await?;
 ///
 /// let client = Client::new(AdminAddr::Socket(socket));
-/// let members = client.get_json("/members").await?;
-/// assert_eq!(members[0]["node"], node.id().to_string());
+/// let members: Vec<Member> = client.get_as("/members").await?;
+/// assert_eq!(members[0].node, node.id().to_string());
 /// client.post("/leave", "").await?;
 /// node.left().await;
 /// # Ok(())
@@ -184,6 +185,17 @@ impl Client {
         self.parse(&self.get(path).await?)
     }
 
+    /// As [`get`](Self::get), for a response of a type in [`json`](super::json).
+    ///
+    /// # Errors
+    /// [`ClientError`]; it is `Foreign` if the response is not of this type.
+    ///
+    /// # Cancel safety
+    /// As for [`get`](Self::get).
+    pub async fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        self.parse(&self.get(path).await?)
+    }
+
     /// Sends a POST request for a path and its query. Returns the body of the response.
     ///
     /// # Errors
@@ -207,6 +219,21 @@ impl Client {
         path: &str,
         body: impl Into<Bytes>,
     ) -> Result<Value, ClientError> {
+        self.parse(&self.post(path, body).await?)
+    }
+
+    /// As [`post`](Self::post), for a response of a type in [`json`](super::json).
+    ///
+    /// # Errors
+    /// [`ClientError`]; it is `Foreign` if the response is not of this type.
+    ///
+    /// # Cancel safety
+    /// As for [`post`](Self::post).
+    pub async fn post_as<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<T, ClientError> {
         self.parse(&self.post(path, body).await?)
     }
 
@@ -312,7 +339,7 @@ impl Client {
         Ok(bytes.freeze())
     }
 
-    fn parse(&self, bytes: &[u8]) -> Result<Value, ClientError> {
+    fn parse<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, ClientError> {
         serde_json::from_slice(bytes).map_err(|_| self.foreign())
     }
 

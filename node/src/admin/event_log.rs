@@ -3,10 +3,12 @@
 use std::{collections::VecDeque, time::SystemTime};
 
 use rumormill_gossip::{Event, RumorEvent};
-use serde_json::Value;
 
-use super::{json, known_member::KnownMember, status_reports::StatusReports};
-use crate::admin_server::MirroredMessage;
+use super::{known_member::KnownMember, status_reports::StatusReports};
+use crate::{
+    admin_server::MirroredMessage,
+    json::{self, EventKind},
+};
 
 /// The last events of a node, in bounded memory. Each stream reads them at its own speed, and learns how
 /// many it has missed. A flood of messages or rumors evicts no membership events.
@@ -152,14 +154,21 @@ impl Queue {
 
 impl LoggedEvent {
     /// Returns the event as a line of a stream, with at most `max_payload` bytes of a payload.
-    pub(super) fn json(&self, max_payload: usize) -> Value {
-        let value = match &self.what {
-            LoggedKind::Member { event, member } => json::member_event(event, member.as_deref()),
-            LoggedKind::Message(message) => json::message(message, max_payload),
-            LoggedKind::Missed { source, count } => json::missed(source.name(), *count),
-            LoggedKind::Rumor(event) => json::rumor_event(event, max_payload),
+    pub(super) fn json(&self, max_payload: usize) -> json::Event {
+        let kind = match &self.what {
+            LoggedKind::Member { event, member } => EventKind::of_membership(event, |_| {
+                member.as_ref().map(|member| (&*member.name, &*member.addresses))
+            }),
+            LoggedKind::Message(MirroredMessage { from, via, is_request, len, bytes }) => {
+                let start = json::Message::new(*from, via, *is_request, bytes, max_payload);
+                EventKind::Message(json::Message { bytes: *len as u64, ..start })
+            }
+            LoggedKind::Missed { source, count } => {
+                EventKind::Missed(json::Missed { what: source.name().into(), count: *count })
+            }
+            LoggedKind::Rumor(event) => EventKind::of_rumor(event, max_payload),
         };
-        json::with_time(value, self.at)
+        json::Event { kind, at: self.at.into() }
     }
 
     fn source(&self) -> Source {

@@ -10,27 +10,27 @@ use std::{
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
-use serde_json::Value;
+
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::{
     counters::{AdminCounters, GaugeGuard, add},
     event_log::{EventLog, Position},
-    json,
+    response::line,
 };
-use rumormill_transport_api::json_line;
+use crate::json::{End, Event, EventKind, Snapshot};
 
 /// A response body without an end, with one event a line. Events for which the client has no room
 /// yet wait in the log. When the log drops events before the client has taken them, a line says so.
 pub(super) struct EventStream {
-    next: Pin<Box<dyn Future<Output = (Option<Value>, StreamState)> + Send>>,
+    next: Pin<Box<dyn Future<Output = (Option<Event>, StreamState)> + Send>>,
     is_over: bool,
 }
 
 /// The source of an event stream.
 pub(super) struct StreamState {
     /// The first line.
-    pub(super) head: Option<Value>,
+    pub(super) head: Option<Snapshot>,
     /// The events of the node. Its sender is dropped when the stream has to end.
     pub(super) log: watch::Receiver<EventLog>,
     pub(super) position: Position,
@@ -66,28 +66,27 @@ impl Body for EventStream {
             return Poll::Ready(None);
         };
         self.next = Box::pin(state.next());
-        let line = json_line(&value) + "\n";
-        Poll::Ready(Some(Ok(Frame::data(line.into()))))
+        Poll::Ready(Some(Ok(Frame::data(line(&value).into()))))
     }
 }
 
 impl StreamState {
     /// Waits for the next line. Returns it with the state for the line after it.
-    async fn next(mut self) -> (Option<Value>, Self) {
+    async fn next(mut self) -> (Option<Event>, Self) {
         if self.is_over {
             return (None, self);
         }
         let value = match self.head.take() {
-            Some(head) => Some(json::with_time(head, SystemTime::now())),
+            Some(head) => Some(now(EventKind::Node(head))),
             None => self.next_event().await,
         };
         self.is_over = value.is_none();
-        let value = value.unwrap_or_else(|| json::with_time(json::end(), SystemTime::now()));
-        (Some(value), self)
+        let end = || now(EventKind::End(End { reason: "the node has left".into() }));
+        (Some(value.unwrap_or_else(end)), self)
     }
 
     /// Waits for the next event. Returns `None` once the log has ended and all events were taken.
-    async fn next_event(&mut self) -> Option<Value> {
+    async fn next_event(&mut self) -> Option<Event> {
         let event = {
             let position = self.position;
             let log = self.log.wait_for(|log| log.end() != position).await.ok()?;
@@ -96,4 +95,8 @@ impl StreamState {
         add(&self.counters.missed, event.missed().unwrap_or_default());
         Some(event.json(self.max_payload))
     }
+}
+
+fn now(kind: EventKind) -> Event {
+    Event { kind, at: SystemTime::now().into() }
 }

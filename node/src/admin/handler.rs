@@ -11,9 +11,9 @@ use hyper::{
     http::request::Parts,
 };
 use rumormill_endpoint::{RequestError, SendError};
-use rumormill_gossip::{BroadcastError, ForgetError, JoinError};
+use rumormill_gossip::{BroadcastError, ForgetError, JoinError, MemberInfo};
 use rumormill_transport_api::{Addr, NodeId, with_causes};
-use serde_json::{Value, json};
+
 use tokio::{
     sync::{Semaphore, SemaphorePermit, oneshot, watch},
     time::{Instant, timeout, timeout_at},
@@ -28,15 +28,18 @@ use super::{
     counters::AdminCounters,
     event_log::EventLog,
     event_stream::{EventStream, StreamState},
-    json, members_json,
+    members_json,
     node_api::{MemberReach, NodeApi},
-    page, process_json,
+    node_json, page, process_json,
     resolve::{self, ResolveError},
     response::{Body, HttpError, body_response, bytes_response, json_response},
     route::{Route, RouteError, is_open, route},
     target::AdminTarget,
 };
-use crate::admin_server::{Hooks, Reload};
+use crate::{
+    admin_server::{Hooks, Reload},
+    json,
+};
 
 /// Handles the requests of all conns.
 pub(super) struct Handler<A> {
@@ -161,13 +164,13 @@ impl<A: AdminTarget> Handler<A> {
         conn_deadline: &watch::Sender<Option<Instant>>,
     ) -> Result<Response<Body>, HttpError> {
         match route {
-            Route::Node => Ok(json_response(&json::node(&node.info()))),
+            Route::Node => Ok(json_response(&node_json::node(&node.info()))),
             Route::Members => self.page(|| json_response(&self.members(node))).await,
             #[cfg(feature = "broker")]
             Route::Brokers => {
                 self.page(|| json_response(&broker_json::brokers(&node.brokers()))).await
             }
-            Route::Status => self.page(|| json_response(&status(node))).await,
+            Route::Status => self.page(|| json_response(&node_json::status(node))).await,
             Route::Events { history, max_payload } => self.events(node, history, max_payload),
             Route::Join(addr) => {
                 let _permit = self.acquire_action().await?;
@@ -181,15 +184,15 @@ impl<A: AdminTarget> Handler<A> {
                 let _permit = self.acquire_action().await?;
                 let rumor = read(body, node.max_message()).await?;
                 let id = node.broadcast(rumor).await.map_err(broadcast_error)?;
-                Ok(json_response(&json::rumor_id(id)))
+                Ok(json_response(&json::RumorId::from(id)))
             }
             Route::Send { to } => {
                 let _permit = self.acquire_action().await?;
                 let to = resolve_node(node, &to)?;
                 let message = read(body, node.max_message()).await?;
-                let length = message.len();
+                let bytes = message.len() as u64;
                 node.send(to, message).map_err(send_error)?;
-                Ok(json_response(&json!({ "to": to.to_string(), "bytes": length })))
+                Ok(json_response(&json::Sent { to: to.to_string(), bytes }))
             }
             Route::Request { to, deadline } => {
                 let _permit = self.acquire_action().await?;
@@ -226,12 +229,12 @@ impl<A: AdminTarget> Handler<A> {
         bytes_response(StatusCode::OK, PROMETHEUS, page)
     }
 
-    fn process(&self, target: &A) -> Value {
+    fn process(&self, target: &A) -> json::Process {
         let kind = if target.node().is_some() { "node" } else { "broker" };
         process_json::process(kind, target.is_ready(), self.hooks.last_reload().as_ref())
     }
 
-    fn members(&self, node: &A::Node) -> Value {
+    fn members(&self, node: &A::Node) -> Vec<json::Member> {
         // Copied, so that no event has to wait.
         let reports = self.log.borrow().reports().clone();
         let reach = |id| MemberReach { reported_by: reports.reporter(id), ..node.reach(id) };
@@ -250,9 +253,8 @@ impl<A: AdminTarget> Handler<A> {
         })?;
         // Before the members are read, so that no change between the two is missed.
         let (log, position) = (self.log.clone(), self.log.borrow().last(history));
-        let mut head = json::node(&node.info());
-        head["event"] = "node".into();
-        head["members"] = self.members(node);
+        let head =
+            json::Snapshot { info: node_json::node(&node.info()), members: self.members(node) };
         let state = StreamState {
             head: Some(head),
             log,
@@ -274,7 +276,7 @@ impl<A: AdminTarget> Handler<A> {
         is_dry_run: bool,
         conn_deadline: &watch::Sender<Option<Instant>>,
     ) -> Result<Response<Body>, HttpError> {
-        let text = "this program does not read its configuration again; start the node anew";
+        let text = "this program does not read its configuration again; restart the node";
         let no_reloader = || HttpError::new(StatusCode::NOT_IMPLEMENTED, text);
         let reloader = self.hooks.reloader().ok_or_else(no_reloader)?;
         conn_deadline.send_replace(None);
@@ -286,18 +288,9 @@ impl<A: AdminTarget> Handler<A> {
         let changed =
             timeout_at(deadline, receiver).await.map_err(slow)?.map_err(|_| no_reloader())?;
         let changed = changed.map_err(|text| HttpError::new(StatusCode::CONFLICT, text))?;
-        let changed: Value = changed.iter().map(json::difference).collect();
-        Ok(json_response(&json!({ "dry_run": is_dry_run, "changed": changed })))
+        let changed = changed.iter().map(Into::into).collect();
+        Ok(json_response(&json::Reloaded { dry_run: is_dry_run, changed }))
     }
-}
-
-fn status<N: NodeApi>(node: &N) -> Value {
-    let (info, metrics) = (node.info(), node.metrics());
-    let mut status = json::status(&info, &metrics, node.last_reload(), &node.join_attempts());
-    let unreachable = members_json::count_unreachable(&node.members(), |id| node.reach(id));
-    status["unreachable"] = unreachable.into();
-    status["refusals"] = json::refusals(&node.refusals());
-    status
 }
 
 fn ready(is_ready: bool) -> Result<Response<Body>, HttpError> {
@@ -347,12 +340,7 @@ async fn join<N: NodeApi>(
         HttpError::new(StatusCode::GATEWAY_TIMEOUT, format!("no node has answered at {addr}"))
     })?;
     match joined {
-        Ok(id) => {
-            let members = node.members();
-            let name = members.iter().find(|member| member.node == id).map(|member| &*member.name);
-            let name = name.unwrap_or_default();
-            Ok(json_response(&json!({ "node": id.to_string(), "name": name })))
-        }
+        Ok(id) => Ok(json_response(&named(id, &node.members()))),
         Err(error @ JoinError::Over) => Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error)),
         Err(error) => Err(HttpError::new(StatusCode::BAD_GATEWAY, with_causes(&error))),
     }
@@ -367,8 +355,12 @@ async fn forget<N: NodeApi>(node: &N, text: &str) -> Result<Response<Body>, Http
         found => found.map_err(resolve_error)?,
     };
     node.forget(id).await.map_err(forget_error)?;
+    Ok(json_response(&named(id, &members)))
+}
+
+fn named(id: NodeId, members: &[MemberInfo]) -> json::NamedNode {
     let name = members.iter().find(|member| member.node == id).map(|member| &*member.name);
-    Ok(json_response(&json!({ "node": id.to_string(), "name": name.unwrap_or_default() })))
+    json::NamedNode { node: id.to_string(), name: name.unwrap_or_default().into() }
 }
 
 fn resolve_node<N: NodeApi>(node: &N, text: &str) -> Result<NodeId, HttpError> {

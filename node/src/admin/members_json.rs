@@ -3,42 +3,27 @@
 use std::time::Duration;
 
 use rumormill_endpoint::PeerStatus;
-use rumormill_gossip::MemberInfo;
-use rumormill_transport_api::NodeId;
-use serde_json::{Value, json};
+use rumormill_gossip::{MemberInfo, MemberStatus};
+use rumormill_transport_api::{Addr, NodeId};
 
-use super::{
-    json,
-    node_api::{MemberReach, NodeInfo},
-};
+use super::node_api::{MemberReach, NodeInfo};
+use crate::json::{AddressFailure, Member, Payload, texts};
 
 /// All members by id, including the node itself. All have the same fields.
 pub(super) fn members(
     info: &NodeInfo,
     others: &[MemberInfo],
     reach: impl Fn(NodeId) -> MemberReach,
-) -> Value {
-    let own = json!({
-        "node": info.node.to_string(),
-        "name": info.name,
-        "standing": "alive",
-        "addresses": json::texts(info.addresses()),
-        "advertised": json::texts(&info.advertised),
-        "self": true,
-        "metadata": null,
-        "started_ms": null,
-        "version": null,
-        "status_seconds": null,
-        "reachable": null,
-        "transport": null,
-        "route": null,
-        "through": null,
-        "round_trip_seconds": null,
-        "silent_seconds": null,
-        "reported_by": null,
-        "refused": null,
-        "failures": [],
-    });
+) -> Vec<Member> {
+    let own = Member {
+        node: info.node.to_string(),
+        name: info.name.to_string(),
+        status: member_status(MemberStatus::Alive),
+        is_self: true,
+        addresses: texts(info.addresses()),
+        advertised: Some(texts(&info.advertised)),
+        ..Member::default()
+    };
     let index = others.partition_point(|member| member.node < info.node);
     let (before, after) = others.split_at(index);
     let other = |it: &MemberInfo| member(it, &reach(it.node));
@@ -59,34 +44,45 @@ pub(super) fn count_unreachable(
     live.filter(is_unreachable).count()
 }
 
-fn member(member: &MemberInfo, reach: &MemberReach) -> Value {
+pub(super) fn member_status(status: MemberStatus) -> String {
+    let name = match status {
+        MemberStatus::Alive => "alive",
+        MemberStatus::Suspected => "suspected",
+        MemberStatus::Failed => "failed",
+        MemberStatus::Left => "left",
+    };
+    name.into()
+}
+
+fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
     let peer = reach.peer.clone().unwrap_or_default();
-    let failures = peer.failures.iter();
-    let failures =
-        failures.map(|(addr, why)| json!({ "address": addr.to_string(), "reason": why }));
-    let relay = peer.route.as_ref().filter(|_| peer.is_relayed).map(|route| route.rest());
+    let failure = |(addr, reason): &(Addr, Box<str>)| AddressFailure {
+        address: addr.to_string(),
+        reason: reason.to_string(),
+    };
+    let route = peer.route.as_ref();
     let seconds = |duration: Option<Duration>| duration.map(|duration| duration.as_secs_f64());
-    json!({
-        "node": member.node.to_string(),
-        "name": member.name,
-        "standing": json::member_status(member.standing),
-        "addresses": json::texts(&member.addresses),
-        "advertised": null,
-        "self": false,
-        "metadata": member.metadata.as_ref().map(|bytes| json::payload(bytes)),
-        "started_ms": member.version.epoch,
-        "version": member.version.n,
-        "status_seconds": seconds(reach.status_age),
-        "reachable": is_reachable(member, &peer),
-        "transport": peer.route.as_ref().map(|route| route.scheme()),
-        "route": peer.route.as_ref().map(ToString::to_string),
-        "through": relay,
-        "round_trip_seconds": seconds(peer.round_trip),
-        "silent_seconds": seconds(peer.last_heard),
-        "reported_by": reach.reported_by.map(|node| node.to_string()),
-        "refused": peer.is_refused,
-        "failures": failures.collect::<Value>(),
-    })
+    Member {
+        node: member.node.to_string(),
+        name: member.name.to_string(),
+        status: member_status(member.standing),
+        is_self: false,
+        addresses: texts(&member.addresses),
+        advertised: None,
+        metadata: member.metadata.as_deref().map(Payload::new),
+        started_ms: Some(member.version.epoch),
+        version: Some(member.version.n.into()),
+        status_seconds: seconds(reach.status_age),
+        reported_by: reach.reported_by.map(|node| node.to_string()),
+        reachable: is_reachable(member, &peer),
+        transport: route.map(|route| route.scheme().into()),
+        route: route.map(ToString::to_string),
+        through: route.filter(|_| peer.is_relayed).map(|route| route.rest().into()),
+        round_trip_seconds: seconds(peer.round_trip),
+        silent_seconds: seconds(peer.last_heard),
+        refused: Some(peer.is_refused),
+        failures: peer.failures.iter().map(failure).collect(),
+    }
 }
 
 /// Whether a conn to the member is open. Without one it is known only if no address leads to the

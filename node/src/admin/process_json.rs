@@ -1,42 +1,41 @@
 //! The process of a node or broker, and its last reload, as JSON.
 
-use std::time::Duration;
+use crate::{
+    admin_server::ReloadRecord,
+    json::{self, LastReload, ReloadOutcome},
+    node::Process,
+};
 
-use serde_json::{Value, json};
-
-use super::json;
-use crate::{admin_server::ReloadRecord, node::Process};
-
-/// The process. What the system does not tell is null.
-pub(super) fn process(kind: &str, is_ready: bool, reload: Option<&ReloadRecord>) -> Value {
+/// The process. What the system does not report is null.
+pub(super) fn process(kind: &str, is_ready: bool, reload: Option<&ReloadRecord>) -> json::Process {
     let process = Process::current();
-    let seconds = |time: Option<Duration>| time.map(|time| time.as_secs_f64());
-    json!({
-        "kind": kind,
-        "version": env!("CARGO_PKG_VERSION"),
-        "ready": is_ready,
-        "pid": std::process::id(),
-        "uptime_seconds": seconds(process.uptime),
-        "cpu_seconds": seconds(process.cpu),
-        "resident_memory_bytes": process.resident_memory,
-        "open_descriptors": process.open_descriptors,
-        "max_descriptors": process.max_descriptors,
-        "threads": process.threads,
-        "last_reload": last_reload(&process, reload),
-    })
+    json::Process {
+        kind: kind.into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        ready: is_ready,
+        pid: std::process::id(),
+        uptime_seconds: process.uptime.map(|time| time.as_secs_f64()),
+        cpu_seconds: process.cpu.map(|time| time.as_secs_f64()),
+        resident_memory_bytes: process.resident_memory,
+        open_descriptors: process.open_descriptors,
+        max_descriptors: process.max_descriptors,
+        threads: process.threads,
+        last_reload: reload.map(recorded).or_else(|| unrecorded(&process)),
+    }
 }
 
-/// What the last reload has changed, or why it was refused, as far as the program has recorded it.
-fn last_reload(process: &Process, recorded: Option<&ReloadRecord>) -> Value {
-    if let Some(ReloadRecord { at, result }) = recorded {
-        let changed = result.as_ref().ok();
-        let changed = changed.map(|all| all.iter().map(json::difference).collect::<Value>());
-        let problem = result.as_ref().err();
-        let value = json!({ "applied": result.is_ok(), "changed": changed, "problem": problem });
-        return json::with_time(value, *at);
+/// What a reload has changed, or why it was refused.
+fn recorded(ReloadRecord { at, result }: &ReloadRecord) -> LastReload {
+    LastReload {
+        outcome: ReloadOutcome { applied: result.is_ok(), at: (*at).into() },
+        changed: result.as_ref().ok().map(|changed| changed.iter().map(Into::into).collect()),
+        problem: result.as_ref().err().cloned(),
     }
-    process.last_reload.map_or(Value::Null, |last| {
-        let value = json!({ "applied": last.is_applied, "changed": null, "problem": null });
-        json::with_time(value, last.at)
-    })
+}
+
+/// The last reload of a program that records none.
+fn unrecorded(process: &Process) -> Option<LastReload> {
+    let last = process.last_reload?;
+    let outcome = ReloadOutcome { applied: last.is_applied, at: last.at.into() };
+    Some(LastReload { outcome, changed: None, problem: None })
 }

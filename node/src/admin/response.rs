@@ -10,9 +10,10 @@ use hyper::{
         ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
     },
 };
-use serde_json::{Value, json};
-
 use rumormill_transport_api::json_line;
+use serde::Serialize;
+
+use crate::json::ErrorReply;
 
 pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
@@ -50,8 +51,14 @@ pub(super) fn body_response(
 }
 
 /// Returns a response in JSON, on one line.
-pub(super) fn json_response(value: &Value) -> Response<Body> {
-    bytes_response(StatusCode::OK, JSON, json_line(value) + "\n")
+pub(super) fn json_response(value: &impl Serialize) -> Response<Body> {
+    bytes_response(StatusCode::OK, JSON, line(value))
+}
+
+/// Returns a value as a line of JSON. The way through a `Value` sorts the keys of objects.
+pub(super) fn line(value: &impl Serialize) -> String {
+    let value = serde_json::to_value(value).expect("invariant: all keys of responses are strings");
+    json_line(&value) + "\n"
 }
 
 impl HttpError {
@@ -90,8 +97,8 @@ impl HttpError {
     }
 
     pub(super) fn into_response(self) -> Response<Body> {
-        let line = json_line(&json!({ "error": self.text })) + "\n";
-        let mut response = bytes_response(self.status, JSON, line);
+        let mut response =
+            bytes_response(self.status, JSON, line(&ErrorReply { error: self.text }));
         response.headers_mut().extend(self.header);
         response
     }

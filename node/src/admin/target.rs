@@ -1,16 +1,16 @@
 //! What an admin server serves: a node, or a broker that is no node.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
-#[cfg(feature = "broker")]
-use super::broker_json;
 use super::node_api::NodeApi;
-use crate::config::Token;
+use crate::{config::Token, json};
 
 /// A node or a broker, as its admin server needs it.
 pub(crate) trait AdminTarget: Send + Sync + 'static {
     /// The type of the node, if the target is one.
     type Node: NodeApi;
+    /// The reply to `/leave`.
+    type Report: Serialize + Send;
     fn node(&self) -> Option<&Self::Node>;
     /// The broker itself, or the one that the node hosts.
     #[cfg(feature = "broker")]
@@ -23,11 +23,12 @@ pub(crate) trait AdminTarget: Send + Sync + 'static {
     /// All metrics, for Prometheus.
     fn page(&self) -> String;
     /// Has the node leave, or stops the broker. Returns the report.
-    fn leave(&self) -> impl Future<Output = Value> + Send;
+    fn leave(&self) -> impl Future<Output = Self::Report> + Send;
 }
 
 impl<N: NodeApi> AdminTarget for N {
     type Node = Self;
+    type Report = json::LeaveReport;
 
     fn node(&self) -> Option<&Self> {
         Some(self)
@@ -60,30 +61,27 @@ impl<N: NodeApi> AdminTarget for N {
         page
     }
 
-    async fn leave(&self) -> Value {
+    async fn leave(&self) -> json::LeaveReport {
         let report = NodeApi::leave(self).await;
-        let leave = report.leave.map(|leave| {
-            json!({ "asked": leave.asked, "confirmed": leave.confirmed, "live": leave.live })
-        });
-        let value = json!({ "leave": leave, "unsent": report.report.unsent });
-        #[cfg(feature = "broker")]
-        let value = match report.broker {
-            Some(report) => with(value, "broker", broker_json::stop_report(&report)),
-            None => value,
-        };
-        value
+        json::LeaveReport {
+            leave: report.leave.map(|leave| json::Confirmations {
+                asked: leave.asked as u64,
+                confirmed: leave.confirmed as u64,
+                live: leave.live as u64,
+            }),
+            unsent: report.report.unsent,
+            #[cfg(feature = "broker")]
+            broker: report.broker.as_ref().map(Into::into),
+            #[cfg(not(feature = "broker"))]
+            broker: None,
+        }
     }
-}
-
-#[cfg(feature = "broker")]
-fn with(mut object: Value, name: &str, value: Value) -> Value {
-    object[name] = value;
-    object
 }
 
 #[cfg(feature = "broker")]
 impl AdminTarget for crate::broker_server::BrokerServer {
     type Node = crate::Node;
+    type Report = json::StopReport;
 
     fn node(&self) -> Option<&crate::Node> {
         None
@@ -109,7 +107,7 @@ impl AdminTarget for crate::broker_server::BrokerServer {
         self.prometheus()
     }
 
-    async fn leave(&self) -> Value {
-        broker_json::stop_report(&self.stop().await)
+    async fn leave(&self) -> json::StopReport {
+        (&self.stop().await).into()
     }
 }

@@ -4,7 +4,7 @@ mod released_bytes;
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -35,6 +35,7 @@ struct FakeNode {
     node: Node,
     members: Arc<Vec<MemberInfo>>,
     events: broadcast::Sender<Event>,
+    refusal: Arc<OnceLock<RecentRefusal>>,
 }
 
 impl NodeApi for FakeNode {
@@ -84,13 +85,7 @@ impl NodeApi for FakeNode {
     }
 
     fn refusals(&self) -> Vec<RecentRefusal> {
-        self.node
-            .endpoint()
-            .recent_refusals()
-            .pop()
-            .map(released_bytes::fixed)
-            .into_iter()
-            .collect()
+        self.refusal.get().cloned().into_iter().collect()
     }
 
     fn token(&self) -> Option<Token> {
@@ -182,7 +177,8 @@ impl Fixture {
         let socket = directory.path().join("admin.sock");
         let (node, _inbox) = Node::start(Config::new("admin", Admission::Open)).await.unwrap();
         let members = Arc::new(members);
-        let fake_node = FakeNode { node, members, events: broadcast::Sender::new(64) };
+        let (events, refusal) = (broadcast::Sender::new(64), Arc::default());
+        let fake_node = FakeNode { node, members, events, refusal };
         let config = config::Admin { socket: Some(socket.clone()), ..config::Admin::default() };
         let target = fake_node.clone();
         let admin = ListeningServer::listen(&config).await.unwrap();

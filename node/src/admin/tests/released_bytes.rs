@@ -10,9 +10,10 @@ use std::{
 use bytes::Bytes;
 use rumormill_endpoint::{Dropped, Message, RecentRefusal, Rejected, TransportSnapshot};
 use rumormill_gossip::{Event, Gap, MemberStatus, RumorEvent, Version};
+use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Histogram, NodeId, json_line};
 
-use super::{Fixture, member};
+use super::{DEADLINE, Fixture, member};
 use crate::{
     Node,
     admin::event_log::{LoggedEvent, LoggedKind, Source},
@@ -27,8 +28,7 @@ async fn responses_have_the_released_bytes() {
     let fixture = Fixture::of([member(0), member(1), member(2), failed].into()).await;
     let node = &fixture.fake_node.node;
     node.ready().await;
-    let stranger = start(Admission::Nodes([FIRST].into())).await;
-    node.join(&stranger.addresses()[0]).await.unwrap_err();
+    fixture.fake_node.refusal.set(refusal(node).await).unwrap();
     node.reload_failed();
     let change = || Difference { key: "a".into(), from: None, to: Some(Value::Number("7".into())) };
     let mut reloads = fixture.admin.hooks().reloads();
@@ -68,7 +68,8 @@ async fn events_have_the_released_bytes() {
         fixture.admin.hooks().mirror(&message);
         lines.push(stream.next().await.unwrap());
     }
-    let other = start(Admission::Open).await;
+    let other = Node::builder("admin", crate::Admission::Open).listen("tcp://127.0.0.1:0");
+    let other = other.start().await.unwrap();
     own.join(&other.addresses()[0]).await.unwrap();
     other.wait_for_members(|members| !members.is_empty()).await;
     other.broadcast("a rumor").await.unwrap();
@@ -130,7 +131,7 @@ fn responses_of_brokers_have_the_released_bytes() {
         to_value(broker_json::topics(&stats)),
         to_value(broker_json::conns(&[conn])),
         to_value(broker_json::brokers(&[(FIRST, "tcp://10.0.0.1:1".parse().unwrap())])),
-        to_value(broker_json::stop_report(&report)),
+        to_value(crate::json::StopReport::from(&report)),
     ];
     let text = values.map(|value| json_line(&value.unwrap()) + "\n").concat();
     assert_lines(&text, include_str!("broker.jsonl"));
@@ -162,7 +163,21 @@ pub(super) fn with_counts(mut metrics: Metrics) -> Metrics {
 }
 
 /// Returns a refusal with fixed values. Only an endpoint can make one.
-pub(super) fn fixed(mut refusal: RecentRefusal) -> RecentRefusal {
+async fn refusal(node: &Node) -> RecentRefusal {
+    let key = SecretKey::generate();
+    let mut config = Config::new("admin", Admission::Nodes([key.node()].into()));
+    config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
+    let (stranger, _inbox) = Node::start_as(key, config).await.unwrap();
+    node.join(&stranger.addresses()[0]).await.unwrap_err();
+    let recorded = async {
+        loop {
+            match stranger.endpoint().recent_refusals().pop() {
+                Some(refusal) => break refusal,
+                None => tokio::task::yield_now().await,
+            }
+        }
+    };
+    let mut refusal = tokio::time::timeout(DEADLINE, recorded).await.unwrap();
     (refusal.addr, refusal.node) = ("tcp://10.0.0.1:1".parse().unwrap(), Some(FIRST));
     (refusal.is_by_peer, refusal.reason) = (true, "no ticket".into());
     (refusal.count, refusal.age) = (2, Duration::from_secs(3));
@@ -190,12 +205,6 @@ fn member_events() -> Vec<Event> {
         Event::NameConflict { name: "a".into(), holder: node, rival: by },
         Event::IdentityConflict { version: Version { epoch: 1, n: 2 }, session: u64::MAX },
     ]
-}
-
-async fn start(admission: Admission) -> Node {
-    let mut config = Config::new("admin", admission);
-    config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
-    Node::start(config).await.unwrap().0
 }
 
 fn time() -> SystemTime {

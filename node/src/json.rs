@@ -1,0 +1,33 @@
+//! The JSON of the admin API, as types that its server and its clients share.
+//!
+//! Each type reads the responses of all released versions: a field that an older node does not send
+//! has its default, and unknown fields are ignored. Ids and addresses are text, as the node has
+//! printed them. docs/reference/admin-api.md is made of the docs of these types.
+
+mod action;
+mod broker;
+mod event;
+mod member;
+mod node;
+mod process;
+mod value;
+
+pub use action::{
+    Confirmations, Difference, ErrorReply, LeaveReport, NamedNode, Reloaded, RumorId, Sent,
+};
+pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered};
+pub use event::{
+    End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
+    Rumor, Snapshot,
+};
+pub use member::{AddressFailure, Member};
+pub use node::{
+    JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, Status, TransportCounts,
+};
+pub use process::{LastReload, Process, ReloadOutcome};
+#[cfg(feature = "admin")]
+pub(crate) use value::texts;
+pub use value::{Payload, Time};
+
+#[cfg(test)]
+mod reference;

@@ -1,0 +1,114 @@
+//! The replies to requests that change something, and errors.
+
+use serde::{Deserialize, Serialize};
+
+use super::broker::StopReport;
+use crate::config;
+
+/// The id of a rumor.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RumorId {
+    /// The member that has broadcast it.
+    pub origin: String,
+    /// When that member started, in milliseconds since 1970.
+    pub epoch: u64,
+    /// The number of the rumor since that start, counted from 1.
+    pub number: u64,
+}
+
+/// A message that is queued. It may not have arrived yet.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Sent {
+    /// The id of its recipient.
+    pub to: String,
+    /// Its length.
+    pub bytes: u64,
+}
+
+/// A node that was joined or forgotten.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct NamedNode {
+    /// Its id.
+    pub node: String,
+    /// Its name, which may be empty.
+    pub name: String,
+}
+
+/// The result of a reload.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Reloaded {
+    /// Whether the configuration was only checked.
+    pub dry_run: bool,
+    /// The keys that have changed, or would change.
+    pub changed: Vec<Difference>,
+}
+
+/// A key whose value has changed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Difference {
+    /// The key.
+    pub key: String,
+    /// Its former value as in a configuration file, if it had one.
+    pub from: Option<String>,
+    /// Its new value, if it has one.
+    pub to: Option<String>,
+}
+
+/// How a node has left.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LeaveReport {
+    /// How many members have confirmed it, unless the node was no member any more.
+    pub leave: Option<Confirmations>,
+    /// Messages that were still queued.
+    pub unsent: u64,
+    /// How its broker has stopped. The field is missing if it hosted none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broker: Option<StopReport>,
+}
+
+/// How many members have confirmed a leave. Three are enough, or all if there are fewer.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Confirmations {
+    /// Members that were asked to confirm it.
+    pub asked: u64,
+    /// Members that have done so.
+    pub confirmed: u64,
+    /// Members that were live.
+    pub live: u64,
+}
+
+/// The body of a response with a status of 400 or more.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ErrorReply {
+    /// What went wrong, and what the client can do.
+    pub error: String,
+}
+
+impl From<&config::Difference> for Difference {
+    fn from(config::Difference { key, from, to }: &config::Difference) -> Self {
+        let [from, to] = [from, to].map(|value| value.as_ref().map(ToString::to_string));
+        Self { key: key.to_string(), from, to }
+    }
+}
+
+impl From<rumormill_gossip::RumorId> for RumorId {
+    fn from(id: rumormill_gossip::RumorId) -> Self {
+        Self { origin: id.origin.to_string(), epoch: id.epoch, number: id.number }
+    }
+}

@@ -1,0 +1,153 @@
+//! A node and its counters.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{process::ReloadOutcome, value::Time};
+
+/// The identity and the addresses of a node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct NodeInfo {
+    /// Its id.
+    pub node: String,
+    /// Its name, which may be empty.
+    pub name: String,
+    /// The name of its cluster.
+    pub cluster: String,
+    /// The addresses at which it listens, or the advertised ones if it listens at `0.0.0.0` or
+    /// `[::]`.
+    pub addresses: Vec<String>,
+    /// The addresses that it advertises to other members. Version 0.1 does not send them.
+    pub advertised: Option<Vec<String>>,
+    /// The addresses at which it listens, as they are bound.
+    pub listen: Vec<String>,
+    /// Whether it listens, and has joined if it has addresses to join.
+    pub ready: bool,
+    /// Its version of rumormill.
+    pub version: String,
+}
+
+/// A node, its members by status, and what became of its messages.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Status {
+    /// The node.
+    #[serde(flatten)]
+    pub info: NodeInfo,
+    /// The number of other members that are `alive`, `suspected`, `failed` and `left`.
+    pub members: BTreeMap<String, u64>,
+    /// The number of live members that the node cannot reach.
+    pub unreachable: u64,
+    /// The messages of the classes `control`, `gossip` and `bulk`.
+    pub messages: BTreeMap<String, MessageCounts>,
+    /// The connections to other nodes, by scheme.
+    pub transports: BTreeMap<String, TransportCounts>,
+    /// Frames and handshakes that the node has refused.
+    pub rejected: u64,
+    /// The same by reason, without reasons that have not occurred.
+    pub rejected_by_reason: BTreeMap<String, u64>,
+    /// The peers that the node has refused and those that have refused it, the latest first.
+    pub refusals: Vec<Refusal>,
+    /// Rumors that were reported in gaps.
+    pub rumors_lost: u64,
+    /// The last attempt at each address to join, the latest first.
+    pub join_attempts: Vec<JoinAttempt>,
+    /// The last reload, if there was one.
+    pub last_reload: Option<ReloadOutcome>,
+}
+
+/// The messages of one class since the node has started.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MessageCounts {
+    /// Messages that were accepted for sending.
+    pub sent: u64,
+    /// Those that a transport has accepted, without the uncertain ones.
+    pub carried: u64,
+    /// Those that are not carried, uncertain or dropped yet.
+    pub in_flight: u64,
+    /// Those that may or may not have arrived.
+    pub uncertain: u64,
+    /// Those that never left the node.
+    pub dropped: u64,
+    /// The same by reason, without reasons that have not occurred.
+    pub dropped_by_reason: BTreeMap<String, u64>,
+    /// Received messages that were put into an inbox.
+    pub delivered: u64,
+    /// Received messages that the application did not take in time.
+    pub overflowed: u64,
+}
+
+/// The connections of one transport since the node has started.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TransportCounts {
+    /// Connections that are open.
+    pub conns: u64,
+    /// Dialled connections whose peer was authenticated.
+    pub dialled: u64,
+    /// Accepted connections whose peer was authenticated.
+    pub accepted: u64,
+    /// Dials that have failed.
+    pub failed_dials: u64,
+    /// The bytes of received frames.
+    pub bytes_in: u64,
+    /// The bytes of sent frames.
+    pub bytes_out: u64,
+    /// The times from a request to its reply, if there was one.
+    pub round_trip_seconds: Option<RoundTrips>,
+}
+
+/// The distribution of round-trip times.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RoundTrips {
+    /// The number of round trips.
+    pub count: u64,
+    /// The median, in seconds.
+    pub p50: f64,
+    /// The 99th percentile, in seconds.
+    pub p99: f64,
+}
+
+/// Connections of one peer that were refused for one reason.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Refusal {
+    /// The address of the last one.
+    pub address: String,
+    /// The id that the peer has claimed, if any.
+    pub node: Option<String>,
+    /// Whether the peer has refused this node. Otherwise this node has refused the peer.
+    pub by_peer: bool,
+    /// The reason, as a sentence.
+    pub reason: String,
+    /// The number of connections.
+    pub count: u64,
+    /// The time since the last one.
+    pub age_seconds: f64,
+}
+
+/// An attempt to join at an address.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct JoinAttempt {
+    /// The address.
+    pub address: String,
+    /// The node that was joined, if the attempt has succeeded.
+    pub node: Option<String>,
+    /// Why it has failed, if it has.
+    pub reason: Option<String>,
+    /// When it happened.
+    #[serde(flatten)]
+    pub at: Time,
+}
