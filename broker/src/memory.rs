@@ -1,4 +1,7 @@
 //! The limit for the memory that messages take.
+//!
+//! A permit belongs to the bytes themselves, and is released when the last queue and the last write
+//! drop them.
 
 mod buffer_pool;
 

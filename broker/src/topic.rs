@@ -2,6 +2,14 @@
 //!
 //! There is no clock, no lock and no waiting here. The driver reports what has happened and when,
 //! and carries out the [`Output`]s.
+//!
+//! Topics move blocks, not messages. The broker numbers the messages of a block, copies it once
+//! into the frame for all subscribers, and queues references to it. So a topic is locked once for
+//! each block. A fanout topic has one log, in which a subscriber is a position: messages are held
+//! once, however many subscribers wait for them.
+//!
+//! A subscription's window opens when its program has processed messages, so a stuck subscriber is
+//! visible here and not hidden in a kernel's buffers.
 
 mod consumer;
 mod context;

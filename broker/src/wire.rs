@@ -4,6 +4,9 @@
 //! length and that many bytes of UTF-8. A *block* is a sequence of messages, each with four bytes
 //! of length before it. Publishers make the blocks, and subscribers get them whole or split between
 //! messages.
+//!
+//! Frames name topics by name. Numbers would save a few bytes in a frame of many messages, but
+//! every client would need a table that a reload changes.
 
 mod block;
 mod broker_frame;

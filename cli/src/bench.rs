@@ -1,4 +1,6 @@
 //! `rumormill bench`: measures how fast a peer echoes, or how fast a topic delivers.
+//!
+//! Round trips are measured first, one at a time: with a full window they would measure the window.
 
 #[cfg(feature = "broker")]
 mod topic;

@@ -1,4 +1,8 @@
 //! Messages in flight to an echo and back.
+//!
+//! Without a window, `bench` and the echoing peer would wait for each other. Counting from the
+//! highest number that came back is one rule for streams and datagrams, and lost messages free the
+//! window.
 
 use std::{cell::Cell, convert::Infallible, future::pending, time::Duration};
 

@@ -1,6 +1,10 @@
 //! Selective acks: a receiver reports which frames have arrived.
 //!
 //! From them the sender detects a dead conn, and knows which frames may be lost with it.
+//!
+//! Without acks, a connection that delivers nothing looks like one that works: TCP takes minutes to
+//! notice, and UDP never does. A node that cannot take more messages still sends acks, so
+//! backpressure is not mistaken for silence.
 
 use bytes::{Buf, Bytes};
 use tokio::time::{Duration, Instant};

@@ -9,6 +9,9 @@
 //! Over datagrams, an attacker can send in the name of any address. So a peer that has not shown
 //! that it receives the replies uses no memory, and cannot end the handshake of another: its
 //! invalid messages are counted and ignored.
+//!
+//! Known peers could do without a handshake. It costs one round trip of a long-lived connection,
+//! and reaches a restarted peer without losing a message.
 
 pub(crate) mod conn;
 mod initiator;

@@ -3,6 +3,9 @@
 //! The signature of a frame covers its bytes, the cluster, and the ids and sessions of both nodes.
 //! Cluster and sessions are not part of the frame, so one that is replayed after a restart, to
 //! another node or in another cluster does not verify there. No clock is needed.
+//!
+//! A frame is copied into one buffer before it is hashed, because BLAKE3 is several times slower on
+//! small pieces.
 
 pub(crate) mod replay_window;
 

@@ -2,6 +2,9 @@
 //!
 //! SWIM's infection-style dissemination: each update is sent a bounded number of times, those that
 //! were sent least first. A new update replaces those that it makes obsolete.
+//!
+//! Small clusters send each update as often as a cluster of ten. With memberlist's count, one
+//! update in a hundred would miss a member.
 
 use std::{
     cmp::Reverse,

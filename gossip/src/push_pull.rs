@@ -3,6 +3,10 @@
 //! One node sends the fingerprints of its members. The other replies with the members that differ,
 //! and with the fingerprints that it does not know; the first then sends those members. Neither
 //! keeps state between these steps, and equal tables cost eight bytes a member.
+//!
+//! About one join in a hundred misses a member. So tables that differ in two acks in a row are
+//! exchanged, and a node that has joined soon exchanges state with a second member. A page is
+//! shorter than the longest message, so that it fits a datagram.
 
 pub(crate) mod page_limit;
 

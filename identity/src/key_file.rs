@@ -1,4 +1,7 @@
 //! Key files, which only their owner can read, and other PEM files.
+//!
+//! Keys are PKCS#8 in PEM, version 1, as `openssl genpkey -algorithm ed25519` writes and reads
+//! them.
 
 use std::{
     fs::{self, File, Metadata},

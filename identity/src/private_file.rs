@@ -1,4 +1,7 @@
 //! Files that only their owner can read.
+//!
+//! On Windows, `icacls` restricts a new file to its owner. The functions of the system are
+//! `unsafe`, and the crates around them are not maintained.
 
 pub(crate) use system::{check_owner, create};
 

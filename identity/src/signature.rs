@@ -1,4 +1,8 @@
 //! Signatures of nodes, each for one purpose.
+//!
+//! ed25519-dalek signs, and ring verifies, because ring is quick in debug builds too. ring does not
+//! refuse an R of small order, so that is checked here. Encodings of a key that are not canonical
+//! are refused, or one key could be two nodes.
 
 use std::array;
 

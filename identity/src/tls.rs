@@ -5,6 +5,8 @@
 //! must have issued the certificate, for a name.
 //!
 //! There is one cryptography provider, [`provider`], which is passed explicitly everywhere.
+//!
+//! Both sides keep sessions in memory, so there is no ticket key to rotate or to leak.
 
 mod authority_verifier;
 mod dates;

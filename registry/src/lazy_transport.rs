@@ -1,4 +1,7 @@
 //! A transport that is built at its first use.
+//!
+//! It is built under the lock of its scheme, so two simultaneous first users get the same instance.
+//! A build neither waits nor opens anything, and a failed one is not remembered.
 
 use std::sync::Arc;
 

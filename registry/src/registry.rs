@@ -1,4 +1,8 @@
 //! The transports of a program, by the schemes of their addresses.
+//!
+//! The same factory may be registered twice, since code that works everywhere calls both `linked()`
+//! and `register(FACTORY)`. Factories are compared by scheme, provider, caps and options, because
+//! function addresses differ between codegen units.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 

@@ -1,4 +1,8 @@
 //! Batches of messages to send.
+//!
+//! `send` exchanges a batch for the writer's own empty one, so nothing is copied and both keep
+//! their allocation. A batch knows its longest message, so one comparison checks all of it against
+//! the limit.
 
 use std::{fmt, mem, ops::Range, sync::OnceLock};
 

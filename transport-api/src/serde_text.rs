@@ -1,4 +1,6 @@
 //! Addresses and node ids for serde: as strings, in the form of `Display` and `FromStr`.
+//!
+//! They are strings in binary formats too, so there is one form to document.
 
 use std::{fmt, marker::PhantomData, str::FromStr};
 

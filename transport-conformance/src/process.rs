@@ -1,4 +1,7 @@
 //! Measures and limits the resources of this process, where the operating system supports it.
+//!
+//! Memory is measured as address space, since memory that is allocated and not touched is not
+//! resident, and that is the defect to find.
 
 #[cfg(not(unix))]
 mod other;

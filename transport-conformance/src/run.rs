@@ -1,4 +1,7 @@
 //! Runs single checks with a runtime and a timeout, and if necessary in a process of their own.
+//!
+//! A check that counts descriptors or memory needs that process, because `cargo test` runs tests as
+//! threads of one.
 
 use std::{process::Command, time::Duration};
 

@@ -1,5 +1,8 @@
 //! Asks new peers for a cookie, before anything is kept for them (RFC 6347, section 4.2.1, and RFC
 //! 9147, section 5.1).
+//!
+//! The library would keep state for each ClientHello. DTLS 1.3 authenticates the first ClientHello
+//! too, so a listener restores it from the second one, which repeats it.
 
 use std::{fmt, net::SocketAddr, time::Duration};
 

@@ -1,4 +1,7 @@
 //! A queue that holds received messages until their delay is over.
+//!
+//! Sent messages are not delayed: a writer works only while it is called, so a delay there would
+//! limit the throughput.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

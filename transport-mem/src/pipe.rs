@@ -1,5 +1,10 @@
 //! One direction of one conn: messages in flight, and messages that have arrived but are not yet
 //! read.
+//!
+//! There is no task: the receiver waits until the first message is due. Faults apply when a message
+//! is sent, and the end of a stream crosses the link too, so a partition also hides a crash. Each
+//! message takes some bytes of the window besides its length, which bounds the number of empty
+//! ones.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,7 @@
 //! Repeatable random numbers.
+//!
+//! They are SplitMix64 for each directed link, and not from a crate, so no new version of a crate
+//! can change the results of a seed.
 
 use std::time::Duration;
 

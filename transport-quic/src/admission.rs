@@ -1,4 +1,8 @@
 //! Decides which dialers a listener admits. It uses no clock: the caller passes the time.
+//!
+//! QUIC has a table of its own, because TLS begins as soon as a dialer is accepted and has no later
+//! step that could wait for a slot. A full table drops only handshakes that have had half of their
+//! time, since a thousand honest dialers at once are slow because of the listener.
 
 use std::{
     collections::{HashMap, VecDeque},

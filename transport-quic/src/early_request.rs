@@ -1,4 +1,7 @@
 //! A request that goes out with the first packets of a handshake.
+//!
+//! It has a type and a call of its own. A writer that could be used before the handshake is done
+//! would leave it to the caller to send nothing else.
 
 use std::{
     future::Future,

@@ -1,4 +1,8 @@
 //! The hosts to which packets of the maximum size arrive.
+//!
+//! quinn finds the path MTU by bisection, with one large packet for each round trip. A connection
+//! to one of these hosts tries the maximum first. For other hosts that would make quinn settle for
+//! a smaller size.
 
 use std::{collections::HashSet, net::IpAddr};
 

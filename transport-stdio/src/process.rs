@@ -1,4 +1,7 @@
 //! A program that was started, until it has ended.
+//!
+//! The end of its input asks it to end, not a signal: that works on all systems, and if the parent
+//! was killed.
 
 use std::{
     process::ExitStatus,

@@ -1,4 +1,7 @@
 //! The byte streams from and to another process.
+//!
+//! Pipes and sockets are read as they become ready. tokio's own standard streams are threads, which
+//! take several times as long for a round trip; only files, which have no readiness, use them.
 
 use std::{
     fmt, io,

@@ -1,4 +1,7 @@
 //! Splits an option into words.
+//!
+//! Arguments are one option, quoted as in a shell, since an address has each option once. Nothing
+//! is expanded.
 
 /// Splits `text` at white space, as a shell does, but expands nothing: single quotes keep everything
 /// as it is, and in double quotes or none a backslash keeps the next character.

@@ -1,4 +1,6 @@
 //! Turns a connected stream into a conn.
+//!
+//! A dialer's address is always `unix://`, since a path that a client has bound proves nothing.
 
 use std::io;
 

@@ -1,4 +1,6 @@
 //! Settings of Unix conns and listeners.
+//!
+//! There is no option `recv_buffer`, since it has no effect on Unix sockets in Linux.
 
 use rumormill_transport_api::{Caps, Error, Framing, OptionSpec, Options, Result, excerpt};
 

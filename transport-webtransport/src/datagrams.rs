@@ -1,4 +1,7 @@
 //! The halves of a conn whose messages are datagrams.
+//!
+//! `send` waits for the congestion control of QUIC. Otherwise quinn would drop the oldest datagrams
+//! without counting them.
 
 use std::{
     future::poll_fn,

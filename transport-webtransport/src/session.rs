@@ -1,4 +1,6 @@
 //! A session of WebTransport, which the halves of its conn share.
+//!
+//! The reader notices the end of the session, so no connection needs a task of its own.
 
 use std::{
     sync::OnceLock,

@@ -1,5 +1,9 @@
 //! The stream that a conn writes to. Both halves use it: the writer sends messages, and the reader
 //! replies to pings and to the peer's close.
+//!
+//! Its lock is held only inside polls. TCP's half-close is used only after both close frames: a
+//! proxy such as nginx ends both directions at the first half-close, and would lose messages in
+//! flight.
 
 use std::{
     io::{self, IoSlice},

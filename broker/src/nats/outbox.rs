@@ -1,4 +1,9 @@
 //! What waits for the write loop of a NATS client, in order.
+//!
+//! A client has one queue, which publishers fill: NATS programs rely on the order of a publisher's
+//! messages across subjects, and on a `PONG` coming after them. For its topic a queued message is
+//! acked at once. Otherwise a client that lags behind many subjects would keep all their topics
+//! alive.
 
 use std::{
     borrow::Cow,

@@ -1,4 +1,7 @@
 //! Runs the conn of a NATS client from its `INFO` to its end.
+//!
+//! Malformed input gets the reply of nats-server, even if that is none. Clients compare the texts
+//! of errors, and most do not connect again after an unknown one.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 

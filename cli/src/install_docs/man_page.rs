@@ -1,4 +1,7 @@
 //! Man pages, made of what `--help` shows.
+//!
+//! `clap_mangen` is not used, because it joins the lines of examples and has no sections for exit
+//! codes, variables and files.
 
 use clap::{Arg, Command};
 

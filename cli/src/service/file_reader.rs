@@ -1,4 +1,6 @@
 //! Reads files that may lie on a remote file system, which may hang.
+//!
+//! The files may be on a remote file system that is gone, which must not affect the cluster.
 
 use std::{sync::Arc, time::Duration};
 

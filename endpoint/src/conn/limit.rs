@@ -1,4 +1,8 @@
 //! Limits the open conns of a node.
+//!
+//! Idle pooled connections take no permit. They are counted separately, and closed as soon as
+//! another connection would exceed the limit. So they go first, and tokio decides the order of
+//! waiting callers.
 
 use std::{
     pin::pin,

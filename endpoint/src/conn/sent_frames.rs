@@ -1,4 +1,8 @@
 //! The frames that were sent over a conn and not acked yet.
+//!
+//! Unacked frames outlive their connection, and the peer's replay window refuses those that had
+//! arrived. Over datagrams, urgent messages are not retransmitted: a late probe is worthless, and
+//! gossip repeats itself.
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -1,4 +1,7 @@
 //! The write loop of a conn: takes the queued messages of its peer, seals and sends them.
+//!
+//! The loop yields to other tasks after a bounded amount of work, and sooner while there is urgent
+//! traffic. A task that is always ready would delay control messages by hundreds of milliseconds.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 

@@ -1,4 +1,8 @@
 //! Requests to peers, and their replies.
+//!
+//! Ids begin at a random number, so a reply to the node's previous run matches no request of this
+//! one. A request is repeated only if the caller allows it, since it may be the reply that was
+//! lost.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! The conns of a peer, and which of them carries which lane.
+//!
+//! A peer that dials although there is an old connection knows that the old one is dead. So the
+//! node id decides only between two young connections.
 
 use std::sync::Arc;
 

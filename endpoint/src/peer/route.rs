@@ -1,4 +1,7 @@
 //! The routes to a peer, and the order in which they are dialled.
+//!
+//! Advertised addresses are added to the configured ones, and replace only earlier advertised ones.
+//! Otherwise a record with an address that is not allowed would remove a trusted one.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,4 +1,10 @@
 //! What seals and opens the frames of one session of a peer.
+//!
+//! A session is valid only once its owner has proven itself for a fresh nonce. Otherwise frames
+//! that were recorded in an earlier session would verify again, since their replay windows are
+//! gone. For the same reason former sessions, and those of removed peers, are remembered for a
+//! while: a peer that returns to one continues its counters. All connections share the counters of
+//! a session, so none is used twice.
 
 use rumormill_identity::PublicKey;
 

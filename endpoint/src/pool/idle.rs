@@ -1,4 +1,7 @@
 //! The idle conns of a pool and their targets. Pure: it opens, closes and awaits nothing.
+//!
+//! Connections beyond the limit stay for a moment. With a hard limit, users that go round their
+//! peers would close the very connection that they need next.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry},

@@ -1,4 +1,7 @@
 //! A conn that was checked out of a pool.
+//!
+//! If it breaks in use, the idle connections to the same target are closed, so a peer that has
+//! vanished causes one uncertain reply.
 
 use std::{fmt, mem, thread, time::Duration, vec};
 

@@ -1,4 +1,7 @@
 //! The session keys of two sessions: the newest one seals, and all of them open.
+//!
+//! A key is renewed by a new connection, which replaces one of the same role. An exchange inside a
+//! connection would be a second protocol beside the handshake.
 
 use std::{
     collections::VecDeque,

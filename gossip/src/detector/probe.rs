@@ -3,6 +3,9 @@
 //! SWIM (Das, Gupta, Motivala 2002): one member is probed in each period, round-robin in a shuffled
 //! order. Joiners are inserted at random positions, so each member is probed once in a round. If
 //! there is no ack in time, helpers probe the target as well, until the period ends.
+//!
+//! Some members probe a suspected member next, which takes no further messages. Otherwise a crash
+//! is sometimes reported late, because no member is due to confirm it.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -3,6 +3,8 @@
 //! A record has only the hash of the metadata, so any member can pass them on. The sender of the
 //! record is asked first, since it has requested them before; then the member itself; then random
 //! members.
+//!
+//! So one member of a thousand does not have to reply to a thousand requests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,8 @@
 //! Member records: what a member publishes about itself, signed by itself. No other node can forge,
 //! alter or replay one.
+//!
+//! It contains its node's ticket. Otherwise members that have not met the node would accept one
+//! without a ticket.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};

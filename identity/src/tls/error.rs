@@ -1,4 +1,7 @@
 //! Converts errors of the TLS handshake into errors of the transport API.
+//!
+//! A record that does not decrypt is `Cut`, which is retryable, since it was altered on its way.
+//! Bytes that are not TLS are `Protocol`.
 
 use rumormill_transport_api::{Addr, Error};
 use rustls::{AlertDescription, CertificateError, PeerIncompatible};

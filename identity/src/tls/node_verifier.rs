@@ -1,4 +1,7 @@
 //! Verifies peers by the key in their certificate, which is their node id.
+//!
+//! Only the key counts: names, dates and signature are claims of its holder. Keys of small order
+//! are refused, because any node could sign for them.
 
 use std::{fmt, sync::Arc};
 

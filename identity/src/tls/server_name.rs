@@ -2,6 +2,10 @@
 //!
 //! TLS libraries identify a peer by its name alone. So the expected node and the address are
 //! encoded in a name, which is never sent.
+//!
+//! So one configuration serves all dials, and the verifier refuses the wrong node before the dialer
+//! shows its own certificate. If the name were sent (SNI), observers would learn which node is
+//! dialled.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,7 @@
 //! Accepts and serves the conns of the admin server, and bounds their number and duration.
+//!
+//! Each connection serves one request, so no idle one keeps a slot. The oldest one without a
+//! request makes room for a new one, so attackers cannot keep out a probe.
 
 use std::{collections::BTreeMap, convert::Infallible, io, sync::Arc, time::Duration};
 

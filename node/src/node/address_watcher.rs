@@ -1,4 +1,7 @@
 //! Advertises the addresses of this machine as they change.
+//!
+//! A change counts only after some seconds, so a short outage is not announced to the whole
+//! cluster. An address that comes and goes has to stay longer each time.
 
 use std::{mem, net::IpAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 

@@ -1,4 +1,8 @@
 //! The addresses that a node advertises.
+//!
+//! For an unspecified address it advertises all addresses of that family, the default route's
+//! first: on a machine with two networks, the default route often leads to neither of the other
+//! nodes. A record has room for eight, so the listeners take turns.
 
 use std::{
     collections::BTreeSet,

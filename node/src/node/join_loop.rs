@@ -1,5 +1,9 @@
 //! Keeps a node joined: it joins, joins again whenever no live member is left, and looks for other
 //! parts of the cluster at the addresses to join.
+//!
+//! It tries all addresses, not only until one replies, so parts of a cluster that started
+//! separately merge. It ignores the node's own addresses, so the first of many nodes behind one DNS
+//! name is ready although no other replies.
 
 use std::{collections::BTreeMap, future::pending, net::SocketAddr, sync::Arc, time::Duration};
 

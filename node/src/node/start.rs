@@ -1,4 +1,8 @@
 //! Starting a node.
+//!
+//! A node that fails to start closes what it had opened before it returns the error. Tasks that are
+//! merely aborted would hold their address a moment longer, and the next attempt would find it in
+//! use.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,7 @@
 //! The lock file beside a socket file. Its holder may create, replace and remove the socket.
+//!
+//! A lock counts only if the file at its path is still the locked one, so removing that file is
+//! safe.
 
 use std::{
     fs::{self, File, Metadata},

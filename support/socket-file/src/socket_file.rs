@@ -1,4 +1,8 @@
 //! Creates and removes the file of a listening socket.
+//!
+//! The permissions are set on the socket before it is bound, and again on the file before it
+//! listens, so they are never wider than configured. A stale file is unlinked and its path bound
+//! again, instead of binding elsewhere and renaming: so `ss` shows the right path.
 
 use std::{
     fs::{self, FileType, Permissions},

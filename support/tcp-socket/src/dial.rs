@@ -1,4 +1,7 @@
 //! Connects to an address.
+//!
+//! The kernel may choose the dialled port as the dialer's own, and TCP then connects the socket to
+//! itself. Such a dial is refused.
 
 use std::{io, net::SocketAddr};
 

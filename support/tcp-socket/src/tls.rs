@@ -1,4 +1,7 @@
 //! The two halves of a TLS stream, each of which ends by itself.
+//!
+//! They share a lock that is held only inside polls. `tokio::io::split` would lose the difference
+//! between a closed and a dropped writer.
 
 use std::{
     fmt,

@@ -1,4 +1,9 @@
 //! A UDP socket that sends and receives many datagrams in one system call, where the system can.
+//!
+//! A network error is returned by the next system call in place of its result, so a send is tried
+//! again. tokio treats a socket whose peer has refused a datagram as closed, and would spin instead
+//! of waiting for the kernel's buffer; a second registration of the socket does that waiting.
+//! `quinn-udp` forbids fragmentation, which long messages need, so that is undone.
 
 use std::{
     io, mem,

@@ -1,4 +1,8 @@
 //! The messages that wait for the reader of a conn, and their limits.
+//!
+//! A full queue drops the newest message, as the kernel does: that is cheapest, and keeps the
+//! order. Each connection has some room besides the limit of the whole socket, so those that are
+//! not read cannot starve others.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,8 @@
 //! The path to a peer, as the system knows it.
+//!
+//! A dial asks for it by connecting a temporary socket, which sends nothing. The packet size is
+//! taken from the kernel only on links of this machine, since beyond a router it knows only the
+//! last report.
 
 use std::{
     io,

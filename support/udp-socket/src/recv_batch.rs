@@ -1,4 +1,8 @@
 //! The datagrams that one system call has received.
+//!
+//! What the kernel delivers in one piece is copied in one piece, and its messages share that
+//! allocation. Only messages that fit the connection's queue are copied, so limits count the memory
+//! that is really held.
 
 use std::{
     array,

@@ -1,4 +1,8 @@
 //! A bound socket, and the task that reads it.
+//!
+//! If the readers of connections read the socket, a future that is held and not polled would stall
+//! all others. The task uses the socket only under a lock, from which the last user takes it, so
+//! the port is free at that moment.
 
 use std::{future::poll_fn, io, net::SocketAddr, sync::Arc};
 

@@ -1,4 +1,7 @@
 //! The path in the URL of a listener.
+//!
+//! It is an option and not a part of the address, because advertised addresses have only a host and
+//! a port, which the limits on dialing check.
 
 use std::{fmt, str::FromStr, sync::Arc};
 

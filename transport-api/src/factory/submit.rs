@@ -1,4 +1,8 @@
 //! How a transport's crate makes its factory known to the programs that link it.
+//!
+//! On Linux the macro has a constructor of its own. `inventory::submit!` expands to conditions for
+//! systems that older compilers do not know, and no macro can silence their warning
+//! (rust-lang/rust#155118). Factories that were submitted in either way are found.
 
 use std::{iter::successors, sync::OnceLock};
 

@@ -1,4 +1,10 @@
 //! Threads that run the conns of a listener.
+//!
+//! One task accepts for all loops, and each new connection goes to the loop with the fewest. With
+//! `SO_REUSEPORT` the kernel would choose by a hash, and connections would wait for a busy loop
+//! while others are idle. A connection stays in its loop with the task that serves it, because each
+//! hand-over costs a wake-up. io_uring was slower than epoll on two cores, and many containers
+//! forbid it.
 
 use std::{convert::Infallible, io, num::NonZeroUsize, sync::Arc, thread};
 

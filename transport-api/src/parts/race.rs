@@ -1,5 +1,7 @@
 //! Happy Eyeballs (RFC 8305) for transports over IP: the order of a name's addresses, and
 //! concurrent attempts to connect to them.
+//!
+//! It is implemented here because the crates for it include a resolver.
 
 use std::{collections::VecDeque, future::Future, io, net::SocketAddr, time::Duration};
 

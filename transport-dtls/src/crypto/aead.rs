@@ -1,4 +1,7 @@
 //! The cipher suites.
+//!
+//! DTLS 1.2 has only ChaCha20-Poly1305. The library chooses the nonces of AES-GCM at random there,
+//! and of 64 random bits two are equal too soon.
 
 use std::fmt;
 

@@ -1,4 +1,8 @@
 //! Dials a target over TLS.
+//!
+//! A peer that closes during the handshake is `Unreachable`, since an overloaded listener and one
+//! without TLS look alike. The listener's session ticket is awaited by `close`, because waiting
+//! here would cost every connection a round trip.
 
 use std::{io, net::Ipv4Addr};
 

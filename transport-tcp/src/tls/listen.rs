@@ -1,4 +1,7 @@
 //! Accepts TLS conns.
+//!
+//! A handshake gets a slot only when the whole ClientHello has arrived, so half of one is dropped
+//! as cheaply as silence.
 
 use std::{num::NonZeroUsize, sync::Arc};
 

@@ -1,4 +1,7 @@
 //! The TLS configurations of a node for WebSocket.
+//!
+//! ALPN distinguishes nodes from browsers. A node offers a name of its own before `http/1.1`, and
+//! is asked for its certificate. Browsers are not, since they would prompt their users.
 
 use std::{path::Path, sync::Arc};
 

@@ -1,4 +1,7 @@
 //! Checks of a run's log: what must happen, and what must not.
+//!
+//! They require what docs/internals/gossip.md promises and no more, since they have to hold for any
+//! seed. They read a log and not the nodes, so each is tested with a real log that was falsified.
 
 mod conflicts;
 mod detection;

@@ -1,4 +1,7 @@
 //! What a writer of framed byte streams has taken and not written yet.
+//!
+//! Small messages are copied into one buffer, which is faster for them. Large ones are written from
+//! where they are, several in a system call.
 
 use std::{
     collections::VecDeque,

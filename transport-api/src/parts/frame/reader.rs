@@ -1,4 +1,8 @@
 //! The reader of framed byte streams.
+//!
+//! An idle connection holds no buffer: the first read after a pause goes to the stack, and only a
+//! connection that fills this gets one. A long message is read up to its end and the next header,
+//! so nothing has to be moved afterwards. The buffer grows to at most twice what has arrived.
 
 use std::{
     future::{Future, poll_fn},

@@ -1,4 +1,8 @@
 //! Decides which pending handshakes are kept and which get a slot, without tasks and clocks.
+//!
+//! A source address has at most as many slots as are free, which leaves room for new sources
+//! without a fixed quota. Waiting for a slot has a timeout of its own, since the listener causes
+//! it: one deadline for everything would cut off honest clients when a thousand come at once.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
