@@ -73,7 +73,7 @@ pub struct Config {
 /// Which frames are signed. Messages that nodes pass on are signed by their origin in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signing {
-    /// All frames, as in the first release. They are not encrypted.
+    /// All frames, as in version 0.1. They are not encrypted.
     Always,
     /// All frames except those that are protected otherwise. That is so with each peer that can
     /// agree on a [session key](crate::session), which encrypts the frames, unless the transport has

@@ -2,7 +2,7 @@
 //!
 //! The dialer sends a Hello, the listener replies, and then each side proves that it is the node
 //! that it claims to be, and agrees on a [session key](crate::session) with the other. If either is
-//! of the first release, both sign the nonce of the other instead, in a sealed frame. Recorded
+//! of version 0.1, both sign the nonce of the other instead, in a sealed frame. Recorded
 //! messages prove nothing. Over datagrams messages may get lost, so the dialer repeats them, and a
 //! cookie is exchanged first.
 //!

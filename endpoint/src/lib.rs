@@ -2,7 +2,7 @@
 //!
 //! An [`Endpoint`] has a node's identity, its cluster, any number of transports and listeners, and
 //! a table of peers. [`send`](Endpoint::send) queues a message for a peer and never waits; the
-//! endpoint dials conns in the background, keeps them, and dials again when they break. Received
+//! endpoint dials connections in the background, keeps them, and dials again when they break. Received
 //! messages come out of one [`Inbox`] for each [`Class`], with the id of the node that has
 //! verifiably sent them.
 //!
@@ -41,11 +41,11 @@
 //!   the conn lives, except that an urgent message too long for packets may arrive after shorter
 //!   ones that were sent later. When a better conn takes over a class, its first messages may
 //!   overtake the last ones on the other. A message that was accepted and never left the node is
-//!   counted by reason ([`Dropped`]); one that a transport had accepted when its conn died is
+//!   counted by reason ([`Dropped`]); one that a transport had accepted when its connection died is
 //!   *uncertain*. A [`request`](Endpoint::request) is the acknowledged form.
 //! - **Bounds:** [`Config`] bounds every queue and table, and their overflow is counted.
 //!
-//! Nodes of the first release sign their frames instead, which others on the path can read. With
+//! Nodes of version 0.1 sign their frames instead, which others on the path can read. With
 //! [`Config::confidential`], an endpoint refuses them over transports that do not encrypt.
 
 mod config;

@@ -1,6 +1,6 @@
-//! A pool of conns for raw requests and replies.
+//! A pool of connections for raw requests and replies.
 //!
-//! A [`Pool`] dials targets on demand, hands each conn to one user at a time, and keeps it for the
+//! A [`Pool`] dials targets on demand, hands each connection to one user at a time, and keeps it for the
 //! next one. It needs no endpoint: the peer may be any server that replies to each message with one
 //! message.
 //!
@@ -32,17 +32,17 @@
 //!
 //! # Guarantees
 //!
-//! - **No reply reaches the wrong user.** A conn is reused only if every request on it got its one
-//!   reply. If a use is cancelled, fails, times out or panics, the conn is closed.
-//! - **A conn is checked before it is reused:** its reader is polled once, without waiting. The
-//!   conn is dropped if it has ended, or if the peer has sent an unsolicited message. The check
-//!   takes no data from a conn that is reused.
-//! - **Everything is bounded** by [`Limits`]: conns, idle conns, waiting checkouts and their time.
+//! - **No reply reaches the wrong user.** A connection is reused only if every request on it got its one
+//!   reply. If a use is cancelled, fails, times out or panics, the connection is closed.
+//! - **A connection is checked before it is reused:** its reader is polled once, without waiting. The
+//!   connection is dropped if it has ended, or if the peer has sent an unsolicited message. The check
+//!   takes no data from a connection that is reused.
+//! - **Everything is bounded** by [`Limits`]: connections, idle connections, waiting checkouts and their time.
 //! - **Nothing is left** after [`close`](Pool::close), or after the last clone was dropped: no task
-//!   and no idle conn.
+//!   and no idle connection.
 //!
 //! The check cannot notice a peer that leaves just afterwards. [`Pool::request`] then sends an
-//! idempotent request once more, over a new conn; for any other one it returns
+//! idempotent request once more, over a new connection; for any other one it returns
 //! [`Error::Uncertain`].
 //!
 //! Nor can it notice an unsolicited message that has arrived only in part. So use a pool only for

@@ -53,7 +53,7 @@ use self::{
     node_verifier::NodeVerifier, session_storage::NoSessionStorage,
 };
 
-/// The cryptography provider: ring. docs/internals/decisions.md has the figures behind the choice.
+/// The cryptography provider: ring. docs/internals/decisions.md has the reasons for the choice.
 ///
 /// It prefers AES-128 with SHA-256, which is as strong as the keys of nodes. A handshake hashes much,
 /// and SHA-384 takes longer.

@@ -78,7 +78,7 @@
 //! | feature and scheme | protocol | encrypts and authenticates both sides |
 //! |---|---|---|
 //! | `mem` | channels within the process | no |
-//! | `quic` | QUIC, a stream for each conn | yes |
+//! | `quic` | QUIC, a stream for each connection | yes |
 //! | `stdio` | standard input and output of a program, which a dial starts | no |
 //! | `tcp` | TCP | no |
 //! | `tls` | TLS 1.3 over TCP; brings `tcp` too | yes |

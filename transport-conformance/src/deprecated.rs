@@ -1,4 +1,4 @@
-//! Names of the first release, for tests that were written with them.
+//! Names of version 0.1, for tests that were written with them.
 
 use crate::{Applicable, Traffic};
 

@@ -24,7 +24,7 @@
 //! lack this or something else are listed once on standard error, with what to add, also where the
 //! harness captures the output of tests. `cargo test checks_that_cannot_run` prints the list alone.
 //!
-//! Checks that count file descriptors or memory or need a thousand conns run in a process of their
+//! Checks that count file descriptors or memory or need a thousand connections run in a process of their
 //! own: the test starts its own program again with only itself in it.
 //!
 //! The tests of this crate show that each check detects its defect: for each check there is a

@@ -6,7 +6,7 @@
 //! - **Versions**: a dial uses DTLS 1.3, or 1.2 with the option `version=1.2`. Listeners accept both.
 //! - **Cookies**: a listener keeps nothing for a peer until that has shown that it receives what is sent to
 //!   its address. No reply to a peer without a cookie is longer than its request.
-//! - **Sockets**: a listener has one, and each dial has its own. So there can be any number of conns between
+//! - **Sockets**: a listener has one, and each dial has its own. So there can be any number of connections between
 //!   two peers. A dial cannot come [from](Target::from) a listener.
 //! - **Closing** ends both directions ([`End::Whole`](rumormill_transport_api::End)). The peer is told
 //!   several times, since any datagram may be lost. If all are, or if the program is killed, the peer is only

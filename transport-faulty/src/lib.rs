@@ -1,7 +1,7 @@
 //! Programmed faults for any transport, for tests and demonstrations of the layers above it.
 //!
 //! [`Faulty`] wraps a transport, and drops, duplicates, reorders and delays its messages, cuts its
-//! conns and blocks its traffic.
+//! connections and blocks its traffic.
 
 mod faults;
 mod tally;

@@ -1,4 +1,4 @@
-//! Names of the first release, for programs that were written with them.
+//! Names of version 0.1, for programs that were written with them.
 
 /// [`MemListener`](crate::MemListener).
 #[deprecated(note = "renamed to `MemListener`")]

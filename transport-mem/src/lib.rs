@@ -9,7 +9,7 @@
 //! `mem://host`, `mem://host:name`, `mem://host/name`: the host ends at the first `:` or `/`, and a
 //! dial must match the whole. An address without a host means that of the transport
 //! ([`Settings::host`]). The name `:0` stands for an unused port. One instance may listen on any
-//! number of hosts, and conns that it accepts there send from there.
+//! number of hosts, and connections that it accepts there send from there.
 //!
 //! # Two modes
 //! [`Settings::delivery`] chooses the mode, and the option `delivery=datagram` in an address sets
@@ -31,7 +31,7 @@
 //! not simulated: a partitioned link stalls one direction only.
 //!
 //! Nothing runs in the background and no task is spawned: calls of `recv` and `accept` wait until
-//! the next message or conn arrives.
+//! the next message or connection arrives.
 //!
 //! ```
 //! use std::time::Duration;

@@ -10,12 +10,12 @@
 //!   are all processes of administrators that have them, too. Other machines are refused. There is no setting that
 //!   admits others, because Windows would also let them take clients from the listener.
 //! - **A name in use is refused** with `Error::InUse`. It stays in use until the
-//!   listener and all of its conns are closed at both ends.
+//!   listener and all of its connections are closed at both ends.
 //!
 //! # Dialling
 //! - If clients come faster than the listener accepts them, a dial waits. It is
 //!   `Error::Unreachable` only if no process listens.
-//! - The first process that listens at the name gets the conns, also if it is one of another user. No identity can be
+//! - The first process that listens at the name gets the connections, also if it is one of another user. No identity can be
 //!   proven here, so nodes and brokers authenticate their peers above.
 //! - Dialers have no address: theirs is `pipe://`.
 //!

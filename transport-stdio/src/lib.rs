@@ -11,7 +11,7 @@
 //!   [settings](Settings) have the arguments, further variables of the environment, and the directory.
 //!   In an address, that is `stdio://ssh?args=host%20my-server%20--fast`.
 //! - The program writes its messages for people to standard error, which it inherits.
-//! - The conn ends when both of its halves are dropped. The program reads the end of its input then,
+//! - The connection ends when both of its halves are dropped. The program reads the end of its input then,
 //!   and should end, too. After [`Settings::grace`] it is killed. In both cases this process waits for
 //!   it, so no zombie is left, and a runtime that shuts down waits for it, too. After a shutdown with a
 //!   timeout, call [`wait_for_programs`].
@@ -24,7 +24,7 @@
 //!   [`DialReceived`](rumormill_transport_api::AddrUse::DialReceived), and this one refuses all.
 //!
 //! # Listening
-//! - The listener returns a single conn, and is [`Finished`](rumormill_transport_api::Error::Finished)
+//! - The listener returns a single connection, and is [`Finished`](rumormill_transport_api::Error::Finished)
 //!   then. A process can listen once.
 //! - On Unix, the listener takes standard input and output away from the rest of the process: what other
 //!   code prints goes to standard error, and does not get between the messages. Elsewhere, a program

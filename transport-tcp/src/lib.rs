@@ -10,12 +10,12 @@
 //! - **Listening** on `tcp://[::]:port` accepts IPv6 only, whatever the system's default, so that
 //!   another listener can use `tcp://0.0.0.0:port`. With port 0 the system chooses one. The address
 //!   is free again as soon as the listener is dropped.
-//! - **Event loops**: with the option `loops`, a listener has threads of its own, and each conn stays
+//! - **Event loops**: with the option `loops`, a listener has threads of its own, and each connection stays
 //!   in one of them, together with the task that serves it.
 //! - **Closing**: each direction ends by itself ([`End::Half`](rumormill_transport_api::End)). TCP
 //!   cannot tell a dropped writer from a closed one. Both are read as the end, unless the drop
 //!   leaves half a message behind. If a reader is dropped with unread input, the kernel resets the
-//!   conn when the writer is dropped too.
+//!   connection when the writer is dropped too.
 //!
 //! The feature `tls` adds the scheme `tls`, which encrypts and authenticates: see the module `tls`.
 //! Without the feature, no TLS code is compiled.

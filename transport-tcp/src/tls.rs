@@ -19,18 +19,18 @@
 //!   with a deadline for each.
 //! - **Closing**: each direction ends by itself ([`End::Half`](rumormill_transport_api::End)). The
 //!   reader returns [`Cut`](rumormill_transport_api::Error) if the writer was dropped without
-//!   `close`, or if an attacker on the path has cut the conn.
+//!   `close`, or if an attacker on the path has cut the connection.
 //! - **Sessions** are resumed: a further handshake with the same peer costs one signature less and
 //!   proves the same key. With authorities every handshake is a full one, because a resumed one
 //!   would not notice that a certificate has expired.
 //! - **`close` of a dialer waits for the listener's session ticket**, a TLS message that our
 //!   listeners always send right after the handshake, even if they resume nothing. Until then the
-//!   listener has not accepted the conn. Besides, a ticket that arrives at a closed socket makes
-//!   the kernel reset the conn, which would destroy messages in flight to the listener. The wait is
+//!   listener has not accepted the connection. Besides, a ticket that arrives at a closed socket makes
+//!   the kernel reset the connection, which would destroy messages in flight to the listener. The wait is
 //!   a round trip at most, and none if anything was received before. With a listener of another
 //!   implementation that sends no tickets, `close` waits until it sends something or closes.
-//! - **Read to the peer's end before you drop a conn**. This matters more than with `tcp`: the
-//!   peer's close_notify is input, too, and unread or late input makes the kernel reset the conn.
+//! - **Read to the peer's end before you drop a connection**. This matters more than with `tcp`: the
+//!   peer's close_notify is input, too, and unread or late input makes the kernel reset the connection.
 //!
 //! The fields of [`Settings`] document all settings and their defaults. The same names are options
 //! in addresses and configuration.

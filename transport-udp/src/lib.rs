@@ -5,42 +5,42 @@
 //! and reordered, and a peer that has left is only silent. Stronger guarantees have to be built on
 //! top.
 //!
-//! - **Conns are virtual**: a socket has a table of the peers that it talks to, and a conn is an
+//! - **Connections are virtual**: a socket has a table of the peers that it talks to, and a connection is an
 //!   entry in it, found by the peer's address and port. A dial adds an entry and sends nothing. At
 //!   a listener, the first datagram of a new peer adds one, so the dialer must send first.
 //! - **Sockets**: a listener has one. [`Target::from`] names a listener to dial from, whose port
 //!   the peer then sees. All other dials of an instance share one socket per address family, which
 //!   the first dial opens. A socket is closed, and its address is free, at the moment when its last
-//!   user is dropped. Its users are its listener and its conns. The socket for dials is also used
+//!   user is dropped. Its users are its listener and its connections. The socket for dials is also used
 //!   by its [`Udp`].
-//! - **One conn per socket and peer**: if the socket has a conn with the peer, whichever side
+//! - **One connection per socket and peer**: if the socket has a connection with the peer, whichever side
 //!   opened it, a dial is [`Busy`](rumormill_transport_api::Error::Busy) until both halves of that
-//!   conn are dropped or the conn is cut. The peer cannot tell a new conn from the earlier one, so
-//!   the peer's own conn goes on.
-//! - **Names** are resolved at each dial. The conn uses the first address with a route. If the network
-//!   reports that the port is closed there, before the peer has sent anything, the conn goes on with
+//!   connection are dropped or the connection is cut. The peer cannot tell a new connection from the earlier one, so
+//!   the peer's own connection goes on.
+//! - **Names** are resolved at each dial. The connection uses the first address with a route. If the network
+//!   reports that the port is closed there, before the peer has sent anything, the connection goes on with
 //!   the next address, where its first messages are sent again: `udp://localhost:7946` reaches a
-//!   listener on `127.0.0.1` although the name also leads to `::1`. Only Linux reports this. A conn
+//!   listener on `127.0.0.1` although the name also leads to `::1`. Only Linux reports this. A connection
 //!   stays with an address that is silent. Multicast and broadcast addresses cannot be dialled, because the
 //!   replies would come from other addresses.
 //! - **Listening** on `udp://[::]:port` accepts IPv6 only, whatever the system's default, so that
 //!   another listener can use `udp://0.0.0.0:port`, and each peer has only one address. A listener
 //!   on all interfaces replies from the address that the peer's first message was sent to, which is
-//!   also the conn's `Info::local`, if an interface has this address. Otherwise, for example after
+//!   also the connection's `Info::local`, if an interface has this address. Otherwise, for example after
 //!   a broadcast, the system chooses the address. A dial to such a listener's address goes to the
 //!   loopback.
-//! - **Dropping a listener** while its conns live leaves them its socket, so its address stays in
+//! - **Dropping a listener** while its connections live leaves them its socket, so its address stays in
 //!   use until the last of them is dropped. Datagrams of new peers are rejected.
 //!
 //! # Sizes
 //!
 //! A datagram holds a message of 0 to 65,507 bytes. This also holds for IPv6, whose protocol would
 //! allow 20 more. A message longer than [`Caps::packet`] may be fragmented, and is lost with any
-//! fragment. The first one that a conn sends causes a warning. The limit depends on the path, so it
-//! is in the [`Caps`] of each conn. On the loopback and to peers on the same link, it comes from
+//! fragment. The first one that a connection sends causes a warning. The limit depends on the path, so it
+//! is in the [`Caps`] of each connection. On the loopback and to peers on the same link, it comes from
 //! the MTU that the system reports. To all others, or if the system reports none, it is 1,200
-//! bytes, or less if the system says so. The transport's own value is only the largest that a conn
-//! can have. The MTU is read when the conn is opened, and later changes of the path are not
+//! bytes, or less if the system says so. The transport's own value is only the largest that a connection
+//! can have. The MTU is read when the connection is opened, and later changes of the path are not
 //! noticed.
 //!
 //! # Batches
@@ -59,26 +59,26 @@
 //!
 //! | limit | when it is reached | counted as |
 //! |---|---|---|
-//! | `peers` | a new peer or a dial evicts the accepted conn heard from least recently, which is cut off | `conns_evicted` |
+//! | `peers` | a new peer or a dial evicts the accepted connection heard from least recently, which is cut off | `conns_evicted` |
 //! | `peers`, all dialled | a new peer is refused; a dial is `Busy` | `conns_refused`, `messages_rejected` |
-//! | `backlog` | a new peer evicts the conn that has waited longest to be accepted | `conns_evicted`, `messages_rejected` |
+//! | `backlog` | a new peer evicts the connection that has waited longest to be accepted | `conns_evicted`, `messages_rejected` |
 //! | `conn_messages`, `conn_bytes`, `socket_bytes` | messages that do not fit are dropped, as the kernel does it; older ones are kept | `messages_overflowed` |
 //!
 //! Messages that are longer than `max_message`, that are for a dropped reader, or that come from a
 //! new peer while there is no listener, are dropped and counted as `messages_rejected`.
 //!
-//! Dialled conns are never evicted. The kernel's own queue is bounded by `recv_buffer`, and only
+//! Dialled connections are never evicted. The kernel's own queue is bounded by `recv_buffer`, and only
 //! the kernel counts what it drops there.
 //!
-//! Each conn has room for 4 KiB of its own, however much the other conns leave unread.
+//! Each connection has room for 4 KiB of its own, however much the other connections leave unread.
 //!
 //! # Network errors
 //!
 //! If the system does not accept a datagram (no buffer, a firewall, a small MTU), it is counted in
-//! `messages_unsent`, and the conn goes on as if the datagram had been lost later. If the system
+//! `messages_unsent`, and the connection goes on as if the datagram had been lost later. If the system
 //! has no route to the peer any more, the writer is [`Cut`](rumormill_transport_api::Error::Cut).
 //!
-//! Linux also reports ICMP errors. A closed port ends the conn: both halves are `Cut` with the
+//! Linux also reports ICMP errors. A closed port ends the connection: both halves are `Cut` with the
 //! reason [`ConnectionRefused`](std::io::ErrorKind::ConnectionRefused), the reader after everything
 //! that had arrived. It takes a message to learn that, and this message is lost. Dialling again
 //! costs nothing. All other ICMP errors, such as an unreachable host, are counted in
@@ -86,7 +86,7 @@
 //! networks do not send them: there, a peer that has left is silent.
 //!
 //! ICMP errors are not authenticated. An attacker that knows the addresses and ports of both ends
-//! can forge one and so end a conn, as with a TCP reset. An attacker that can see the messages can
+//! can forge one and so end a connection, as with a TCP reset. An attacker that can see the messages can
 //! do that anyway.
 
 pub use rumormill_udp_socket::{Settings, UdpListener, UdpReader, UdpWriter};

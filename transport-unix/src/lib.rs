@@ -32,7 +32,7 @@
 //! - The kernel connects, without the listener's program. If the backlog is full, a dial is
 //!   [`Busy`](rumormill_transport_api::Error::Busy) and can be repeated later. Outside of Linux it is
 //!   [`Unreachable`](rumormill_transport_api::Error::Unreachable), as without a listener.
-//! - The first process that listens at the path gets the conns. To be sure of its user, expect a
+//! - The first process that listens at the path gets the connections. To be sure of its user, expect a
 //!   [`Uid`](rumormill_transport_api::Expect::Uid). Names and keys cannot be proven here.
 //! - Dialers have no address: theirs is `unix://`, even if another program has bound its socket to
 //!   a name.
@@ -40,7 +40,7 @@
 //! # Closing
 //! Each direction ends by itself ([`End::Half`](rumormill_transport_api::End)). The kernel cannot
 //! tell a dropped writer from a closed one. Both are read as the end, unless the drop leaves half a
-//! message behind. If a conn is dropped with unread input, its peer reads everything that was sent,
+//! message behind. If a connection is dropped with unread input, its peer reads everything that was sent,
 //! and then a cut.
 //!
 //! The fields of [`Settings`] document all settings and their defaults. The same names are options

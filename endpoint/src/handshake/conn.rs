@@ -68,7 +68,7 @@ pub(crate) enum HandshakeError {
 pub(crate) enum ListenerReply {
     /// An answer with a key, by which both sides agree on a session key.
     Key(KeyAnswer),
-    /// Any message of the first release.
+    /// Any message of version 0.1.
     Message(HandshakeMessage),
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct Claimed {
     pub(crate) reader: CanRead,
 }
 
-/// Whether a peer can read a [`RefusalMessage`]. Nodes of the first release take it for a violation
+/// Whether a peer can read a [`RefusalMessage`]. Nodes of version 0.1 take it for a violation
 /// of the protocol on a stream, and would report that instead of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CanRead {

@@ -1,6 +1,6 @@
 //! The handshake messages by which nodes tell each other why one refuses the other.
 //!
-//! They are not authenticated, so they explain a failure and never cause one. The first release
+//! They are not authenticated, so they explain a failure and never cause one. Version 0.1
 //! does not know them: over datagrams it ignores them, and over streams it gets none, because its
 //! [`Hello`](super::message::Hello) has no padding there.
 

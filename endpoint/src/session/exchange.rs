@@ -4,7 +4,7 @@
 //! sides sign, and a proof by each that it has the result. The transcript covers the cluster, the
 //! ids and sessions of both nodes, and everything else that they have said.
 //!
-//! A dialer begins with the [`Hello`] of the first release. Its random number ends with a
+//! A dialer begins with the [`Hello`] of version 0.1. Its random number ends with a
 //! [`mark`], by which a listener recognizes that it can do this exchange; that of the listener
 //! ends with it, too. A node signs no marked number in the old form, so an attacker between two
 //! nodes cannot have them use that (RFC 8446, section 4.1.3).

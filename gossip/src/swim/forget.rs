@@ -82,7 +82,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Lets a live member know that another one has forgotten it. An accusation does that, which nodes
-    /// of the first release refute as well.
+    /// of version 0.1 refute as well.
     fn request_refutation(&mut self, from: NodeId, node: NodeId, now: Time) {
         if self.is_excessive(from, now) {
             self.counters.excessive += 1;

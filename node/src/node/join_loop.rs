@@ -249,7 +249,7 @@ async fn watch_admission(endpoint: &Endpoint, gossip: &Gossip, status: &JoinStat
         // Members that refuse this node soon count as failed here.
         let others = members.iter().filter(|member| member.standing != MemberStatus::Left);
         let peers: Vec<_> = others.filter_map(|member| endpoint.peer_status(member.node)).collect();
-        // Members of the first release do not say why they refuse a node.
+        // Members of version 0.1 do not say why they refuse a node.
         let own = endpoint.admits(endpoint.node(), &endpoint.ticket());
         if matches!(own, Err(Denied::Expired | Denied::Revoked)) {
             status.set_cut_off(true);

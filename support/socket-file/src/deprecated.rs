@@ -1,4 +1,4 @@
-//! Names of the first release, for programs that were written with them.
+//! Names of version 0.1, for programs that were written with them.
 
 /// [`is_wrong_socket_type`](crate::is_wrong_socket_type).
 #[deprecated(note = "renamed to `is_wrong_socket_type`")]

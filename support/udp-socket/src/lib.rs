@@ -1,7 +1,7 @@
-//! Conns over UDP sockets, for the transports that use them.
+//! Connections over UDP sockets, for the transports that use them.
 //!
 //! - [`Sockets`] dials and listens. A socket has a bounded table of the peers that it talks to, and a
-//!   conn is an entry in it. The docs of `rumormill-transport-udp` describe it.
+//!   connection is an entry in it. The docs of `rumormill-transport-udp` describe it.
 //! - A [`Gate`] can decide which peers get an entry at a listener, before anything is kept for them.
 //! - [`Settings`] are the options of both.
 
