@@ -175,9 +175,14 @@ impl PendingAcks {
         self.is_due
     }
 
-    /// Repeats all acks, to show that this side is alive: received messages were not taken yet, so
-    /// the conn is not idle.
+    /// Repeats all acks, to show that this side is alive: received messages were not taken yet, or a
+    /// long frame is arriving, so the conn is not idle.
     pub(crate) fn repeat_all(&mut self, now: Instant) {
+        if self.lanes == [None; 3] {
+            // No frame has this counter.
+            self.lanes[Lane::Urgent as usize] =
+                Some(Ack { lane: Lane::Urgent, highest: 0, seen: 0 });
+        }
         self.last_activity = now;
         for (lane, is_pending) in self.lanes.iter().zip(&mut self.is_pending) {
             *is_pending |= lane.is_some();

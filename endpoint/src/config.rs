@@ -9,7 +9,7 @@ use crate::{
     admission::Admission,
     dial::{policy::DialPolicy, retry::Retry},
     endpoint::clock::Clock,
-    peer::outbox::QueueLimits,
+    peer::outbox::{OVERHEAD, QueueLimits},
     pool,
 };
 
@@ -32,7 +32,11 @@ pub struct Config {
     /// transports that neither encrypt nor stay on this machine. With [`Signing::Always`], such
     /// transports are not used at all.
     pub confidential: bool,
-    /// The length of the longest message in bytes, in both directions.
+    /// The length of the longest message in bytes, in both directions. Longer ones of a peer are dropped
+    /// and counted.
+    ///
+    /// Raising it needs no other change: long messages travel over streams in pieces, whatever the limit
+    /// of the transport is, and an outbox with the default limit grows to take one of them.
     pub max_message: usize,
     /// The limits of each queue of messages to a peer. There is one for each class.
     pub outbox: QueueLimits,
@@ -92,7 +96,7 @@ impl Config {
             signing: Signing::UnlessSecure,
             confidential: false,
             max_message: 10 << 20,
-            outbox: QueueLimits { messages: 4096, bytes: 32 << 20 },
+            outbox: QueueLimits { messages: 4096, bytes: OUTBOX_BYTES },
             inbox: QueueLimits { messages: 4096, bytes: 64 << 20 },
             max_peers: 4096,
             max_conns: 1000,
@@ -105,4 +109,15 @@ impl Config {
             seed: None,
         }
     }
+
+    /// Raises the limit of the outbox to hold the longest message, unless the limit was set.
+    pub(crate) fn with_room_for_max_message(mut self) -> Self {
+        if self.outbox.bytes == OUTBOX_BYTES {
+            self.outbox.bytes = OUTBOX_BYTES.max(self.max_message + OVERHEAD);
+        }
+        self
+    }
 }
+
+/// The default limit of each queue to a peer.
+const OUTBOX_BYTES: usize = 32 << 20;

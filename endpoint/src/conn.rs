@@ -1,16 +1,22 @@
 //! A conn to an authenticated peer, from its handshake to its end.
 
+mod arrivals;
 pub(crate) mod attach;
 pub(crate) mod context;
 pub(crate) mod coop;
+mod delivery;
 pub(crate) mod input_limiter;
 pub(crate) mod limit;
 pub(crate) mod link;
+pub(crate) mod pacer;
 pub(crate) mod read_loop;
 pub(crate) mod sent_frames;
 pub(crate) mod write_loop;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::{AnyReader, AnyWriter, End};
@@ -54,18 +60,7 @@ async fn run_established(
     lane: Lane,
     established: Established,
 ) {
-    let Established {
-        peer,
-        session,
-        key,
-        info,
-        reader,
-        writer,
-        arrived,
-        max_frame,
-        last_flight,
-        ..
-    } = established;
+    let Established { peer, session, key, info, reader, writer, arrived, .. } = established;
     let (_permits, expires) = (established.permits, established.expires);
     let Some(_conn_count) = peer.count_conn() else {
         endpoint.counters.rejected(Rejected::Crowded);
@@ -75,14 +70,23 @@ async fn run_established(
         return endpoint.ended(&peer);
     };
     let role = ConnRole::of_conn(info.caps.delivery, lane);
-    let via = Arc::new(info.remote.clone());
-    let counters = endpoint.counters.transports.counters(via.scheme());
-    let ack_timeouts = AckTimeouts::of(info.caps.delivery, endpoint.config.timeouts);
+    let counters = endpoint.counters.transports.counters(info.remote.scheme());
     let (peer, session, info) = (&peer, &session, &info);
-    // A conn must not keep a key longer than others may open its frames.
-    let key = key.map(|key| Arc::downgrade(&key));
-    let context =
-        ConnContext { endpoint, peer, session, key, info, link, via, counters, ack_timeouts };
+    let context = ConnContext {
+        endpoint,
+        peer,
+        session,
+        // A conn must not keep a key longer than others may open its frames.
+        key: key.map(|key| Arc::downgrade(&key)),
+        offer: established.offer,
+        sequence: established.sequence,
+        info,
+        link,
+        via: Arc::new(info.remote.clone()),
+        counters,
+        ack_timeouts: AckTimeouts::of(info.caps.delivery, endpoint.config.timeouts),
+        warned_of_drop: Once::new(),
+    };
     context.begin(role);
     let since = Instant::now();
     let _active = counters.open(if link.dialer() == endpoint.us.node {
@@ -93,8 +97,8 @@ async fn run_established(
     let evictable: Arc<dyn Evictable> = link.clone();
     endpoint.conn_limiter.register(Arc::downgrade(&evictable));
     let requeue = RequeueOnDrop(&context);
-    let write_loop = WriteLoop::new(&context, role.lane(), max_frame);
-    let input_limiter = InputLimiter::new(info, last_flight);
+    let write_loop = WriteLoop::new(&context, role.lane(), established.max_frame);
+    let input_limiter = InputLimiter::new(info, established.last_flight);
     let reason = tokio::select! {
         biased;
         () = link.aborted() => CloseReason::LocallyClosed,
@@ -232,8 +236,13 @@ struct RequeueOnDrop<'a>(&'a ConnContext<'a>);
 
 impl Drop for RequeueOnDrop<'_> {
     fn drop(&mut self) {
-        let ConnContext { peer, link, .. } = self.0;
+        let ConnContext { endpoint, peer, session, link, .. } = self.0;
         self.0.requeue_unacked(link);
+        endpoint.stalled.lock().add(
+            &session.reassembly,
+            endpoint.config.inbox.bytes,
+            Instant::now(),
+        );
         if peer.is_forgotten() {
             Lane::ALL.iter().for_each(|lane| peer.give_up_retransmits(*lane));
         }

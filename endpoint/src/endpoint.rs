@@ -93,6 +93,7 @@ impl Endpoint {
         config: Config,
     ) -> Result<(Self, Inboxes), Error> {
         check(&config)?;
+        let config = config.with_room_for_max_message();
         let (counters, limits) = (Arc::new(EndpointCounters::of(registry.schemes())), config.inbox);
         let inbox = |class| inbox::inbox(class, limits, counters.clone());
         let (control, gossip, bulk) =

@@ -5,6 +5,7 @@
 
 pub(crate) mod encoded_payloads;
 pub(crate) mod opened_frame;
+pub mod piece;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use rumormill_identity::SIGNATURE_LEN;
@@ -144,6 +145,11 @@ impl Class {
             Self::Control | Self::Gossip => Lane::Urgent,
             Self::Bulk => Lane::Bulk,
         }
+    }
+
+    /// Returns the number of messages in each class for a single one of this class.
+    pub(crate) fn one_message(self) -> [u32; 3] {
+        std::array::from_fn(|class| u32::from(class == self as usize))
     }
 }
 

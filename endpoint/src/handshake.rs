@@ -16,13 +16,15 @@
 pub(crate) mod conn;
 mod initiator;
 pub mod message;
+pub(crate) mod offer;
 pub mod refusal_message;
 mod refuse;
 mod responder;
 
-use std::{iter, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{Addr, AnyReader, AnyWriter, Info, NodeId, PeerIdentity};
 use tokio::time::Instant;
 
@@ -35,14 +37,16 @@ use crate::{
     },
     dial::race::begin_confirming,
     endpoint::inner::{EndpointInner, Event},
-    frame::{Frame, Kind, Lane, Payload},
+    features::Features,
+    frame::{Frame, HEAD, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
     handshake::{
         conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected},
         message::{Nonce, PeerClaims},
+        offer::Offer,
     },
     peer::{Peer, session::Session},
     seal::NodeSession,
-    session::SessionKey,
+    session::{Sequence, SessionKey},
     stats::Rejected,
 };
 
@@ -55,6 +59,10 @@ pub(crate) struct Established {
     pub(crate) session: Arc<Session>,
     /// The session key; `None` if either side can agree on none.
     pub(crate) key: Option<Arc<SessionKey>>,
+    /// What the peer accepts.
+    pub(crate) offer: Offer,
+    /// The beginning of each direction; `None` if frames are not encrypted, or the peer lacks the feature.
+    pub(crate) sequence: Option<Sequence>,
     /// The node that has dialled the conn.
     pub(crate) dialer: NodeId,
     pub(crate) info: Info,
@@ -173,16 +181,37 @@ impl HandshakeConn<'_> {
         PeerClaims {
             cluster: self.endpoint.cluster.mark(),
             party: self.endpoint.us,
-            max_frame: u32::try_from(self.info.caps.max_message).unwrap_or(u32::MAX),
+            max_frame: u32::try_from(self.max_frame()).unwrap_or(u32::MAX),
             ticket: self.endpoint.ticket(),
         }
     }
 
+    /// Returns the length of the longest frame that this node accepts. It tells peers that read no
+    /// offer which messages are too long.
+    fn max_frame(&self) -> usize {
+        let message = self.endpoint.config.max_message.max(MAX_SHORT_MESSAGE);
+        self.info.caps.max_message.min(HEAD + PAYLOAD_HEAD + message + SIGNATURE_LEN)
+    }
+
+    fn offer(&self) -> Offer {
+        Offer { features: Features::SUPPORTED, max_message: self.endpoint.config.max_message }
+    }
+
+    /// Returns the frame that signs the nonce of the peer, and the offer of this node. Older nodes
+    /// ignore the second payload.
     fn confirm(&self, session: &Session, lane: Lane, nonce: &Nonce) -> Bytes {
-        let class = lane.classes()[0];
-        let bytes = Bytes::copy_from_slice(nonce);
-        let payload = Payload { class, kind: Kind::Confirm, bytes };
-        session.sealer.seal(lane, iter::once(&payload), Some(&self.endpoint.key))
+        let payloads = [Bytes::copy_from_slice(nonce), self.offer().encode()]
+            .map(|bytes| Payload { class: lane.classes()[0], kind: Kind::Confirm, bytes });
+        session.sealer.seal(lane, payloads.iter(), Some(&self.endpoint.key))
+    }
+
+    /// Notes what the authenticated peer has offered. `transcript` is that of a key exchange.
+    fn on_offer(&mut self, session: &Session, offer: Offer, transcript: Option<&[u8; 32]>) {
+        // All handshakes of a session have the same offer.
+        session.offer.get_or_init(|| offer);
+        let transcript = transcript.filter(|_| offer.features.contains(Features::SEQUENCE));
+        self.sequence = transcript.map(|it| Sequence::new(it, self.info.caps.delivery));
+        self.peer_offer = offer;
     }
 
     fn into_established(
@@ -196,6 +225,8 @@ impl HandshakeConn<'_> {
             peer: data.peer,
             session: data.session,
             key: data.key,
+            offer: self.peer_offer,
+            sequence: self.sequence,
             dialer: data.dialer,
             max_frame: self.info.caps.max_message.min(peer_max),
             info: self.info,
@@ -231,6 +262,12 @@ fn confirms(session: &Session, frame: &Frame, nonce: &Nonce) -> HandshakeResult<
     let payloads = opened.map_err(|why| HandshakeError::Rejected(why.into()))?;
     let is_confirm = |payload: &Payload| payload.kind == Kind::Confirm && *payload.bytes == *nonce;
     Ok(payloads.iter().any(is_confirm))
+}
+
+/// Returns the offer in a frame that has confirmed a handshake.
+fn offer_in(frame: &Frame) -> Offer {
+    let second = frame.payloads().flatten().filter(|it| it.kind == Kind::Confirm).nth(1);
+    second.and_then(|payload| Offer::read(&mut &payload.bytes[..]).ok()).unwrap_or(Offer::NONE)
 }
 
 fn is_confirmed(session: &Session, whole: &Bytes, nonce: &Nonce) -> HandshakeResult<bool> {

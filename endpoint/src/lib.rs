@@ -38,11 +38,14 @@
 //!   was replayed, altered, redirected, or sent before a restart is refused and counted
 //!   ([`Rejected`]).
 //! - **Delivery:** at most once. Over a stream, the messages of a class arrive in order as long as
-//!   the conn lives, except that an urgent message too long for packets may arrive after shorter
-//!   ones that were sent later. When a better conn takes over a class, its first messages may
+//!   the conn lives, with two exceptions. Messages of up to 64 KiB pass longer ones that would hold
+//!   them up for more than a quarter of a second, and an urgent message too long for packets may
+//!   arrive after shorter ones. When a better conn takes over a class, its first messages may
 //!   overtake the last ones on the other. A message that was accepted and never left the node is
 //!   counted by reason ([`Dropped`]); one that a transport had accepted when its connection died is
 //!   *uncertain*. A [`request`](Endpoint::request) is the acknowledged form.
+//! - **Progress:** long messages travel in pieces, however slow the link is, and a new conn goes on
+//!   where the last one has ended. That needs a peer with [`Features::PIECES`].
 //! - **Bounds:** [`Config`] bounds every queue and table, and their overflow is counted.
 //!
 //! Nodes of version 0.1 sign their frames instead, which others on the path can read. With
@@ -50,6 +53,7 @@
 
 mod config;
 mod endpoint;
+mod features;
 
 mod admission;
 mod peer;
@@ -88,6 +92,7 @@ pub use endpoint::{
     inner::Event,
     peer_sender::{PeerSender, TrySendError},
 };
+pub use features::{Features, Unsupported};
 pub use frame::Class;
 pub use inbox::{
     Inbox,

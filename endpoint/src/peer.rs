@@ -1,6 +1,7 @@
 //! The state of one peer.
 
 pub(crate) mod conns;
+mod features;
 pub(crate) mod outbox;
 pub(crate) mod retransmits;
 pub(crate) mod route;
@@ -33,6 +34,7 @@ use tokio::{
 use crate::{
     conn::link::{Link, Scope},
     dial::retry::Retry,
+    features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     peer::{
         conns::{ConnRole, Declined, PeerConns},
@@ -103,6 +105,8 @@ struct PeerState {
     /// its counters began anew, frames that were opened before would be opened again.
     former: VecDeque<Arc<Session>>,
     conns: PeerConns,
+    /// The features that the peer advertises, and for which of its sessions.
+    advertised_features: Option<(u64, Features)>,
     /// The ticket that the peer has presented last.
     ticket: Bytes,
     is_forgotten: bool,

@@ -118,6 +118,11 @@ impl Sealer {
         self.counters[lane as usize].fetch_add(1, Relaxed) + 1
     }
 
+    /// Returns the highest counter of a lane that was used.
+    pub(crate) fn last_counter(&self, lane: Lane) -> u64 {
+        self.counters[lane as usize].load(Relaxed)
+    }
+
     /// Returns the tag of the frames.
     pub(crate) fn tag(&self) -> Tag {
         self.tag

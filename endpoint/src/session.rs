@@ -9,7 +9,9 @@ pub mod exchange;
 mod key;
 mod ring;
 mod schedule;
+mod sequence;
 
 pub use key::{EncryptedHead, Moment, SessionKey};
 pub(crate) use ring::KeyRing;
 pub use schedule::Cipher;
+pub(crate) use sequence::{Position, Sequence};

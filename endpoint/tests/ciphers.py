@@ -152,6 +152,13 @@ class Half:
         text = self.encrypt(self.key, self.nonce(head), text)
         return head + text + self.tag(self.key, self.nonce(head), head, text)
 
+    def open_at(self, frame: bytes, position: bytes) -> bytes:
+        """Opens a frame of a peer with the feature "sequence"."""
+        head, text, tag = frame[:27], frame[27:-16], frame[-16:]
+        nonce = xor(self.iv, b"\1\0\0\0" + head[19:])
+        assert tag == self.tag(self.key, nonce, head + position, text)
+        return self.encrypt(self.key, nonce, text)
+
     def open(self, frame: bytes) -> bytes:
         head, text, tag = frame[:19], frame[19:-16], frame[-16:]
         assert head[:2] == b"\1\x12" and tag == self.tag(self.key, self.nonce(head), head, text)

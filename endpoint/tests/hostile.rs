@@ -4,8 +4,10 @@
 mod floods;
 mod frames;
 mod handshakes;
+mod older_peers;
 mod raw_peer;
 mod refusals;
+mod sequence;
 mod sessions;
 
 use std::{future::Future, sync::Arc, time::Duration};

@@ -142,7 +142,7 @@ fn another_implementation_opens_the_documented_frames_of_both_ciphers() {
     let page = include_str!("../../docs/reference/wire.md");
     if let Some(opened) = output("vectors.py", page) {
         let payload = format!("0100000005{}", hex(b"rumor"));
-        assert_eq!(opened, [&*payload; 2]);
+        assert_eq!(opened, [&*payload; 4]);
     }
 }
 

@@ -8,6 +8,7 @@ mod blocked;
 mod closed;
 mod failover;
 mod inbound_peers;
+mod long_messages;
 mod namespaces;
 mod nat;
 mod races;

@@ -36,3 +36,14 @@ for cipher, prefix in ((1, "AES "), (2, "")):
         assert proof[64:] == hmac.digest(expand(secret, side + b" proof", 32), transcript + proof[:64], "sha256")
     assert tag == expand(secret, b"key tag", 8) == frame[3:11]
     print(Half(cipher, secret, b"dialer").open(frame).hex())
+
+hello, answer, confirm, *frames = (
+    bytes.fromhex(vectors["offering " + row]) for row in ("Hello", "KeyAnswer", "Confirm", "first frame", "second frame")
+)
+offer = b"\5" + (10 << 20).to_bytes(4, "big") + b"\3"
+assert hello[62:70] == b"offrrmk1" and answer[-6:] == confirm[36:42] == offer
+transcript = sha256(b"rumormill 1 session" + cluster + hello + answer + confirm[:42]).digest()
+assert verifies(hello[10:42], b"rumormill.dialr" + transcript, confirm[42:106])
+secret = hmac.digest(transcript, x25519(b"\6" * 32, answer[-38:-6]), "sha256")
+for index, frame in enumerate(frames):
+    print(Half(2, secret, b"dialer").open_at(frame, transcript[:16] + index.to_bytes(8, "big")).hex())

@@ -108,7 +108,9 @@ pub use driver::MissedEvents;
 pub use driver::recode_relay_message;
 pub use driver::{Gossip, JoinError, KeyConflict, MemberInfo, RumorEvent, RumorReceiver};
 pub use encoding::{
-    address::{MAX_ADDRESS, pack, pack_broker, unpack, unpack_broker},
+    address::{
+        MAX_ADDRESS, pack, pack_broker, pack_features, unpack, unpack_broker, unpack_features,
+    },
     malformed::Malformed,
 };
 pub use members::{

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use rumormill_endpoint::{
     ack::Ack,
-    frame::{Frame, Head, Kind, put_payload_head},
+    frame::{Frame, Head, Kind, Lane, piece::Piece, put_payload_head},
 };
 
 /// Decodes a frame with its payloads and acks, and encodes it again.
@@ -12,6 +12,7 @@ use rumormill_endpoint::{
 /// If that gives other bytes.
 pub fn frames(input: &[u8]) {
     let whole = Bytes::copy_from_slice(input);
+    piece(whole.clone());
     let Ok(frame) = Frame::parse(whole.clone()) else { return };
     let Frame { lane, tag, from, counter, signature, .. } = frame;
     let mut again = BytesMut::new();
@@ -27,4 +28,12 @@ pub fn frames(input: &[u8]) {
     }
     again.extend_from_slice(signature.as_ref().map_or(&[], |signature| &signature[..]));
     assert_eq!(again, whole, "{frame:?}");
+}
+
+/// Decodes payloads that may begin with a piece, which has to lie within its message.
+fn piece(mut payloads: Bytes) {
+    let len = payloads.len();
+    let Ok(Some(piece)) = Piece::split_from(&mut payloads, Lane::Bulk) else { return };
+    assert!(piece.offset + piece.bytes.len() <= piece.total, "{piece:?}");
+    assert_eq!(21 + piece.bytes.len() + payloads.len(), len, "{piece:?}");
 }

@@ -1,6 +1,6 @@
 //! What the read loop and the write loop of a conn share.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 
 use rumormill_transport_api::{Addr, Delivery, Info, PeerIdentity};
 
@@ -8,9 +8,10 @@ use crate::{
     config::Signing,
     conn::{coop::FrameCost, link::Link, sent_frames::AckTimeouts},
     endpoint::inner::EndpointInner,
+    handshake::offer::Offer,
     peer::{Peer, session::Session},
     seal::Require,
-    session::SessionKey,
+    session::{Sequence, SessionKey},
     stats::transport::{ConnFailure, TransportCounters},
 };
 
@@ -22,12 +23,17 @@ pub(crate) struct ConnContext<'a> {
     /// The session key of the handshake; `None` if the peer can agree on none, so that frames are
     /// signed. The conn may outlive it.
     pub(crate) key: Option<Weak<SessionKey>>,
+    /// What the peer accepts.
+    pub(crate) offer: Offer,
+    /// The beginning of each direction, if the handshake has agreed on a sequence.
+    pub(crate) sequence: Option<Sequence>,
     pub(crate) info: &'a Info,
     pub(crate) link: &'a Arc<Link>,
     /// [`Info::remote`], shared by all messages of the conn.
     pub(crate) via: Arc<Addr>,
     pub(crate) counters: &'a TransportCounters,
     pub(crate) ack_timeouts: AckTimeouts,
+    pub(crate) warned_of_drop: Once,
 }
 
 /// Why one side of a conn has ended.
@@ -45,6 +51,11 @@ impl ConnContext<'_> {
     /// Whether frames may get lost, be duplicated, or be forged by a third party.
     pub(crate) fn is_lossy(&self) -> bool {
         self.info.caps.delivery == Delivery::Datagram
+    }
+
+    /// Whether frames open only in the order in which they were sent, and without a gap.
+    pub(crate) fn is_sequenced(&self) -> bool {
+        self.sequence.is_some() && !self.is_lossy()
     }
 
     /// Whether the transport has authenticated the peer, and encrypts.

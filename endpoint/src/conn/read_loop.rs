@@ -1,33 +1,28 @@
 //! The read loop of a conn: opens the frames of its peer, and delivers their messages.
 
-use std::{
-    future::{Future, poll_fn},
-    pin::pin,
-    task::Poll,
-    time::Duration,
-};
+use std::{pin::pin, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use rumormill_transport_api::{AnyReader, Error as TransportError, Reader};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use crate::{
     ack::{Ack, AckUrgency},
     conn::{
+        arrivals::Arrivals,
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
         input_limiter::InputLimiter,
         link::ABORTED,
     },
-    frame::{Class, Frame, Lane, opened_frame::OpenedFrame},
+    features::Features,
+    frame::{Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
-    inbox::message_batch::MessageBatch,
-    peer::RequestOutcome,
     seal::OpenError,
-    session::{EncryptedHead, exchange},
+    session::{EncryptedHead, Position, Sequence, exchange},
     stats::{
         Rejected,
-        transport::{ConnFailure, Direction, Latency},
+        transport::{ConnFailure, Direction},
     },
 };
 
@@ -41,6 +36,9 @@ impl ConnContext<'_> {
     ) -> CloseReason {
         let (mut budget, cost) = (CoopBudget::default(), self.frame_cost());
         let (mut ended, mut memory) = (None, BytesMut::new());
+        let mut sequence = self.sequence.clone();
+        let sends_whole = !self.is_lossy() && !self.offer.features.contains(Features::PIECES);
+        let mut arrivals = sends_whole.then(Arrivals::default);
         let mut timer = pin!(sleep_until(Instant::now() + IDLE_GRACE_PERIOD));
         loop {
             let bytes = arrived.iter().map(Bytes::len).sum();
@@ -51,13 +49,9 @@ impl ConnContext<'_> {
                 memory.reserve(bytes.min(MAX_MEMORY));
             }
             for whole in arrived.drain(..) {
-                let (len, mut is_tolerated) = (whole.len(), true);
-                if let Err(why) = self.handle(whole, &mut input_limiter, &mut memory).await {
-                    tracing::trace!(?why, len, "refused a frame");
-                    self.endpoint.counters.rejected(why);
-                    is_tolerated = input_limiter.tolerates(why);
-                }
-                if !is_tolerated {
+                let len = whole.len();
+                let handled = self.handle(whole, &mut input_limiter, &mut sequence, &mut memory);
+                if handled.await.is_err_and(|why| !self.tolerates(why, &mut input_limiter)) {
                     return CloseReason::Broken(ConnFailure::Misbehaved);
                 }
                 if self.link.state() == ABORTED {
@@ -78,21 +72,13 @@ impl ConnContext<'_> {
             }
             let received = tokio::select! {
                 biased;
-                received = reader.recv(&mut arrived) => Ok(received),
+                received = self.recv(reader, &mut arrived, arrivals.as_mut()) => Ok(received),
                 () = &mut timer => Err(()),
             };
             match received {
                 Ok(Ok(())) => (),
                 // Frames that arrived before the end are valid.
-                Ok(Err(error)) => {
-                    ended = Some(match error {
-                        TransportError::Closed => CloseReason::Clean,
-                        TransportError::Protocol { .. } | TransportError::TooLarge { .. } => {
-                            CloseReason::Broken(ConnFailure::Misbehaved)
-                        }
-                        _ => CloseReason::Broken(ConnFailure::Cut),
-                    });
-                }
+                Ok(Err(error)) => ended = Some(close_reason(&error)),
                 // Frames may have been sent meanwhile.
                 Err(())
                     if self.link.idle_at(self.endpoint.config.idle) + IDLE_GRACE_PERIOD
@@ -109,15 +95,47 @@ impl ConnContext<'_> {
         }
     }
 
+    /// Receives frames. With `arrivals`, the peer gets acks while a long one is under way. Cancel-safe.
+    async fn recv(
+        &self,
+        reader: &mut AnyReader,
+        into: &mut Vec<Bytes>,
+        arrivals: Option<&mut Arrivals>,
+    ) -> Result<(), TransportError> {
+        let Some(arrivals) = arrivals else { return reader.recv(into).await };
+        let on_progress = || {
+            self.link.pending_acks().repeat_all(Instant::now());
+            self.link.wake();
+        };
+        arrivals.watch(reader.recv(into), on_progress).await
+    }
+
+    /// Counts a refused frame. Returns whether the conn may go on.
+    fn tolerates(&self, why: Rejected, input_limiter: &mut InputLimiter) -> bool {
+        tracing::trace!(?why, "refused a frame");
+        self.endpoint.counters.rejected(why);
+        // A frame that is sent again after its conn has broken has its place in the sequence.
+        if self.is_sequenced() && !matches!(why, Rejected::Replayed | Rejected::Old) {
+            tracing::warn!(
+                node = %self.peer.node, remote = %self.info.remote, ?why,
+                "closed a connection whose frames were altered, dropped or reordered on the way"
+            );
+            return false;
+        }
+        input_limiter.tolerates(why)
+    }
+
     async fn handle(
         &self,
         whole: Bytes,
         input_limiter: &mut InputLimiter,
+        sequence: &mut Option<Sequence>,
         memory: &mut BytesMut,
     ) -> Result<(), Rejected> {
         if let Some(head) = EncryptedHead::parse(&whole).map_err(|_| Rejected::Malformed)? {
             let (number, len) = ((head.lane, head.counter), whole.len());
-            let opened = self.open_encrypted(head, whole, memory);
+            let opened =
+                self.open_encrypted(head, sequence.as_mut().map(Sequence::advance), whole, memory);
             if opened.is_ok() {
                 input_limiter.on_opened();
             }
@@ -144,25 +162,28 @@ impl ConnContext<'_> {
     fn open_encrypted(
         &self,
         head: EncryptedHead,
+        position: Option<Position>,
         whole: Bytes,
         memory: &mut BytesMut,
     ) -> Result<OpenedFrame, Rejected> {
         let (lane, counter, opener) = (head.lane, head.counter, &self.session.opener);
         let key = self.session.keys.find(head.key).ok_or(Rejected::Elsewhere)?;
-        opener.check_counter(lane, counter)?;
-        let opened = match whole.try_into_mut() {
+        // In a sequence, even a frame that is not needed any more has to be the genuine one.
+        if !self.is_sequenced() {
+            opener.check_counter(lane, counter)?;
+        }
+        let payloads = match whole.try_into_mut() {
             Ok(mut own) => {
-                key.open_in_place(head, &mut own)?;
+                key.open_in_place(head, position, &mut own)?;
                 own.freeze()
             }
             Err(shared) => {
                 memory.clear();
                 memory.extend_from_slice(&shared);
-                key.open_in_place(head, memory)?;
+                key.open_in_place(head, position, memory)?;
                 memory.split().freeze()
             }
         };
-        let payloads = opened.slice(EncryptedHead::LEN..);
         let frame = OpenedFrame::read(payloads, lane).map_err(|_| Rejected::Malformed)?;
         opener.advance(lane, counter)?;
         self.session.keys.opened(&key);
@@ -190,7 +211,12 @@ impl ConnContext<'_> {
             Err(Rejected::Old) if !self.is_lossy() => ack(AckUrgency::Again),
             Err(_) => (),
         }
-        self.deliver(opened?).await;
+        let mut frame = opened?;
+        // The write loop runs in this task, so the ack leaves only after the piece is stored.
+        if let Some(message) = frame.piece.take().and_then(|piece| self.reassemble(lane, piece)) {
+            self.deliver(message).await;
+        }
+        self.deliver(frame).await;
         Ok(())
     }
 
@@ -218,40 +244,15 @@ impl ConnContext<'_> {
         drop(sent_frames);
         self.endpoint.counters.carried(outcome.carried);
         outcome.lost.iter().for_each(|frame| self.peer.give_up_frame(frame));
-        // There may be room for more frames, or some of the earlier ones are lost.
-        if was_full || self.is_lossy() {
-            self.link.wake();
-        }
-    }
-
-    async fn deliver(&self, frame: OpenedFrame) {
-        for (id, reply) in frame.replies() {
-            if let Some(sent_at) = self.peer.complete_request(id, RequestOutcome::Reply(reply)) {
-                self.counters.record_latency(Latency::RoundTrip, sent_at.elapsed());
+        for piece in &outcome.pieces {
+            if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane, *piece) {
+                self.endpoint.counters.carried(message.class.one_message());
             }
         }
-        for (class, messages) in frame.batches(self.peer.node, &self.via) {
-            self.deliver_messages(class, messages).await;
-        }
-    }
-
-    /// Delivers messages of one class. If that takes long, the peer is told that this side is
-    /// alive. Its acks are not read meanwhile.
-    async fn deliver_messages(&self, class: Class, messages: MessageBatch) {
-        let mut delivery = pin!(self.endpoint.inbox(class).deliver(messages));
-        let delivered = poll_fn(|context| Poll::Ready(delivery.as_mut().poll(context)));
-        if delivered.await.is_ready() {
-            return;
-        }
-        let interval =
-            self.endpoint.config.timeouts.read.min(self.endpoint.config.timeouts.write) / 4;
-        self.link.sent_frames().on_read_paused(Instant::now());
-        while timeout(interval, &mut delivery).await.is_err() {
-            self.link.sent_frames().on_read_paused(Instant::now());
-            self.link.pending_acks().repeat_all(Instant::now());
+        // There may be room for more frames, or some of the earlier ones are lost.
+        if was_full || self.is_lossy() || !outcome.pieces.is_empty() {
             self.link.wake();
         }
-        self.link.sent_frames().on_read_paused(Instant::now());
     }
 
     /// Handles a handshake message. After the handshake, only datagrams may bring one: after a
@@ -295,6 +296,16 @@ impl ConnContext<'_> {
             }
         }
         Ok(())
+    }
+}
+
+fn close_reason(error: &TransportError) -> CloseReason {
+    match error {
+        TransportError::Closed => CloseReason::Clean,
+        TransportError::Protocol { .. } | TransportError::TooLarge { .. } => {
+            CloseReason::Broken(ConnFailure::Misbehaved)
+        }
+        _ => CloseReason::Broken(ConnFailure::Cut),
     }
 }
 

@@ -12,9 +12,11 @@ use tokio::time::{Duration, Instant};
 
 use crate::{
     ack::Ack,
-    frame::{Frame, HEAD, Lane, Payload, Payloads, is_plain},
+    conn::pacer::{Flight, Pacer},
+    frame::{Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain},
     handshake::message,
-    session::{EncryptedHead, SessionKey},
+    peer::outbox::long::SentPiece,
+    session::{EncryptedHead, Position, Sequence, SessionKey},
 };
 
 /// The frames that were sent over a conn and not acked yet, in order.
@@ -38,6 +40,7 @@ pub(crate) struct SentFrames {
     retransmit_from: Option<Instant>,
     highest: [u64; 3],
     last_activity: Instant,
+    pacer: Pacer,
 }
 
 /// A sent frame, which may have to be sent again over another conn. Its receiver opens it only
@@ -67,6 +70,13 @@ pub(crate) struct SentFrame {
     number: u64,
     /// The session key that was in use.
     key: Option<Arc<SessionKey>>,
+    /// Its position in the sequence of its conn, if there is one.
+    position: Option<Position>,
+    /// The piece that it has. Pieces are cut from their message again, so their frames are not kept.
+    piece: Option<SentPiece>,
+    flight: Flight,
+    /// The number of conns that have ended before it was acked.
+    pub(crate) failed_conns: u8,
 }
 
 /// The result of an ack.
@@ -77,6 +87,8 @@ pub(crate) struct AckOutcome {
     pub(crate) carried: [u32; 3],
     /// Frames that have not arrived, although later ones have.
     pub(crate) lost: Vec<SentFrame>,
+    /// The pieces that have arrived, in order.
+    pub(crate) pieces: Vec<SentPiece>,
 }
 
 /// The unacked frames of a closed conn.
@@ -127,11 +139,6 @@ impl AckTimeouts {
     }
 }
 
-/// Returns how much longer the transfer of so many bytes may take.
-pub(crate) fn transfer_time(bytes: usize) -> Duration {
-    Duration::from_secs(1).mul_f64(bytes as f64 / MIN_BYTES_PER_SECOND)
-}
-
 impl SentFrame {
     pub(crate) fn new(lane: Lane, counter: u64, bytes: Bytes, now: Instant) -> Self {
         Self {
@@ -148,28 +155,52 @@ impl SentFrame {
             last_sent: now,
             number: 0,
             key: None,
+            position: None,
+            piece: None,
+            flight: Flight::default(),
+            failed_conns: 0,
         }
     }
 
-    /// Sets the session key with which the frame is encrypted, if it is.
-    pub(crate) fn sealed_with(mut self, key: &Option<Arc<SessionKey>>) -> Self {
-        self.key.clone_from(key);
-        self
+    /// Sets the session key with which the frame is encrypted, if it is, and for which position.
+    pub(crate) fn sealed_with(
+        self,
+        key: &Option<Arc<SessionKey>>,
+        position: Option<Position>,
+    ) -> Self {
+        Self { key: key.clone(), position, ..self }
+    }
+
+    /// Sets the piece that the frame has, if any.
+    pub(crate) fn with_piece(self, piece: Option<SentPiece>) -> Self {
+        Self { piece, ..self }
     }
 
     pub(crate) fn is_plain(&self) -> bool {
         self.bytes.as_ref().is_some_and(|bytes| is_plain(bytes))
     }
 
-    /// Encrypts the frame with `key`, unless it is. The peer may never have had the key before. The
-    /// frame keeps its counter, so the peer opens it once.
-    pub(crate) fn encrypt(&mut self, key: &Arc<SessionKey>) {
-        let Some(bytes) = self.bytes.take() else { return };
-        let is_done =
-            !is_plain(&bytes) && self.key.as_ref().is_some_and(|own| Arc::ptr_eq(own, key));
-        let body = if is_done { None } else { self.body(&bytes) };
-        self.bytes = Some(body.map_or(bytes, |body| key.seal_body(self.lane, self.counter, &body)));
-        self.key = Some(key.clone());
+    /// Encrypts the frame with `key` as the next one of `sequence`. The peer may never have had the key
+    /// before. The frame keeps its counter, so the peer opens it once.
+    ///
+    /// Returns `None` if that is not possible; the frame and the sequence are unchanged then.
+    pub(crate) fn encrypt(
+        &mut self,
+        key: &Arc<SessionKey>,
+        sequence: Option<&mut Sequence>,
+    ) -> Option<Bytes> {
+        let bytes = self.bytes.as_ref()?;
+        let has_key =
+            !is_plain(bytes) && self.key.as_ref().is_some_and(|own| Arc::ptr_eq(own, key));
+        if has_key && sequence.is_none() && self.position.is_none() {
+            return Some(bytes.clone());
+        }
+        let mut payloads = EncodedPayloads::default();
+        payloads.push_encoded(&[&self.body(bytes)?]);
+        let position = sequence.map(Sequence::advance);
+        let frame = key.seal_payloads((self.lane, self.counter), position, payloads)?;
+        (self.bytes, self.key, self.position) = (Some(frame.clone()), Some(key.clone()), position);
+        Some(frame)
     }
 
     /// Returns the payloads in the clear, if they are not signed.
@@ -178,7 +209,7 @@ impl SentFrame {
             return Some(bytes.slice(HEAD.min(bytes.len())..));
         }
         let head = EncryptedHead::parse(bytes).ok()??;
-        Some(self.key.as_ref()?.open_own(head, bytes)?.slice(EncryptedHead::LEN..))
+        self.key.as_ref()?.open_own(head, self.position, bytes)
     }
 
     /// Sets the number of its messages in each class, and whether the peer has to ack the frame.
@@ -196,6 +227,7 @@ impl SentFrame {
             sent,
             last_sent,
             is_retransmit: true,
+            failed_conns: self.failed_conns.saturating_add(1),
             is_unopened,
             is_reported_missing,
             ..self
@@ -217,13 +249,16 @@ impl SentFrames {
             retransmit_from: None,
             highest: [0; 3],
             last_activity: now,
+            pacer: Pacer::new(now),
         }
     }
 
     /// Notes that a frame is about to be sent.
     pub(crate) fn on_sent(&mut self, frame: SentFrame) {
         self.sent += 1;
-        let frame = SentFrame { number: self.sent, ..frame };
+        let flight = self.pacer.on_sent(frame.len(), frame.piece.is_some(), frame.sent);
+        let bytes = frame.bytes.filter(|_| frame.piece.is_none());
+        let frame = SentFrame { number: self.sent, flight, bytes, ..frame };
         let highest = &mut self.highest[frame.lane as usize];
         *highest = (*highest).max(frame.counter);
         self.last_activity = frame.sent;
@@ -235,7 +270,7 @@ impl SentFrames {
         self.frames.push_back(frame);
         // A frame that is not kept any more counts as arrived.
         if MAX_FRAMES < self.frames.len() {
-            self.drop_first();
+            self.pop_first();
         }
         let mut whole = self.frames.iter_mut();
         while MAX_BYTES < self.bytes
@@ -246,8 +281,27 @@ impl SentFrames {
         }
     }
 
-    fn drop_first(&mut self) {
-        self.bytes -= self.frames.pop_front().map_or(0, |first| first.len());
+    fn pop_first(&mut self) -> Option<SentFrame> {
+        self.frames.pop_front().inspect(|first| self.on_removed(first))
+    }
+
+    fn on_removed(&mut self, frame: &SentFrame) {
+        self.bytes -= frame.len();
+        self.pacer.on_removed(frame.flight);
+    }
+
+    pub(crate) fn pacer(&self) -> &Pacer {
+        &self.pacer
+    }
+
+    /// Returns how long the next ack may take because of the bytes that have to arrive before it. On a
+    /// stream each ack is progress, so only the oldest frame counts.
+    pub(crate) fn transfer_time(&self, timeouts: &AckTimeouts) -> Duration {
+        if timeouts.probe.is_some() {
+            return Duration::from_secs_f64(self.bytes as f64 / MIN_DATAGRAM_BYTES_PER_SECOND);
+        }
+        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame));
+        self.pacer.transfer_time(oldest.map_or(0, |oldest| oldest.flight.len))
     }
 
     /// Whether all frames sent in `lane` have lower counters.
@@ -283,18 +337,19 @@ impl SentFrames {
             self.measure_round_trip(latest, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
-        let (mut carried, mut lost) = ([0; 3], Vec::new());
+        let (mut carried, mut lost, mut pieces) = ([0; 3], Vec::new(), Vec::new());
         for _ in 0..self.frames.len() {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
-                self.bytes -= frame.len();
+                self.on_removed(&frame);
+                pieces.extend(frame.piece);
                 // The peer may have the beginning of a batch before the transport has accepted its
                 // end.
                 if !frame.is_carried {
                     add(&mut carried, &frame);
                 }
             } else if is_lossy && is_far_back(&frame) {
-                self.bytes -= frame.len();
+                self.on_removed(&frame);
                 lost.push(frame);
             } else {
                 frame.is_reported_missing |=
@@ -304,7 +359,7 @@ impl SentFrames {
         }
         (self.last_ack, self.probed) = (Some(now), None);
         lost.extend(self.take_lost(timeouts, now));
-        AckOutcome { carried, lost }
+        AckOutcome { carried, lost, pieces }
     }
 
     /// Measures the time from the frame with this number to its ack. The peer may have delayed the
@@ -314,6 +369,7 @@ impl SentFrames {
         let is_sample = |frame: &&SentFrame| Some(frame.number) == number && !frame.is_retransmit;
         let Some(frame) = self.frames.iter().rfind(is_sample) else { return };
         let sample = now - frame.sent;
+        self.pacer.on_sample(frame.flight, sample);
         let is_better = |(known, measured): (Duration, Instant)| {
             sample <= known || MAX_ROUND_TRIP_AGE <= now - measured
         };
@@ -332,9 +388,8 @@ impl SentFrames {
     pub(crate) fn take_lost(&mut self, timeouts: &AckTimeouts, now: Instant) -> Vec<SentFrame> {
         let mut lost = Vec::new();
         while self.loss_time(timeouts).is_some_and(|due| due <= now)
-            && let Some(frame) = self.frames.pop_front()
+            && let Some(frame) = self.pop_first()
         {
-            self.bytes -= frame.len();
             lost.push(frame);
         }
         lost
@@ -359,7 +414,7 @@ impl SentFrames {
         let next = retransmit_at.into_iter().chain(self.loss_time(timeouts)).min();
         let Some(oldest) = self.frames.iter().find(is_open) else { return NextAction::Wait(next) };
         let since = Some(oldest.sent).max(self.last_ack).unwrap_or(oldest.sent);
-        let silent = since + timeouts.silence + transfer_time(self.bytes);
+        let silent = since + timeouts.silence + self.transfer_time(timeouts);
         if silent <= now {
             return NextAction::Silent;
         }
@@ -481,7 +536,7 @@ impl SentFrame {
         payloads.into_iter().flatten().flatten().collect()
     }
 
-    fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes.as_ref().map_or(0, Bytes::len)
     }
 }
@@ -502,8 +557,8 @@ const MAX_BYTES: usize = 4 << 20;
 const MAX_ROUND_TRIP_AGE: Duration = Duration::from_secs(60);
 /// The maximum number of frames that are sent again at once.
 const MAX_RETRANSMITS: usize = 64;
-/// The speed of the slowest conn that can transfer long messages.
-const MIN_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
+/// The speed at which a burst of datagrams is expected to leave.
+const MIN_DATAGRAM_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
 
 #[cfg(test)]
 mod tests {

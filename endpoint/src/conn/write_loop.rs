@@ -3,9 +3,10 @@
 //! The loop yields to other tasks after a bounded amount of work, and sooner while there is urgent
 //! traffic. A task that is always ready would delay control messages by hundreds of milliseconds.
 
+mod fill;
+
 use std::{pin::Pin, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{AnyWriter, Batch, Delivery, Writer};
 use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
@@ -15,27 +16,26 @@ use crate::{
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
         link::{ABORTED, DRAINING, OPEN, Scope},
-        sent_frames::{NextAction, SentFrame, transfer_time},
+        sent_frames::{NextAction, SentFrame},
     },
     frame::{
-        HEAD, Kind, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
-        encoded_payloads::EncodedPayloads,
+        HEAD, Kind, Lane, MAX_ACK_BYTES, encoded_payloads::EncodedPayloads,
+        piece::MAX_SHORT_MESSAGE,
     },
     peer::{
         conns::{ConnRole, Lanes},
-        outbox::Queued,
+        outbox::long::SentPiece,
         retransmits::Retransmit,
     },
-    session::SessionKey,
-    stats::{
-        Dropped,
-        transport::{ConnFailure, Direction},
-    },
+    session::{Sequence, SessionKey},
+    stats::transport::{ConnFailure, Direction},
 };
 
 /// The write loop of a conn.
 pub(crate) struct WriteLoop<'a> {
     context: &'a ConnContext<'a>,
+    /// Identifies the conn among those of the endpoint.
+    id: u64,
     /// The lane of frames without messages, such as probes.
     lane: Lane,
     /// The length of the longest frame that both sides accept.
@@ -43,9 +43,14 @@ pub(crate) struct WriteLoop<'a> {
     batch: Batch,
     /// The payloads of the next frame.
     payloads: EncodedPayloads,
+    /// The piece among them, if there is one.
+    piece: Option<SentPiece>,
     budget: CoopBudget,
     /// The session key that encrypts the frames; `None` if they are signed.
     sealing: Option<Arc<SessionKey>>,
+    sequence: Option<Sequence>,
+    /// Until when what is too long for datagrams waits for a stream, in each lane.
+    stream_deadlines: [Option<Instant>; 3],
     /// Ends the wait for something to do.
     timer: Pin<Box<Sleep>>,
     is_timer_over: bool,
@@ -55,12 +60,16 @@ impl<'a> WriteLoop<'a> {
     pub(crate) fn new(context: &'a ConnContext<'a>, lane: Lane, max_frame: usize) -> Self {
         Self {
             context,
+            id: context.endpoint.next_request_id(),
             lane,
             max_frame,
             batch: Batch::default(),
             payloads: EncodedPayloads::default(),
             budget: CoopBudget::default(),
+            piece: None,
             sealing: None,
+            sequence: context.sequence.clone(),
+            stream_deadlines: [None; 3],
             timer: Box::pin(sleep_until(Instant::now())),
             is_timer_over: true,
         }
@@ -149,17 +158,21 @@ impl<'a> WriteLoop<'a> {
     async fn send(&mut self, writer: &mut AnyWriter) -> Result<(), ConnFailure> {
         let ConnContext { endpoint, link, counters, .. } = self.context;
         let (frames, bytes) = (self.batch.len(), self.batch.bytes());
-        let write_timeout = endpoint.config.timeouts.write + transfer_time(bytes);
         let mut sending = std::pin::pin!(writer.send(&mut self.batch));
-        let mut until = Instant::now() + write_timeout;
+        let since = Instant::now();
+        let mut until = since + endpoint.config.timeouts.write;
         let sent = loop {
             match timeout_at(until, &mut sending).await {
                 Ok(sent) => break sent,
                 Err(_) => {
-                    match link.sent_frames().last_ack().map(|last_ack| last_ack + write_timeout) {
-                        Some(later) if until < later => until = later,
-                        _ => return Err(ConnFailure::Silent),
+                    let sent_frames = link.sent_frames();
+                    let progress = sent_frames.last_ack().map_or(since, |ack| ack.max(since));
+                    let transfer_time = sent_frames.transfer_time(&self.context.ack_timeouts);
+                    let later = progress + endpoint.config.timeouts.write + transfer_time;
+                    if later <= until {
+                        return Err(ConnFailure::Silent);
                     }
+                    until = later;
                 }
             }
         };
@@ -202,6 +215,7 @@ impl<'a> WriteLoop<'a> {
             NextAction::Wait(due) => due,
             _ => None,
         };
+        let due = self.stream_deadlines.into_iter().chain([due]).flatten().min();
         // A timer that is early costs less than one for each wait. While it runs, messages can only
         // put off when the conn is idle.
         let until = if self.is_timer_over {
@@ -252,10 +266,13 @@ impl<'a> WriteLoop<'a> {
                 .for_each(|frame| self.batch.push(frame));
         }
         self.send_retransmits(now);
-        if let Some(lane) = self.fill() {
+        if let Some(lane) = self.fill(now) {
             let has_acks = self.has_room() && self.add_acks(lane);
             let is_ack_eliciting = !(has_acks && lane == Lane::Urgent);
             self.seal(lane, is_ack_eliciting, now);
+        }
+        if self.is_lossy() {
+            self.watch_too_long(now);
         }
         let is_due = {
             let mut pending_acks = link.pending_acks();
@@ -278,15 +295,22 @@ impl<'a> WriteLoop<'a> {
     }
 
     fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) {
-        let ConnContext { endpoint, session, link, .. } = self.context;
-        let sealer = &session.sealer;
-        let payloads = std::mem::take(&mut self.payloads);
+        let ConnContext { endpoint, peer, session, link, .. } = self.context;
+        let (sealer, payloads) = (&session.sealer, std::mem::take(&mut self.payloads));
         let (count, messages) = (payloads.count(), payloads.messages());
         let is_encrypted_by_transport = self.context.is_authenticated_by_transport();
+        let mut position = None;
         let (counter, frame) = match self.sealing.as_ref().filter(|_| !is_encrypted_by_transport) {
             Some(key) => {
                 let counter = sealer.next_counter(lane);
-                (counter, key.seal_payloads(lane, counter, payloads))
+                position = self.sequence.as_mut().map(Sequence::advance);
+                let Some(frame) = key.seal_payloads((lane, counter), position, payloads) else {
+                    tracing::warn!(node = %peer.node, "renewing a key that has refused a nonce");
+                    endpoint.counters.uncertain(messages);
+                    key.retire();
+                    return link.abort();
+                };
+                (counter, frame)
             }
             None => {
                 let sign = self.sealing.is_none().then_some(&endpoint.key);
@@ -298,7 +322,8 @@ impl<'a> WriteLoop<'a> {
         if is_ack_eliciting || messages != [0; 3] {
             let sent_frame = SentFrame::new(lane, counter, frame.clone(), now)
                 .with(messages, is_ack_eliciting)
-                .sealed_with(&self.sealing);
+                .with_piece(self.piece.take())
+                .sealed_with(&self.sealing, position);
             link.sent_frames().on_sent(sent_frame);
         }
         self.batch.push(frame);
@@ -314,7 +339,9 @@ impl<'a> WriteLoop<'a> {
         // The write loop is woken when there is room for more.
         while count < MAX_RETRANSMITS && !self.is_full() {
             let lanes = self.fitting_lanes();
-            let Some(retransmit) = peer.retransmits().next(lanes) else { break };
+            let Some(retransmit) = peer.retransmits().next(lanes, self.max_retransmit()) else {
+                break;
+            };
             match self.retransmit(retransmit, now) {
                 Some(retransmit) => unopened.push(retransmit),
                 None => count += 1,
@@ -331,7 +358,7 @@ impl<'a> WriteLoop<'a> {
 
     /// Sends a frame of a closed conn, or gives it up. Returns it if the peer could not open it:
     /// its messages are then sent in a new frame.
-    fn retransmit(&mut self, mut retransmit: Retransmit, now: Instant) -> Option<Retransmit> {
+    fn retransmit(&mut self, retransmit: Retransmit, now: Instant) -> Option<Retransmit> {
         let ConnContext { peer, session, link, .. } = self.context;
         let (lane, counter) = (retransmit.sent_frame.lane, retransmit.sent_frame.counter);
         if !Arc::ptr_eq(&retransmit.session, session) {
@@ -341,22 +368,32 @@ impl<'a> WriteLoop<'a> {
             peer.give_up_frame(&retransmit.sent_frame);
             return None;
         }
-        // The transport of its first conn may have encrypted the frame, or a key that the peer lacks.
-        if let Some(key) = &self.sealing
-            && !(self.context.is_authenticated_by_transport() && retransmit.sent_frame.is_plain())
-        {
-            retransmit.sent_frame.encrypt(key);
-        }
-        let fits = |frame: &Bytes| frame.len() <= self.max_frame;
         // On a stream, an older frame after newer ones would break their order.
         let in_order = self.is_lossy() || link.sent_frames().is_before(lane, counter);
-        match retransmit.sent_frame.bytes.clone().filter(|frame| in_order && fits(frame)) {
+        let mut sent_frame = retransmit.sent_frame;
+        let len = sent_frame.len();
+        let is_hopeless =
+            len > MAX_SHORT_MESSAGE && sent_frame.failed_conns >= MAX_LONG_RETRANSMITS;
+        if is_hopeless {
+            tracing::warn!(node = %peer.node, len, "gave up a long frame: no connection has carried it");
+        }
+        let frame = match &self.sealing {
+            _ if !in_order || len > self.max_frame || is_hopeless => None,
+            // The transport of its first conn may have encrypted the frame, or a key that the peer lacks.
+            Some(key)
+                if !(self.context.is_authenticated_by_transport() && sent_frame.is_plain()) =>
+            {
+                sent_frame.encrypt(key, self.sequence.as_mut())
+            }
+            _ => sent_frame.bytes.clone(),
+        };
+        match frame {
             Some(frame) => {
                 tracing::trace!(?lane, counter, "sending a frame of another conn again");
-                link.sent_frames().on_sent(retransmit.sent_frame.again(now));
+                link.sent_frames().on_sent(sent_frame.again(now));
                 self.batch.push(frame);
             }
-            None => peer.give_up_frame(&retransmit.sent_frame),
+            None => peer.give_up_frame(&sent_frame),
         }
         None
     }
@@ -370,97 +407,6 @@ impl<'a> WriteLoop<'a> {
     /// Returns the lanes that the conn carries now.
     fn lanes(&self) -> Lanes {
         self.context.peer.with_conns(|conns| conns.served_by(self.context.link))
-    }
-
-    /// Returns the lanes that the conn carries now, except those whose next message or frame is too
-    /// long for packets while a stream for it is being dialled.
-    fn fitting_lanes(&self) -> Lanes {
-        let ConnContext { peer, link, .. } = self.context;
-        let (lanes, awaited) = peer.with_conns(|conns| (conns.served_by(link), conns.awaited()));
-        if !self.is_lossy() || awaited == Lanes::default() {
-            return lanes;
-        }
-        let max_len = self.max_message();
-        lanes.without(|lane| {
-            let is_too_long = || {
-                self.max_frame < peer.retransmits().next_len(lane)
-                    || max_len < peer.outbox.next_len(lane)
-            };
-            awaited.has(lane) && is_too_long()
-        })
-    }
-
-    /// Returns the length of the longest message that the conn carries.
-    fn max_message(&self) -> usize {
-        self.max_frame.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN)
-    }
-
-    /// Takes messages for one frame out of the outbox. Returns their lane.
-    fn fill(&mut self) -> Option<Lane> {
-        let ConnContext { peer, .. } = self.context;
-        if self.is_full() {
-            return None;
-        }
-        let lanes = self.fitting_lanes();
-        let max_len = match self.context.info.caps.delivery {
-            Delivery::Stream => self.budget.max_frame(),
-            Delivery::Datagram => self.context.info.caps.packet,
-        };
-        let room = max_len.min(self.max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
-        for lane in lanes.iter() {
-            // Newer messages must not overtake those that are sent again.
-            if peer.retransmits().has(lane) {
-                continue;
-            }
-            let mut taken = Vec::new();
-            while self.payloads.is_empty() {
-                if lane == Lane::Urgent && self.is_lossy() && !lanes.has(Lane::Heavy) {
-                    self.divert(room.saturating_sub(PAYLOAD_HEAD));
-                }
-                peer.outbox.take(lane, room, MAX_PAYLOADS - 4, &mut taken);
-                if taken.is_empty() {
-                    break;
-                }
-                self.add(taken.drain(..));
-            }
-            if !self.payloads.is_empty() {
-                return Some(lane);
-            }
-        }
-        None
-    }
-
-    /// Adds messages to the next frame, except those that are too long for it.
-    fn add(&mut self, taken: impl Iterator<Item = Queued>) {
-        let max_len = self.max_message();
-        for queued in taken {
-            match queued {
-                Queued::Encoded(mut encoded) if max_len < encoded.largest() => {
-                    std::iter::from_fn(|| encoded.pop())
-                        .for_each(|payload| self.add_payload(&payload, max_len));
-                }
-                Queued::Encoded(encoded) => self.payloads.append(encoded),
-                Queued::Single(payload) => self.add_payload(&payload, max_len),
-            }
-        }
-    }
-
-    fn add_payload(&mut self, payload: &Payload, max_len: usize) {
-        if payload.bytes.len() <= max_len {
-            self.payloads.push(payload.class, payload.kind, &payload.bytes);
-        } else {
-            self.context.peer.drop_payload(payload, Dropped::TooLarge);
-        }
-    }
-
-    /// Moves messages that do not fit a packet to the lane of streams.
-    fn divert(&self, max_len: usize) {
-        let ConnContext { endpoint, peer, .. } = self.context;
-        let mut displaced = Vec::new();
-        if peer.outbox.divert(max_len, &mut displaced) {
-            peer.drop_all(&displaced, Dropped::Displaced);
-            endpoint.dial_for(peer, Lane::Heavy);
-        }
     }
 
     /// Whether the acks fit into the frame with the messages. They do not if a single message is
@@ -483,3 +429,5 @@ impl<'a> WriteLoop<'a> {
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(25);
 /// The maximum number of frames of closed conns in a batch.
 const MAX_RETRANSMITS: usize = 256;
+/// How often a long frame is sent again. It begins anew each time, and holds up all frames behind it.
+const MAX_LONG_RETRANSMITS: u8 = 4;

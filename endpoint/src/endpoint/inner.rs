@@ -38,7 +38,7 @@ use crate::{
     endpoint::{clock::saturating_add, error::Error},
     frame::{Class, Lane},
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
-    inbox,
+    inbox::{self, reassembly::StalledMessages},
     peer::{Peer, conns::ConnRole, route::Route, session::Session, status::dial_problem},
     pool::Pool,
     seal::{Cluster, NodeSession},
@@ -59,6 +59,7 @@ pub(crate) struct EndpointInner {
     pub(crate) conn_limiter: Arc<ConnLimiter>,
     pub(crate) pool: Pool,
     pub(crate) refusal_log: RefusalLog,
+    pub(crate) stalled: Mutex<StalledMessages>,
     registry: Arc<Registry>,
     inboxes: [Arc<inbox::InboxSender>; 3],
     peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
@@ -102,6 +103,7 @@ impl EndpointInner {
             conn_limiter,
             pool,
             refusal_log: RefusalLog::default(),
+            stalled: Mutex::default(),
             registry,
             inboxes,
             peers: RwLock::default(),
@@ -139,6 +141,7 @@ impl EndpointInner {
     pub(crate) async fn expire_keys(&self) {
         while timeout(KEY_EXPIRY_INTERVAL, self.closed()).await.is_err() {
             let now = Instant::now();
+            self.stalled.lock().expire(now);
             self.peers().iter().for_each(|peer| peer.expire_keys(now));
             let retired = self.retired.lock();
             retired.iter().for_each(|session| session.keys.expire(now));

@@ -7,7 +7,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     endpoint::{Endpoint, error::SendError, inner::EndpointInner},
-    frame::{Class, Lane, Payload},
+    frame::{Class, Lane, Payload, piece::MAX_SHORT_MESSAGE},
     peer::{
         Peer,
         outbox::{Outbox, Pushed},
@@ -19,7 +19,8 @@ impl Endpoint {
     /// Queues a message for a peer. Never waits.
     ///
     /// The message arrives at most once; over a stream, in order with others of its class as long
-    /// as the conn lives. `Ok` does not mean that it arrives.
+    /// as the conn lives, except that messages of up to 64 KiB pass longer ones on a slow link. `Ok` does
+    /// not mean that it arrives.
     ///
     /// # Errors
     /// [`SendError`]; the message was not queued.
@@ -86,7 +87,9 @@ impl EndpointInner {
     /// Checks whether a message of `len` bytes can be queued at all.
     pub(crate) fn check(&self, peer: &Peer, len: usize) -> Result<(), SendError> {
         self.check_open()?;
-        let max = peer.max_message().min(self.config.max_message).min(peer.outbox.max_message());
+        let is_short = len <= MAX_SHORT_MESSAGE.min(peer.max_message());
+        let of_peer = if is_short { usize::MAX } else { peer.max_long_message() };
+        let max = of_peer.min(self.config.max_message).min(peer.outbox.max_message());
         if max < len { Err(SendError::TooLarge { len, max }) } else { Ok(()) }
     }
 

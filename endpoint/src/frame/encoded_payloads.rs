@@ -77,6 +77,13 @@ impl EncodedPayloads {
         self.messages[class as usize] += u32::from(kind.is_message());
     }
 
+    /// Adds a payload that is no message, and whose slices begin with its head.
+    pub(crate) fn push_encoded(&mut self, slices: &[&[u8]]) {
+        self.reserve(slices.iter().map(|slice| slice.len()).sum());
+        slices.iter().for_each(|slice| self.append_slice(slice));
+        self.count += 1;
+    }
+
     fn append_slice(&mut self, bytes: &[u8]) {
         let end = self.end + bytes.len();
         self.buffer[self.end..end].copy_from_slice(bytes);
@@ -127,6 +134,10 @@ impl EncodedPayloads {
     /// Removes and returns the first payload.
     pub(crate) fn pop(&mut self) -> Option<Payload> {
         let (head, contents) = self.first()?;
+        if self.count == 1 && head.len > self.buffer.len() / 2 {
+            let bytes = Bytes::from(std::mem::take(self).buffer).slice(contents);
+            return Some(Payload { class: head.class, kind: head.kind, bytes });
+        }
         let bytes = Bytes::copy_from_slice(&self.buffer[contents.clone()]);
         self.remove_first(head, contents.end);
         Some(Payload { class: head.class, kind: head.kind, bytes })

@@ -7,7 +7,10 @@ use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
     ack::{Ack, AckUrgency},
-    frame::{Class, Kind, Lane, MAX_PAYLOADS, Malformed, PayloadHead},
+    frame::{
+        Class, Kind, Lane, MAX_PAYLOADS, Malformed, Payload, PayloadHead, Payloads,
+        encoded_payloads::EncodedPayloads, piece::Piece,
+    },
     inbox::message_batch::MessageBatch,
 };
 
@@ -23,12 +26,15 @@ pub(crate) struct OpenedFrame {
     replies: Vec<(u64, Range<usize>)>,
     acks: [Option<Ack>; Lane::ALL.len()],
     pub(crate) has_probe: bool,
+    pub(crate) piece: Option<Piece>,
 }
 
 impl OpenedFrame {
     /// Reads the payloads of a frame of `lane`, which must have at least one.
-    pub(crate) fn read(payloads: Bytes, lane: Lane) -> Result<Self, Malformed> {
-        let (mut frame, mut rest) = (Self::default(), &payloads[..]);
+    pub(crate) fn read(mut payloads: Bytes, lane: Lane) -> Result<Self, Malformed> {
+        let piece = Piece::split_from(&mut payloads, lane)?;
+        let mut frame = Self { count: usize::from(piece.is_some()), piece, ..Self::default() };
+        let mut rest = &payloads[..];
         while !rest.is_empty() || frame.count == 0 {
             let PayloadHead { class, kind, len } = PayloadHead::read_in(lane, &mut rest)?;
             let begin = payloads.len() - rest.len();
@@ -81,12 +87,27 @@ impl OpenedFrame {
     pub(crate) fn ack_urgency(&self, is_lossy: bool) -> AckUrgency {
         let has_ack = self.lane == Some(Lane::Urgent) && self.acks().next().is_some();
         match self.has_messages() {
-            _ if self.has_probe => AckUrgency::Now,
+            _ if self.has_probe || self.piece.is_some() => AckUrgency::Now,
             true if has_ack && is_lossy => AckUrgency::No,
             true if has_ack => AckUrgency::Late,
             true => AckUrgency::Soon,
             false => AckUrgency::No,
         }
+    }
+
+    /// Removes and returns the messages, requests and replies that are longer than `max`.
+    pub(crate) fn remove_longer(&mut self, max: usize) -> Vec<Payload> {
+        let Some(lane) = self.lane.filter(|_| self.payloads.len() > max) else { return Vec::new() };
+        let all = || Payloads::of(self.payloads.clone(), 0, lane).flatten();
+        let is_too_long = |payload: &Payload| payload.is_message() && payload.bytes.len() > max;
+        let removed: Vec<_> = all().filter(is_too_long).collect();
+        if !removed.is_empty() {
+            let kept: Vec<_> = all().filter(|payload| !is_too_long(payload)).collect();
+            let kept = EncodedPayloads::of(kept.iter()).into_frame(&[]).freeze();
+            // It is an error only that nothing is left.
+            *self = Self::read(kept, lane).unwrap_or_default();
+        }
+        removed
     }
 
     /// Returns the replies, each with the id of its request.

@@ -14,11 +14,12 @@ use crate::{
     frame::Frame,
     handshake::{
         message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},
+        offer::Offer,
         refusal_message::RefusalMessage,
     },
     seal::NodeSession,
     session::{
-        EncryptedHead,
+        EncryptedHead, Sequence,
         exchange::{ExchangeError, KeyAnswer},
     },
     stats::Rejected,
@@ -40,6 +41,10 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) claimed: Option<Claimed>,
     /// The last refusal by the peer, over datagrams perhaps a forged one.
     pub(crate) refusal: Option<Refusal>,
+    /// What the peer accepts, once it is authenticated.
+    pub(crate) peer_offer: Offer,
+    /// The sequence of frames, if both sides have agreed on one.
+    pub(crate) sequence: Option<Sequence>,
     /// The bytes received so far.
     received_bytes: usize,
 }
@@ -121,6 +126,8 @@ impl<'a> HandshakeConn<'a> {
             nonce: Nonce::default(),
             claimed: None,
             refusal: None,
+            peer_offer: Offer::NONE,
+            sequence: None,
             received_bytes: 0,
         }
     }

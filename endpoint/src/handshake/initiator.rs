@@ -16,6 +16,8 @@ use super::{
     },
     is_confirmed,
     message::{HandshakeMessage, Hello, Nonce},
+    offer::{Offer, ask_for_offer},
+    offer_in,
 };
 use crate::{
     admission::refusal::RefusalReason,
@@ -25,7 +27,7 @@ use crate::{
         error::{Error, OWN_NODE},
         inner::EndpointInner,
     },
-    frame::Lane,
+    frame::{Frame, Lane},
     peer::{Peer, session::Session},
     session::{
         SessionKey,
@@ -108,7 +110,10 @@ impl HandshakeConn<'_> {
         lane: Lane,
         deadline: Instant,
     ) -> HandshakeResult<HandshakeData> {
-        let nonce = self.endpoint.new_nonce();
+        let mut nonce = self.endpoint.new_nonce();
+        if is_marked(&nonce) {
+            ask_for_offer(&mut nonce);
+        }
         self.nonce = nonce;
         let mut hello = Hello { claim: self.claims(), nonce, cookie: None };
         let mut hellos = 0..MAX_HELLOS;
@@ -157,9 +162,10 @@ impl HandshakeConn<'_> {
         self.check_unencrypted()?;
         let session = self.session_for(theirs).ok_or(HandshakeError::Rejected(Rejected::Forged))?;
         let confirm = self.confirm(&session, lane, &reply.challenge);
-        self.request_reply(confirm, deadline, |_, whole| is_confirmed(&session, whole, &nonce))
-            .await?;
+        let is_reply = |_: &Self, whole: &_| is_confirmed(&session, whole, &nonce);
+        let confirmed = Frame::parse(self.request_reply(confirm, deadline, is_reply).await?);
         let (peer, session) = self.register_peer(session, expected, &reply.claim)?;
+        self.on_offer(&session, confirmed.map_or(Offer::NONE, |frame| offer_in(&frame)), None);
         let (dialer, peer_max) = (self.endpoint.us.node, reply.claim.max_frame);
         let (key, last_flight) = (None, None);
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })
@@ -186,11 +192,13 @@ impl HandshakeConn<'_> {
         let now = endpoint.config.clock.moment();
         let keys = (&endpoint.key, session.opener.peer().clone());
         let said = (&endpoint.cluster, hello, answer);
-        let (exchange, confirm) = DialerExchange::confirm(said, lane, keys, known)?;
+        let (exchange, confirm) =
+            DialerExchange::confirm_with(said, (lane, self.offer()), keys, known)?;
         self.request_reply(confirm, deadline, |_, whole| Ok(exchange.is_confirmed(whole)?)).await?;
         let (peer, session) = self.register_peer(session, expected, claim)?;
         let key = exchange.key(now);
         session.keys.add(&key);
+        self.on_offer(&session, answer.offer(), Some(exchange.transcript()));
         let (dialer, peer_max) = (endpoint.us.node, claim.max_frame);
         let (key, last_flight) = (Some(key), None);
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })

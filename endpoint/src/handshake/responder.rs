@@ -13,6 +13,7 @@ use super::{
         CanRead, Claimed, HandshakeConn, HandshakeError, HandshakeResult, parse_message, rejected,
     },
     message::{HandshakeMessage, Hello, HelloReply, Nonce, StatelessReset, reset_token},
+    offer_in,
 };
 use crate::{
     conn::input_limiter::LastFlight,
@@ -239,8 +240,12 @@ impl HandshakeConn<'_> {
         let (claim, nonce, endpoint) = (self.claims(), hello.nonce, self.endpoint);
         if endpoint.has_session_keys() && is_marked(&nonce) {
             let known = session.keys.resumable(endpoint.config.clock.moment());
-            let (exchange, answer) =
-                ListenerExchange::answer(&endpoint.cluster, hello, claim, known.as_deref());
+            let (exchange, answer) = ListenerExchange::answer_with(
+                &endpoint.cluster,
+                hello,
+                (claim, self.offer()),
+                known.as_deref(),
+            );
             self.nonce = exchange.refusal_nonce();
             return Ok((Some(exchange), answer));
         }
@@ -263,10 +268,12 @@ impl HandshakeConn<'_> {
         let (peer, session) = self.register_peer(session, expected, &hello.claim)?;
         let (lane, key, reply, confirm) = match proof {
             DialerProof::Frame(frame) => {
+                self.on_offer(&session, offer_in(&frame), None);
                 let reply = self.confirm(&session, frame.lane, &hello.nonce);
                 (frame.lane, None, reply, frame.whole().clone())
             }
-            DialerProof::Exchange(Confirmed { lane, key, reply, .. }, confirm) => {
+            DialerProof::Exchange(Confirmed { lane, key, reply, offer, transcript }, confirm) => {
+                self.on_offer(&session, offer, Some(&transcript));
                 // The dialer may send frames as soon as it has the reply.
                 session.keys.add(&key);
                 (lane, Some(key), reply, confirm)

@@ -1,5 +1,7 @@
 //! The queues of messages to one peer.
 
+pub(crate) mod long;
+
 use std::{
     collections::VecDeque,
     pin::pin,
@@ -14,7 +16,11 @@ use tokio::sync::Notify;
 
 use crate::{
     endpoint::error::SendError,
-    frame::{Class, Kind, Lane, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads},
+    frame::{
+        Class, Kind, Lane, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads,
+        piece::MAX_SHORT_MESSAGE,
+    },
+    peer::outbox::long::LongMessages,
 };
 
 /// The queues of messages to one peer: one for each class, and one for urgent messages that are too
@@ -46,6 +52,20 @@ struct Queue {
     cost: usize,
     /// The number of messages that were taken out so far.
     taken: u64,
+    /// Long messages that were taken out of `waiting`, and are not acked yet.
+    long: Option<Box<LongMessages>>,
+}
+
+/// What [`Outbox::take`] may take.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    /// The length of the messages with their heads. The first one is taken even if it is longer.
+    pub(crate) bytes: usize,
+    pub(crate) count: usize,
+    /// The length of the longest message.
+    pub(crate) max_len: usize,
+    /// Whether messages may pass long ones that are not acked yet.
+    pub(crate) may_pass: bool,
 }
 
 /// One or several messages that follow each other in a queue.
@@ -113,8 +133,7 @@ impl Outbox {
         let queue = &mut queues[Class::Bulk as usize];
         let (before, is_first) = (queue.len, queue.len == 0);
         let cost = messages.bytes() + messages.len() * OVERHEAD;
-        let fits = queue.len + messages.len() <= self.limits.messages
-            && queue.cost + cost <= self.limits.bytes;
+        let fits = queue.has_room_for(messages.len(), cost, self.limits);
         match messages.copies().filter(|_| fits) {
             Some(copies) => queue.push_copies(copies, (messages.len(), cost)),
             None => {
@@ -196,7 +215,12 @@ impl Outbox {
                 if self.is_closed.load(Relaxed) {
                     return Err(SendError::UnknownPeer);
                 }
-                if queue.is_relaxed(self.limits) && queue.has_room(len + OVERHEAD, self.limits) {
+                // Short messages pass long ones, so they do not wait for them here either.
+                let is_short = (1..=MAX_SHORT_MESSAGE).contains(&len);
+                let long = if is_short { 0 } else { queue.long_size().1 };
+                if queue.is_relaxed(long, self.limits)
+                    && queue.has_room(len + OVERHEAD, self.limits)
+                {
                     return Ok(());
                 }
             }
@@ -208,11 +232,7 @@ impl Outbox {
     pub(crate) fn put_back(&self, payloads: Vec<Payload>) {
         let mut queues = self.lock();
         for payload in payloads.into_iter().rev() {
-            let queue = &mut queues[payload.class as usize];
-            queue.len += 1;
-            queue.cost += cost(&payload);
-            queue.taken = queue.taken.saturating_sub(1);
-            queue.waiting.push_front(Queued::Single(payload));
+            queues[payload.class as usize].push_front(payload);
         }
     }
 
@@ -226,28 +246,36 @@ impl Outbox {
         self.ready[lane as usize].notify_one();
     }
 
-    /// Moves messages of `lane` to `into`, the most urgent first, until they have `bytes` with their
-    /// heads or there are `count`; at least one if there is any.
-    pub(crate) fn take(&self, lane: Lane, bytes: usize, count: usize, into: &mut Vec<Queued>) {
-        let (mut room, mut count) = (bytes, count);
+    /// Moves messages of `lane` to `into`, the most urgent first, as long as there is room. Returns
+    /// whether a long message was in the way.
+    pub(crate) fn take(&self, lane: Lane, mut room: Room, into: &mut Vec<Queued>) -> bool {
         let mut queues = self.lock();
+        let mut has_long = false;
         for queue in queues_of(lane) {
-            while let Some(next) = queues[*queue].take(room, count, into.is_empty()) {
+            let queue = &mut queues[*queue];
+            let is_held_up = |queue: &Queue| {
+                (queue.long.is_some() && !room.may_pass) || queue.first_len() > room.max_len
+            };
+            while !is_held_up(queue)
+                && let Some(next) = queue.take(room, into.is_empty())
+            {
                 // Their frame is made in place, and copying many more to it would cost too much.
                 if matches!(next, Queued::Encoded(_)) {
-                    room = room.min(MAX_ENCODED_BYTES);
+                    room.bytes = room.bytes.min(MAX_ENCODED_BYTES);
                 }
-                room = room.saturating_sub(next.len());
-                count -= next.count();
+                room.bytes = room.bytes.saturating_sub(next.len());
+                room.count -= next.count();
                 into.push(next);
             }
+            has_long |= is_held_up(queue);
         }
         self.on_taken(&queues);
+        has_long
     }
 
     /// Wakes the tasks that wait for room, if there is some now.
     fn on_taken(&self, queues: &[Queue; 4]) {
-        if queues[Class::Bulk as usize].is_relaxed(self.limits) {
+        if queues[Class::Bulk as usize].is_relaxed(0, self.limits) {
             self.room.notify_waiters();
         }
     }
@@ -328,13 +356,13 @@ impl Outbox {
 
     /// Whether no message is queued at all.
     pub(crate) fn has_none(&self) -> bool {
-        self.lock().iter().all(|queue| queue.waiting.is_empty())
+        self.lock().iter().all(Queue::is_empty)
     }
 
     /// Whether no message is queued in `lane`.
     pub(crate) fn is_empty(&self, lane: Lane) -> bool {
         let queues = self.lock();
-        queues_of(lane).iter().all(|queue| queues[*queue].waiting.is_empty())
+        queues_of(lane).iter().all(|queue| queues[*queue].is_empty())
     }
 
     fn lock(&self) -> MutexGuard<'_, [Queue; 4]> {
@@ -343,12 +371,32 @@ impl Outbox {
 }
 
 impl Queue {
-    fn has_room(&self, cost: usize, limits: QueueLimits) -> bool {
-        self.len < limits.messages && self.cost + cost <= limits.bytes
+    fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.long.is_none()
     }
 
-    fn is_relaxed(&self, limits: QueueLimits) -> bool {
-        self.len <= limits.messages / 2 && self.cost <= MAX_AHEAD.min(limits.bytes / 2)
+    fn has_room(&self, cost: usize, limits: QueueLimits) -> bool {
+        self.has_room_for(1, cost, limits)
+    }
+
+    fn has_room_for(&self, count: usize, cost: usize, limits: QueueLimits) -> bool {
+        let (long_count, unsent) = self.long_size();
+        // A long message whose last piece is sent makes room, as one that is sent whole does.
+        let long_count = if unsent == 0 { 0 } else { long_count };
+        self.len + long_count + count <= limits.messages
+            && self.cost + unsent + cost <= limits.bytes
+    }
+
+    /// Whether little is queued, if `long` more bytes are counted.
+    fn is_relaxed(&self, long: usize, limits: QueueLimits) -> bool {
+        self.len <= limits.messages / 2 && self.cost + long <= MAX_AHEAD.min(limits.bytes / 2)
+    }
+
+    fn push_front(&mut self, payload: Payload) {
+        self.len += 1;
+        self.cost += cost(&payload);
+        self.taken = self.taken.saturating_sub(1);
+        self.waiting.push_front(Queued::Single(payload));
     }
 
     fn push(&mut self, payload: Payload) {
@@ -422,10 +470,16 @@ impl Queue {
     }
 
     /// Removes and returns the next messages if they fit, or if at least one is wanted.
-    fn take(&mut self, bytes: usize, count: usize, must_take: bool) -> Option<Queued> {
+    fn take(&mut self, room: Room, must_take: bool) -> Option<Queued> {
+        let Room { bytes, count, max_len, .. } = room;
         let next = self.waiting.front_mut()?;
         let fits = next.len() <= bytes && next.count() <= count;
         let next = match next {
+            // A later message of the buffer may be too long.
+            Queued::Encoded(encoded) if encoded.largest() > max_len && encoded.count() > 1 => {
+                let may_take = must_take && count > 0;
+                may_take.then(|| Queued::Encoded(encoded.take(0, 1)))?
+            }
             Queued::Encoded(encoded) if !fits && must_take && 0 < count => {
                 Queued::Encoded(encoded.take(bytes, count))
             }
@@ -515,9 +569,13 @@ mod tests {
         outbox.push(class.lane(), Payload::message(class, text)).map(|pushed| pushed.displaced)
     }
 
+    fn room(bytes: usize, count: usize) -> Room {
+        Room { bytes, count, max_len: usize::MAX, may_pass: false }
+    }
+
     fn take(outbox: &Outbox, lane: Lane, bytes: usize, count: usize) -> Vec<String> {
         let mut taken = Vec::new();
-        outbox.take(lane, bytes, count, &mut taken);
+        outbox.take(lane, room(bytes, count), &mut taken);
         let payloads = taken.into_iter().flat_map(|queued| match queued {
             Queued::Encoded(mut encoded) => std::iter::from_fn(|| encoded.pop()).collect(),
             Queued::Single(payload) => vec![payload],
@@ -574,7 +632,7 @@ mod tests {
             if random >> 50 & 7 == 0 {
                 let room = random >> 20 & 0xffff;
                 let mut taken = Vec::new();
-                outbox.take(Lane::Bulk, room, 1 + (room & 63), &mut taken);
+                outbox.take(Lane::Bulk, self::room(room, 1 + (room & 63)), &mut taken);
                 let mut all = EncodedPayloads::default();
                 for queued in taken {
                     match queued {

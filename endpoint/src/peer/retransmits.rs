@@ -68,7 +68,25 @@ impl Retransmits {
     }
 
     pub(crate) fn has(&self, lane: Lane) -> bool {
-        self.waiting.iter().any(|retransmit| retransmit.sent_frame.lane == lane)
+        self.has_up_to(lane, usize::MAX)
+    }
+
+    /// Whether a lane has a frame of at most `max_len` bytes.
+    pub(crate) fn has_up_to(&self, lane: Lane, max_len: usize) -> bool {
+        self.waiting.iter().any(|it| it.sent_frame.lane == lane && it.len() <= max_len)
+    }
+
+    /// Whether a lane has a frame of more than `len` bytes.
+    pub(crate) fn has_longer(&self, lane: Lane, len: usize) -> bool {
+        self.waiting.iter().any(|it| it.sent_frame.lane == lane && it.len() > len)
+    }
+
+    /// Removes and returns such frames, if their counters are below this one.
+    pub(crate) fn take_longer(&mut self, lane: Lane, len: usize, below: u64) -> Vec<Retransmit> {
+        let is_match = |it: &Retransmit| {
+            it.sent_frame.lane == lane && it.len() > len && it.sent_frame.counter < below
+        };
+        std::iter::from_fn(|| self.pop(is_match)).collect()
     }
 
     /// Returns the length of the oldest frame of a lane; 0 if there is none or it was not kept.
@@ -77,9 +95,13 @@ impl Retransmits {
         self.waiting.iter().find(is_match).map_or(0, Retransmit::len)
     }
 
-    /// Removes and returns the oldest frame of these lanes.
-    pub(crate) fn next(&mut self, lanes: Lanes) -> Option<Retransmit> {
-        self.pop(|retransmit| lanes.has(retransmit.sent_frame.lane))
+    /// Removes and returns the oldest frame of these lanes. Frames of more than `max_len` bytes wait
+    /// for a stream, unless they are urgent.
+    pub(crate) fn next(&mut self, lanes: Lanes, max_len: usize) -> Option<Retransmit> {
+        self.pop(|it| {
+            let lane = it.sent_frame.lane;
+            lanes.has(lane) && (it.len() <= max_len || lane == Lane::Urgent)
+        })
     }
 
     /// Removes and returns all frames of a lane.

@@ -6,9 +6,14 @@
 //! while: a peer that returns to one continues its counters. All connections share the counters of
 //! a session, so none is used twice.
 
+use std::sync::{Arc, OnceLock};
+
 use rumormill_identity::PublicKey;
+use rumormill_transport_api::sync::Mutex;
 
 use crate::{
+    handshake::offer::Offer,
+    inbox::reassembly::Reassembly,
     seal::{Cluster, NodeSession, Opener, Sealer},
     session::KeyRing,
 };
@@ -21,6 +26,9 @@ pub(crate) struct Session {
     pub(crate) sealer: Sealer,
     pub(crate) opener: Opener,
     pub(crate) keys: KeyRing,
+    /// What the peer has offered in its handshakes.
+    pub(crate) offer: OnceLock<Offer>,
+    pub(crate) reassembly: Arc<Mutex<Reassembly>>,
 }
 
 impl Session {
@@ -28,6 +36,7 @@ impl Session {
     pub(crate) fn new(cluster: &Cluster, ours: NodeSession, theirs: NodeSession) -> Option<Self> {
         let sealer = Sealer::new(cluster, ours, theirs);
         let opener = Opener::new(cluster, theirs, PublicKey::of(theirs.node)?, ours);
-        Some(Self { theirs, sealer, opener, keys: KeyRing::default() })
+        let (keys, offer, reassembly) = Default::default();
+        Some(Self { theirs, sealer, opener, keys, offer, reassembly })
     }
 }

@@ -4,13 +4,14 @@
 use crate::{
     conn::sent_frames::SentFrame,
     frame::{Kind, Lane, Payload},
-    peer::{Peer, RequestOutcome, retransmits::Retransmit},
+    peer::{Peer, RequestOutcome, outbox::long::GivenUp, retransmits::Retransmit},
     stats::Dropped,
 };
 
 impl Peer {
     /// Drops the messages that are queued in a lane.
     pub(crate) fn drop_waiting(&self, lane: Lane, why: Dropped) {
+        self.count_given_up(&self.outbox.take_long(lane), why);
         self.drop_all(&self.outbox.take_all(lane), why);
         self.give_up_retransmits(lane);
     }
@@ -23,6 +24,17 @@ impl Peer {
         self.counters.dropped(payload.class, why, 1);
         if let Kind::Request(id) = payload.kind {
             self.complete_request(id, RequestOutcome::Unreachable);
+        }
+    }
+
+    /// Counts long messages that were given up.
+    pub(crate) fn count_given_up(&self, given_up: &GivenUp, why: Dropped) {
+        self.drop_all(&given_up.dropped, why);
+        for payload in &given_up.uncertain {
+            self.counters.uncertain(payload.class.one_message());
+            if let Kind::Request(id) = payload.kind {
+                self.complete_request(id, RequestOutcome::Lost);
+            }
         }
     }
 
@@ -54,7 +66,9 @@ impl Peer {
         }
     }
 
+    /// Gives up what a conn has begun to send in a lane, since no other one goes on with it.
     pub(crate) fn give_up_retransmits(&self, lane: Lane) {
+        self.count_given_up(&self.outbox.take_long(lane), Dropped::Unreachable);
         let retransmits = self.retransmits().take(lane);
         retransmits.iter().for_each(|retransmit| self.give_up_frame(&retransmit.sent_frame));
     }

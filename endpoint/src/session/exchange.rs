@@ -8,6 +8,9 @@
 //! [`mark`], by which a listener recognizes that it can do this exchange; that of the listener
 //! ends with it, too. A node signs no marked number in the old form, so an attacker between two
 //! nodes cannot have them use that (RFC 8446, section 4.1.3).
+//!
+//! A second mark asks the listener for its [features](crate::Features), and the dialer then states its
+//! own. Both are a part of the transcript.
 
 use std::sync::Arc;
 
@@ -24,7 +27,10 @@ use super::{
 };
 use crate::{
     frame::{Lane, Malformed, Tag, VERSION, array},
-    handshake::message::{Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims},
+    handshake::{
+        message::{Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims},
+        offer::{Offer, asks_for_offer},
+    },
     seal::Cluster,
 };
 
@@ -42,6 +48,8 @@ pub struct KeyAnswer {
     pub known: Tag,
     /// The X25519 key of the listener.
     pub share: Share,
+    /// The encoded offer of the listener, with what this version does not know; empty if there is none.
+    offer: Bytes,
 }
 
 /// An X25519 public key.
@@ -107,6 +115,7 @@ impl KeyAnswer {
         into.put_u8(u8::from(self.has_aes));
         into.put_slice(&self.known);
         into.put_slice(&self.share);
+        into.put_slice(&self.offer);
         into.freeze()
     }
 
@@ -123,8 +132,19 @@ impl KeyAnswer {
             _ => return Err(Malformed::Unknown),
         };
         let (known, share) = (array(&mut rest)?, array(&mut rest)?);
-        let answer = Self { claim, nonce, has_aes, known, share };
-        if rest.is_empty() { Ok(Some(answer)) } else { Err(Malformed::Unknown) }
+        let offer = rest;
+        if !rest.is_empty() && asks_for_offer(&nonce) {
+            Offer::read(&mut rest)?;
+        }
+        if !rest.is_empty() {
+            return Err(Malformed::Unknown);
+        }
+        Ok(Some(Self { claim, nonce, has_aes, known, share, offer: Bytes::copy_from_slice(offer) }))
+    }
+
+    /// Returns the offer of the listener. It proves nothing until the exchange is confirmed.
+    pub(crate) fn offer(&self) -> Offer {
+        Offer::read(&mut &self.offer[..]).unwrap_or(Offer::NONE)
     }
 
     /// The random number that a refusal of the answer repeats.
@@ -183,9 +203,21 @@ impl DialerExchange {
         (key, listener): (&SecretKey, PublicKey),
         known: Option<Arc<SessionKey>>,
     ) -> Result<(Self, Bytes), ExchangeError> {
+        Self::confirm_with((cluster, hello, answer), (lane, Offer::NONE), (key, listener), known)
+    }
+
+    /// Like [`confirm`](Self::confirm), with an offer if the listener has made one.
+    pub(crate) fn confirm_with(
+        (cluster, hello, answer): (&Cluster, &Hello, &KeyAnswer),
+        (lane, offer): (Lane, Offer),
+        (key, listener): (&SecretKey, PublicKey),
+        known: Option<Arc<SessionKey>>,
+    ) -> Result<(Self, Bytes), ExchangeError> {
+        let offer = if answer.offer.is_empty() { Bytes::new() } else { offer.encode() };
         let said = said(cluster, hello, &answer.encode());
         if let Some(known) = known {
-            let head = [&[VERSION, CONFIRM, KNOWN_KEY, lane.byte()][..], &known.tag()].concat();
+            let head =
+                [&[VERSION, CONFIRM, KNOWN_KEY, lane.byte()][..], &known.tag(), &offer].concat();
             let secrets = Secrets::new(known.resumption(), transcript(&[&said, &head]));
             let confirm = [&head[..], &secrets.proof(Side::Dialer, &[])].concat();
             return Ok((Self { agreed: Agreed::Known(secrets, known), listener }, confirm.into()));
@@ -196,7 +228,7 @@ impl DialerExchange {
             Cipher::ChaCha20Poly1305
         };
         let own = Ephemeral::generate();
-        let head = new_key_head(cipher, lane, &own.share);
+        let head = new_key_head(cipher, lane, &own.share, &offer);
         let secrets = own.agree(&answer.share, transcript(&[&said, &head]))?;
         let confirm = dialer_confirm(&head, &secrets, key);
         Ok((Self { agreed: Agreed::New(secrets, cipher), listener }, confirm))
@@ -232,12 +264,19 @@ impl DialerExchange {
     pub fn key(&self, now: Moment) -> Arc<SessionKey> {
         self.agreed.key(Side::Dialer, now)
     }
+
+    /// The hash of the handshake, which no other conn has.
+    pub(crate) fn transcript(&self) -> &[u8; 32] {
+        self.agreed.secrets().transcript()
+    }
 }
 
 /// The listener's side, after it has sent a [`KeyAnswer`].
 pub struct ListenerExchange {
     said: Vec<u8>,
     refusal_nonce: Nonce,
+    /// Whether this side has made an offer, so that the confirmation has one.
+    has_offered: bool,
     /// Serves a single exchange, so it is used only for a confirmation that the dialer has signed.
     own: Option<Ephemeral>,
     /// The result, which a forged proof must not destroy.
@@ -253,6 +292,10 @@ pub struct Confirmed {
     pub key: Arc<SessionKey>,
     /// The message that completes the exchange.
     pub reply: Bytes,
+    /// The offer of the dialer.
+    pub(crate) offer: Offer,
+    /// The hash of the handshake, which no other conn has.
+    pub(crate) transcript: [u8; 32],
 }
 
 impl ListenerExchange {
@@ -264,12 +307,24 @@ impl ListenerExchange {
         claim: PeerClaims,
         known: Option<&SessionKey>,
     ) -> (Self, Bytes) {
+        Self::answer_with(cluster, hello, (claim, Offer::NONE), known)
+    }
+
+    /// Like [`answer`](Self::answer), with an offer if the dialer asks for one.
+    pub(crate) fn answer_with(
+        cluster: &Cluster,
+        hello: &Hello,
+        (claim, offer): (PeerClaims, Offer),
+        known: Option<&SessionKey>,
+    ) -> (Self, Bytes) {
+        let has_offered = asks_for_offer(&hello.nonce);
+        let offer = if has_offered { offer.encode() } else { Bytes::new() };
         let own = Ephemeral::generate();
         let (nonce, has_aes, share) = (hello.nonce, Cipher::has_aes(), own.share);
         let known = known.map(SessionKey::tag).unwrap_or_default();
-        let answer = KeyAnswer { claim, nonce, has_aes, known, share }.encode();
+        let answer = KeyAnswer { claim, nonce, has_aes, known, share, offer }.encode();
         let (said, refusal_nonce) = (said(cluster, hello, &answer), refusal_nonce(&share));
-        (Self { said, refusal_nonce, own: Some(own), agreed: None }, answer)
+        (Self { said, refusal_nonce, has_offered, own: Some(own), agreed: None }, answer)
     }
 
     /// The random number that a refusal of this side repeats.
@@ -299,8 +354,9 @@ impl ListenerExchange {
             _ => return Err(Malformed::Unknown.into()),
         };
         let share: Share = array(&mut rest)?;
+        let offer = self.read_offer(&mut rest)?;
+        let transcript = transcript(&[&self.said, &whole[..whole.len() - rest.len()]]);
         let signature: [u8; SIGNATURE_LEN] = array(&mut rest)?;
-        let transcript = transcript(&[&self.said, &new_key_head(cipher, lane, &share)]);
         if !dialer.verifies_session(Side::Dialer, &transcript, &signature) {
             return Err(ExchangeError::Forged);
         }
@@ -313,7 +369,11 @@ impl ListenerExchange {
         let (secrets, cipher) = agreed.ok_or(ExchangeError::Forged)?;
         let reply = listener_confirm(&secrets, key);
         let key = Arc::new(SessionKey::new(&secrets, cipher, Side::Listener, now));
-        Ok(Some(Confirmed { lane, key, reply }))
+        Ok(Some(Confirmed { lane, key, reply, offer, transcript }))
+    }
+
+    fn read_offer(&self, rest: &mut &[u8]) -> Result<Offer, Malformed> {
+        if self.has_offered { Offer::read(rest) } else { Ok(Offer::NONE) }
     }
 
     fn on_known_key(
@@ -322,24 +382,26 @@ impl ListenerExchange {
         lane: Lane,
         find: impl FnOnce(Tag) -> Option<Arc<SessionKey>>,
     ) -> Result<Confirmed, ExchangeError> {
-        let (head, proof) = whole.split_at_checked(KNOWN_KEY_HEAD).ok_or(Malformed::Short)?;
-        let key = find(array(&mut &head[4..])?).ok_or(ExchangeError::Forged)?;
-        let secrets = Secrets::new(key.resumption(), transcript(&[&self.said, head]));
+        let mut proof = &whole[CONFIRM_HEAD..];
+        let (tag, offer) = (array(&mut proof)?, self.read_offer(&mut proof)?);
+        let key = find(tag).ok_or(ExchangeError::Forged)?;
+        let transcript = transcript(&[&self.said, &whole[..whole.len() - proof.len()]]);
+        let secrets = Secrets::new(key.resumption(), transcript);
         if !secrets.proves(Side::Dialer, &[], proof) {
             return Err(ExchangeError::Forged);
         }
         let reply = [&[VERSION, CONFIRMED][..], &secrets.proof(Side::Listener, &[])].concat();
-        Ok(Confirmed { lane, key, reply: reply.into() })
+        Ok(Confirmed { lane, key, reply: reply.into(), offer, transcript })
     }
 }
 
 /// Returns the part of a dialer's confirmation that the transcript covers.
-fn new_key_head(cipher: Cipher, lane: Lane, share: &Share) -> Vec<u8> {
+fn new_key_head(cipher: Cipher, lane: Lane, share: &Share, offer: &[u8]) -> Vec<u8> {
     let cipher = match cipher {
         Cipher::Aes128Gcm => AES_128_GCM,
         Cipher::ChaCha20Poly1305 => CHACHA20_POLY1305,
     };
-    [&[VERSION, CONFIRM, cipher, lane.byte()][..], share].concat()
+    [&[VERSION, CONFIRM, cipher, lane.byte()][..], share, offer].concat()
 }
 
 fn dialer_confirm(head: &[u8], secrets: &Secrets, key: &SecretKey) -> Bytes {
@@ -361,8 +423,8 @@ const CONFIRMED: u8 = 9;
 const KNOWN_KEY: u8 = 0;
 const AES_128_GCM: u8 = 1;
 const CHACHA20_POLY1305: u8 = 2;
-/// The length of a confirmation with a known key, without its proof.
-const KNOWN_KEY_HEAD: usize = 12;
+/// The length of a confirmation before its key or tag.
+const CONFIRM_HEAD: usize = 4;
 
 #[cfg(test)]
 mod tests;

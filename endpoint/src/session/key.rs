@@ -9,27 +9,34 @@ use std::{
     time::Duration,
 };
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ring::aead::{self, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
 use rumormill_identity::Side;
+use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
 
-use super::schedule::{Cipher, Secrets};
+use super::{
+    schedule::{Cipher, Secrets},
+    sequence::Position,
+};
 use crate::{
     frame::{
         Lane, Malformed, Payload, Payloads, Tag, VERSION, array, encoded_payloads::EncodedPayloads,
     },
-    seal::OpenError,
+    seal::{OpenError, replay_window::ReplayWindow},
 };
 
 /// A key that two sessions have agreed on, with one half for each direction.
 ///
-/// Frames with different contents never have the same lane and counter, whatever their keys. So no
-/// nonce repeats for different contents.
+/// The key itself sees to it that an endpoint uses no nonce twice. For a peer with
+/// [`Features::SEQUENCE`](crate::Features::SEQUENCE), it numbers its frames. Older peers take the lane and
+/// the counter for the nonce, so the key refuses a counter that it may have sealed before.
 pub struct SessionKey {
     tag: Tag,
     sealing: Half,
     opening: Half,
+    /// The counters of each lane that have served as nonces; allocated for older peers only.
+    used: Mutex<Option<Box<[ReplayWindow; 3]>>>,
     /// Proves in later handshakes of the same sessions that both still have the key.
     resumption: [u8; 32],
     made: Moment,
@@ -90,14 +97,6 @@ impl EncryptedHead {
         head[11..].copy_from_slice(&self.counter.to_be_bytes());
         head
     }
-
-    /// The lane and the counter, which no two frames of a direction share.
-    fn nonce(self, iv: &[u8; NONCE_LEN]) -> aead::Nonce {
-        let mut nonce = *iv;
-        nonce[3] ^= self.lane.byte();
-        nonce[4..].iter_mut().zip(self.counter.to_be_bytes()).for_each(|(byte, of)| *byte ^= of);
-        aead::Nonce::assume_unique_for_key(nonce)
-    }
 }
 
 impl SessionKey {
@@ -115,6 +114,7 @@ impl SessionKey {
             tag: secrets.expand(b"rumormill 1 key tag"),
             sealing,
             opening,
+            used: Mutex::default(),
             resumption: secrets.expand(b"rumormill 1 resumption"),
             made: now,
             is_confirmed: AtomicBool::new(side == Side::Dialer),
@@ -132,98 +132,79 @@ impl SessionKey {
 
     /// Returns an encrypted frame with these payloads, whose classes must all belong to `lane`.
     ///
-    /// The counter must never be used twice in a lane between two sessions, whatever the key.
+    /// This is the frame of version 0.2, for tests and tools; endpoints do not call it. Its nonce is the
+    /// lane and the counter, so the caller must never use a counter twice in a lane.
     pub fn seal<'a>(
         &self,
         lane: Lane,
         counter: u64,
         payloads: impl Iterator<Item = &'a Payload> + Clone,
     ) -> Bytes {
-        self.seal_payloads(lane, counter, EncodedPayloads::of(payloads))
+        let head = EncryptedHead { lane, key: self.tag, counter };
+        self.sealing.encrypt(head, None, EncodedPayloads::of(payloads).into_frame(&head.encode()))
     }
 
-    /// Like [`seal`](Self::seal).
+    /// Returns an encrypted frame, which opens only at `position`. Without a position the counter is
+    /// the nonce, and the result is `None` if it may have been used before.
     pub(crate) fn seal_payloads(
         &self,
-        lane: Lane,
-        counter: u64,
+        (lane, counter): (Lane, u64),
+        position: Option<Position>,
         payloads: EncodedPayloads,
-    ) -> Bytes {
+    ) -> Option<Bytes> {
+        if position.is_none() {
+            self.used.lock().get_or_insert_default()[lane as usize].advance(counter).ok()?;
+        }
         let head = EncryptedHead { lane, key: self.tag, counter };
-        self.encrypt(head, payloads.into_frame(&head.encode()))
+        let mut clear = [0; NUMBERED_HEAD];
+        clear[..EncryptedHead::LEN].copy_from_slice(&head.encode());
+        let frame = payloads.into_frame(&clear[..clear_len(position)]);
+        Some(self.sealing.encrypt(head, position, frame))
     }
 
-    /// Encrypts the payloads of a frame that was plain or encrypted with another key, under the same
-    /// counter.
-    pub(crate) fn seal_body(&self, lane: Lane, counter: u64, body: &[u8]) -> Bytes {
-        let mut frame = BytesMut::with_capacity(EncryptedHead::LEN + body.len() + TAG_LEN);
-        let head = EncryptedHead { lane, key: self.tag, counter };
-        frame.put_slice(&head.encode());
-        frame.put_slice(body);
-        self.encrypt(head, frame)
+    /// Has the key seal no more frames, so that a new one is agreed on.
+    pub(crate) fn retire(&self) {
+        self.sealing.bytes.fetch_max(MAX_BYTES, Relaxed);
     }
 
-    fn encrypt(&self, head: EncryptedHead, mut frame: BytesMut) -> Bytes {
-        let Half { key, iv, .. } = &self.sealing;
-        let (aad, body) = frame.split_at_mut(EncryptedHead::LEN);
-        let tag = key
-            .seal_in_place_separate_tag(head.nonce(iv), Aad::from(&*aad), body)
-            .expect("invariant: frames are bounded far below 64 GiB");
-        frame.put_slice(tag.as_ref());
-        self.sealing.count(frame.len());
-        frame.freeze()
-    }
-
-    /// Opens a frame of the peer, and returns its payloads in order. The caller has to check that no
-    /// frame with the same [lane and counter](EncryptedHead) was opened before.
+    /// Opens a frame of [`seal`](Self::seal), and returns its payloads in order. The caller has to check
+    /// that no frame with the same [lane and counter](EncryptedHead) was opened before.
     ///
     /// # Errors
     /// [`OpenError`].
     pub fn open(&self, frame: &[u8]) -> Result<Vec<Payload>, OpenError> {
         let head = EncryptedHead::parse(frame)?.ok_or(Malformed::Unknown)?;
         let mut frame = BytesMut::from(frame);
-        self.open_in_place(head, &mut frame)?;
-        let payloads = Payloads::of(frame.freeze(), EncryptedHead::LEN, head.lane);
-        Ok(payloads.collect::<Result<_, _>>()?)
+        self.open_in_place(head, None, &mut frame)?;
+        Ok(Payloads::of(frame.freeze(), 0, head.lane).collect::<Result<_, _>>()?)
     }
 
-    /// Opens a frame of the peer where it stands. After its head, it then has its payloads in the
-    /// clear, and nothing else.
+    /// Replaces a frame of the peer by its payloads in the clear.
     ///
     /// # Errors
-    /// [`OpenError::Forged`].
+    /// [`OpenError::Forged`], also if the frame was sealed for another position.
     pub(crate) fn open_in_place(
         &self,
         head: EncryptedHead,
+        position: Option<Position>,
         frame: &mut BytesMut,
     ) -> Result<(), OpenError> {
-        let Half { key, iv, .. } = &self.opening;
         let len = frame.len();
-        Self::decrypt(key, iv, head, frame)?;
+        self.opening.decrypt(head, position, frame)?;
         self.opening.count(len);
         Ok(())
     }
 
-    /// Returns the contents of a frame that this side has sealed, in the clear.
-    pub(crate) fn open_own(&self, head: EncryptedHead, frame: &[u8]) -> Option<Bytes> {
-        let Half { key, iv, .. } = &self.sealing;
-        let mut frame = BytesMut::from(frame);
-        Self::decrypt(key, iv, head, &mut frame).ok()?;
-        Some(frame.freeze())
-    }
-
-    fn decrypt(
-        key: &LessSafeKey,
-        iv: &[u8; NONCE_LEN],
+    /// Returns the payloads of a frame that this side has sealed, in the clear.
+    pub(crate) fn open_own(
+        &self,
         head: EncryptedHead,
-        frame: &mut BytesMut,
-    ) -> Result<(), OpenError> {
-        let (aad, body) =
-            frame.split_at_mut_checked(EncryptedHead::LEN).ok_or(OpenError::Forged)?;
-        let opened = key.open_in_place(head.nonce(iv), Aad::from(&*aad), body);
-        let len = opened.map_err(|_| OpenError::Forged)?.len();
-        frame.truncate(EncryptedHead::LEN + len);
-        Ok(())
+        position: Option<Position>,
+        frame: &[u8],
+    ) -> Option<Bytes> {
+        let mut frame = BytesMut::from(frame);
+        self.sealing.decrypt(head, position, &mut frame).ok()?;
+        Some(frame.freeze())
     }
 
     /// Notes that the peer has the key. Returns whether that was not known before.
@@ -290,10 +271,85 @@ impl Half {
         }
     }
 
-    fn count(&self, len: usize) {
-        self.frames.fetch_add(1, Relaxed);
+    /// Counts a frame, and returns a number that no other frame gets.
+    fn count(&self, len: usize) -> u64 {
         self.bytes.fetch_add(len as u64, Relaxed);
+        self.frames.fetch_add(1, Relaxed)
     }
+
+    /// Encrypts a frame that begins with its head, and with its number if it has a position.
+    fn encrypt(
+        &self,
+        head: EncryptedHead,
+        position: Option<Position>,
+        mut frame: BytesMut,
+    ) -> Bytes {
+        let number = self.count(frame.len() + TAG_LEN);
+        let (clear, body) = frame.split_at_mut(clear_len(position));
+        if position.is_some() {
+            clear[EncryptedHead::LEN..].copy_from_slice(&number.to_be_bytes());
+        }
+        let (nonce, aad) = self.nonce_and_aad(head, position, clear);
+        let tag = self.key.seal_in_place_separate_tag(nonce, aad, body);
+        frame.put_slice(tag.expect("invariant: frames are bounded far below 64 GiB").as_ref());
+        frame.freeze()
+    }
+
+    /// Replaces a frame by its payloads in the clear.
+    fn decrypt(
+        &self,
+        head: EncryptedHead,
+        position: Option<Position>,
+        frame: &mut BytesMut,
+    ) -> Result<(), OpenError> {
+        let (clear, body) =
+            frame.split_at_mut_checked(clear_len(position)).ok_or(OpenError::Forged)?;
+        let (nonce, aad) = self.nonce_and_aad(head, position, clear);
+        let len = self.key.open_in_place(nonce, aad, body).map_err(|_| OpenError::Forged)?.len();
+        frame.advance(clear_len(position));
+        frame.truncate(len);
+        Ok(())
+    }
+
+    /// The first byte of a nonce keeps numbers and counters apart.
+    fn nonce_and_aad(
+        &self,
+        head: EncryptedHead,
+        position: Option<Position>,
+        clear: &[u8],
+    ) -> (aead::Nonce, Aad<AssociatedData>) {
+        let mut nonce = [0; NONCE_LEN];
+        let mut aad = AssociatedData { bytes: [0; MAX_AAD], len: clear.len() };
+        aad.bytes[..clear.len()].copy_from_slice(clear);
+        if let Some(Position(position)) = position {
+            nonce[0] = 1;
+            nonce[4..].copy_from_slice(&clear[EncryptedHead::LEN..]);
+            aad.bytes[clear.len()..].copy_from_slice(&position);
+            aad.len = MAX_AAD;
+        } else {
+            nonce[3] = head.lane.byte();
+            nonce[4..].copy_from_slice(&head.counter.to_be_bytes());
+        }
+        nonce.iter_mut().zip(self.iv).for_each(|(byte, of)| *byte ^= of);
+        (aead::Nonce::assume_unique_for_key(nonce), Aad::from(aad))
+    }
+}
+
+/// What is authenticated with a frame: its head, and its number and position if it has them.
+struct AssociatedData {
+    bytes: [u8; MAX_AAD],
+    len: usize,
+}
+
+impl AsRef<[u8]> for AssociatedData {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
+}
+
+/// Returns the length of what is not encrypted at the beginning of a frame.
+fn clear_len(position: Option<Position>) -> usize {
+    if position.is_some() { NUMBERED_HEAD } else { EncryptedHead::LEN }
 }
 
 /// Shows no secret.
@@ -304,6 +360,9 @@ impl fmt::Debug for SessionKey {
 }
 
 const ENCRYPTED: u8 = 0x12;
+/// The length of a head with the number of the nonce behind it.
+const NUMBERED_HEAD: usize = EncryptedHead::LEN + 8;
+const MAX_AAD: usize = NUMBERED_HEAD + Position::LEN;
 /// The length of the tag that an AEAD appends.
 const TAG_LEN: usize = 16;
 /// The frames that a key seals at most.

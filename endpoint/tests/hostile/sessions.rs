@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use ring::digest::{SHA256, digest};
 use rumormill_endpoint::{
     Class, Clock, Config, Endpoint, Error, Refusal, RefusalReason, Rejected, Signing,
     frame::{Lane, Payload},
@@ -16,12 +17,13 @@ use rumormill_endpoint::{
         message::{HandshakeMessage, Hello, HelloReply},
         refusal_message::RefusalMessage,
     },
+    seal::Cluster,
     session::{
         Moment, SessionKey,
         exchange::{DialerExchange, KeyAnswer, is_marked, mark},
     },
 };
-use rumormill_identity::{PublicKey, SecretKey};
+use rumormill_identity::{PublicKey, SecretKey, Side};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{AnyConn, Batch, Conn, Listener, Reader, Target, Transport, Writer};
 use rumormill_transport_mem::Network;
@@ -139,18 +141,6 @@ async fn the_keys_of_the_victim_do_not_make_an_attacker_another_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn recorded_frames_stay_secret_when_the_keys_of_both_nodes_are_stolen() {
-    let victim = Victim::at(&[STREAM]).await;
-    let mut peer = KeyedPeer::connect(&victim, STREAM, None).await.expect("an exchange");
-    victim.endpoint.send(key(3).node(), Class::Gossip, "secret").expect("room");
-    let (recorded, payloads) = peer.recv().await.expect("a frame");
-    assert!(payloads.iter().any(|payload| *payload.bytes == *b"secret"));
-    // The thief has the key of node 3, and repeats its Hello. The exchange has another result.
-    let thief = KeyedPeer::connect(&victim, STREAM, None).await.expect("it has the key");
-    assert!(thief.key.open(&recorded).is_err());
-}
-
-#[tokio::test(start_paused = true)]
 async fn reflected_frames_are_refused() {
     let mut victim = Victim::at(&[STREAM]).await;
     let mut peer = KeyedPeer::connect(&victim, STREAM, None).await.expect("an exchange");
@@ -246,16 +236,25 @@ async fn a_machine_restored_from_a_snapshot_agrees_on_a_new_key() {
 
 /// Which way a message goes through an attacker between two nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum To {
+pub(super) enum To {
     Dialer,
     Listener,
 }
 
 /// Passes the messages of all conns to `at` on, altered by `alter`.
-async fn intercept(
+pub(super) async fn intercept(
     registry: &Arc<Registry>,
     at: &'static str,
-    alter: impl FnMut(To, Bytes) -> Bytes + Send + 'static,
+    mut alter: impl FnMut(To, Bytes) -> Bytes + Send + 'static,
+) {
+    replace_messages(registry, at, move |to, message| vec![alter(to, message)]).await;
+}
+
+/// Like [`intercept`], but each message is replaced by any number of them.
+pub(super) async fn replace_messages(
+    registry: &Arc<Registry>,
+    at: &'static str,
+    alter: impl FnMut(To, Bytes) -> Vec<Bytes> + Send + 'static,
 ) {
     let alter = Arc::new(Mutex::new(alter));
     let transport = registry.transport("mem").expect("linked");
@@ -272,7 +271,7 @@ async fn intercept(
     });
 }
 
-async fn pass_on(dialer: AnyConn, listener: AnyConn, alter: impl Fn(To, Bytes) -> Bytes) {
+async fn pass_on(dialer: AnyConn, listener: AnyConn, alter: impl Fn(To, Bytes) -> Vec<Bytes>) {
     let Conn { reader: mut from_dialer, writer: mut to_dialer, .. } = dialer;
     let Conn { reader: mut from_listener, writer: mut to_listener, .. } = listener;
     let (mut up, mut down) = (Vec::new(), Vec::new());
@@ -282,7 +281,7 @@ async fn pass_on(dialer: AnyConn, listener: AnyConn, alter: impl Fn(To, Bytes) -
             received = from_listener.recv(&mut down) => (To::Dialer, received),
         };
         let mut batch: Batch =
-            up.drain(..).chain(down.drain(..)).map(|message| alter(to, message)).collect();
+            up.drain(..).chain(down.drain(..)).flat_map(|message| alter(to, message)).collect();
         let sent = match to {
             To::Dialer => to_dialer.send(&mut batch).await,
             To::Listener => to_listener.send(&mut batch).await,
@@ -369,25 +368,46 @@ async fn an_attacker_cannot_have_two_nodes_sign_instead_of_encrypt() {
 }
 
 /// The attacker passes the exchange of node 1 on under its own name, so that the victim takes what
-/// node 1 says for messages of the attacker.
+/// node 1 says for messages of the attacker. It signs the exchange as the victim sees it, with its own
+/// key, and keeps the X25519 key and the proof of node 1.
 #[tokio::test(start_paused = true)]
 async fn an_attacker_cannot_pass_an_exchange_on_under_its_own_name() {
-    let victim = Victim::at(&[STREAM]).await;
-    intercept(&victim.registry, STREAM, |to, message| {
-        match (to, HandshakeMessage::parse(&message)) {
-            (To::Listener, Ok(Some(HandshakeMessage::Hello(mut hello)))) => {
-                hello.claim.party.node = key(3).node();
-                HandshakeMessage::Hello(hello).encode(message.len())
-            }
-            _ => message,
+    // With the key of node 1 this is a genuine exchange, which shows that the signature is well made.
+    for (signer, is_accepted) in [(1, true), (3, false)] {
+        let victim = Victim::at(&[STREAM]).await;
+        intercept(&victim.registry, STREAM, sign_as(signer)).await;
+        let (dialer, _inboxes) =
+            Endpoint::start(victim.registry.clone(), key(1), config()).expect("a good config");
+        assert_eq!(dialer.connect(&addr("mem://between")).await.is_ok(), is_accepted);
+        victim.expect_rejected(Rejected::Forged, u64::from(!is_accepted)).await;
+        assert_eq!(victim.endpoint.peers().len(), usize::from(is_accepted));
+    }
+}
+
+/// Replaces the id in a dialer's Hello and the signature in its confirmation by those of `signer`.
+fn sign_as(signer: u8) -> impl FnMut(To, Bytes) -> Bytes {
+    let cluster = blake3::derive_key("rumormill 1 cluster", b"test");
+    let mut said = [&b"rumormill 1 session"[..], &cluster].concat();
+    move |to, message| match HandshakeMessage::parse(&message) {
+        Ok(Some(HandshakeMessage::Hello(mut hello))) => {
+            assert_eq!(hello.claim.cluster, Cluster::named("test").mark());
+            hello.claim.party.node = key(signer).node();
+            let hello = HandshakeMessage::Hello(hello);
+            // Without the byte that says that there is no cookie.
+            said.extend(hello.encode(0).split_last().expect("it is not empty").1);
+            hello.encode(message.len())
         }
-    })
-    .await;
-    let (dialer, _inboxes) =
-        Endpoint::start(victim.registry.clone(), key(1), config()).expect("a good config");
-    dialer.connect(&addr("mem://between")).await.expect_err("the victim refuses the signature");
-    victim.expect_rejected(Rejected::Forged, 1).await;
-    assert!(victim.endpoint.peers().is_empty());
+        _ if message.starts_with(CONFIRM) => {
+            let (head, rest) = message.split_at(message.len() - 64 - 32);
+            let transcript = digest(&SHA256, &[&said, head].concat());
+            let transcript = transcript.as_ref().try_into().expect("32 bytes");
+            [head, &key(signer).sign_session(Side::Dialer, transcript), &rest[64..]].concat().into()
+        }
+        _ => {
+            said.extend(message.iter().filter(|_| to == To::Dialer));
+            message
+        }
+    }
 }
 
 #[tokio::test]

@@ -46,6 +46,10 @@ pub(crate) struct Arrival {
     pub(crate) len: usize,
 }
 
+pub(crate) fn config(seed: u64) -> Config {
+    Config { clock: Clock::at(0), seed: Some(seed), ..Config::new("routes", Admission::Open) }
+}
+
 pub(crate) async fn pause(duration: Duration) {
     sleep_until(Instant::now() + duration).await;
 }
@@ -76,15 +80,19 @@ impl Node {
 
     /// Like [`start`](Self::start), with a seed for all random numbers.
     pub(crate) async fn start_with(
-        (network, name, schemes): (&Network, &'static str, &[&'static str]),
+        place: (&Network, &'static str, &[&'static str]),
         key: u8,
         seed: u64,
     ) -> Self {
-        let config = Config {
-            clock: Clock::at(0),
-            seed: Some(seed),
-            ..Config::new("routes", Admission::Open)
-        };
+        Self::start_configured(place, key, config(seed)).await
+    }
+
+    /// Like [`start`](Self::start), with any configuration.
+    pub(crate) async fn start_configured(
+        (network, name, schemes): (&Network, &'static str, &[&'static str]),
+        key: u8,
+        config: Config,
+    ) -> Self {
         let transports = NodeTransports::new(network, name, schemes);
         let (endpoint, inboxes) = transports.start(SecretKey::from_bytes(&[key; 32]), config);
         let endpoint = Arc::new(endpoint);

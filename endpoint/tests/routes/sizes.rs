@@ -1,11 +1,12 @@
 //! Tests of long messages: those too long for packets use a stream, and those too long for all
 //! routes are refused.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use rumormill_endpoint::{Class, Dropped, SendError};
 use rumormill_transport_conformance::Traffic;
-use rumormill_transport_mem::Network;
+use rumormill_transport_mem::{Link, Network};
+use tokio::time::Instant;
 
 use crate::routes::node::{CLASSES, Node, close_and_check, millis, pause, until};
 
@@ -13,9 +14,12 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 async fn two(schemes: &[&'static str]) -> (Node, Node) {
-    let network = Network::new(7);
-    let a = Node::start(&network, "a", 1, schemes).await;
-    let b = Node::start(&network, "b", 2, schemes).await;
+    two_in(&Network::new(7), schemes).await
+}
+
+pub(crate) async fn two_in(network: &Network, schemes: &[&'static str]) -> (Node, Node) {
+    let a = Node::start(network, "a", 1, schemes).await;
+    let b = Node::start(network, "b", 2, schemes).await;
     a.add_peer(&b);
     (a, b)
 }
@@ -95,16 +99,25 @@ async fn a_message_that_only_a_failed_route_carries_is_counted() {
     close_and_check(a, b).await;
 }
 
+/// The link of the streams is busy for two seconds, and all lanes but that of packets share it.
 #[tokio::test(start_paused = true)]
 async fn a_long_message_does_not_delay_urgent_ones() {
-    let (a, b) = two(&["udp", "tcp"]).await;
+    let network = Network::new(7);
+    let (a, b) = two_in(&network, &["udp", "tcp"]).await;
+    let bandwidth = NonZeroU64::new(10 * MIB as u64);
+    network.set_default_link(Link { latency: millis(1), bandwidth, ..Link::default() });
+    a.send(&b, Class::Control, "first");
+    b.expect_message(&a, "first").await;
     for index in 0..20 {
         a.send_long(&b, Class::Bulk, &format!("bulk {index}"), MIB);
-        let label = format!("urgent {index}");
+        a.send_long(&b, Class::Gossip, &format!("gossip {index}"), 100 * KIB);
+        let (label, since) = (format!("urgent {index}"), Instant::now());
         a.send(&b, Class::Control, &label);
-        b.expect_message(&a, &label).await;
+        let delay = b.expect_message(&a, &label).await.at - since;
+        assert!(delay <= millis(3), "{label} took {delay:?}");
         pause(millis(10)).await;
     }
+    assert_eq!(b.find_message(&a, "bulk 9"), None, "long messages were under way all the time");
     b.expect_message(&a, "bulk 19").await;
     close_and_check(a, b).await;
 }

@@ -10,7 +10,7 @@ use tracing::{trace, warn};
 use crate::{
     Member, Output, Via,
     driver::{Driver, KeyConflict, MemberInfo, RumorEvent},
-    unpack, unpack_broker,
+    unpack, unpack_broker, unpack_features,
 };
 
 impl Driver {
@@ -19,8 +19,13 @@ impl Driver {
         while let Some(output) = self.swim.poll() {
             match output {
                 Output::Send { to, via, bytes } => self.send(to, via, bytes),
-                Output::Learn { node, addresses, .. } => {
+                Output::Learn { node, session, addresses } => {
                     self.set_advertised_addrs(node, &addresses);
+                    self.endpoint.set_advertised_features(
+                        node,
+                        session,
+                        unpack_features(&addresses),
+                    );
                     has_changed = true;
                 }
                 Output::Forget(node) => {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_endpoint::Features;
 use rumormill_transport_api::Addr;
 
 use crate::encoding::malformed::{Malformed, end, short_slice};
@@ -16,6 +17,9 @@ const V4: u8 = 4;
 const V6: u8 = 6;
 /// Added to the kind of an address of a broker. Older nodes ignore such a kind.
 const OF_BROKER: u8 = 0x80;
+/// The beginning of the entry with a member's features: an empty scheme, and a kind that older nodes
+/// ignore.
+const FEATURES: [u8; 2] = [0, 0x40];
 
 /// Encodes an address for a record. Options are left out, since the dialer chooses them. Returns
 /// `None` if it takes more than [`MAX_ADDRESS`] bytes.
@@ -27,6 +31,18 @@ pub fn pack(addr: &Addr) -> Option<Bytes> {
 /// reach the node.
 pub fn pack_broker(addr: &Addr) -> Option<Bytes> {
     pack_as(addr, OF_BROKER)
+}
+
+/// Encodes the features of a member as an entry among the addresses of its record. It takes one of
+/// their places.
+pub fn pack_features(features: Features) -> Bytes {
+    [&FEATURES[..], &features.to_bytes()].concat().into()
+}
+
+/// Returns the features among the addresses of a record; none if it has no entry for them.
+pub fn unpack_features(addresses: &[Bytes]) -> Features {
+    let entry = addresses.iter().find_map(|address| address.strip_prefix(&FEATURES));
+    entry.map_or(Features::NONE, Features::from_bytes)
 }
 
 fn pack_as(addr: &Addr, flag: u8) -> Option<Bytes> {
@@ -100,6 +116,17 @@ fn text(bytes: &[u8]) -> Result<&str, Malformed> {
 mod tests {
     use super::*;
     use crate::encoding::malformed::tests::for_each_corruption;
+
+    #[test]
+    fn features_are_an_entry_that_is_no_address() {
+        let (entry, address) = (pack_features(Features::PIECES), "tcp://a:1".parse().unwrap());
+        assert_eq!(*entry, [0, 0x40, 1]);
+        assert!(unpack(&entry).is_err() && unpack_broker(&entry).is_err());
+        let address = pack(&address).unwrap();
+        assert_eq!(unpack_features(std::slice::from_ref(&address)), Features::NONE);
+        assert_eq!(unpack_features(&[address, entry]), Features::PIECES);
+        assert_eq!(unpack_features(&[vec![0, 0x40, 0x81, 7, 7].into()]), Features::PIECES);
+    }
 
     fn check(text: &str, len: usize) {
         let addr: Addr = text.parse().unwrap();

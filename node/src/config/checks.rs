@@ -110,7 +110,8 @@ impl Checks<'_, Draft> {
             self.clash("endpoint.retry.cap", "endpoint.retry.base", remedy);
         }
         for (key, is_small) in QUEUES.into_iter().zip(queues) {
-            if is_small {
+            // A queue whose limit is not set takes one message of any allowed length.
+            if is_small && self.locations.contains_key(key) {
                 let remedy = "make room for one of the longest, and 64 bytes more";
                 self.clash(key, "endpoint.max_message", remedy);
             }

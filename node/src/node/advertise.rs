@@ -9,8 +9,8 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use rumormill_endpoint::DialPolicy;
-use rumormill_gossip::{Profile, pack};
+use rumormill_endpoint::{DialPolicy, Features};
+use rumormill_gossip::{Profile, pack, pack_features};
 use rumormill_transport_api::{Addr, Caps, HostPort};
 
 use super::interfaces::InterfaceAddress;
@@ -91,9 +91,10 @@ fn expand(addr: &Addr, ips: &[IpAddr]) -> Vec<Addr> {
         .collect()
 }
 
-/// Whether a record has room for the addresses.
+/// Whether a record has room for the addresses beside the features of the node.
 fn fits(addrs: &[Addr]) -> bool {
-    let addresses: Option<_> = addrs.iter().map(pack).collect();
+    let features = Some(pack_features(Features::SUPPORTED));
+    let addresses: Option<_> = addrs.iter().map(pack).chain([features]).collect();
     addresses.is_some_and(|addresses| Profile { addresses, ..Profile::default() }.check().is_ok())
 }
 
@@ -191,7 +192,7 @@ mod tests {
         let many = many.collect::<Vec<_>>().join(",");
         let listen = "tcp://0.0.0.0:1 udp://0.0.0.0:2 quic://10.0.3.7:3";
         let expected = "tcp://10.0.1.7:1 udp://10.0.1.7:2 quic://10.0.3.7:3 tcp://10.0.2.7:1 \
-                        udp://10.0.2.7:2 tcp://10.0.3.7:1 udp://10.0.3.7:2 tcp://10.0.4.7:1";
+                        udp://10.0.2.7:2 tcp://10.0.3.7:1 udp://10.0.3.7:2";
         check(&many, listen, expected);
     }
 }

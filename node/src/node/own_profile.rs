@@ -3,7 +3,10 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use rumormill_gossip::{Profile, ProfileError, pack, pack_broker, unpack, unpack_broker};
+use rumormill_endpoint::Features;
+use rumormill_gossip::{
+    Profile, ProfileError, pack, pack_broker, pack_features, unpack, unpack_broker, unpack_features,
+};
 use rumormill_transport_api::{Addr, HostPort};
 
 use super::{
@@ -40,6 +43,12 @@ impl OwnProfile {
         let addresses = packed_addresses(config, bound, &usable_ips);
         let profile = Profile { name: config.node.name.clone(), addresses, metadata };
         profile.check()?;
+        if unpack_features(&profile.addresses) == Features::NONE {
+            tracing::warn!(
+                "the record of this node has no room for its features, so members learn them only \
+                 when they connect to it; advertise fewer addresses"
+            );
+        }
         Ok(Self { profile, usable_ips })
     }
 
@@ -82,7 +91,7 @@ impl Node {
 }
 
 /// Returns the addresses for a node's record: the configured ones, or else where it listens, and then
-/// those of its broker as far as there is room.
+/// those of its broker and the entry with its features, as far as there is room.
 pub(super) fn packed_addresses(
     config: &Config,
     bound: Bound<'_>,
@@ -96,17 +105,19 @@ pub(super) fn packed_addresses(
     };
     let announced =
         bound.broker.iter().filter_map(|addr| announced(addr, &config.advertise, usable_ips));
-    let of_broker: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
-    let fits = |own: &[Bytes], of_broker: &[Bytes]| {
-        Profile { addresses: [own, of_broker].concat(), ..Profile::default() }.check().is_ok()
+    let mut entries: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
+    // Last, since a broker that had room in earlier versions keeps it.
+    entries.push(pack_features(Features::SUPPORTED));
+    let fits = |own: &[Bytes], entries: &[Bytes]| {
+        Profile { addresses: [own, entries].concat(), ..Profile::default() }.check().is_ok()
     };
-    // Further IPs of the machine make way for the broker.
-    while needed.max(MIN_OWN_ADDRESSES) < own.len() && !fits(&own, &of_broker) {
+    // Further IPs of the machine make way for them.
+    while needed.max(MIN_OWN_ADDRESSES) < own.len() && !fits(&own, &entries) {
         own.pop();
     }
-    for address in of_broker {
-        if fits(&own, std::slice::from_ref(&address)) {
-            own.push(address);
+    for entry in entries {
+        if fits(&own, std::slice::from_ref(&entry)) {
+            own.push(entry);
         }
     }
     own
@@ -135,6 +146,12 @@ mod tests {
 
     /// Returns how many addresses the node advertises, and those of its broker.
     fn record(advertise: &str, node: &str, broker: &str) -> (usize, String) {
+        let own = profile(advertise, node, broker);
+        let of_broker: Vec<_> = own.broker_addresses().iter().map(Addr::to_string).collect();
+        (own.addresses().len(), of_broker.join(" "))
+    }
+
+    fn profile(advertise: &str, node: &str, broker: &str) -> OwnProfile {
         let parse = |text: &str| -> Vec<Addr> {
             text.split_whitespace().map(|addr| addr.parse().unwrap()).collect()
         };
@@ -144,17 +161,27 @@ mod tests {
         };
         let ips = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
         let bound = Bound { node: &parse(node), broker: &parse(broker) };
-        let own = OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap();
-        let of_broker: Vec<_> = own.broker_addresses().iter().map(Addr::to_string).collect();
-        (own.addresses().len(), of_broker.join(" "))
+        OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap()
+    }
+
+    #[test]
+    fn features_have_a_place_unless_configured_addresses_take_all() {
+        let features = |count, broker| {
+            let advertise: String = (0..count).map(|at| format!("tcp://10.0.0.{at}:1 ")).collect();
+            unpack_features(&profile(&advertise, "tcp://0.0.0.0:1", broker).profile.addresses)
+        };
+        assert_eq!(features(0, ""), Features::SUPPORTED);
+        assert_eq!(features(0, "tcp://0.0.0.0:2"), Features::SUPPORTED);
+        assert_eq!(features(7, ""), Features::SUPPORTED);
+        assert_eq!(features(8, ""), Features::NONE);
     }
 
     #[test]
     fn a_broker_is_announced_at_the_best_address_of_its_node() {
         let broker = "tcp://0.0.0.0:2 unix:///b.sock nats://10.0.0.9:3";
-        assert_eq!(record("", "tcp://0.0.0.0:1", ""), (8, String::new()));
+        assert_eq!(record("", "tcp://0.0.0.0:1", ""), (7, String::new()));
         let wanted = "tcp://10.0.0.1:2 nats://10.0.0.9:3";
-        assert_eq!(record("", "tcp://0.0.0.0:1", broker), (6, wanted.into()));
+        assert_eq!(record("", "tcp://0.0.0.0:1", broker), (5, wanted.into()));
         let wanted = "tcp://a.example:2 nats://10.0.0.9:3";
         assert_eq!(record("tcp://a.example:7", "tcp://0.0.0.0:1", broker), (1, wanted.into()));
     }

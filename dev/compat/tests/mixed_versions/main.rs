@@ -6,6 +6,7 @@
 
 mod brokers;
 mod clusters;
+mod long_messages;
 
 mod node;
 mod process;
@@ -17,12 +18,17 @@ use std::{error::Error, time::Duration};
 macro_rules! tests {
     ($module:ident, $release:literal, $($cluster:ident: $scheme:literal),+) => {
         mod $module {
-            use crate::{Outcome, brokers, clusters, programs::{Programs, Version}};
+            use crate::{Outcome, brokers, clusters, long_messages, programs::{Programs, Version}};
 
             $(#[test]
             fn $cluster() -> Outcome {
                 clusters::check(&Programs::of($release)?, $scheme)
             })+
+
+            #[test]
+            fn long_messages_cross_a_cluster_in_which_a_node_is_rolled_back() -> Outcome {
+                long_messages::check(&Programs::of($release)?)
+            }
 
             #[test]
             fn released_clients_use_this_broker() -> Outcome {

@@ -2,12 +2,16 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use rumormill_transport_api::Delivery;
 use tokio::time::Instant;
 
 use super::*;
 use crate::{
-    frame::{Class, Payload},
-    seal::NodeSession,
+    features::Features,
+    frame::{Class, Payload, encoded_payloads::EncodedPayloads},
+    handshake::offer::ask_for_offer,
+    seal::{NodeSession, OpenError},
+    session::Sequence,
 };
 
 fn key(seed: u8) -> SecretKey {
@@ -118,11 +122,42 @@ async fn messages_of_another_exchange_are_refused() {
     assert!(second.on_message(&of_second, None).unwrap().is_some());
 }
 
+/// A thief has recorded an exchange and a frame, and has stolen the long-term keys of both nodes. It
+/// repeats either side with the same keys and the same messages, which gives it the same transcript.
+/// Only the private X25519 keys are gone.
+#[tokio::test]
+async fn recorded_frames_stay_secret_when_the_keys_of_both_nodes_are_stolen() {
+    let genuine = exchange([None; 2]);
+    let (said, confirm) = (genuine.listener.said.clone(), genuine.confirm.clone());
+    let answer = KeyAnswer::parse(&said[32 + hello().core().len()..]).unwrap().expect("an answer");
+    let (transcript, Agreed::New(_, cipher)) =
+        (*genuine.dialer.transcript(), &genuine.dialer.agreed)
+    else {
+        panic!("a new key")
+    };
+    let cipher = *cipher;
+    let [dialer, listener] = genuine.complete(None);
+    let frame = dialer.seal(Lane::Bulk, 1, [Payload::message(Class::Bulk, "secret")].iter());
+    assert!(listener.open(&frame).is_ok());
+    let of_dialer: Share = array(&mut &confirm[CONFIRM_HEAD..]).unwrap();
+    for (own, other) in [(answer.share, of_dialer), (of_dialer, answer.share)] {
+        let replayed = Ephemeral { share: own, ..Ephemeral::generate() };
+        let secrets = replayed.agree(&other, transcript).unwrap();
+        let stolen = SessionKey::new(&secrets, cipher, Side::Listener, now());
+        assert_eq!(stolen.open(&frame), Err(OpenError::Forged));
+    }
+    // Nor does a side keep its X25519 key for the next exchange.
+    let next = exchange([None; 2]);
+    assert_ne!(next.listener.said, said);
+    assert_ne!(next.confirm[CONFIRM_HEAD..][..32], of_dialer);
+}
+
 #[test]
 fn an_answer_is_not_longer_than_a_padded_hello() {
     let claim = PeerClaims { ticket: vec![1; 512].into(), ..claim(2, 22) };
     let (_, answer) = ListenerExchange::answer(&Cluster::named("test"), &hello(), claim, None);
-    assert!(answer.len() <= MAX_HANDSHAKE_MESSAGE, "{}", answer.len());
+    let longest_offer = 1 + 4 + size_of::<Features>();
+    assert!(answer.len() + longest_offer <= MAX_HANDSHAKE_MESSAGE, "{}", answer.len());
     for len in 2..answer.len() {
         assert!(KeyAnswer::parse(&answer[..len]).is_err());
     }
@@ -155,9 +190,11 @@ async fn the_documented_vectors_are_current() {
     for (cipher, prefix) in [(Cipher::ChaCha20Poly1305, ""), (Cipher::Aes128Gcm, "AES ")] {
         let (claim, nonce, known) = (claim(2, 22), hello.nonce, Tag::default());
         let has_aes = cipher == Cipher::Aes128Gcm;
-        let answer = KeyAnswer { claim, nonce, has_aes, known, share: listener }.encode();
+        let answer =
+            KeyAnswer { claim, nonce, has_aes, known, share: listener, offer: Bytes::new() }
+                .encode();
         let said = said(&Cluster::named("test"), &hello, &answer);
-        let head = new_key_head(cipher, Lane::Urgent, &dialer);
+        let head = new_key_head(cipher, Lane::Urgent, &dialer, &[]);
         let secrets = Secrets::new(&shared, transcript(&[&said, &head]));
         let session = SessionKey::new(&secrets, cipher, Side::Dialer, now());
         let payload = Payload::message(Class::Gossip, "rumor");
@@ -172,7 +209,38 @@ async fn the_documented_vectors_are_current() {
         .map(|(name, bytes)| format!("{prefix}{name}: {}\n", hex(&bytes)))
         .concat();
     }
+    rows += &vectors_with_offers(&dialer, listener, &shared);
     let page = include_str!("../../../../docs/reference/wire.md");
     let missing = rows.lines().filter(|row| !page.contains(*row)).count();
     assert_eq!(missing, 0, "docs/reference/wire.md should say:\n{rows}");
+}
+
+/// Returns the rows of an exchange with offers, and of the first two frames of its stream.
+fn vectors_with_offers(dialer: &Share, share: Share, shared: &[u8]) -> String {
+    let (mut hello, cipher) = (hello(), Cipher::ChaCha20Poly1305);
+    ask_for_offer(&mut hello.nonce);
+    let features = Features::PIECES.union(Features::SEQUENCE);
+    let offer = Offer { features, max_message: 10 << 20 }.encode();
+    let head = new_key_head(cipher, Lane::Urgent, dialer, &offer);
+    let (claim, nonce, known) = (claim(2, 22), hello.nonce, Tag::default());
+    let answer = KeyAnswer { claim, nonce, has_aes: false, known, share, offer }.encode();
+    let said = said(&Cluster::named("test"), &hello, &answer);
+    let secrets = Secrets::new(shared, transcript(&[&said, &head]));
+    let session = SessionKey::new(&secrets, cipher, Side::Dialer, now());
+    let mut sequence = Sequence::new(secrets.transcript(), Delivery::Stream);
+    let mut frame = |counter| {
+        let payloads = EncodedPayloads::of([Payload::message(Class::Gossip, "rumor")].iter());
+        session
+            .seal_payloads((Lane::Urgent, counter), Some(sequence.advance()), payloads)
+            .expect("a frame")
+    };
+    [
+        ("Hello", hello.core().freeze()),
+        ("KeyAnswer", answer),
+        ("Confirm", dialer_confirm(&head, &secrets, &key(1))),
+        ("first frame", frame(5)),
+        ("second frame", frame(6)),
+    ]
+    .map(|(name, bytes)| format!("offering {name}: {}\n", hex(&bytes)))
+    .concat()
 }

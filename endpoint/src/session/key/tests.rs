@@ -2,8 +2,13 @@
 
 use std::sync::Arc;
 
+use rumormill_transport_api::Delivery;
+
 use super::*;
-use crate::{frame::Class, session::ring::KeyRing};
+use crate::{
+    frame::Class,
+    session::{Sequence, ring::KeyRing},
+};
 
 /// Returns the keys of a dialer and its listener, from the same exchange.
 fn pair(cipher: Cipher, secret: u8, now: Moment) -> [SessionKey; 2] {
@@ -33,8 +38,8 @@ async fn the_peer_alone_opens_a_frame() {
         assert_eq!(dialer.open(&frame), Err(OpenError::Forged), "it was reflected");
         assert_eq!(pair(cipher, 2, now())[1].open(&frame), Err(OpenError::Forged));
         let head = EncryptedHead::parse(&frame).unwrap().unwrap();
-        let own = dialer.open_own(head, &frame).expect("it has sealed the frame");
-        assert_eq!(Payloads::of(own, EncryptedHead::LEN, Lane::Bulk).count(), 2);
+        let own = dialer.open_own(head, None, &frame).expect("it has sealed the frame");
+        assert_eq!(Payloads::of(own, 0, Lane::Bulk).count(), 2);
     }
 }
 
@@ -66,6 +71,34 @@ async fn no_two_frames_have_the_same_nonce() {
         // The same nonce would encrypt the same text to the same bytes.
         assert!(all[..index].iter().all(|other| other[..56] != frame[..56]), "{index}");
     }
+}
+
+fn zeros() -> EncodedPayloads {
+    EncodedPayloads::of([Payload::message(Class::Bulk, vec![0; 64])].iter())
+}
+
+#[tokio::test]
+async fn a_key_uses_no_nonce_twice_whatever_counters_it_is_given() {
+    let [key, _] = pair(Cipher::ChaCha20Poly1305, 1, now());
+    let position = Sequence::new(&[1; 32], Delivery::Datagram).advance();
+    let seal = |counter, position| key.seal_payloads((Lane::Urgent, counter), position, zeros());
+    let frames = [seal(1, Some(position)), seal(1, Some(position)), seal(1, None), seal(2, None)];
+    let texts =
+        frames.map(|frame| frame.unwrap().iter().rev().skip(TAG_LEN).take(64).copied().collect());
+    assert_eq!(std::collections::BTreeSet::<Vec<u8>>::from(texts).len(), 4);
+    assert_eq!((seal(1, None), seal(2, None)), (None, None), "for an older peer it has to refuse");
+}
+
+#[tokio::test]
+async fn a_frame_of_a_stream_opens_only_on_its_conn_and_at_its_index() {
+    let [dialer, listener] = pair(Cipher::Aes128Gcm, 1, now());
+    let [mut own, mut other] = [1, 2].map(|conn| Sequence::new(&[conn; 32], Delivery::Stream));
+    let (first, second) = (own.advance(), own.advance());
+    let frame = dialer.seal_payloads((Lane::Bulk, 5), Some(first), zeros()).unwrap();
+    let head = EncryptedHead::parse(&frame).unwrap().unwrap();
+    let opens = |position| listener.open_in_place(head, position, &mut frame[..].into()).is_ok();
+    let positions = [Some(first), Some(second), Some(other.advance()), None];
+    assert_eq!(positions.map(opens), [true, false, false, false]);
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ pub(in crate::config) const ENDPOINT: &[Key<Draft>] = keys! {
     "endpoint.confidential", Restart Boolean, |c| c.endpoint.confidential,
         "Whether to refuse peers whose messages others could read: those that can only sign, over transports that neither encrypt nor stay on this machine.";
     "endpoint.max_message", Restart size(64 << 10, GIB), |c| c.endpoint.max_message,
-        "The length of the longest message that is sent or received.";
+        "The length of the longest message that is sent or received. Raising it needs no other key.";
     "endpoint.max_peers", Restart COUNT, |c| c.endpoint.max_peers,
         "Peers that are known at once. A further one is refused, and peers that have dialled this node get at most half of the places.";
     "endpoint.max_conns", Restart COUNT, |c| c.endpoint.max_conns,

@@ -72,7 +72,7 @@ pub(super) const FAMILIES: &[Family<Metrics>] = &[
         name: "rumormill_messages_overflowed_total",
         kind: Counter,
         labels: &["class"],
-        help: "Received messages that were dropped because the application did not take them in time.",
+        help: "Received messages that were dropped because the application did not take them in time, or they were too long.",
         fill: |metrics, series| each_class(metrics, series, |class| class.overflowed),
     },
     Family {

@@ -1,0 +1,84 @@
+//! Hands the messages of an opened frame to their inboxes and requests.
+
+use std::{
+    future::{Future, poll_fn},
+    pin::pin,
+    task::Poll,
+};
+
+use tokio::time::{Instant, timeout};
+
+use crate::{
+    conn::context::ConnContext,
+    frame::{Class, Kind, Lane, opened_frame::OpenedFrame, piece::Piece},
+    inbox::{message_batch::MessageBatch, reassembly::Reassembled},
+    peer::RequestOutcome,
+    stats::{Rejected, transport::Latency},
+};
+
+impl ConnContext<'_> {
+    /// Adds a piece to its message. Returns the message once it is complete.
+    pub(super) fn reassemble(&self, lane: Lane, piece: Piece) -> Option<OpenedFrame> {
+        let (class, len, max) = (piece.class, piece.total, self.endpoint.config.max_message);
+        let reassembled = self.session.reassembly.lock().add(lane as usize, piece, max);
+        match reassembled {
+            Reassembled::Complete(payload) => OpenedFrame::read(payload, lane)
+                .inspect_err(|_| self.endpoint.counters.rejected(Rejected::Malformed))
+                .ok(),
+            Reassembled::Dropped => {
+                self.drop_received(class, len);
+                None
+            }
+            Reassembled::Pending => None,
+        }
+    }
+
+    pub(super) async fn deliver(&self, mut frame: OpenedFrame) {
+        for payload in frame.remove_longer(self.endpoint.config.max_message) {
+            self.drop_received(payload.class, payload.bytes.len());
+            if let Kind::Reply(id) = payload.kind {
+                self.peer.complete_request(id, RequestOutcome::Lost);
+            }
+        }
+        for (id, reply) in frame.replies() {
+            if let Some(sent_at) = self.peer.complete_request(id, RequestOutcome::Reply(reply)) {
+                self.counters.record_latency(Latency::RoundTrip, sent_at.elapsed());
+            }
+        }
+        for (class, messages) in frame.batches(self.peer.node, &self.via) {
+            self.deliver_messages(class, messages).await;
+        }
+    }
+
+    /// Counts a received message that is not delivered, and logs the first one of the conn.
+    fn drop_received(&self, class: Class, len: usize) {
+        self.endpoint.counters.overflowed(class, 1);
+        let (node, max) = (self.peer.node, self.endpoint.config.max_message);
+        self.warned_of_drop.call_once(|| {
+            if len > max {
+                tracing::warn!(%node, len, max, "dropped a message longer than max_message");
+            } else {
+                tracing::warn!(%node, len, "dropped a long message whose beginning was not kept");
+            }
+        });
+    }
+
+    /// Delivers messages of one class. If that takes long, the peer is told that this side is
+    /// alive. Its acks are not read meanwhile.
+    async fn deliver_messages(&self, class: Class, messages: MessageBatch) {
+        let mut delivery = pin!(self.endpoint.inbox(class).deliver(messages));
+        let delivered = poll_fn(|context| Poll::Ready(delivery.as_mut().poll(context)));
+        if delivered.await.is_ready() {
+            return;
+        }
+        let interval =
+            self.endpoint.config.timeouts.read.min(self.endpoint.config.timeouts.write) / 4;
+        self.link.sent_frames().on_read_paused(Instant::now());
+        while timeout(interval, &mut delivery).await.is_err() {
+            self.link.sent_frames().on_read_paused(Instant::now());
+            self.link.pending_acks().repeat_all(Instant::now());
+            self.link.wake();
+        }
+        self.link.sent_frames().on_read_paused(Instant::now());
+    }
+}

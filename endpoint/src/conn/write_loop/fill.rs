@@ -1,0 +1,219 @@
+//! Chooses the messages of the next frame.
+
+use rumormill_identity::SIGNATURE_LEN;
+use tokio::time::Instant;
+
+use super::WriteLoop;
+use crate::{
+    conn::{context::ConnContext, link::OPEN},
+    features::Features,
+    frame::{
+        HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
+        piece::{MAX_SHORT_MESSAGE, PIECE_HEAD},
+    },
+    peer::{
+        conns::{ConnRole, Lanes},
+        outbox::{
+            Queued, Room,
+            long::{Carrier, Pieces, Turn},
+        },
+    },
+    seal::replay_window,
+    stats::Dropped,
+};
+
+impl WriteLoop<'_> {
+    /// Takes messages for one frame out of the outbox, or a piece of one. Returns their lane.
+    pub(super) fn fill(&mut self, now: Instant) -> Option<Lane> {
+        let ConnContext { peer, .. } = self.context;
+        if self.is_full() {
+            return None;
+        }
+        let lanes = self.fitting_lanes();
+        let (carrier, bytes) = self.capacity(now);
+        for lane in lanes.iter() {
+            // Newer messages must not overtake those that are sent again.
+            if peer.retransmits().has_up_to(lane, self.max_retransmit()) {
+                continue;
+            }
+            while self.payloads.is_empty() {
+                if lane == Lane::Urgent && self.is_lossy() && !lanes.has(Lane::Heavy) {
+                    self.divert(bytes.saturating_sub(PAYLOAD_HEAD));
+                }
+                if !self.fill_from(lane, &carrier, bytes, now) {
+                    break;
+                }
+            }
+            if !self.payloads.is_empty() {
+                return Some(lane);
+            }
+        }
+        None
+    }
+
+    /// Takes up to `bytes` of one lane. Returns false if it has nothing to send now.
+    fn fill_from(&mut self, lane: Lane, carrier: &Carrier, bytes: usize, now: Instant) -> bool {
+        let ConnContext { endpoint, peer, .. } = self.context;
+        let is_urgent = lane == Lane::Urgent;
+        let max_len = if is_urgent { carrier.max_short } else { carrier.max_whole };
+        let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, may_pass: false };
+        let mut taken = Vec::new();
+        if peer.outbox.take(lane, room, &mut taken) && taken.is_empty() {
+            if is_urgent {
+                self.divert(max_len);
+                return true;
+            }
+            let new_id = || endpoint.next_request_id();
+            let (turn, given_up) = peer.outbox.next_turn(lane, carrier, new_id, now);
+            peer.count_given_up(&given_up, Dropped::TooLarge);
+            match turn {
+                Turn::Piece(piece, sent) => {
+                    piece.put(&mut self.payloads);
+                    self.piece = Some(sent);
+                    return true;
+                }
+                Turn::Whole(max_len) => {
+                    peer.outbox.take(lane, Room { max_len, may_pass: true, ..room }, &mut taken);
+                }
+                Turn::Wait => (),
+            }
+        }
+        let has_taken = !taken.is_empty();
+        self.add(taken.into_iter());
+        has_taken
+    }
+
+    /// Returns what the conn carries now, and the room for payloads in the next frame.
+    fn capacity(&self, now: Instant) -> (Carrier, usize) {
+        let ConnContext { session, link, info, offer, .. } = self.context;
+        let room = |frame: usize| frame.min(self.max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
+        let carrier = |max_short, max_whole, pieces| Carrier {
+            session: session.theirs.session,
+            conn: self.id,
+            max_short,
+            max_whole,
+            max_message: offer.max_message,
+            pieces,
+        };
+        let fitting = self.max_message();
+        if self.is_lossy() {
+            return (carrier(fitting, fitting, Pieces::NeedStream), room(info.caps.packet));
+        }
+        let sent_frames = link.sent_frames();
+        let (pacer, max_frame) = (sent_frames.pacer(), self.budget.max_frame());
+        let bytes = room(max_frame.min(pacer.max_frame()));
+        let max_piece = room(max_frame).saturating_sub(PIECE_HEAD + MAX_ACK_BYTES);
+        if !offer.features.contains(Features::PIECES) || max_piece == 0 {
+            return (carrier(usize::MAX, usize::MAX, Pieces::Unsupported), bytes);
+        }
+        let max_short = MAX_SHORT_MESSAGE.min(fitting);
+        // A conn that closes waits for no ack.
+        let (max_whole, piece) = match link.state() {
+            OPEN => (pacer.max_whole().min(fitting), pacer.piece_len(now).min(max_piece)),
+            _ => (max_short, max_piece.min(pacer.max_frame())),
+        };
+        (carrier(max_short, max_whole, Pieces::Room(piece)), bytes)
+    }
+
+    /// Returns the lanes that the conn carries now, except those whose next message or frame is too
+    /// long for packets while a stream for it is being dialled.
+    pub(super) fn fitting_lanes(&self) -> Lanes {
+        let ConnContext { peer, link, .. } = self.context;
+        let (lanes, awaited) = peer.with_conns(|conns| (conns.served_by(link), conns.awaited()));
+        if !self.is_lossy() || awaited == Lanes::default() {
+            return lanes;
+        }
+        let max_len = self.max_message();
+        lanes.without(|lane| {
+            let is_too_long = || {
+                self.max_frame < peer.retransmits().next_len(lane)
+                    || max_len < peer.outbox.next_len(lane)
+            };
+            awaited.has(lane) && is_too_long()
+        })
+    }
+
+    /// Returns the length of the longest message that fits a frame, and that the peer accepts.
+    fn max_message(&self) -> usize {
+        let fitting = self.max_frame.saturating_sub(HEAD + PAYLOAD_HEAD + SIGNATURE_LEN);
+        fitting.min(self.context.offer.max_message)
+    }
+
+    /// Returns the length of the longest frame of a closed conn that this one takes over. Over datagrams,
+    /// longer ones wait for a stream.
+    pub(super) fn max_retransmit(&self) -> usize {
+        if self.is_lossy() { self.max_frame } else { usize::MAX }
+    }
+
+    /// Adds messages to the next frame, except those that are too long for it.
+    fn add(&mut self, taken: impl Iterator<Item = Queued>) {
+        let max_len = self.max_message();
+        for queued in taken {
+            match queued {
+                Queued::Encoded(mut encoded) if max_len < encoded.largest() => {
+                    std::iter::from_fn(|| encoded.pop())
+                        .for_each(|payload| self.add_payload(&payload, max_len));
+                }
+                Queued::Encoded(encoded) => self.payloads.append(encoded),
+                Queued::Single(payload) => self.add_payload(&payload, max_len),
+            }
+        }
+    }
+
+    fn add_payload(&mut self, payload: &Payload, max_len: usize) {
+        if payload.bytes.len() <= max_len {
+            self.payloads.push(payload.class, payload.kind, &payload.bytes);
+        } else {
+            self.context.peer.drop_payload(payload, Dropped::TooLarge);
+        }
+    }
+
+    /// Moves urgent messages that are longer than `max_len` to the lane of streams.
+    fn divert(&self, max_len: usize) {
+        let ConnContext { endpoint, peer, .. } = self.context;
+        let mut displaced = Vec::new();
+        if peer.outbox.divert(max_len, &mut displaced) {
+            peer.drop_all(&displaced, Dropped::Displaced);
+            endpoint.dial_for(peer, Lane::Heavy);
+        }
+    }
+
+    /// Over datagrams, looks for a stream for the messages and frames that are too long, and gives them
+    /// up if none comes. A peer that was paused answers datagrams before a stream is dialled again.
+    pub(super) fn watch_too_long(&mut self, now: Instant) {
+        let ConnContext { endpoint, peer, session, link, .. } = self.context;
+        let lanes = self.lanes();
+        for lane in [Lane::Heavy, Lane::Bulk] {
+            let has_begun = lanes.has(lane).then(|| peer.outbox.has_begun_long(lane)).flatten();
+            let has_frames = lanes.has(lane) && peer.retransmits().has_longer(lane, self.max_frame);
+            let deadline = &mut self.stream_deadlines[lane as usize];
+            if has_begun.is_none() && !has_frames {
+                *deadline = None;
+                continue;
+            }
+            let until = *deadline.get_or_insert_with(|| {
+                endpoint.restore_if_worse(peer, ConnRole::of(lane));
+                let wait = endpoint.config.timeouts.dial + endpoint.config.timeouts.read;
+                now + if has_begun == Some(true) { BEGUN_WAIT_FACTOR * wait } else { wait }
+            });
+            // The peer would ack a frame below its replay window without opening it.
+            let mut below = session.sealer.last_counter(lane).saturating_sub(MAX_COUNTERS_BEHIND);
+            if until <= now {
+                tracing::warn!(
+                    node = %peer.node,
+                    "dropped messages that are too long for datagrams: no stream leads to the peer"
+                );
+                peer.count_given_up(&peer.outbox.take_long(lane), Dropped::TooLarge);
+                (*deadline, below) = (None, u64::MAX);
+                link.wake();
+            }
+            let frames = peer.retransmits().take_longer(lane, self.max_frame, below);
+            frames.iter().for_each(|retransmit| peer.give_up_frame(&retransmit.sent_frame));
+        }
+    }
+}
+
+/// How much longer messages wait for a stream if a part of them was sent already.
+const BEGUN_WAIT_FACTOR: u32 = 8;
+/// How many newer frames may pass one that waits for a stream.
+const MAX_COUNTERS_BEHIND: u64 = replay_window::WIDTH - 64;

@@ -1,0 +1,122 @@
+//! The features of a node: what it understands beyond the messages of the first releases.
+
+use std::fmt;
+
+use rumormill_transport_api::NodeId;
+
+/// A set of features.
+///
+/// Nodes of several versions form one cluster, and an older node refuses a whole frame for one payload
+/// that it does not know. So a node sends a new kind of message only to a peer that has its feature,
+/// and accepts it from all.
+///
+/// The handshake owns this fact: both nodes state their features in it, under their signatures, and
+/// each connection follows what its own handshake says. A member's record has a copy, for decisions
+/// about members to which there is no connection.
+///
+/// ```
+/// use rumormill_endpoint::Features;
+///
+/// assert!(Features::SUPPORTED.contains(Features::PIECES));
+/// assert_eq!(Features::SUPPORTED.to_string(), "pieces, sequence");
+/// ```
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Features(u64);
+
+/// A peer lacks features that a call needs. Nothing was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{node} runs a version that does not support: {missing}; update it")]
+#[non_exhaustive]
+pub struct Unsupported {
+    /// The peer.
+    pub node: NodeId,
+    /// The features that it lacks.
+    pub missing: Features,
+}
+
+impl Features {
+    /// No feature, as in versions 0.1 and 0.2.
+    pub const NONE: Self = Self(0);
+    /// Long messages travel in pieces.
+    pub const PIECES: Self = Self(1 << 0);
+    /// The encrypted frames of a stream are a sequence, and each key numbers its nonces itself.
+    pub const SEQUENCE: Self = Self(1 << 1);
+    /// All features of this version.
+    pub const SUPPORTED: Self = {
+        let (mut all, mut index) = (Self::NONE, 0);
+        while index < NAMES.len() {
+            (all, index) = (all.union(NAMES[index].0), index + 1);
+        }
+        all
+    };
+
+    /// Whether the set has all of `other`.
+    #[must_use]
+    pub const fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    /// Returns the features that are in either set.
+    #[must_use]
+    pub const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Returns the features that are not in `other`.
+    #[must_use]
+    pub const fn difference(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    /// Encodes the set in as few bytes as possible. The first byte has the bits 0 to 7.
+    pub fn to_bytes(self) -> Vec<u8> {
+        let len = (u64::BITS - self.0.leading_zeros()).div_ceil(8);
+        self.0.to_le_bytes()[..len as usize].to_vec()
+    }
+
+    /// Decodes a set of any length. Bits that this version does not know are ignored.
+    pub fn from_bytes(bytes: &[u8]) -> Self {
+        let mut bits = [0; 8];
+        bits.iter_mut().zip(bytes).for_each(|(into, byte)| *into = *byte);
+        Self(u64::from_le_bytes(bits) & Self::SUPPORTED.0)
+    }
+}
+
+impl fmt::Display for Features {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = NAMES.iter().filter(|(feature, _)| self.contains(*feature));
+        let names: Vec<_> = names.map(|(_, name)| *name).collect();
+        if names.is_empty() { f.write_str("none") } else { f.write_str(&names.join(", ")) }
+    }
+}
+
+impl fmt::Debug for Features {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Features({self})")
+    }
+}
+
+/// The features of this version. A new one needs a constant with the next bit, a row here, and a row
+/// in docs/reference/wire.md. Handshakes and records then carry it. A bit is never used again.
+const NAMES: &[(Features, &str)] =
+    &[(Features::PIECES, "pieces"), (Features::SEQUENCE, "sequence")];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_set_is_as_short_as_possible_and_unknown_bits_are_ignored() {
+        assert_eq!(Features::NONE.to_bytes(), [0; 0]);
+        assert_eq!(Features::SUPPORTED.to_bytes(), [3]);
+        assert_eq!(Features(1 << 8).to_bytes(), [0, 1]);
+        assert_eq!(Features::from_bytes(&[]), Features::NONE);
+        assert_eq!(Features::from_bytes(&[0x81, 0xff]), Features::PIECES);
+        assert_eq!(Features::from_bytes(&[0xff; 100]), Features::SUPPORTED);
+    }
+
+    #[test]
+    fn each_feature_has_its_own_bit() {
+        assert_eq!(Features::SUPPORTED.0.count_ones() as usize, NAMES.len());
+    }
+}

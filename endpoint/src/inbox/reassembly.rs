@@ -1,0 +1,205 @@
+//! Puts the pieces of long messages together again.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rumormill_transport_api::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::frame::{PAYLOAD_HEAD, piece::Piece};
+
+/// The incomplete messages of one session of a peer: at most one in each lane, which all its conns
+/// continue. Memory grows with the bytes that have arrived, never with the length that is claimed.
+#[derive(Debug, Default)]
+pub(crate) struct Reassembly {
+    lanes: [Incomplete; 3],
+    /// The number of pieces so far, which shows whether there was progress.
+    pieces: u64,
+}
+
+#[derive(Debug, Default)]
+struct Incomplete {
+    /// The id of the latest message.
+    id: u64,
+    /// Whether it was delivered or dropped.
+    is_done: bool,
+    bytes: Vec<u8>,
+}
+
+/// What a piece has brought about.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Reassembled {
+    /// The message is complete. This is its payload, with the head.
+    Complete(Bytes),
+    /// The message is dropped: it is too long, or its beginning was not kept.
+    Dropped,
+    /// More pieces have to arrive, or this one has arrived before.
+    Pending,
+}
+
+/// The sessions whose stream has ended in the middle of a message, the oldest first. Their bytes are
+/// bounded for all peers together, since the limit of conns no longer bounds them.
+#[derive(Debug, Default)]
+pub(crate) struct StalledMessages(VecDeque<Stalled>);
+
+#[derive(Debug)]
+struct Stalled {
+    session: Weak<Mutex<Reassembly>>,
+    pieces: u64,
+    bytes: usize,
+    since: Instant,
+}
+
+impl Reassembly {
+    /// Adds a piece of the lane with this index. A new conn repeats the pieces that were not acked, so
+    /// they may overlap.
+    pub(crate) fn add(&mut self, lane: usize, piece: Piece, max_message: usize) -> Reassembled {
+        let message = &mut self.lanes[lane];
+        if piece.id > message.id {
+            // The sender has given up the message before, and has counted it.
+            *message = Incomplete { id: piece.id, ..Incomplete::default() };
+        }
+        if piece.id < message.id || message.is_done {
+            return Reassembled::Pending;
+        }
+        self.pieces += 1;
+        let known = message.bytes.len();
+        if piece.offset > known || known >= piece.total || piece.total > max_message + PAYLOAD_HEAD
+        {
+            message.finish();
+            return Reassembled::Dropped;
+        }
+        let new = piece.bytes.get(known - piece.offset..).unwrap_or_default();
+        if known + new.len() > message.bytes.capacity() {
+            message.bytes.reserve_exact((2 * (known + new.len())).min(piece.total) - known);
+        }
+        message.bytes.extend_from_slice(new);
+        if message.bytes.len() == piece.total {
+            Reassembled::Complete(message.finish().into())
+        } else {
+            Reassembled::Pending
+        }
+    }
+
+    fn allocated(&self) -> usize {
+        self.lanes.iter().map(|message| message.bytes.capacity()).sum()
+    }
+}
+
+impl Incomplete {
+    fn finish(&mut self) -> Vec<u8> {
+        self.is_done = true;
+        std::mem::take(&mut self.bytes)
+    }
+}
+
+impl StalledMessages {
+    /// Notes that a stream of `session` has ended. If the incomplete messages of all such sessions have
+    /// more than `max_bytes`, the oldest ones are discarded.
+    pub(crate) fn add(&mut self, session: &Arc<Mutex<Reassembly>>, max_bytes: usize, now: Instant) {
+        let reassembly = session.lock();
+        let (pieces, bytes) = (reassembly.pieces, reassembly.allocated());
+        drop(reassembly);
+        if bytes == 0 {
+            return;
+        }
+        let session = Arc::downgrade(session);
+        self.0.retain(|other| !other.session.ptr_eq(&session) && other.is_stalled());
+        let mut all = bytes + self.0.iter().map(|other| other.bytes).sum::<usize>();
+        while (all > max_bytes || self.0.len() >= MAX_STALLED)
+            && let Some(oldest) = self.0.pop_front()
+        {
+            all -= oldest.bytes;
+            oldest.discard();
+        }
+        self.0.push_back(Stalled { session, pieces, bytes, since: now });
+    }
+
+    /// Discards the messages that no sender continues any more.
+    pub(crate) fn expire(&mut self, now: Instant) {
+        while let Some(oldest) = self.0.front()
+            && now - oldest.since >= STALL_TIMEOUT
+        {
+            oldest.discard();
+            self.0.pop_front();
+        }
+    }
+}
+
+impl Stalled {
+    fn is_stalled(&self) -> bool {
+        self.session.upgrade().is_some_and(|it| it.lock().pieces == self.pieces)
+    }
+
+    /// Frees the bytes, unless the message has gone on. Its sender may begin it again.
+    fn discard(&self) {
+        let Some(session) = self.session.upgrade() else { return };
+        let mut reassembly = session.lock();
+        if reassembly.pieces == self.pieces {
+            reassembly.lanes.iter_mut().for_each(|message| message.bytes = Vec::new());
+        }
+    }
+}
+
+/// How long an incomplete message is kept at least after its stream has ended, if there is room.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// The maximum number of sessions with such messages. The oldest one beyond it loses them.
+const MAX_STALLED: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frame::Class;
+    use Reassembled::{Complete, Dropped, Pending};
+
+    const TEXT: &[u8] = b"0123456789";
+
+    fn piece(id: u64, offset: usize, end: usize) -> Piece {
+        Piece { class: Class::Bulk, id, total: TEXT.len(), offset, bytes: TEXT[offset..end].into() }
+    }
+
+    #[test]
+    fn overlapping_and_repeated_pieces_give_the_message_once() {
+        let mut reassembly = Reassembly::default();
+        let mut add = |id, offset, end| reassembly.add(1, piece(id, offset, end), 99);
+        assert_eq!([add(1, 0, 4), add(1, 0, 2), add(1, 3, 7)], [Pending, Pending, Pending]);
+        assert_eq!(add(1, 5, 10), Complete(TEXT.into()));
+        assert_eq!([add(1, 0, 10), add(2, 0, 5), add(1, 0, 10)], [Pending, Pending, Pending]);
+        assert_eq!(add(3, 0, 10), Complete(TEXT.into()), "the second was given up");
+        assert_eq!([add(4, 1, 5), add(4, 5, 10)], [Dropped, Pending], "it is counted once");
+    }
+
+    #[test]
+    fn memory_follows_the_bytes_and_not_the_claim() {
+        let mut reassembly = Reassembly::default();
+        assert_eq!(reassembly.add(1, Piece { total: 1 << 30, ..piece(1, 0, 4) }, 1 << 30), Pending);
+        assert!(reassembly.allocated() <= 8);
+        assert_eq!(reassembly.add(1, Piece { total: 3, ..piece(1, 0, 2) }, 99), Dropped);
+        assert_eq!(reassembly.add(1, Piece { total: 200, ..piece(2, 0, 4) }, 99), Dropped);
+        assert_eq!(reassembly.allocated(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_oldest_stalled_message_gives_way_and_one_that_goes_on_stays() {
+        let (mut stalled, now) = (StalledMessages::default(), Instant::now());
+        let mut begin = || {
+            let session = Arc::<Mutex<Reassembly>>::default();
+            session.lock().add(1, piece(1, 0, 5), 99);
+            stalled.add(&session, 25, now);
+            session
+        };
+        let (resumed, oldest) = (begin(), begin());
+        resumed.lock().add(1, piece(1, 5, 6), 99);
+        let sessions = [resumed, oldest, begin(), begin()];
+        let kept = || sessions.each_ref().map(|it| it.lock().allocated() > 0);
+        assert_eq!(kept(), [true, false, true, true]);
+        stalled.expire(now + STALL_TIMEOUT);
+        assert_eq!(kept(), [true, false, false, false]);
+        let again = sessions[3].lock().add(1, piece(1, 0, 10), 99);
+        assert_eq!(again, Complete(TEXT.into()), "its sender begins again");
+    }
+}

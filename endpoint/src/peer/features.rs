@@ -1,0 +1,67 @@
+//! What a peer is known to accept.
+
+use rumormill_transport_api::{Delivery, NodeId};
+
+use super::Peer;
+use crate::{
+    endpoint::Endpoint,
+    features::{Features, Unsupported},
+};
+
+impl Endpoint {
+    /// Notes the features that a peer advertises for one of its sessions, as a member does in its
+    /// record. Does nothing if the peer is not known.
+    ///
+    /// They only stand in for a handshake with that session, which overrules them.
+    pub fn set_advertised_features(&self, node: NodeId, session: u64, features: Features) {
+        if let Some(peer) = self.inner.peer(node) {
+            peer.lock().advertised_features = Some((session, features));
+        }
+    }
+
+    /// Returns the features of a peer; `None` if it has neither stated nor advertised any yet.
+    pub fn peer_features(&self, node: NodeId) -> Option<Features> {
+        self.inner.peer(node)?.features()
+    }
+
+    /// Checks that a peer is not known to lack any of `needed`. A call that sends new kinds of messages
+    /// begins with this, so that it fails at once for a peer of an older version.
+    ///
+    /// # Errors
+    /// [`Unsupported`].
+    pub fn require_features(&self, node: NodeId, needed: Features) -> Result<(), Unsupported> {
+        match needed.difference(self.peer_features(node).unwrap_or(needed)) {
+            Features::NONE => Ok(()),
+            missing => Err(Unsupported { node, missing }),
+        }
+    }
+}
+
+impl Peer {
+    /// Returns the features of the last handshake, unless its conns have ended and the peer advertises
+    /// another session.
+    fn features(&self) -> Option<Features> {
+        let is_connected = self.is_connected();
+        let state = self.lock();
+        let stated = state.session.as_ref().and_then(|session| {
+            let is_current = |(id, _)| id == session.theirs.session;
+            let offer = session.offer.get()?;
+            (is_connected || state.advertised_features.is_none_or(is_current))
+                .then_some(offer.features)
+        });
+        stated.or_else(|| state.advertised_features.map(|(_, features)| features))
+    }
+
+    /// Returns the length of the longest message that may reach the peer. In pieces, a stream carries
+    /// more than its longest frame.
+    pub(crate) fn max_long_message(&self) -> usize {
+        let has_pieces = self.features().is_none_or(|known| known.contains(Features::PIECES));
+        let is_connected = self.is_connected();
+        let state = self.lock();
+        let is_unbounded = has_pieces && state.routes.has(Delivery::Stream);
+        let carried = if is_unbounded { usize::MAX } else { self.max_message() };
+        // Without a conn, the peer may have restarted with another limit.
+        let offer = state.session.as_ref().filter(|_| is_connected).and_then(|it| it.offer.get());
+        offer.map_or(carried, |offer| offer.max_message.min(carried))
+    }
+}

@@ -1,0 +1,283 @@
+//! The long messages of a queue: they leave in pieces, or wait for a stream, and short ones pass them.
+
+use std::collections::VecDeque;
+
+use tokio::time::{Duration, Instant};
+
+use super::{Outbox, Queue, QueueLimits, queues_of};
+use crate::{
+    frame::{Lane, Payload, piece::PieceOf},
+    inbox::reassembly::STALL_TIMEOUT,
+};
+
+/// The long messages of a queue, in order. Each is kept until its last piece is acked, so that another
+/// conn can go on where the last one has ended.
+#[derive(Debug, Default)]
+pub(super) struct LongMessages {
+    messages: VecDeque<LongMessage>,
+    /// The bytes that the conn has not sent yet.
+    unsent: usize,
+    /// The session of the peer and the conn that pieces were last sent to.
+    carrier: Option<(u64, u64)>,
+    last_piece: Option<Instant>,
+    /// How long pieces have been sent since a short message had its turn.
+    busy: Duration,
+    is_shorts_turn: bool,
+}
+
+#[derive(Debug)]
+struct LongMessage {
+    payload: Payload,
+    id: u64,
+    total: usize,
+    sent: usize,
+    acked: usize,
+    /// Whether its last piece was ever sent, so that it may have arrived.
+    has_left: bool,
+}
+
+/// What a conn can carry now.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Carrier {
+    /// The session of the peer.
+    pub(crate) session: u64,
+    /// Identifies the conn.
+    pub(crate) conn: u64,
+    /// The length of the longest message that passes long ones.
+    pub(crate) max_short: usize,
+    /// The length of the longest message that is sent whole.
+    pub(crate) max_whole: usize,
+    /// The length of the longest message that the peer accepts.
+    pub(crate) max_message: usize,
+    pub(crate) pieces: Pieces,
+}
+
+/// Whether a conn carries pieces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pieces {
+    /// The peer does not know pieces.
+    Unsupported,
+    /// The conn carries datagrams; long messages wait for a stream.
+    NeedStream,
+    /// The next piece may have so many bytes; 0 until an ack arrives.
+    Room(usize),
+}
+
+/// What a conn sends next in a lane.
+#[derive(Debug)]
+pub(crate) enum Turn {
+    Piece(PieceOf, SentPiece),
+    /// Whole messages of at most this length.
+    Whole(usize),
+    Wait,
+}
+
+/// What the ack of a piece says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentPiece {
+    conn: u64,
+    id: u64,
+    end: usize,
+}
+
+/// Messages that were given up, and have to be counted.
+#[derive(Debug, Default)]
+pub(crate) struct GivenUp {
+    /// Those that cannot have arrived.
+    pub(crate) dropped: Vec<Payload>,
+    /// Those that may have arrived.
+    pub(crate) uncertain: Vec<Payload>,
+}
+
+impl Outbox {
+    /// Decides what to send next in a lane that has long messages. `new_id` returns ever higher
+    /// numbers.
+    pub(crate) fn next_turn(
+        &self,
+        lane: Lane,
+        carrier: &Carrier,
+        new_id: impl Fn() -> u64,
+        now: Instant,
+    ) -> (Turn, GivenUp) {
+        let mut queues = self.lock();
+        let queue = &mut queues[queues_of(lane)[0]];
+        let (limits, given_up) = (self.limits, GivenUp::default());
+        let mut scheduler = Scheduler { queue, carrier, limits, new_id: &new_id, given_up };
+        let turn = scheduler.next_turn(now);
+        let given_up = scheduler.given_up;
+        self.on_taken(&queues);
+        (turn, given_up)
+    }
+
+    /// Notes that a piece has arrived. Returns its message if that is complete now.
+    pub(crate) fn on_piece_acked(&self, lane: Lane, piece: SentPiece) -> Option<Payload> {
+        let mut queues = self.lock();
+        let slot = &mut queues[queues_of(lane)[0]].long;
+        let long = slot.as_mut().filter(|it| it.carrier.is_some_and(|it| it.1 == piece.conn))?;
+        let first = long.messages.front_mut().filter(|first| first.id == piece.id)?;
+        first.acked = first.acked.max(piece.end);
+        // The lane may have come back to this conn, which has then gone back too far.
+        long.unsent -= first.acked.saturating_sub(first.sent);
+        first.sent = first.sent.max(first.acked);
+        if first.acked < first.total {
+            return None;
+        }
+        let complete = long.messages.pop_front();
+        slot.take_if(|long| long.messages.is_empty());
+        self.on_taken(&queues);
+        complete.map(|message| message.payload)
+    }
+
+    /// Returns whether any piece of the long messages of a lane was sent; `None` if there are none.
+    pub(crate) fn has_begun_long(&self, lane: Lane) -> Option<bool> {
+        self.lock()[queues_of(lane)[0]].long.as_ref().map(|long| long.last_piece.is_some())
+    }
+
+    /// Removes and returns the long messages of a lane.
+    pub(crate) fn take_long(&self, lane: Lane) -> GivenUp {
+        let mut queues = self.lock();
+        let given_up = queues[queues_of(lane)[0]].take_long();
+        self.on_taken(&queues);
+        given_up
+    }
+}
+
+impl Queue {
+    /// Returns the number of long messages, and the bytes of them that are not sent yet.
+    pub(super) fn long_size(&self) -> (usize, usize) {
+        self.long.as_ref().map_or((0, 0), |long| (long.messages.len(), long.unsent))
+    }
+
+    fn take_long(&mut self) -> GivenUp {
+        let mut given_up = GivenUp::default();
+        for message in self.long.take().into_iter().flat_map(|long| long.messages) {
+            let into =
+                if message.has_left { &mut given_up.uncertain } else { &mut given_up.dropped };
+            into.push(message.payload);
+        }
+        given_up
+    }
+}
+
+/// Decides one turn.
+struct Scheduler<'a> {
+    queue: &'a mut Queue,
+    carrier: &'a Carrier,
+    limits: QueueLimits,
+    new_id: &'a dyn Fn() -> u64,
+    given_up: GivenUp,
+}
+
+impl Scheduler<'_> {
+    fn next_turn(&mut self, now: Instant) -> Turn {
+        let Carrier { session, max_whole, pieces, .. } = *self.carrier;
+        let earlier = self.queue.long.as_ref().and_then(|long| long.carrier);
+        if pieces == Pieces::Unsupported || earlier.is_some_and(|(known, _)| known != session) {
+            self.begin_again();
+        }
+        match pieces {
+            Pieces::Unsupported => Turn::Whole(max_whole),
+            Pieces::NeedStream => {
+                while self.queue.first_len() > max_whole && self.promote() {}
+                Turn::Whole(max_whole)
+            }
+            Pieces::Room(room) => self.turn_of_stream(room, now),
+        }
+    }
+
+    fn turn_of_stream(&mut self, room: usize, now: Instant) -> Turn {
+        let Carrier { max_short, max_whole, .. } = *self.carrier;
+        if let Some(long) = &mut self.queue.long {
+            long.resume(self.carrier, now);
+        }
+        while self.queue.long_size().1 == 0 {
+            match (self.queue.first_len(), &mut self.queue.long) {
+                (len, None) if len <= max_whole => return Turn::Whole(max_whole),
+                (len, Some(long)) if len <= max_short => {
+                    long.busy = if len == 0 { long.busy } else { Duration::ZERO };
+                    return Turn::Whole(max_short);
+                }
+                // It would overtake the pieces before it if they had to be sent again.
+                (len, Some(_)) if len <= max_whole => return Turn::Wait,
+                _ => (),
+            }
+            if !self.promote() {
+                return Turn::Wait;
+            }
+        }
+        let is_slow = self.queue.long.as_ref().is_some_and(|long| long.busy >= MAX_BUSY);
+        while is_slow && self.queue.first_len() > max_short && self.promote() {}
+        let may_pass = is_slow && self.queue.len > 0 && self.queue.first_len() <= max_short;
+        let Some(long) = &mut self.queue.long else { return Turn::Wait };
+        if may_pass && (room == 0 || long.is_shorts_turn) {
+            long.is_shorts_turn = false;
+            return Turn::Whole(max_short);
+        }
+        long.cut(self.carrier, room, now).unwrap_or(Turn::Wait)
+    }
+
+    /// Moves the next message to the long ones, or drops it if the peer accepts none so long. Returns
+    /// false if there is no room.
+    fn promote(&mut self) -> bool {
+        let (count, unsent) = self.queue.long_size();
+        if count > 0 && (count >= self.limits.messages || unsent >= self.limits.bytes) {
+            return false;
+        }
+        let Some(payload) = self.queue.pop() else { return false };
+        if payload.bytes.len() > self.carrier.max_message {
+            self.given_up.dropped.push(payload);
+            return true;
+        }
+        let (id, total) = ((self.new_id)(), PieceOf::total(&payload));
+        let long = self.queue.long.get_or_insert_default();
+        long.unsent += total;
+        let (sent, acked, has_left) = (0, 0, false);
+        long.messages.push_back(LongMessage { payload, id, total, sent, acked, has_left });
+        true
+    }
+
+    /// Queues the long messages again for a session that has none of their pieces, and may not know
+    /// pieces at all. Those that the session before may have received are not sent twice.
+    fn begin_again(&mut self) {
+        let GivenUp { dropped, uncertain } = self.queue.take_long();
+        self.given_up.uncertain.extend(uncertain);
+        dropped.into_iter().rev().for_each(|payload| self.queue.push_front(payload));
+    }
+}
+
+impl LongMessages {
+    /// Goes back to the last ack if the conn is another one.
+    fn resume(&mut self, carrier: &Carrier, now: Instant) {
+        if self.carrier.is_none_or(|(_, conn)| conn == carrier.conn) {
+            return;
+        }
+        self.carrier = Some((carrier.session, carrier.conn));
+        let is_discarded = self.last_piece.is_some_and(|last| now - last >= STALL_TIMEOUT / 2);
+        for message in &mut self.messages {
+            message.acked = if is_discarded { 0 } else { message.acked };
+            self.unsent += message.sent - message.acked;
+            message.sent = message.acked;
+        }
+    }
+
+    /// Returns the next piece, of at most `room` bytes.
+    fn cut(&mut self, carrier: &Carrier, room: usize, now: Instant) -> Option<Turn> {
+        let message = self.messages.iter_mut().find(|it| it.sent < it.total && room > 0)?;
+        let (id, end) = (message.id, message.total.min(message.sent + room));
+        let range = message.sent..end;
+        message.sent = end;
+        message.has_left |= end == message.total;
+        self.unsent -= range.len();
+        let pause = self.last_piece.replace(now).map_or(Duration::ZERO, |last| now - last);
+        self.busy += pause.min(MAX_COUNTED_PAUSE);
+        (self.carrier, self.is_shorts_turn) = (Some((carrier.session, carrier.conn)), true);
+        let piece = PieceOf { message: message.payload.clone(), id, range };
+        Some(Turn::Piece(piece, SentPiece { conn: carrier.conn, id, end }))
+    }
+}
+
+/// How long short messages wait behind long ones. On a fast link that keeps all in their order.
+const MAX_BUSY: Duration = Duration::from_millis(250);
+/// How much of a pause between two pieces counts for that. Passing a stream that stands still gains
+/// nothing.
+const MAX_COUNTED_PAUSE: Duration = Duration::from_millis(90);

@@ -1,0 +1,85 @@
+//! Tests of an attacker between two nodes that swaps, drops or repeats the frames of a stream.
+
+use bytes::Bytes;
+use rumormill_endpoint::{
+    Class, ConnFailure, Endpoint, Rejected,
+    handshake::message::HandshakeMessage,
+    session::{EncryptedHead, exchange::KeyAnswer},
+};
+
+use crate::hostile::{
+    STREAM, Victim, addr, config, key,
+    sessions::{To, intercept, replace_messages},
+    timeout, until,
+};
+
+/// The attacker holds the first frames of the dialer, and passes on those with these indexes.
+#[tokio::test(start_paused = true)]
+async fn swapped_dropped_and_repeated_frames_end_the_conn_and_are_sent_again() {
+    for order in [&[0, 2, 1][..], &[0, 2], &[1, 2], &[0, 0, 1, 2]] {
+        let (mut victim, mut held) = (Victim::at(&[STREAM]).await, Vec::new());
+        replace_messages(&victim.registry, STREAM, move |to, message| {
+            let is_frame = matches!(EncryptedHead::parse(&message), Ok(Some(_)));
+            if to == To::Dialer || !is_frame || held.len() == 3 {
+                return vec![message];
+            }
+            held.push(message);
+            order.iter().filter(|_| held.len() == 3).map(|index| held[*index].clone()).collect()
+        })
+        .await;
+        let (dialer, _inboxes) =
+            Endpoint::start(victim.registry.clone(), key(1), config()).expect("a good config");
+        let node = victim.endpoint.node();
+        dialer.set_peer_addrs(node, vec![addr("mem://between")]).expect("room");
+        for step in 0..4_u8 {
+            dialer.send(node, Class::Bulk, vec![step]).expect("room");
+            // So that each has a frame of its own.
+            let has_left = || dialer.snapshot().class(Class::Bulk).carried > step.into();
+            until(has_left, || dialer.snapshot()).await;
+        }
+        for step in 0..4 {
+            let message = timeout(victim.inboxes.bulk.recv()).await.flatten();
+            assert_eq!(message.map(|message| message.bytes[0]), Some(step), "{order:?}");
+        }
+        victim.expect_rejected(Rejected::Forged, 1).await;
+        let snapshot = victim.endpoint.snapshot();
+        let broken = &snapshot.transport("mem").expect("it is linked").broken;
+        assert!(broken.contains(&(ConnFailure::Misbehaved, 1)), "{order:?}: {broken:?}");
+    }
+}
+
+/// The attacker has each side take the other for a node of version 0.2, or for one without features.
+#[tokio::test(start_paused = true)]
+async fn an_attacker_cannot_remove_the_sequence_from_a_handshake() {
+    let attacks: [fn(Bytes) -> Bytes; 3] =
+        [hide_the_request, clear_an_offer::<7>, clear_an_offer::<8>];
+    for attack in attacks {
+        let victim = Victim::at(&[STREAM]).await;
+        intercept(&victim.registry, STREAM, move |_, message| attack(message)).await;
+        let (dialer, _inboxes) =
+            Endpoint::start(victim.registry.clone(), key(1), config()).expect("a good config");
+        dialer.connect(&addr("mem://between")).await.expect_err("it was noticed");
+        victim.expect_rejected(Rejected::Forged, 1).await;
+    }
+}
+
+/// Alters the mark in the nonce of the Hello, and restores it in the answer.
+fn hide_the_request(message: Bytes) -> Bytes {
+    if let Ok(Some(HandshakeMessage::Hello(mut hello))) = HandshakeMessage::parse(&message) {
+        hello.nonce[8] ^= 1;
+        return HandshakeMessage::Hello(hello).encode(message.len());
+    }
+    let Ok(Some(mut answer)) = KeyAnswer::parse(&message) else { return message };
+    answer.nonce[8] ^= 1;
+    answer.encode()
+}
+
+/// Clears the features in the KeyAnswer (7) or in the Confirm (8).
+fn clear_an_offer<const KIND: u8>(message: Bytes) -> Bytes {
+    let mut altered = message.to_vec();
+    if message[1] == KIND {
+        let behind = if KIND == 7 { 0 } else { 64 + 32 };
+        altered[message.len() - behind - 1] = 0;
+    }
+    altered.into()
+}
