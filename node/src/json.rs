@@ -29,5 +29,5 @@ pub use process::{LastReload, Process, ReloadOutcome};
 pub(crate) use value::texts;
 pub use value::{Payload, Time};
 
-#[cfg(test)]
+#[cfg(all(test, feature = "admin"))]
 mod reference;

@@ -14,9 +14,8 @@ pub mod broker_server;
 #[cfg(feature = "broker")]
 mod broker_transports;
 pub mod config;
-// Users find it as `admin::json`. The program prints events with it, even without the admin API.
+// `rumormill` has it as `admin::json`. The program prints events with it, even without the admin API.
 #[cfg(feature = "json")]
-#[doc(hidden)]
 pub mod json;
 #[cfg(feature = "broker")]
 mod live_certificates;

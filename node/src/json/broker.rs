@@ -150,8 +150,20 @@ impl From<&rumormill_broker::StopReport> for StopReport {
             from: undelivered.left.from,
             to: undelivered.left.to,
             messages: undelivered.left.messages,
-            state: crate::node::snake(&undelivered.left.state),
+            state: state(undelivered.left.state).into(),
         });
         Self { left: left.collect(), aborted: report.aborted as u64 }
+    }
+}
+
+#[cfg(feature = "broker")]
+fn state(state: rumormill_broker::UndeliveredState) -> &'static str {
+    use rumormill_broker::UndeliveredState;
+    match state {
+        UndeliveredState::Dropped => "dropped",
+        UndeliveredState::Held => "held",
+        UndeliveredState::Parked => "parked",
+        UndeliveredState::Queued => "queued",
+        UndeliveredState::Unconfirmed => "unconfirmed",
     }
 }
