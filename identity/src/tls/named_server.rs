@@ -4,28 +4,42 @@ use std::{path::Path, sync::Arc};
 
 use rumormill_transport_api::{Credentials, Error, NodeId, PeerIdentity, Result, with_causes};
 use rustls::{
-    ServerConfig,
+    ServerConfig, SupportedProtocolVersion,
     pki_types::CertificateDer,
     server::{NoClientAuth, WebPkiClientVerifier, danger::ClientCertVerifier},
+    version::TLS13,
 };
 
 use super::{
-    certified, check_dates, name_verifier, provider, roots, server,
-    session_storage::NoSessionStorage, unusable,
+    certified, check_dates, name_verifier, provider, roots, session_storage::NoSessionStorage,
+    unusable,
 };
 use crate::{Timestamp, read_certificate_key, read_certificates};
 
-/// The TLS 1.3 configuration of a server for clients of other protocols. It resumes no sessions.
+/// The TLS configuration of a server for clients of other protocols. It resumes no sessions.
 #[derive(Clone, Debug)]
 pub struct NamedServer(Arc<ServerConfig>);
 
 impl NamedServer {
-    /// Reads the server's certificate and key. With `ca`, clients have to show a certificate of one of
+    /// Reads the server's certificate and key, for TLS 1.3. With `ca`, clients have to show a certificate of one of
     /// the authorities in that file.
     ///
     /// # Errors
     /// [`Error::Option`] for `cert`, `key` or `ca` if TLS cannot use that file.
     pub fn load(cert: &Path, key: &Path, ca: Option<&Path>) -> Result<Self> {
+        Self::load_for(&[&TLS13], cert, key, ca)
+    }
+
+    /// Does what [`load`](Self::load) does, for a server that accepts these versions of TLS.
+    ///
+    /// # Errors
+    /// As for [`load`](Self::load).
+    pub fn load_for(
+        versions: &[&'static SupportedProtocolVersion],
+        cert: &Path,
+        key: &Path,
+        ca: Option<&Path>,
+    ) -> Result<Self> {
         let unreadable = |option| move |error| Error::option(option, with_causes(&error));
         let credentials = Credentials {
             node: NodeId([0; 32]),
@@ -42,7 +56,11 @@ impl NamedServer {
             .build()
             .map_err(|error| unusable("ca", &error))?,
         };
-        let mut config = server(verifier, Arc::new(certified(&credentials)?))?;
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(versions)
+            .map_err(|error| unusable("provider", &error))?
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::new(certified(&credentials)?));
         check_dates(&credentials, Timestamp::now())?;
         config.session_storage = Arc::new(NoSessionStorage);
         config.send_tls13_tickets = 0;
