@@ -63,7 +63,7 @@ impl Broker {
     }
 
     /// Listens at an address of any stream transport, or with the feature `nats` for NATS clients
-    /// (`nats://127.0.0.1:4222`). Returns the bound address.
+    /// (`nats://127.0.0.1:4222`, `nats+ws://` or `nats+http://`). Returns the bound address.
     ///
     /// # Errors
     /// [`ListenError`]; nothing is bound then.
@@ -72,7 +72,7 @@ impl Broker {
     /// Dropping the future binds nothing.
     pub async fn listen(&self, addr: &Addr) -> Result<Addr, ListenError> {
         #[cfg(feature = "nats")]
-        if addr.scheme() == crate::nats::SCHEME {
+        if crate::nats::Protocol::of(addr).is_some() {
             return crate::nats::listen(&self.0.nats, addr).await;
         }
         self.inner().listen(addr).await
@@ -183,6 +183,22 @@ impl Broker {
         let (mut conns, now) = (self.inner().conns.all(), Instant::now());
         conns.sort_by_key(|conn| conn.id);
         conns.iter().map(|conn| conn.stats(now)).collect()
+    }
+
+    /// Closes the listeners for NATS clients, and tells these clients that the broker will stop (lame duck
+    /// mode). Goes on serving them, and returns when they have left, or after `grace`.
+    ///
+    /// [`stop`](Self::stop) does this, too. Call it before that to give the clients more time.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped after its first poll, the broker stays in this mode.
+    #[cfg_attr(
+        not(feature = "nats"),
+        expect(unused_variables, clippy::unused_async, reason = "there are no such clients")
+    )]
+    pub async fn lame_duck(&self, grace: Duration) {
+        #[cfg(feature = "nats")]
+        self.0.nats.lame_duck(grace).await;
     }
 
     /// Stops the broker. It accepts no more conns and messages, delivers what is queued, ends all

@@ -20,16 +20,17 @@ pub struct Config {
 /// The limits of a whole broker, and how it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum number of conns at once, 1 to 1,000,000; 1,000 by default. Further ones are
+    /// The maximum number of conns at once, 1 to 1,000,000; 65,536 by default. Further ones are
     /// refused, or take the place of a conn that has not finished its handshake within a second.
     pub max_conns: usize,
-    /// The maximum number of subscriptions of one conn, 1 to 65,536; 1,024 by default. Further ones
-    /// are refused.
+    /// The maximum number of subscriptions of one conn, 1 to 100,000,000; 1,000,000 by default.
+    /// Further ones are refused.
     pub max_subscriptions: usize,
     /// Bytes of messages that the broker holds in all; 256 MiB by default. A message counts once,
     /// however many subscribers wait for it. Messages beyond the limit are refused. In addition,
     /// topics that clients create may take a quarter of it, and subscriptions to patterns, of groups
-    /// and of NATS clients three quarters.
+    /// and of NATS clients three quarters. Unless it is set below the default, they may take at least
+    /// 1.25 GiB, which holds a million.
     pub memory: usize,
     /// How long a client may send nothing, and how long its transport may accept no bytes, before
     /// the conn is cut; 30 s by default, at least 100 ms. Clients send something three times as
@@ -176,7 +177,9 @@ impl Limits {
 
     /// Returns the bytes that subscriptions to patterns, of groups and of NATS clients may take.
     pub(crate) fn subscription_memory(&self) -> usize {
-        self.memory - self.topic_memory()
+        let share = self.memory - self.topic_memory();
+        // An operator who has lowered the memory has a small machine.
+        if self.memory < DEFAULT_MEMORY { share } else { share.max(MIN_SUBSCRIPTION_MEMORY) }
     }
 
     /// Returns the bytes of blocks that a conn may publish to a topic before it gets more credit.
@@ -211,9 +214,9 @@ impl Principal {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            max_conns: 1_000,
-            max_subscriptions: 1_024,
-            memory: 256 << 20,
+            max_conns: 65_536,
+            max_subscriptions: 1_000_000,
+            memory: DEFAULT_MEMORY,
             idle: Duration::from_secs(30),
             handshake: Duration::from_secs(5),
             publish_window: 1 << 20,
@@ -242,5 +245,8 @@ impl Default for TopicConfig {
     }
 }
 
+const DEFAULT_MEMORY: usize = 256 << 20;
+/// Room for a million subscriptions with names of up to 100 bytes.
+const MIN_SUBSCRIPTION_MEMORY: usize = 1_280 << 20;
 /// An upper bound for what comes before the block of a frame, in bytes.
 const MAX_HEADER_LEN: usize = 512;

@@ -1,5 +1,8 @@
 //! The client protocol of NATS, at addresses such as `nats://127.0.0.1:4222`.
 //!
+//! At `nats+ws://` addresses the same protocol runs over WebSocket, and `nats+http://` addresses have
+//! the monitoring routes `/healthz`, `/varz` and `/connz`.
+//!
 //! Subjects are topics, and queue groups are groups. Clients of NATS and our own ones get each
 //! other's messages, with headers and topics for replies.
 //!
@@ -24,15 +27,20 @@ mod settings;
 pub mod op;
 
 mod accounts;
+mod certificate;
 mod client_error;
+mod clients;
 mod conn;
 mod connect;
+mod credentials;
 mod encoder;
 mod handshake;
 mod headers;
+mod http;
 mod info;
 mod input;
 mod listener;
+mod monitor;
 mod nkey;
 mod outbox;
 mod publisher;
@@ -43,10 +51,37 @@ mod session;
 mod stream;
 mod subscription;
 mod subscriptions;
+mod traffic;
+mod websocket;
 mod write_loop;
 
 pub(crate) use listener::listen;
 pub use nkey::parse_nkey;
 pub use secrets::check_addr;
 pub(crate) use server::Server;
+pub(crate) use settings::Protocol;
 pub use settings::{OPTIONS, SCHEME};
+
+/// What the fuzz targets call.
+#[doc(hidden)]
+pub mod __fuzz {
+    use super::{certificate::CertificateName, http::Request, monitor, websocket::Decoder};
+
+    /// Parses bytes as a request of HTTP, and as a certificate.
+    pub fn parse_handshake(bytes: &[u8]) {
+        if let Ok(Some((request, _))) = Request::parse(bytes) {
+            drop(monitor::Query::of(&request));
+        }
+        CertificateName::all_in(bytes);
+    }
+
+    /// Returns the payloads of frames of WebSocket that arrive in chunks of `len` bytes.
+    pub fn websocket_payloads(frames: &[u8], len: usize) -> Vec<u8> {
+        let (mut decoder, mut payloads) = (Decoder::default(), Vec::new());
+        for chunk in frames.to_vec().chunks_mut(len) {
+            let decoded = decoder.decode(chunk);
+            payloads.extend_from_slice(&chunk[..decoded]);
+        }
+        payloads
+    }
+}

@@ -7,6 +7,7 @@
 
 mod accept;
 mod backlog;
+mod by_name;
 mod close_reason;
 mod conn;
 mod conn_guard;
@@ -18,6 +19,7 @@ mod direct;
 mod fragment;
 mod handshake;
 mod inner;
+mod limit_log;
 mod members;
 mod outbox;
 mod pattern_index;
@@ -42,6 +44,7 @@ mod write_loop;
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,
+    by_name::{ByName, Named},
     close_reason::CloseReason,
     conn::ClientConn,
     conn_guard::ConnGuard,

@@ -49,14 +49,20 @@ impl TopicName {
     /// The length of the longest name, in bytes.
     pub const MAX_LEN: usize = 255;
 
-    /// Parses a name of any length, as clients of another protocol may have them.
+    /// Parses a name as clients of another protocol may have it: of any length, and with white space
+    /// other than that of ASCII.
     pub(crate) fn parse_long(text: &str) -> Option<Self> {
-        Self::problem(text).is_none().then(|| Self(text.into()))
+        Self::foreign_problem(text).is_none().then(|| Self(text.into()))
     }
 
-    /// Returns whether a text of any length is a name, and no pattern.
+    /// Returns whether a text is such a name, and no pattern.
+    pub(crate) fn is_subject(text: &str) -> bool {
+        Self::foreign_problem(text).is_none() && !levels(text).any(|it| matches!(it, "*" | ">"))
+    }
+
+    /// Returns whether a text of any length is a name that our own clients can have, and no pattern.
     pub(crate) fn is_topic(text: &str) -> bool {
-        Self::problem(text).is_none() && !levels(text).any(|it| matches!(it, "*" | ">"))
+        Self::is_subject(text) && !has_wide_space(text)
     }
 
     /// Returns whether bytes are a name of the most common kind: ASCII without wildcards and empty
@@ -70,9 +76,13 @@ impl TopicName {
             && !pairs.fold(false, |any, (one, next)| any | ((*one == b'.') & (*next == b'.')))
     }
 
-    /// Returns whether the frames of our own clients have no room for this name.
-    pub(crate) fn is_long(&self) -> bool {
-        Self::MAX_LEN < self.0.len()
+    /// Returns whether our own clients cannot have this name.
+    pub(crate) fn is_foreign(&self) -> bool {
+        Self::MAX_LEN < self.0.len() || has_wide_space(&self.0)
+    }
+
+    pub(crate) fn shared_text(&self) -> Arc<str> {
+        self.0.clone()
     }
 
     /// Returns the name as text.
@@ -159,11 +169,16 @@ impl TopicName {
     }
 
     fn problem(text: &str) -> Option<&'static str> {
-        let is_hidden = |letter: char| letter.is_whitespace() || letter.is_control();
+        has_wide_space(text).then_some(HIDDEN).or_else(|| Self::foreign_problem(text))
+    }
+
+    fn foreign_problem(text: &str) -> Option<&'static str> {
+        let is_hidden =
+            |letter: char| letter == ' ' || letter.is_control() && !is_wide_space(letter);
         if text.is_empty() {
             Some("it is empty")
         } else if text.contains(is_hidden) {
-            Some("it may hold no white space and no control characters")
+            Some(HIDDEN)
         } else if text.split('.').any(str::is_empty) && !is_plain(text) {
             Some("between two dots, and at its ends, there must be something")
         } else if text.split('.').rev().skip(1).any(|level| level == ">") {
@@ -172,6 +187,15 @@ impl TopicName {
             None
         }
     }
+}
+
+/// Returns whether a text has white space other than that of ASCII.
+fn has_wide_space(text: &str) -> bool {
+    !text.is_ascii() && text.contains(is_wide_space)
+}
+
+fn is_wide_space(letter: char) -> bool {
+    letter.is_whitespace() && !letter.is_ascii()
 }
 
 /// Returns the first level of a name, and the others if there are any.
@@ -225,6 +249,8 @@ impl Borrow<str> for TopicName {
         &self.0
     }
 }
+
+const HIDDEN: &str = "it may hold no white space and no control characters";
 
 #[cfg(test)]
 mod tests {

@@ -6,6 +6,11 @@ mod accounts;
 mod direct;
 mod limits;
 mod mixed;
+mod monitor;
 mod order;
 mod raw_client;
 mod reload_and_stop;
+mod subscriptions;
+#[cfg(all(unix, feature = "nats-tls"))]
+mod tls;
+mod websocket;

@@ -1,30 +1,30 @@
-//! The clients that may connect, and what they show.
+//! The clients that may connect.
+
+mod secret;
 
 use std::collections::{HashMap, HashSet};
 
 use blake3::{Hash, hash};
-use data_encoding::{BASE64_NOPAD, BASE64URL_NOPAD};
-use rumormill_identity::PublicKey;
 use rumormill_transport_api::{NodeId, PeerIdentity};
 
-use super::{client_error::ClientError, connect::Connect, nkey::parse_nkey};
+use self::secret::Secret;
+use super::{
+    certificate::CertificateName, client_error::ClientError, credentials::Credentials,
+    nkey::parse_nkey,
+};
 
-/// The clients that may connect. Secrets are compared by their hashes, so that the time of a
-/// comparison tells nothing about them.
+/// The clients that may connect.
 #[derive(Default)]
 pub(super) struct Accounts {
     tokens: HashSet<Hash>,
-    passwords: HashMap<Box<str>, Hash>,
+    /// There is one at most, since a client does not say which token it shows.
+    bcrypt_token: Option<Secret>,
+    passwords: HashMap<Box<str>, Secret>,
     nkeys: HashSet<NodeId>,
-}
-
-/// What a client has shown in its `CONNECT`.
-#[derive(Default)]
-pub(super) struct Credentials {
-    token: Option<Hash>,
-    user: Option<(Box<str>, Hash)>,
-    /// The key with which it has signed the nonce.
-    nkey: Option<NodeId>,
+    /// Users by a name in their certificate.
+    certificates: HashMap<CertificateName, Box<str>>,
+    /// The user of clients without credentials.
+    anonymous: Option<Box<str>>,
 }
 
 impl Accounts {
@@ -38,7 +38,53 @@ impl Accounts {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.tokens.is_empty() && self.passwords.is_empty() && self.nkeys.is_empty()
+        let Self { tokens, bcrypt_token, passwords, nkeys, certificates, anonymous } = self;
+        tokens.len() + passwords.len() + nkeys.len() + certificates.len() == 0
+            && bcrypt_token.is_none()
+            && anonymous.is_none()
+    }
+
+    /// Returns the identities that a client has proven. Without accounts, all clients may connect.
+    /// Cancel-safe.
+    pub(super) async fn check(
+        accounts: Option<&Self>,
+        shown: &Credentials,
+    ) -> Result<Vec<PeerIdentity>, ClientError> {
+        let user = match accounts {
+            Some(accounts) => accounts.user_of(shown).await?,
+            None => None,
+        };
+        let name = user.map(|name| PeerIdentity::Name(name.into()));
+        Ok(name.into_iter().chain(shown.nkey.map(PeerIdentity::Node)).collect())
+    }
+
+    /// Returns `None` for a client that is admitted without being a user.
+    async fn user_of(&self, shown: &Credentials) -> Result<Option<&str>, ClientError> {
+        if let (Some(user), Some(password)) = (&shown.user, &shown.password)
+            && let Some((user, secret)) = self.passwords.get_key_value(user)
+            && secret.matches(password).await
+        {
+            return Ok(Some(user));
+        }
+        if let Some(user) = shown.certificate.iter().find_map(|it| self.certificates.get(it)) {
+            return Ok(Some(user));
+        }
+        if shown.nkey.is_some_and(|nkey| self.nkeys.contains(&nkey)) || self.has_token(shown).await
+        {
+            return Ok(None);
+        }
+        if shown.has_login() {
+            return Err(ClientError::Authorization);
+        }
+        self.anonymous.as_deref().map(Some).ok_or(ClientError::NoCredentials)
+    }
+
+    async fn has_token(&self, shown: &Credentials) -> bool {
+        match (&shown.token, &self.bcrypt_token) {
+            (Some(token), _) if self.tokens.contains(&hash(token.as_bytes())) => true,
+            (Some(token), Some(secret)) => secret.matches(token).await,
+            _ => false,
+        }
     }
 
     fn add(&mut self, line: &str) -> Result<(), &'static str> {
@@ -47,112 +93,126 @@ impl Accounts {
         }
         let words: Vec<_> = line.split_whitespace().collect();
         match (&*words.first().copied().unwrap_or_default().to_ascii_lowercase(), &*words) {
-            ("token", [_, token]) => _ = self.tokens.insert(secret(token)?),
-            ("user", [_, name, password]) => {
-                // Topics compare names without regard to the case of letters.
-                if self.passwords.keys().any(|other| other.eq_ignore_ascii_case(name)) {
-                    return Err("names a user that is listed already; keep one of them");
-                }
-                self.passwords.insert((*name).into(), secret(password)?);
-            }
+            ("token", [_, token]) => self.add_token(Secret::parse(token)?),
+            ("user", [_, name, password]) => self.add_user(name, password),
             ("nkey", [_, key]) => {
                 let key = parse_nkey(key).or_else(|| key.parse().ok());
                 self.nkeys.insert(key.ok_or(NO_NKEY)?);
+                Ok(())
             }
-            _ => return Err("is none of `token SECRET`, `user NAME PASSWORD` and `nkey KEY`"),
+            ("certificate", [_, user]) => self.add_certificate(user, user),
+            ("certificate", [_, user, name @ ..]) => self.add_certificate(user, &name.join(" ")),
+            ("anonymous", [_, user]) => match self.anonymous.replace((*user).into()) {
+                Some(_) => Err("is the second one with `anonymous`; keep one of them"),
+                None => Ok(()),
+            },
+            _ => Err(UNKNOWN_LINE),
+        }
+    }
+
+    fn add_token(&mut self, token: Secret) -> Result<(), &'static str> {
+        match token {
+            Secret::Plain(hash) => _ = self.tokens.insert(hash),
+            Secret::Bcrypt(_) if self.bcrypt_token.is_none() => self.bcrypt_token = Some(token),
+            Secret::Bcrypt(_) => return Err("is the second token with bcrypt; make them users"),
         }
         Ok(())
     }
-}
 
-impl Credentials {
-    /// Returns what a client shows.
-    ///
-    /// # Errors
-    /// If it names an nkey that has not signed the nonce.
-    pub(super) fn of(connect: &Connect, nonce: &str) -> Result<Self, ClientError> {
-        let (user, password) = (connect.text("user")?, connect.text("pass")?);
-        let signature = connect.text("sig")?.unwrap_or_default();
-        let nkey = connect.text("nkey")?.map(|nkey| verify(nkey, nonce, signature));
-        Ok(Self {
-            token: connect.text("auth_token")?.map(|token| hash(token.as_bytes())),
-            user: user
-                .zip(password)
-                .map(|(user, password)| (user.into(), hash(password.as_bytes()))),
-            nkey: nkey.map(|key| key.ok_or(ClientError::Authorization)).transpose()?,
-        })
+    fn add_user(&mut self, name: &str, password: &str) -> Result<(), &'static str> {
+        // Topics compare names without regard to the case of letters.
+        if self.passwords.keys().any(|other| other.eq_ignore_ascii_case(name)) {
+            return Err("names a user that is listed already; keep one of them");
+        }
+        self.passwords.insert(name.into(), Secret::parse(password)?);
+        Ok(())
     }
 
-    /// Returns the identities that a client has proven. Without accounts, all clients may connect.
-    pub(super) fn check(
-        &self,
-        accounts: Option<&Accounts>,
-    ) -> Result<Vec<PeerIdentity>, ClientError> {
-        let Self { token, user, nkey } = self;
-        let node = nkey.map(PeerIdentity::Node);
-        let Some(accounts) = accounts else { return Ok(node.into_iter().collect()) };
-        let name = match user {
-            Some((name, password)) if accounts.passwords.get(name) == Some(password) => {
-                Some(PeerIdentity::Name(name.clone()))
-            }
-            _ if token.is_some_and(|token| accounts.tokens.contains(&token)) => None,
-            _ if nkey.is_some_and(|nkey| accounts.nkeys.contains(&nkey)) => None,
-            _ => return Err(ClientError::Authorization),
-        };
-        Ok(name.into_iter().chain(node).collect())
+    fn add_certificate(&mut self, user: &str, name: &str) -> Result<(), &'static str> {
+        let name = CertificateName::parse(name).filter(|_| !user.contains('='));
+        match self.certificates.insert(name.ok_or(NO_CERTIFICATE_NAME)?, user.into()) {
+            Some(_) => Err("names a certificate that is listed already; keep one of them"),
+            None => Ok(()),
+        }
     }
 }
 
-fn secret(text: &str) -> Result<Hash, &'static str> {
-    if ["$2a$", "$2b$", "$2y$"].iter().any(|prefix| text.starts_with(prefix)) {
-        Err("has a hash of bcrypt; write the secret itself")
-    } else if text.starts_with(['"', '\'', '“', '‘']) && text.ends_with(['"', '\'', '”', '’'])
-    {
-        Err("has quotes around its secret; leave them out")
-    } else {
-        Ok(hash(text.as_bytes()))
-    }
-}
-
-/// Returns the key that has signed the nonce.
-fn verify(nkey: &str, nonce: &str, signature: &str) -> Option<NodeId> {
-    let text = signature.trim_end_matches('=').as_bytes();
-    let signature = BASE64URL_NOPAD.decode(text).or_else(|_| BASE64_NOPAD.decode(text)).ok()?;
-    let key = PublicKey::of(parse_nkey(nkey)?)?;
-    key.verifies_foreign(nonce.as_bytes(), &signature.try_into().ok()?).then(|| key.node())
-}
-
+const UNKNOWN_LINE: &str = "is none of `token SECRET`, `user NAME PASSWORD`, `nkey KEY`, \
+    `certificate USER NAME` and `anonymous USER`";
 const NO_NKEY: &str =
     "has no public nkey of a user; write the one that begins with U, not the seed";
+const NO_CERTIFICATE_NAME: &str = "is malformed; write a user, and then a DNS name, an email \
+    address, a URI or a subject, as in `certificate billing CN=billing,O=Acme`";
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::nats::connect::Connect;
 
-    fn check(file: &str, json: &str) -> Option<Vec<PeerIdentity>> {
+    /// The hash of `U*U`.
+    const BCRYPT: &str = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW";
+
+    /// Returns the user, which is empty for a client that is admitted without one.
+    async fn check_with(file: &str, json: &str, certificate: &[&str]) -> Option<String> {
         let (accounts, connect) = (Accounts::parse(file).unwrap(), Connect::parse(json.as_bytes()));
-        Credentials::of(&connect.unwrap(), "nonce").ok()?.check(Some(&accounts)).ok()
+        let mut shown = Credentials::of(&connect.unwrap(), "nonce").ok()?;
+        shown.certificate.extend(certificate.iter().map(|it| CertificateName::parse(it).unwrap()));
+        Some(accounts.user_of(&shown).await.ok()?.unwrap_or_default().into())
     }
 
-    #[test]
-    fn only_listed_clients_may_connect() {
+    async fn check(file: &str, json: &str) -> Option<String> {
+        check_with(file, json, &[]).await
+    }
+
+    #[tokio::test]
+    async fn only_listed_clients_may_connect() {
         let file = "# Clients\r\n\r\n  token t#1\r\nUser\talice  secret \r\n";
-        assert_eq!(check(file, r#"{"auth_token":"t#1"}"#), Some(vec![]));
-        let alice = vec![PeerIdentity::Name("alice".into())];
-        assert_eq!(check(file, r#"{"user":"alice","pass":"secret"}"#), Some(alice));
+        assert_eq!(check(file, r#"{"auth_token":"t#1"}"#).await.unwrap(), "");
+        assert_eq!(check(file, r#"{"user":"alice","pass":"secret"}"#).await.unwrap(), "alice");
         // A token does not prove the name beside it.
-        assert_eq!(check(file, r#"{"user":"alice","pass":"x","auth_token":"t#1"}"#), Some(vec![]));
+        let json = r#"{"user":"alice","pass":"x","auth_token":"t#1"}"#;
+        assert_eq!(check(file, json).await.unwrap(), "");
         for json in ["{}", r#"{"auth_token":"secret"}"#, r#"{"user":"alice"}"#] {
-            assert_eq!(check(file, json), None, "{json}");
+            assert_eq!(check(file, json).await, None, "{json}");
         }
     }
 
-    #[test]
-    fn a_listed_nkey_needs_a_signature() {
+    #[tokio::test]
+    async fn a_hash_of_bcrypt_admits_its_secret_and_not_itself() {
+        let file = format!("token {BCRYPT}\nuser alice {BCRYPT}");
+        for (secret, is_right) in [("U*U", true), ("U*", false), (BCRYPT, false)] {
+            let token = format!(r#"{{"auth_token":"{secret}"}}"#);
+            for json in [token, format!(r#"{{"user":"alice","pass":"{secret}"}}"#)] {
+                assert_eq!(check(&file, &json).await.is_some(), is_right, "{json}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn wrong_credentials_do_not_make_a_client_anonymous() {
+        let file = "anonymous guest\nuser alice secret";
+        assert_eq!(check(file, r#"{"user":"","pass":""}"#).await.unwrap(), "guest");
+        assert_eq!(check(file, r#"{"user":"alice","pass":"secret"}"#).await.unwrap(), "alice");
+        for json in [r#"{"user":"alice"}"#, r#"{"auth_token":"x"}"#, r#"{"jwt":"x"}"#] {
+            assert_eq!(check(file, json).await, None, "{json}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_first_listed_name_of_a_certificate_decides() {
+        let file = "certificate a.example\ncertificate billing O=Acme Inc,CN=b";
+        let subject = "CN=b,O=Acme Inc";
+        assert_eq!(check_with(file, "{}", &["a.example", subject]).await.unwrap(), "a.example");
+        assert_eq!(check_with(file, "{}", &["b.example", subject]).await.unwrap(), "billing");
+        assert_eq!(check_with(file, r#"{"user":"billing"}"#, &["billing", "CN=b"]).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_listed_nkey_needs_a_signature() {
         let key = "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4";
         for signature in [String::new(), "A".repeat(86)] {
             let json = format!(r#"{{"nkey":"{key}","sig":"{signature}"}}"#);
-            assert_eq!(check(&format!("nkey {key}"), &json), None);
+            assert_eq!(check(&format!("nkey {key}"), &json).await, None);
         }
     }
 
@@ -162,8 +222,16 @@ mod tests {
             ("\r\n\r\nhunter2", "line 3 is none of"),
             ("user a hunter2\nuser A hunter2", "line 2 names a user that is listed"),
             ("token \"hunter2\"", "line 1 has quotes"),
-            ("user a $2a$11$hunter2", "line 1 has a hash of bcrypt"),
+            ("user a $2a$11$hunter2", "line 1 has a malformed hash of bcrypt"),
+            (
+                &format!("token {}", BCRYPT.replace("$05", "$31")),
+                "line 1 has a hash of bcrypt whose",
+            ),
+            (&format!("token {BCRYPT}\ntoken {BCRYPT}"), "line 2 is the second token"),
             ("nkey SUhunter2", "line 1 has no public nkey"),
+            ("certificate CN=hunter2", "line 1 is malformed"),
+            ("certificate a\ncertificate b A", "line 2 names a certificate that is listed"),
+            ("anonymous a\nanonymous b", "line 2 is the second one"),
         ] {
             let error = Accounts::parse(file).err().unwrap();
             assert!(error.starts_with(wanted) && !error.contains("hunter2"), "{error}");

@@ -8,11 +8,9 @@ use crate::CutReason;
 /// Why the conn of a NATS client is cut. The text is for the log.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ClientError {
-    #[error("it has sent no CONNECT in time")]
+    #[error("its handshake has taken longer than handshake_timeout")]
     AuthenticationTimeout,
-    #[error(
-        "its token, user, password or nkey is missing, or is not in the file of the option auth"
-    )]
+    #[error("its token, user, password or nkey is not in the file of the option auth")]
     Authorization,
     #[error("its CONNECT is malformed")]
     Connect,
@@ -20,8 +18,16 @@ pub(super) enum ClientError {
     Headers,
     #[error("the conn is broken")]
     Io(#[from] io::Error),
+    #[error(
+        "it has shown no credentials, and no certificate that the file of the option auth lists"
+    )]
+    NoCredentials,
     #[error("its CONNECT asks for no_responders without headers")]
     NoResponders,
+    #[error("it has sent no valid request of HTTP/1 to a listener for WebSocket")]
+    NoWebSocket,
+    #[error("it is a web page that the option origins does not list; to admit it, add '{origin}'")]
+    Origin { origin: String },
     #[error(transparent)]
     Parse(#[from] ParseError),
     #[error("its CONNECT names an unknown version of the protocol")]
@@ -40,7 +46,7 @@ impl ClientError {
     pub(super) fn reply(&self) -> Option<&'static str> {
         Some(match self {
             Self::AuthenticationTimeout => "-ERR 'Authentication Timeout'\r\n",
-            Self::Authorization => "-ERR 'Authorization Violation'\r\n",
+            Self::Authorization | Self::NoCredentials => "-ERR 'Authorization Violation'\r\n",
             Self::NoResponders => "-ERR 'no responders requires headers support'\r\n",
             Self::Parse(ParseError::LineTooLong) => "-ERR 'maximum control line exceeded'\r\n",
             Self::Parse(ParseError::PayloadTooLong) => "-ERR 'Maximum Payload Violation'\r\n",
@@ -53,8 +59,8 @@ impl ClientError {
 
     pub(super) fn cut_reason(&self) -> CutReason {
         match self {
-            Self::AuthenticationTimeout | Self::Tls(_) => CutReason::Handshake,
-            Self::Authorization => CutReason::Unproven,
+            Self::AuthenticationTimeout | Self::NoWebSocket | Self::Tls(_) => CutReason::Handshake,
+            Self::Authorization | Self::NoCredentials | Self::Origin { .. } => CutReason::Unproven,
             Self::Connect | Self::Parse(_) | Self::Protocol => CutReason::Malformed,
             Self::Headers | Self::NoResponders => CutReason::Unexpected,
             Self::Io(_) => CutReason::Broken,

@@ -1,15 +1,23 @@
 //! What the read loop and the write loop of a NATS client share.
 
-use std::{collections::VecDeque, fmt::Display, iter, sync::Arc};
+use std::{
+    collections::VecDeque,
+    fmt::Display,
+    iter,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
 
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use super::{
-    connect::ClientOptions,
+    connect::{ClientOptions, Description},
     outbox::{Body, Item, Messages, Outbox},
     server::Server,
+    settings::Protocol,
     subscription::Ack,
     subscriptions::Subscriptions,
+    traffic::TrafficCounter,
 };
 use crate::{Routing, server::ClientConn};
 
@@ -19,18 +27,33 @@ pub(super) struct NatsConn {
     /// The conn as the broker knows it.
     pub(super) client: Arc<ClientConn>,
     pub(super) outbox: Arc<Outbox<Ack>>,
+    pub(super) protocol: Protocol,
+    pub(super) peer: SocketAddr,
+    /// Set by the first `CONNECT`.
+    pub(super) description: OnceLock<Description>,
+    /// What the client has published.
+    pub(super) received: TrafficCounter,
     subscriptions: Mutex<Subscriptions>,
     options: Mutex<ClientOptions>,
 }
 
 impl NatsConn {
-    pub(super) fn new(server: &Arc<Server>, client: &Arc<ClientConn>) -> Self {
+    pub(super) fn new(
+        server: &Arc<Server>,
+        client: &Arc<ClientConn>,
+        protocol: Protocol,
+        peer: SocketAddr,
+    ) -> Self {
         let outbox = Arc::new(Outbox::new(client, &server.inner.memory));
         Self {
             subscriptions: Mutex::new(Subscriptions::new(&server.inner, client, &outbox)),
             server: server.clone(),
             client: client.clone(),
             outbox,
+            protocol,
+            peer,
+            description: OnceLock::new(),
+            received: TrafficCounter::default(),
             options: Mutex::default(),
         }
     }
@@ -54,8 +77,11 @@ impl NatsConn {
     }
 
     /// Tells the client that it may not do something. It stays connected after this error alone.
-    pub(super) fn deny(&self, operation: &str, subject: &str) {
-        let error = format!("-ERR 'Permissions Violation for {operation} to \"{subject}\"'\r\n");
+    /// Clients find a subscription by the subject and the group in it.
+    pub(super) fn deny(&self, operation: &str, subject: &str, group: Option<&str>) {
+        let queue = group.map(|group| format!(" using queue \"{group}\"")).unwrap_or_default();
+        let error =
+            format!("-ERR 'Permissions Violation for {operation} to \"{subject}\"{queue}'\r\n");
         self.outbox.push_line(error);
     }
 

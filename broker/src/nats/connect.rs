@@ -20,6 +20,9 @@ pub(super) struct ClientOptions {
     pub(super) verbose: bool,
 }
 
+/// The name, the language and the version of a client, by their keys.
+pub(super) type Description = Vec<(&'static str, Box<str>)>;
+
 /// A parsed `CONNECT`.
 pub(super) struct Connect(Map<String, Value>);
 
@@ -62,6 +65,12 @@ impl Connect {
         Ok(options)
     }
 
+    /// Returns what the client says about itself, for the monitoring routes.
+    pub(super) fn description(&self) -> Description {
+        let text = |key| Some((key, self.text(key).ok()??.chars().take(MAX_TEXT_LEN).collect()));
+        ["name", "lang", "version"].into_iter().filter_map(text).collect()
+    }
+
     /// Returns a text, unless it is empty.
     pub(super) fn text(&self, key: &str) -> Result<Option<&str>, ClientError> {
         Ok(self.get(key, Value::as_str)?.filter(|text| !text.is_empty()))
@@ -76,3 +85,6 @@ impl Connect {
         value.map(|value| convert(value).ok_or(ClientError::Connect)).transpose()
     }
 }
+
+/// The characters of a description that are kept.
+const MAX_TEXT_LEN: usize = 256;

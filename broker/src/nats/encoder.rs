@@ -106,15 +106,24 @@ impl Head<'_> {
     }
 
     /// Appends the control line and the headers for a payload of `len` bytes.
+    #[inline]
     pub(super) fn encode(&self, len: usize, into: &mut Vec<u8>) {
         let (headers_len, mut digits) = (self.headers_len(), itoa::Buffer::new());
-        into.extend_from_slice(if headers_len == 0 { b"MSG " } else { b"HMSG " });
-        let headers = if headers_len == 0 { "" } else { digits.format(headers_len) };
-        for argument in [self.subject.as_bytes(), self.sid, self.reply_to, headers.as_bytes()] {
-            if !argument.is_empty() {
-                into.extend_from_slice(argument);
-                into.push(b' ');
-            }
+        if headers_len != 0 {
+            into.push(b'H');
+        }
+        into.extend_from_slice(b"MSG ");
+        let mut push_argument = |argument: &[u8]| {
+            into.extend_from_slice(argument);
+            into.push(b' ');
+        };
+        push_argument(self.subject.as_bytes());
+        push_argument(self.sid);
+        if !self.reply_to.is_empty() {
+            push_argument(self.reply_to);
+        }
+        if headers_len != 0 {
+            push_argument(digits.format(headers_len).as_bytes());
         }
         into.extend_from_slice(digits.format(headers_len + len).as_bytes());
         into.extend_from_slice(b"\r\n");

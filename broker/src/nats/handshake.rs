@@ -1,28 +1,57 @@
-//! The beginning of a NATS client's conn: `INFO`, TLS, and the credentials of its `CONNECT`.
+//! The beginning of a NATS client's conn: TLS, WebSocket, `INFO`, and the credentials of its `CONNECT`.
 
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use std::net::SocketAddr;
+
+use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
 use super::{
-    accounts::Credentials,
     client_error::ClientError,
     connect::Connect,
+    credentials::Credentials,
     input::Input,
     op::{Op, ParseError, parse},
     secrets::Secrets,
+    settings::{Protocol, Settings, TlsStart},
     stream::Stream,
+    websocket,
 };
 
-/// Sends the `INFO`, and begins TLS if the listener has it.
+/// Begins TLS and WebSocket if the listener has them, and sends the `INFO`. Returns `None` if the peer
+/// was a health check.
 pub(super) async fn open(
-    mut stream: TcpStream,
+    (mut tcp, local): (TcpStream, SocketAddr),
     info: &str,
+    settings: &Settings,
     secrets: &Secrets,
-) -> Result<Stream, ClientError> {
-    stream.write_all(info.as_bytes()).await?;
-    match &secrets.tls {
-        Some(tls) => tls.accept(stream).await.map_err(ClientError::Tls),
-        None => Ok(stream.into()),
+) -> Result<Option<Stream>, ClientError> {
+    if settings.protocol == Protocol::Tcp && !begins_with_tls(&tcp, settings).await {
+        tcp.write_all(info.as_bytes()).await?;
+        return secure(tcp, secrets).await;
     }
+    let mut opened = secure(tcp, secrets).await?;
+    if settings.protocol == Protocol::WebSocket
+        && let Some(stream) = opened.take()
+    {
+        opened = websocket::accept(stream, settings, local).await?;
+    }
+    if let Some(Stream { writer, .. }) = &mut opened {
+        writer.write_all(info.as_bytes()).await?;
+        writer.flush().await?;
+    }
+    Ok(opened)
+}
+
+/// Begins TLS if the listener has it. Returns `None` if the peer has closed the conn without sending
+/// anything, as a health check does.
+pub(super) async fn secure(
+    tcp: TcpStream,
+    secrets: &Secrets,
+) -> Result<Option<Stream>, ClientError> {
+    let Some(tls) = &secrets.tls else { return Ok(Some(tcp.into())) };
+    if tcp.peek(&mut [0]).await? == 0 {
+        return Ok(None);
+    }
+    tls.accept(tcp).await.map(Some).map_err(ClientError::Tls)
 }
 
 /// Waits for the first operation, and leaves it in the input. Returns the credentials in it, of which
@@ -44,5 +73,13 @@ pub(super) async fn credentials(
         if input.read().await? == 0 {
             return Ok(None);
         }
+    }
+}
+
+async fn begins_with_tls(tcp: &TcpStream, settings: &Settings) -> bool {
+    match settings.tls.as_ref().map(|tls| tls.start) {
+        None | Some(TlsStart::AfterInfo) => false,
+        Some(TlsStart::First) => true,
+        Some(TlsStart::FirstWithin(wait)) => timeout(wait, tcp.peek(&mut [0])).await.is_ok(),
     }
 }

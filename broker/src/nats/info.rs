@@ -2,46 +2,40 @@
 
 use std::net::SocketAddr;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{
-    server::{Server, State},
-    settings::Settings,
-};
+use super::{server::State, session::Context, settings::Protocol};
 use crate::ConnId;
 
-/// The fields of a client's `INFO` that do not change.
-pub(super) struct Info(Value);
+/// The fields of an `INFO` that depend on the conn.
+pub(super) struct Info {
+    pub(super) conn: ConnId,
+    pub(super) local: SocketAddr,
+    pub(super) peer: SocketAddr,
+}
 
 impl Info {
-    pub(super) fn new(
-        server: &Server,
-        settings: &Settings,
-        conn: ConnId,
-        (local, peer): (SocketAddr, SocketAddr),
-    ) -> Self {
-        Self(json!({
-            "server_id": server.id,
-            "server_name": concat!("rumormill-", env!("CARGO_PKG_VERSION")),
+    /// Returns the line. `nonce` is what a client signs to prove its nkey.
+    pub(super) fn encode(&self, context: &Context, state: &State, nonce: Option<&str>) -> String {
+        let settings = &context.settings;
+        let mut info = json!({
+            "server_id": context.server.id,
+            "server_name": SERVER_NAME,
             "version": VERSION,
             "go": "",
             "proto": 1,
-            "host": local.ip().to_string(),
-            "port": local.port(),
+            "host": self.local.ip().to_string(),
+            "port": self.local.port(),
             "headers": true,
             "auth_required": settings.auth.is_some(),
             "tls_required": settings.tls.is_some(),
             "tls_verify": settings.tls.as_ref().is_some_and(|tls| tls.ca.is_some()),
-            "client_id": conn.0,
-            "client_ip": peer.ip().to_string(),
-        }))
-    }
-
-    /// Returns the line. `nonce` is what a client signs to prove its nkey.
-    pub(super) fn encode(&self, state: &State, nonce: Option<&str>) -> String {
-        let mut info = self.0.clone();
-        info["max_payload"] = state.max_payload.into();
-        if !state.connect_urls.is_empty() {
+            "max_payload": state.max_payload,
+            "client_id": self.conn.0,
+            "client_ip": self.peer.ip().to_string(),
+        });
+        // These are addresses for TCP.
+        if !state.connect_urls.is_empty() && settings.protocol == Protocol::Tcp {
             info["connect_urls"] = state.connect_urls.iter().map(|url| &**url).collect();
         }
         if state.is_lame_duck {
@@ -54,5 +48,6 @@ impl Info {
     }
 }
 
+pub(super) const SERVER_NAME: &str = concat!("rumormill-", env!("CARGO_PKG_VERSION"));
 /// The version of nats-server whose protocol this is. Clients choose their features by it.
-const VERSION: &str = "2.9.0";
+pub(super) const VERSION: &str = "2.9.0";

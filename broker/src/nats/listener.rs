@@ -11,10 +11,11 @@ use tokio::{
 };
 
 use super::{
+    monitor,
     secrets::{FileVersions, Secrets},
-    server::Server,
+    server::{Server, State},
     session::{self, Context},
-    settings::{SCHEME, Settings},
+    settings::{Protocol, Settings},
 };
 use crate::{ListenError, server::ListenerGuard};
 
@@ -33,28 +34,33 @@ pub(crate) async fn listen(server: &Arc<Server>, addr: &Addr) -> Result<Addr, Li
     let listener = Listener::bind(server, addr).await.map_err(RegistryError::from)?;
     let bound = listener.socket.addr().clone();
     let guard = ListenerGuard::new(&server.inner, bound.clone());
-    server.inner.spawn(listener.run(guard)).map(|_| bound).ok_or(ListenError::Stopped)
+    // The monitoring routes outlast the lame duck mode, and report it.
+    let state =
+        (listener.context.settings.protocol != Protocol::Monitor).then(|| server.state.subscribe());
+    server.inner.spawn(listener.run(guard, state)).map(|_| bound).ok_or(ListenError::Stopped)
 }
 
 impl Listener {
     async fn bind(server: &Arc<Server>, addr: &Addr) -> Result<Self, Error> {
-        let settings = Settings::of(addr.options())?;
+        let settings = Settings::of(addr)?;
         let versions = FileVersions::of(&settings);
         let secrets = watch::Sender::new(Arc::new(Secrets::load_first(&settings)?));
-        let socket = ListeningSocket::bind(SCHEME, addr, settings.tcp, Arc::default()).await?;
+        let socket =
+            ListeningSocket::bind(settings.protocol.scheme(), addr, settings.tcp, Arc::default())
+                .await?;
         let socket = socket.with_event_loops(settings.event_loops)?;
         let context = Context {
             server: server.clone(),
             settings: settings.into(),
             secrets: secrets.subscribe(),
-            state: server.state.subscribe(),
         };
         Ok(Self { socket, context, secrets, versions })
     }
 
-    /// Admits conns until the broker is about to stop.
-    async fn run(mut self, _guard: ListenerGuard) {
-        let (mut backoff, mut state) = (Backoff::default(), self.context.state.clone());
+    /// Admits conns until `state` says that the broker is about to stop, or until it stops.
+    async fn run(mut self, _guard: ListenerGuard, mut state: Option<watch::Receiver<State>>) {
+        let mut backoff = Backoff::default();
+        let mut stopping = self.context.server.inner.stopping.subscribe();
         let has_files = self.context.settings.files().next().is_some();
         let mut checks = interval(FILE_CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -63,10 +69,13 @@ impl Listener {
                 backoff.wait().await;
                 self.socket.accept().await
             };
-            // Cancel-safe: all three are.
+            let lame_duck =
+                async { state.as_mut()?.wait_for(|state| state.is_lame_duck).await.ok().map(drop) };
+            // Cancel-safe: all four are.
             let accepted = tokio::select! {
                 biased;
-                _ = state.wait_for(|state| state.is_lame_duck) => return,
+                Some(()) = lame_duck => return,
+                _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
                 _ = checks.tick(), if has_files => None,
                 accepted = accept => Some(accepted),
             };
@@ -86,17 +95,21 @@ impl Listener {
 
     fn admit(&self, connected: Connected) {
         let (inner, context) = (&self.context.server.inner, self.context.clone());
-        let runtime = connected.event_loop.as_ref().map(|event_loop| event_loop.runtime().clone());
-        let remote = Addr::new(SCHEME, &connected.peer.to_string());
-        match remote.ok().and_then(|remote| inner.add_conn(&remote)) {
-            Some(guard) => {
-                drop(inner.spawn_on(runtime.as_ref(), session::run(context, guard, connected)))
-            }
-            None => {
-                let task = inner.spawn(session::refuse(context, connected));
-                task.into_iter().for_each(|task| inner.rejections.push(task));
-            }
-        }
+        let protocol = context.settings.protocol;
+        // Like refusals, requests are bounded by their number, and take no place of a client.
+        let short_task = if protocol == Protocol::Monitor {
+            let secrets = self.secrets.borrow().clone();
+            inner.spawn(monitor::serve(context.server, secrets, connected.stream))
+        } else if let Ok(remote) = Addr::new(protocol.scheme(), &connected.peer.to_string())
+            && let Some(guard) = inner.add_conn(&remote)
+        {
+            let runtime = connected.event_loop.as_ref().map(|it| it.runtime().clone());
+            inner.spawn_on(runtime.as_ref(), session::run(context, guard, connected));
+            None
+        } else {
+            inner.spawn(session::refuse(context, connected))
+        };
+        short_task.into_iter().for_each(|task| inner.rejections.push(task));
     }
 
     fn reload_changed_files(&mut self) {

@@ -116,6 +116,9 @@ fn kind(input: &[u8]) -> Result<Option<(Kind, &[u8])>, ParseError> {
     if let Some(rest) = input.strip_prefix(b"PUB ") {
         return Ok(Some((Kind::Publish, rest)));
     }
+    if let Some(rest) = input.strip_prefix(b"HPUB ") {
+        return Ok(Some((Kind::PublishWithHeaders, rest)));
+    }
     for (name, kind) in NAMES {
         let Some((start, rest)) = input.split_at_checked(name.len()) else {
             if name.get(..input.len()).is_some_and(|start| start.eq_ignore_ascii_case(input)) {

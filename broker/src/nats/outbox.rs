@@ -18,17 +18,20 @@ use std::{
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::encoder::Head;
+use super::{encoder::Head, headers, traffic::TrafficCounter};
 use crate::{
     TopicName,
     memory::{MemoryLimiter, MemoryPermit},
     server::{ClientConn, DirectMessage, Pushed},
     topic::TakenBlock,
+    wire::encoded_len,
 };
 
 /// What waits for the write loop of a NATS client. `A` says what to do once messages are written.
 pub(super) struct Outbox<A> {
-    conn: Arc<ClientConn>,
+    pub(super) conn: Arc<ClientConn>,
+    /// The messages for the client, counted under the lock of the items.
+    pub(super) sent: TrafficCounter,
     memory: MemoryLimiter,
     items: Mutex<VecDeque<Item<A>>>,
     /// The number of the items that are lines.
@@ -69,6 +72,7 @@ impl<A> Outbox<A> {
     pub(super) fn new(conn: &Arc<ClientConn>, memory: &MemoryLimiter) -> Self {
         Self {
             conn: conn.clone(),
+            sent: TrafficCounter::default(),
             memory: memory.clone(),
             items: Mutex::default(),
             lines: AtomicUsize::new(0),
@@ -106,26 +110,36 @@ impl<A> Outbox<A> {
     ) -> Pushed {
         let annotation = block.annotation.as_ref().map_or(0, |it| it.stored_len());
         let backlog_len = MemoryLimiter::OVERHEAD + block.bytes.len() + annotation;
+        let parts = block.annotation.as_deref().map(|it| headers::for_nats(it).1);
+        let parts = parts.filter(|_| self.has_headers.load(SeqCst)).unwrap_or_default();
+        let (count, headers_len) =
+            (block.count as usize, parts.iter().map(|it| it.len()).sum::<usize>());
+        let sent_len = block.bytes.len() - count * encoded_len(0) + count * headers_len;
         let (topic, body) = (subject.clone(), Body::Block { sid: sid.clone(), block });
         let messages =
             Messages { topic, body, ack, backlog_len, permit: self.memory.acquire_copy(0) };
         let mut items = self.items();
         items.push_back(Item::Messages(messages));
+        self.sent.add(count as u64, sent_len as u64);
         self.on_pushed(backlog_len, items.len() == 1)
     }
 
-    /// Appends a copy of a message. If too much waits already, or there is no memory, the conn is cut.
+    /// Appends copies of messages. If too much waits already, or there is no memory, the conn is cut.
     pub(super) fn push_direct(
         &self,
         topic: &TopicName,
         sid: &[u8],
-        message: &DirectMessage<'_>,
+        messages: &[DirectMessage<'_>],
         ack: Option<A>,
     ) -> Pushed {
-        let DirectMessage { topic: subject, reply_to, headers, payload } = *message;
-        let headers = if self.has_headers.load(SeqCst) { headers } else { &[] };
-        let head = Head { subject, sid, reply_to, headers: &[headers] };
-        let max_len = head.max_len() + payload.len() + 2;
+        let has_headers = self.has_headers.load(SeqCst);
+        let (mut max_len, mut sent_len) = (0, 0);
+        for &DirectMessage { topic: subject, reply_to, headers, payload } in messages {
+            let headers = if has_headers { headers } else { &[] };
+            max_len += Head { subject, sid, reply_to, headers: &[headers] }.max_len();
+            max_len += payload.len() + 2;
+            sent_len += headers.len() + payload.len();
+        }
         let mut items = self.items();
         let was_empty = items.is_empty();
         let appends =
@@ -143,15 +157,19 @@ impl<A> Outbox<A> {
         }
         let Some(Item::Messages(last)) = items.back_mut() else { return Pushed::default() };
         let Body::Encoded { bytes, count } = &mut last.body else { return Pushed::default() };
-        *count += 1;
+        *count += messages.len() as u64;
         let before = bytes.len();
         if !reserve(bytes, max_len, &mut last.permit, &self.memory) {
             self.overflow();
             return Pushed::default();
         }
-        head.encode(payload.len(), bytes);
-        bytes.extend_from_slice(payload);
-        bytes.extend_from_slice(b"\r\n");
+        for &DirectMessage { topic: subject, reply_to, headers, payload } in messages {
+            let headers = if has_headers { headers } else { &[] };
+            Head { subject, sid, reply_to, headers: &[headers] }.encode(payload.len(), bytes);
+            bytes.extend_from_slice(payload);
+            bytes.extend_from_slice(b"\r\n");
+        }
+        self.sent.add(messages.len() as u64, sent_len as u64);
         let len = bytes.len() - before + if appends { 0 } else { MemoryLimiter::OVERHEAD };
         (last.backlog_len, last.ack) = (last.backlog_len + len, ack);
         self.on_pushed(len, was_empty)
@@ -235,7 +253,7 @@ impl<A> Messages<A> {
         }
     }
 
-    /// Returns whether another message of `len` bytes may be encoded after these.
+    /// Returns whether further messages of `len` bytes may be encoded after these.
     fn has_room(&self, topic: &TopicName, len: usize) -> bool {
         let fits = matches!(&self.body, Body::Encoded { bytes, .. } if bytes.len() + len <= MAX_ENCODED_LEN);
         fits && self.ack.is_none() && self.topic == *topic

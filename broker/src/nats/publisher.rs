@@ -1,6 +1,6 @@
 //! Publishes the messages of a NATS client.
 
-use std::{mem, sync::Arc};
+use std::{mem, slice, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_transport_api::excerpt;
@@ -9,7 +9,7 @@ use super::{
     conn::NatsConn,
     connect::ClientOptions,
     headers,
-    op::{ParseError, Publish},
+    op::{Op, ParseError, Publish, parse},
     subscriptions,
 };
 use crate::{
@@ -31,6 +31,8 @@ pub(super) struct Publisher {
     block: BlockBuilder,
     /// A topic that had no room. Until it has, no further message is published.
     parked_in: Option<Arc<SharedTopic>>,
+    /// So many of the next messages were a run that could not go directly, and are not tried as one again.
+    singles: usize,
     /// What it has done beyond reading bytes, in bytes that take as long.
     pub(super) extra_cost: usize,
 }
@@ -44,6 +46,7 @@ impl Publisher {
             subject: String::new(),
             block: BlockBuilder::default(),
             parked_in: None,
+            singles: 0,
             extra_cost: 0,
         }
     }
@@ -58,18 +61,22 @@ impl Publisher {
             && self.block.len() + message.payload.len() < MAX_BLOCK_LEN;
         if fits {
             self.block.push(message.payload);
+            self.conn.received.add(1, message.payload.len() as u64);
         }
         fits
     }
 
-    /// Publishes a message, or begins a block with it. `following` has come after it.
+    /// Publishes a message, or begins a block with it. `following` has come after it. The messages at
+    /// its front that are published together with this one are removed.
     pub(super) fn publish(
         &mut self,
         message: &Publish<'_>,
-        following: &[u8],
+        following: &mut &[u8],
         options: ClientOptions,
     ) -> Result<(), ParseError> {
         let is_valid = self.set_subject(message.subject, options);
+        let headers_len = message.headers.map_or(0, <[u8]>::len);
+        self.conn.received.add(1, (headers_len + message.payload.len()) as u64);
         if options.verbose {
             self.conn.outbox.push_line("+OK\r\n");
         }
@@ -77,11 +84,14 @@ impl Publisher {
             self.begin_block(message, following.len());
             return Ok(());
         }
+        if is_valid && !options.verbose && self.publish_run(message, following, options) {
+            return Ok(());
+        }
         let wants_status = options.no_responders && !message.reply_to.is_empty();
         let published = if is_valid { self.publish_single(message) } else { Ok(0) };
         match published {
             Ok(0) | Err(RefusedWhy::UnknownTopic) if wants_status => {
-                self.no_responders(message.reply_to)
+                self.extra_cost += no_responders(&self.conn, message.reply_to);
             }
             Ok(_) => (),
             Err(why) => self.report(why)?,
@@ -119,7 +129,7 @@ impl Publisher {
         }
         let is_valid = |text: &&str| {
             TopicName::is_common(subject)
-                || TopicName::is_topic(text) && !text.split('.').any(str::is_empty)
+                || TopicName::is_subject(text) && !text.split('.').any(str::is_empty)
         };
         self.subject.clear();
         self.subject.push_str(str::from_utf8(subject).ok().filter(is_valid).unwrap_or_default());
@@ -141,15 +151,61 @@ impl Publisher {
         self.block.push(message.payload);
     }
 
+    /// Gives a message and those that follow it to the same subject directly to their subscribers, with
+    /// one search for them. Returns `false` if it has done nothing.
+    fn publish_run(
+        &mut self,
+        first: &Publish<'_>,
+        following: &mut &[u8],
+        options: ClientOptions,
+    ) -> bool {
+        self.singles = self.singles.saturating_sub(1);
+        if 0 < self.singles || after_subject(following, first.subject).is_none() {
+            return false;
+        }
+        let (mut run, mut rest) = (Vec::with_capacity(MAX_RUN_MESSAGES), *following);
+        run.push(direct(&self.subject, first));
+        // The read loop finds the errors, when it parses what is left.
+        while run.len() < MAX_RUN_MESSAGES
+            && following.len() - rest.len() < MAX_RUN_LEN
+            && let Ok(Some((Op::Publish(next), len))) = parse(rest, MAX_RUN_LEN)
+            && next.subject == first.subject
+            && (options.headers || next.headers.is_none())
+        {
+            run.push(direct(&self.subject, &next));
+            rest = &rest[len..];
+        }
+        let receivers = &mut [0; MAX_RUN_MESSAGES][..run.len()];
+        let (conn, deferred) = (&self.conn, &mut self.deferred);
+        if conn.server.inner.publish_direct(&conn.client, &run, receivers, deferred).is_none() {
+            self.singles = run.len();
+            return false;
+        }
+        let later_len: usize = run[1..].iter().map(|it| it.headers.len() + it.payload.len()).sum();
+        conn.received.add(run.len() as u64 - 1, later_len as u64);
+        for (message, receivers) in run.iter().zip(receivers) {
+            self.extra_cost += (DIRECT_COST + message.payload.len()) * *receivers as usize;
+            if *receivers == 0 && options.no_responders && !message.reply_to.is_empty() {
+                self.extra_cost += no_responders(conn, message.reply_to);
+            }
+        }
+        *following = rest;
+        true
+    }
+
     /// Returns the number of subscribers that get the message.
     fn publish_single(&mut self, message: &Publish<'_>) -> Result<usize, RefusedWhy> {
-        let Publish { reply_to, payload, .. } = *message;
-        let headers = message.headers.unwrap_or_default();
-        let direct = DirectMessage { topic: &self.subject, reply_to, headers, payload };
-        let inner = &self.conn.server.inner;
-        if let Some(count) = inner.publish_direct(&self.conn.client, &direct, &mut self.deferred) {
-            self.extra_cost += (DIRECT_COST + payload.len()) * count as usize;
-            return Ok(count as usize);
+        let (direct, mut receivers) = (direct(&self.subject, message), [0]);
+        let DirectMessage { reply_to, headers, payload, .. } = direct;
+        let (conn, run) = (&self.conn, slice::from_ref(&direct));
+        if conn
+            .server
+            .inner
+            .publish_direct(&conn.client, run, &mut receivers, &mut self.deferred)
+            .is_some()
+        {
+            self.extra_cost += (DIRECT_COST + payload.len()) * receivers[0] as usize;
+            return Ok(receivers[0] as usize);
         }
         if is_plain(message) {
             return self.publish_block(Block::of(payload));
@@ -190,24 +246,30 @@ impl Publisher {
             _ => self.conn.warn_of_drop(format_args!("'{subject}': {why}")),
         }
         if matches!(why, RefusedWhy::NotAllowed | RefusedWhy::UnknownTopic) {
-            self.conn.deny("Publish", &self.subject);
+            self.conn.deny("Publish", &self.subject, None);
         }
         Ok(())
     }
+}
 
-    /// Sends the status 503 to the client's own subscription for the reply.
-    fn no_responders(&mut self, reply_to: &[u8]) {
-        let Some(subject) = subscriptions::subject(reply_to) else { return };
-        let (sid, compared) = self.conn.subscriptions().find_sid(&subject);
-        self.extra_cost += BLOCK_COST + compared * COMPARISON_COST;
-        let Some(sid) = sid else { return };
+/// Sends the status 503 to the client's own subscription for the reply. Returns what that has cost.
+fn no_responders(conn: &NatsConn, reply_to: &[u8]) -> usize {
+    let Some(subject) = subscriptions::subject(reply_to) else { return 0 };
+    let (sid, compared) = conn.subscriptions().find_sid(&subject);
+    if let Some(sid) = sid {
         let annotation = Some(headers::annotation("", b"", b"NATS/1.0 503\r\n\r\n").into());
         let block =
             TakenBlock { first: 0, count: 1, bytes: Bytes::from_static(&[0; 4]), annotation };
-        if self.conn.outbox.push_messages(&subject, &sid, block, None).must_wake {
-            self.conn.client.outbox.wake();
+        if conn.outbox.push_messages(&subject, &sid, block, None).must_wake {
+            conn.client.outbox.wake();
         }
     }
+    BLOCK_COST + compared * COMPARISON_COST
+}
+
+fn direct<'a>(subject: &'a str, message: &Publish<'a>) -> DirectMessage<'a> {
+    let Publish { reply_to, headers, payload, .. } = *message;
+    DirectMessage { topic: subject, reply_to, headers: headers.unwrap_or_default(), payload }
 }
 
 fn is_plain(message: &Publish<'_>) -> bool {
@@ -216,10 +278,18 @@ fn is_plain(message: &Publish<'_>) -> bool {
 
 /// Returns whether the input begins with a message to a subject that has no subject for replies.
 fn begins_with_plain(input: &[u8], subject: &[u8]) -> bool {
-    let rest = input.strip_prefix(b"PUB ").and_then(|rest| rest.strip_prefix(subject));
-    matches!(rest, Some([b' ', b'0'..=b'9', ..]))
+    input.starts_with(b"P") && matches!(after_subject(input, subject), Some([b'0'..=b'9', ..]))
 }
 
+/// Returns what follows the subject, if the input begins with a message to it.
+fn after_subject<'a>(input: &'a [u8], subject: &[u8]) -> Option<&'a [u8]> {
+    let arguments = input.strip_prefix(b"H").unwrap_or(input).strip_prefix(b"PUB ")?;
+    arguments.strip_prefix(subject)?.strip_prefix(b" ")
+}
+
+/// After so many messages, or bytes of input, a run ends. Its topic is locked meanwhile.
+const MAX_RUN_MESSAGES: usize = 64;
+const MAX_RUN_LEN: usize = 12 << 10;
 /// The length of the longest block of several messages, in bytes.
 const MAX_BLOCK_LEN: usize = 64 << 10;
 /// What it costs to give a block to a subscriber, and to compare a pattern, in bytes.

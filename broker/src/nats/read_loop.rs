@@ -112,7 +112,7 @@ impl ReadLoop {
     fn handle_some(&mut self, rest: &mut &[u8]) -> Result<Pause, ClientError> {
         let max_payload = self.conn.server.state.borrow().max_payload;
         while let Some((op, len)) = parse(rest, max_payload)? {
-            let following = rest.get(len..).unwrap_or_default();
+            let mut following = rest.get(len..).unwrap_or_default();
             let is_appended = matches!(&op, Op::Publish(message)
                 if !self.options.verbose && message.headers.is_none() && self.publisher.try_append(message));
             if !is_appended {
@@ -120,7 +120,7 @@ impl ReadLoop {
                 if self.is_busy() {
                     return Ok(Pause::Busy);
                 }
-                self.handle(op, following)?;
+                self.handle(op, &mut following)?;
             }
             *rest = following;
         }
@@ -133,8 +133,8 @@ impl ReadLoop {
             || MAX_COST_PER_TURN <= self.publisher.extra_cost
     }
 
-    /// Handles an operation after which `following` has come.
-    fn handle(&mut self, op: Op<'_>, following: &[u8]) -> Result<(), ClientError> {
+    /// Handles an operation after which `following` has come, and perhaps the first ones of those.
+    fn handle(&mut self, op: Op<'_>, following: &mut &[u8]) -> Result<(), ClientError> {
         match op {
             Op::Connect(json) => self.connect(&Connect::parse(json)?)?,
             Op::Ping => self.conn.outbox.push_line("PONG\r\n"),
@@ -144,12 +144,12 @@ impl ReadLoop {
             }
             Op::Publish(message) => self.publisher.publish(&message, following, self.options)?,
             Op::Subscribe { subject, group, sid } => {
-                let excluded = (!self.options.echo).then_some(self.conn.client.id);
-                self.subscribe(&Request { subject, group, sid, excluded });
+                self.subscribe(&Request { subject, group, sid, echo: self.options.echo });
             }
             Op::Unsubscribe { sid, max } => {
-                self.conn.subscriptions().unsubscribe(sid, max, &mut self.publisher.deferred);
-                self.publisher.extra_cost += SUBSCRIPTION_COST;
+                let deferred = &mut self.publisher.deferred;
+                let compared = self.conn.subscriptions().unsubscribe(sid, max, deferred);
+                self.publisher.extra_cost += SUBSCRIPTION_COST + compared;
                 self.confirm();
             }
         }
@@ -160,6 +160,7 @@ impl ReadLoop {
     fn connect(&mut self, connect: &Connect) -> Result<(), ClientError> {
         self.options = connect.options(self.options)?;
         self.conn.set_options(self.options);
+        self.conn.description.get_or_init(|| connect.description());
         self.confirm();
         Ok(())
     }
@@ -175,11 +176,12 @@ impl ReadLoop {
                 ""
             }
             RefusedWhy::Memory | RefusedWhy::TooManySubscriptions => {
-                conn.outbox.push_line("-ERR 'maximum subscriptions exceeded'\r\n");
-                "; raise max_subscriptions or memory"
+                // The broker has logged the limit.
+                return conn.outbox.push_line("-ERR 'maximum subscriptions exceeded'\r\n");
             }
             _ => {
-                conn.deny("Subscription", &subject);
+                let group = request.group.map(String::from_utf8_lossy);
+                conn.deny("Subscription", &subject, group.as_deref());
                 if why == RefusedWhy::UnknownTopic { "; add it, or the topic '>'" } else { "" }
             }
         };

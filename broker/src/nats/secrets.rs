@@ -7,14 +7,14 @@ use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Result, with_cause
 
 use super::{accounts::Accounts, settings::Settings, stream::TlsAcceptor};
 
-/// Checks that a broker can listen at a `nats://` address, and reads the files that it names. Opens
+/// Checks that a broker can listen at a `nats://`, `nats+ws://` or `nats+http://` address, and reads the files that it names. Opens
 /// no socket.
 ///
 /// # Errors
 /// [`Error::Address`] or [`Error::Option`].
 pub fn check_addr(addr: &Addr) -> Result<()> {
     HostPort::parse_for_stream(addr, AddrUse::Listen)?;
-    Secrets::load_first(&Settings::of(addr.options())?).map(drop)
+    Secrets::load_first(&Settings::of(addr)?).map(drop)
 }
 
 /// The contents of the files that a listener's address names.

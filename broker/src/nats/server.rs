@@ -9,7 +9,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::settings::SCHEME;
+use super::{clients::Clients, settings::SCHEME};
 use crate::server::{BrokerInner, ClientConn};
 
 /// What all NATS listeners and conns of a broker share.
@@ -17,9 +17,11 @@ pub(crate) struct Server {
     pub(super) inner: Arc<BrokerInner>,
     /// Identifies this run of the broker.
     pub(super) id: String,
-    /// Each listener and each conn has a receiver.
+    pub(super) started: Instant,
+    pub(super) clients: Clients,
+    /// Each listener for clients and each conn has a receiver.
     pub(super) state: watch::Sender<State>,
-    warnings: Mutex<LogLimiter<&'static str>>,
+    warnings: Mutex<LogLimiter<(&'static str, String)>>,
 }
 
 /// What clients are told whenever it changes.
@@ -38,6 +40,8 @@ impl Server {
         let server = Self {
             inner: inner.clone(),
             id: BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()),
+            started: Instant::now(),
+            clients: Clients::default(),
             state: watch::Sender::default(),
             warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
         };
@@ -72,8 +76,17 @@ impl Server {
 
     /// Logs what has gone wrong for a client, unless much of this kind was logged.
     pub(super) fn warn(&self, conn: &ClientConn, what: &'static str, reason: impl Display) {
-        let mut warnings = self.warnings.lock();
-        if let Some(unlogged) = warnings.admit(what, Instant::now()) {
+        self.warn_of_kind(conn, (what, String::new()), reason);
+    }
+
+    /// Logs why a conn has ended. Each reason is a kind of its own, so that a frequent one hides no other.
+    pub(super) fn warn_of_end(&self, conn: &ClientConn, what: &'static str, reason: &str) {
+        self.warn_of_kind(conn, (what, reason.chars().take(MAX_KIND_LEN).collect()), reason);
+    }
+
+    fn warn_of_kind(&self, conn: &ClientConn, kind: (&'static str, String), reason: impl Display) {
+        let (what, mut warnings) = (kind.0, self.warnings.lock());
+        if let Some(unlogged) = warnings.admit(kind, Instant::now()) {
             drop(warnings);
             tracing::warn!(conn = %conn.label(), %reason, "{what}{unlogged}");
         }
@@ -88,6 +101,8 @@ impl Server {
     }
 }
 
-const MAX_WARNING_KINDS: usize = 32;
+const MAX_WARNING_KINDS: usize = 64;
+/// The characters of a reason that decide its kind. What a client has sent comes after them.
+const MAX_KIND_LEN: usize = 64;
 /// Further brokers are left out.
 const MAX_CONNECT_URLS: usize = 64;

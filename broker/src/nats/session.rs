@@ -16,9 +16,10 @@ use tokio::{
 };
 
 use super::{
-    accounts::Credentials,
+    accounts::Accounts,
     client_error::ClientError,
     conn::NatsConn,
+    credentials::Credentials,
     handshake,
     info::Info,
     input::Input,
@@ -40,11 +41,12 @@ pub(super) struct Context {
     pub(super) server: Arc<Server>,
     pub(super) settings: Arc<Settings>,
     pub(super) secrets: watch::Receiver<Arc<Secrets>>,
-    pub(super) state: watch::Receiver<State>,
 }
 
 struct Session {
     context: Context,
+    /// The lame duck mode lasts until this is dropped.
+    state: watch::Receiver<State>,
     guard: ConnGuard,
     info: Info,
 }
@@ -53,7 +55,7 @@ struct Session {
 struct Admitted {
     input: Input,
     writer: WriteHalf,
-    login: Login,
+    login: Box<Login>,
 }
 
 /// What a client has shown, and the identities that this has proven.
@@ -62,22 +64,24 @@ type Login = (Credentials, Vec<PeerIdentity>);
 /// Runs a conn to its end, and counts how it ended.
 pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected) {
     let Connected { stream, local, peer, event_loop: _event_loop, .. } = connected;
-    let info = Info::new(&context.server, &context.settings, guard.conn.id, (local, peer));
-    let mut session = Session { context, guard, info };
-    let (conn, mut state) = (session.guard.conn.clone(), session.context.state.clone());
+    let (conn, mut state) = (guard.conn.clone(), context.server.state.subscribe());
+    let info = Info { conn: conn.id, local, peer };
+    let mut session = Session { context, state: state.clone(), guard, info };
     let admitted = tokio::select! {
         biased;
         // Another conn has taken the place of this one.
         () = conn.outbox.woken() => Ok(None),
         _ = state.wait_for(|state| state.is_lame_duck) => Ok(None),
-        admitted = session.admit(stream) => admitted,
+        // Boxed, so that the conn does not keep the memory of its handshake.
+        admitted = Box::pin(session.admit(stream)) => admitted,
     };
     let ended = match admitted {
         Ok(Some(admitted)) => session.serve(admitted).await,
         Ok(None) if session.guard.inner.conns.get(conn.id).is_none() => {
             Ok(CloseReason::Cut(CutReason::Handshake))
         }
-        Ok(None) => Ok(CloseReason::Closed),
+        // A health check closes its conn without reading the `INFO`, which resets it.
+        Ok(None) | Err(ClientError::Io(_)) => Ok(CloseReason::Closed),
         Err(error) => Err(error),
     };
     session.guard.count_end(ended.unwrap_or_else(|error| CloseReason::Cut(error.cut_reason())));
@@ -86,11 +90,11 @@ pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected
 /// Tells a client that the broker has too many conns.
 pub(super) async fn refuse(mut context: Context, connected: Connected) {
     let Connected { stream, local, peer, event_loop: _event_loop, .. } = connected;
-    let info = Info::new(&context.server, &context.settings, crate::ConnId::BROKER, (local, peer));
-    let info = info.encode(&context.state.borrow(), None);
+    let info = Info { conn: crate::ConnId::BROKER, local, peer };
+    let info = info.encode(&context, &context.server.state.borrow(), None);
     let secrets = context.secrets.borrow_and_update().clone();
-    if let Ok(Ok(stream)) = timeout(LINGER_TIMEOUT, handshake::open(stream, &info, &secrets)).await
-    {
+    let open = handshake::open((stream, local), &info, &context.settings, &secrets);
+    if let Ok(Ok(Some(stream))) = timeout(LINGER_TIMEOUT, open).await {
         let line = "-ERR 'maximum connections exceeded'\r\n";
         close_with(line, Input::new(stream.reader), stream.writer).await;
     }
@@ -100,25 +104,30 @@ impl Session {
     /// Performs the handshake. Returns `None` if the client has left.
     async fn admit(&mut self, stream: TcpStream) -> Result<Option<Admitted>, ClientError> {
         let nonce = BASE64URL_NOPAD.encode(&rand::random::<[u8; 16]>());
-        let info = self.info.encode(&self.context.state.borrow_and_update(), Some(&nonce));
+        let info = self.info.encode(&self.context, &self.state.borrow_and_update(), Some(&nonce));
         let secrets = self.context.secrets.borrow_and_update().clone();
         let deadline = Instant::now() + self.guard.inner.limits().handshake;
-        let opened = timeout_at(deadline, handshake::open(stream, &info, &secrets)).await;
+        let open =
+            handshake::open((stream, self.info.local), &info, &self.context.settings, &secrets);
+        let opened = timeout_at(deadline, open).await;
         let opened = opened.unwrap_or(Err(ClientError::AuthenticationTimeout));
-        let Stream { reader, writer, proof } = opened.inspect_err(|error| self.log(error))?;
+        let Some(stream) = opened.inspect_err(|error| self.log(error))? else { return Ok(None) };
+        let Stream { reader, writer, proof, certificate } = stream;
         let mut input = Input::new(reader);
         // Without accounts, a person may take long to type the first operation.
         let (deadline, late) = match secrets.accounts {
             Some(_) => (deadline, ClientError::AuthenticationTimeout),
             None => (deadline + MAX_SILENT_PINGS * self.ping_interval(), ClientError::Stale),
         };
-        let shown = timeout_at(deadline, handshake::credentials(&mut input, &nonce)).await;
-        let checked = shown.unwrap_or(Err(late)).and_then(|credentials| {
-            let check =
-                |it: Credentials| it.check(secrets.accounts.as_ref()).map(|proven| (it, proven));
-            credentials.map(check).transpose()
-        });
-        match checked {
+        let log_in = async {
+            let Some(shown) = handshake::credentials(&mut input, &nonce).await? else {
+                return Ok(None);
+            };
+            let shown = Credentials { certificate, ..shown };
+            let proven = Accounts::check(secrets.accounts.as_ref(), &shown).await?;
+            Ok(Some(Box::new((shown, proven))))
+        };
+        match timeout_at(deadline, log_in).await.unwrap_or(Err(late)) {
             Ok(Some(login)) => {
                 self.guard.conn.set_identities(login.1.iter().cloned().chain(proof).collect());
                 let is_in_table = self.guard.inner.conns.get(self.guard.conn.id).is_some();
@@ -136,13 +145,20 @@ impl Session {
     /// Runs both loops, and closes the conn.
     async fn serve(&mut self, admitted: Admitted) -> Result<CloseReason, ClientError> {
         let Admitted { mut input, writer, login } = admitted;
-        let conn = Arc::new(NatsConn::new(&self.context.server, &self.guard.conn));
+        let Context { server, settings, .. } = &self.context;
+        let conn =
+            Arc::new(NatsConn::new(server, &self.guard.conn, settings.protocol, self.info.peer));
+        let listed = server.clients.insert(&conn);
         let mut writing = pin!(WriteLoop::new(&conn, writer).run());
         let (ended, is_writing) = tokio::select! {
             ended = &mut writing => (ended, false),
             ended = self.read(&conn, &mut input, &login) => (ended, true),
         };
         self.guard.remove_from_topics();
+        drop(listed);
+        if matches!(ended, Err(ClientError::SlowConsumer)) {
+            conn.server.clients.count_slow_consumer();
+        }
         if let Err(error) = &ended {
             self.log(error);
             error.reply().into_iter().for_each(|line| conn.outbox.push_line(line));
@@ -183,14 +199,15 @@ impl Session {
         conn: &NatsConn,
         (credentials, proven): &Login,
     ) -> ClientError {
-        let Context { state, secrets, .. } = &mut self.context;
+        let Self { context, state, info, .. } = self;
         loop {
             tokio::select! {
                 Ok(()) = state.changed() => if conn.options().updates {
-                    conn.outbox.push_line(self.info.encode(&state.borrow_and_update(), None));
+                    conn.outbox.push_line(info.encode(context, &state.borrow_and_update(), None));
                 },
-                Ok(()) = secrets.changed() => {
-                    let checked = credentials.check(secrets.borrow_and_update().accounts.as_ref());
+                Ok(()) = context.secrets.changed() => {
+                    let secrets = context.secrets.borrow_and_update().clone();
+                    let checked = Box::pin(Accounts::check(secrets.accounts.as_ref(), credentials)).await;
                     if !checked.is_ok_and(|identities| identities == *proven) {
                         return ClientError::Authorization;
                     }
@@ -210,11 +227,15 @@ impl Session {
             CutReason::Broken => {
                 return tracing::debug!(conn = %conn.label(), reason, "a conn ends");
             }
+            // A health check may keep its conn open, and send nothing.
+            _ if matches!(error, ClientError::AuthenticationTimeout) => {
+                "a NATS client has not logged in"
+            }
             CutReason::Handshake | CutReason::Unproven => "a NATS client is refused",
             CutReason::Idle | CutReason::Lagging => "a slow NATS client is cut",
             _ => "a NATS client that breaks the protocol is cut",
         };
-        self.context.server.warn(conn, what, reason);
+        self.context.server.warn_of_end(conn, what, &reason);
     }
 }
 

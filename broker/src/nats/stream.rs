@@ -1,10 +1,10 @@
 //! The two halves of a client's stream, with or without TLS.
 
-use std::pin::Pin;
+use std::{io::Cursor, mem, pin::Pin};
 
 use rumormill_transport_api::PeerIdentity;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, empty},
     net::TcpStream,
 };
 
@@ -12,6 +12,7 @@ use tokio::{
 pub(super) use self::tls::TlsAcceptor;
 #[cfg(not(feature = "nats-tls"))]
 pub(super) use self::unavailable::TlsAcceptor;
+use super::certificate::CertificateName;
 
 pub(super) type ReadHalf = Pin<Box<dyn AsyncRead + Send>>;
 pub(super) type WriteHalf = Pin<Box<dyn AsyncWrite + Send>>;
@@ -22,12 +23,29 @@ pub(super) struct Stream {
     pub(super) writer: WriteHalf,
     /// What the client's certificate proves.
     pub(super) proof: Option<PeerIdentity>,
+    /// All names in that certificate.
+    pub(super) certificate: Vec<CertificateName>,
+}
+
+impl Stream {
+    /// Puts back bytes that were read too early.
+    pub(super) fn unread(&mut self, bytes: Vec<u8>) {
+        if !bytes.is_empty() {
+            let reader = mem::replace(&mut self.reader, Box::pin(empty()));
+            self.reader = Box::pin(Cursor::new(bytes).chain(reader));
+        }
+    }
 }
 
 impl From<TcpStream> for Stream {
     fn from(stream: TcpStream) -> Self {
         let (reader, writer) = stream.into_split();
-        Self { reader: Box::pin(reader), writer: Box::pin(writer), proof: None }
+        Self {
+            reader: Box::pin(reader),
+            writer: Box::pin(writer),
+            proof: None,
+            certificate: Vec::new(),
+        }
     }
 }
 
@@ -38,23 +56,28 @@ mod tls {
     use rumormill_identity::tls::NamedServer;
     use rumormill_transport_api::Result;
     use tokio::net::TcpStream;
+    use tokio_rustls::rustls::{ALL_VERSIONS, version::TLS13};
 
-    use super::Stream;
-    use crate::nats::settings::TlsFiles;
+    use super::{CertificateName, Stream};
+    use crate::nats::settings::TlsSettings;
 
     pub(in crate::nats) struct TlsAcceptor(NamedServer);
 
     impl TlsAcceptor {
-        pub(in crate::nats) fn load(files: &TlsFiles) -> Result<Self> {
-            NamedServer::load(&files.cert, &files.key, files.ca.as_deref()).map(Self)
+        pub(in crate::nats) fn load(files: &TlsSettings) -> Result<Self> {
+            let versions = if files.allows_tls12 { ALL_VERSIONS } else { &[&TLS13] };
+            NamedServer::load_for(versions, &files.cert, &files.key, files.ca.as_deref()).map(Self)
         }
 
         pub(in crate::nats) async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
             let tls =
                 tokio_rustls::TlsAcceptor::from(self.0.config().clone()).accept(stream).await?;
-            let proof = tls.get_ref().1.peer_certificates().and_then(NamedServer::client_identity);
+            let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
+            let proof = NamedServer::client_identity(chain);
+            let certificate =
+                chain.first().map(|it| CertificateName::all_in(it)).unwrap_or_default();
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, true);
-            Ok(Stream { reader: Box::pin(reader), writer: Box::pin(writer), proof })
+            Ok(Stream { reader: Box::pin(reader), writer: Box::pin(writer), proof, certificate })
         }
     }
 }
@@ -67,13 +90,13 @@ mod unavailable {
     use tokio::net::TcpStream;
 
     use super::Stream;
-    use crate::nats::settings::TlsFiles;
+    use crate::nats::settings::TlsSettings;
 
     /// There is none: this build has no TLS.
     pub(in crate::nats) enum TlsAcceptor {}
 
     impl TlsAcceptor {
-        pub(in crate::nats) fn load(_: &TlsFiles) -> Result<Self> {
+        pub(in crate::nats) fn load(_: &TlsSettings) -> Result<Self> {
             Err(Error::option(
                 "cert",
                 "needs TLS, which this build lacks; enable the feature nats-tls",

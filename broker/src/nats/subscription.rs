@@ -10,7 +10,8 @@ use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use super::outbox::Outbox;
 use crate::{
     ConnId, Routing, TopicName,
-    server::{DirectMessage, Pushed, Sink},
+    memory::MemoryPermit,
+    server::{DirectMessage, Named, Pushed, Sink},
     topic::TakenBlock,
     wire::{SubscriptionName, encoded_len, fitting},
 };
@@ -19,13 +20,12 @@ use crate::{
 /// of a subscription, or one consumer of a queue.
 pub(super) struct Subscription {
     /// The subject, and the group after a space. A queue has no groups.
-    pub(super) name: Box<str>,
-    pub(super) subject: TopicName,
+    pub(super) name: Arc<str>,
     pub(super) routing: Routing,
     /// Whether each message goes to one of the sids, not to all.
     is_shared: bool,
-    /// The conn, if it does not want its own messages.
-    excluded: Option<ConnId>,
+    /// Whether the conn wants its own messages.
+    echo: bool,
     has_ended: AtomicBool,
     this: Weak<Self>,
     outbox: Arc<Outbox<Ack>>,
@@ -42,7 +42,7 @@ struct State {
     sids: Vec<Sid>,
     /// Those that have got their last one, and are still in the conn's table.
     expired: Vec<Arc<[u8]>>,
-    /// The index of the sid that gets the next shared messages.
+    /// The index of the sid that has got the last shared messages.
     cursor: usize,
 }
 
@@ -50,21 +50,21 @@ struct Sid {
     id: Arc<[u8]>,
     delivered: u64,
     max: u64,
+    _permit: MemoryPermit,
 }
 
 impl Subscription {
     pub(super) fn new(
         name: &SubscriptionName<'_>,
         routing: Routing,
-        excluded: Option<ConnId>,
+        echo: bool,
         outbox: &Arc<Outbox<Ack>>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
-            name: name.text.into(),
-            subject: name.pattern.clone(),
+            name: name.shared_text(),
             routing,
             is_shared: name.group.is_some() || routing == Routing::Queue,
-            excluded,
+            echo,
             has_ended: AtomicBool::new(false),
             this: this.clone(),
             outbox: outbox.clone(),
@@ -72,15 +72,40 @@ impl Subscription {
         })
     }
 
-    pub(super) fn add(&self, id: Arc<[u8]>) {
-        self.state().sids.push(Sid { id, delivered: 0, max: u64::MAX });
+    pub(super) fn subject(&self) -> &str {
+        self.name.split_once(' ').map_or(&self.name, |(subject, _)| subject)
     }
 
-    /// Lets a sid expire when it has got `max` messages in all, which may be at once.
-    pub(super) fn limit(&self, id: &[u8], max: u64) {
+    pub(super) fn group(&self) -> Option<&str> {
+        self.name.split_once(' ').map(|(_, group)| group)
+    }
+
+    pub(super) fn add(&self, id: Arc<[u8]>, permit: MemoryPermit) {
+        let sids = &mut self.state().sids;
+        // Most subscriptions have one sid, and a vector would begin with room for four.
+        sids.reserve_exact(usize::from(sids.is_empty()));
+        sids.push(Sid { id, delivered: 0, max: u64::MAX, _permit: permit });
+    }
+
+    /// Lets a sid expire when it has got `max` messages in all, which may be at once. `id` is the one
+    /// that was added, not a copy. Returns how many sids were compared.
+    pub(super) fn limit(&self, id: &Arc<[u8]>, max: u64) -> usize {
         let mut state = self.state();
-        state.sids.iter_mut().filter(|sid| *sid.id == *id).for_each(|sid| sid.max = max);
-        state.expire();
+        let Some(index) = state.sids.iter().position(|sid| Arc::ptr_eq(&sid.id, id)) else {
+            return state.sids.len();
+        };
+        state.sids[index].max = max;
+        state.expire(index);
+        index
+    }
+
+    /// Calls `visit` with each sid, the messages that it has got, and its limit, until that returns `None`.
+    pub(super) fn visit_sids(
+        &self,
+        mut visit: impl FnMut(&[u8], u64, Option<u64>) -> Option<()>,
+    ) -> Option<()> {
+        let limit = |sid: &Sid| Some(sid.max).filter(|max| *max != u64::MAX);
+        self.state().sids.iter().try_for_each(|sid| visit(&sid.id, sid.delivered, limit(sid)))
     }
 
     pub(super) fn has_expired_sid(&self) -> bool {
@@ -125,8 +150,27 @@ impl Subscription {
         self.outbox.push_messages(subject, &sid.id, front, ack)
     }
 
+    /// Gives one sid as many of the messages as it wants.
+    fn deliver_direct(
+        &self,
+        sid: &mut Sid,
+        counted_in: &TopicName,
+        messages: &[DirectMessage<'_>],
+    ) -> Pushed {
+        let count = (sid.max - sid.delivered).min(messages.len() as u64);
+        sid.delivered += count;
+        let ack = (sid.max <= sid.delivered).then(|| self.this.upgrade()).flatten();
+        self.outbox.push_direct(counted_in, &sid.id, &messages[..count as usize], ack)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
+    }
+}
+
+impl Named for Subscription {
+    fn name(&self) -> &str {
+        &self.name
     }
 }
 
@@ -135,55 +179,78 @@ impl Sink for Subscription {
         self.outbox.waiting()
     }
 
+    fn weight(&self) -> usize {
+        self.state().sids.len()
+    }
+
     fn wanted(&self, publisher: ConnId) -> u64 {
-        if self.excluded == Some(publisher) || self.outbox.has_overflowed() {
+        if !self.echo && self.outbox.conn.id == publisher || self.outbox.has_overflowed() {
             return 0;
         }
-        let state = self.state();
-        let wanted = state.sids.iter().map(|sid| sid.max - sid.delivered);
-        if self.is_shared { wanted.fold(0, u64::saturating_add) } else { wanted.max().unwrap_or(0) }
+        let mut wanted = 0_u64;
+        for sid in &self.state().sids {
+            if sid.max == u64::MAX {
+                return u64::MAX;
+            }
+            let left = sid.max - sid.delivered;
+            wanted = if self.is_shared { wanted.saturating_add(left) } else { wanted.max(left) };
+        }
+        wanted
     }
 
     fn push(&self, topic: &TopicName, mut block: TakenBlock) -> Pushed {
         let (mut state, mut pushed) = (self.state(), Pushed::default());
         if self.is_shared {
-            while 0 < block.count && !state.sids.is_empty() {
-                let count = state.sids.len();
-                state.cursor = (state.cursor + 1) % count;
-                let next = (state.cursor, (u64::from(block.count) / count as u64).max(1));
-                pushed |= self.deliver(&mut state, next, topic, &mut block);
-                state.expire();
+            while 0 < block.count
+                && let Some(index) = state.next_in_turn()
+            {
+                let share = (u64::from(block.count) / state.sids.len() as u64).max(1);
+                pushed |= self.deliver(&mut state, (index, share), topic, &mut block);
+                state.expire(index);
             }
         } else {
             for index in 0..state.sids.len() {
                 pushed |= self.deliver(&mut state, (index, u64::MAX), topic, &mut block.clone());
             }
-            state.expire();
+            state.expire_all();
         }
         pushed
     }
 
-    fn push_direct(&self, counted_in: &TopicName, message: &DirectMessage<'_>) -> Pushed {
+    fn push_direct(&self, counted_in: &TopicName, messages: &[DirectMessage<'_>]) -> Pushed {
         let (mut state, mut pushed) = (self.state(), Pushed::default());
-        let mut range = 0..state.sids.len();
-        if self.is_shared && 1 < range.end {
-            state.cursor = (state.cursor + 1) % range.end;
-            range = state.cursor..state.cursor + 1;
+        if self.is_shared {
+            for message in messages.chunks(1) {
+                let Some(index) = state.next_in_turn() else { break };
+                pushed |= self.deliver_direct(&mut state.sids[index], counted_in, message);
+                state.expire(index);
+            }
+        } else {
+            for sid in &mut state.sids {
+                pushed |= self.deliver_direct(sid, counted_in, messages);
+            }
+            state.expire_all();
         }
-        for sid in state.sids.get_mut(range).unwrap_or_default() {
-            sid.delivered += 1;
-            let ack = (sid.max <= sid.delivered).then(|| self.this.upgrade()).flatten();
-            pushed |= self.outbox.push_direct(counted_in, &sid.id, message, ack);
-        }
-        state.expire();
         pushed
     }
 }
 
 impl State {
-    fn expire(&mut self) {
-        let expired = self.sids.extract_if(.., |sid| sid.max <= sid.delivered);
-        self.expired.extend(expired.map(|sid| sid.id));
+    /// Returns the index of the sid that gets the next shared messages.
+    fn next_in_turn(&mut self) -> Option<usize> {
+        self.cursor = (self.cursor + 1).checked_rem(self.sids.len())?;
+        Some(self.cursor)
+    }
+
+    /// Removes a sid if it has got its last message. The last sid takes its index.
+    fn expire(&mut self, index: usize) {
+        if self.sids.get(index).is_some_and(|sid| sid.max <= sid.delivered) {
+            self.expired.push(self.sids.swap_remove(index).id);
+        }
+    }
+
+    fn expire_all(&mut self) {
+        (0..self.sids.len()).rev().for_each(|index| self.expire(index));
     }
 }
 

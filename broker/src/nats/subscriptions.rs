@@ -7,9 +7,8 @@ use super::{
     subscription::{Ack, Subscription},
 };
 use crate::{
-    ConnId, Routing, TopicName,
-    memory::MemoryPermit,
-    server::{BrokerInner, ClientConn, Deferred, TopicLookup},
+    Routing, TopicName,
+    server::{BrokerInner, ByName, ClientConn, Deferred, TopicLookup},
     wire::{RefusedWhy, SubscriptionName},
 };
 
@@ -18,8 +17,8 @@ pub(super) struct Subscriptions {
     inner: Arc<BrokerInner>,
     conn: Arc<ClientConn>,
     outbox: Arc<Outbox<Ack>>,
-    by_sid: HashMap<Arc<[u8]>, (Arc<Subscription>, MemoryPermit)>,
-    by_name: HashMap<Box<str>, Arc<Subscription>>,
+    by_sid: HashMap<Arc<[u8]>, Arc<Subscription>>,
+    by_name: ByName<Subscription>,
 }
 
 /// What a client asks for with `SUB`.
@@ -27,8 +26,8 @@ pub(super) struct Request<'a> {
     pub(super) subject: &'a [u8],
     pub(super) group: Option<&'a [u8]>,
     pub(super) sid: &'a [u8],
-    /// The conn, if it does not want its own messages.
-    pub(super) excluded: Option<ConnId>,
+    /// Whether the conn wants its own messages.
+    pub(super) echo: bool,
 }
 
 impl Subscriptions {
@@ -38,7 +37,16 @@ impl Subscriptions {
         outbox: &Arc<Outbox<Ack>>,
     ) -> Self {
         let (inner, conn, outbox) = (inner.clone(), conn.clone(), outbox.clone());
-        Self { inner, conn, outbox, by_sid: HashMap::new(), by_name: HashMap::new() }
+        Self { inner, conn, outbox, by_sid: HashMap::new(), by_name: ByName::default() }
+    }
+
+    /// Returns the number of sids.
+    pub(super) fn len(&self) -> usize {
+        self.by_sid.len()
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Subscription>> {
+        self.by_name.values()
     }
 
     /// Adds a sid, unless it is there. Returns how many topics were subscribed to.
@@ -47,15 +55,13 @@ impl Subscriptions {
         request: &Request<'_>,
         deferred: &mut Deferred,
     ) -> Result<usize, RefusedWhy> {
-        if let Some((subscription, _)) = self.by_sid.get(request.sid) {
+        if let Some(subscription) = self.by_sid.get(request.sid) {
             self.remove_expired(&subscription.clone(), deferred);
         }
         if self.by_sid.contains_key(request.sid) {
             return Ok(0);
         }
-        if self.inner.limits().max_subscriptions <= self.by_sid.len() {
-            return Err(RefusedWhy::TooManySubscriptions);
-        }
+        self.inner.check_subscriptions(&self.conn, self.by_sid.len())?;
         let pattern = subject(request.subject).ok_or(RefusedWhy::BadName)?;
         let routing = self.routing(&pattern);
         let group =
@@ -64,31 +70,33 @@ impl Subscriptions {
             group.as_ref().map_or_else(|| pattern.to_string(), |it| format!("{pattern} {it}"));
         let name = SubscriptionName { text: &text, pattern, group: group.as_deref() };
         let len = SID_LEN + request.sid.len() + text.len();
-        let permit = self.inner.subscription_permit(self.by_sid.len(), len)?;
+        let permit = self.inner.subscription_permit(&self.conn, self.by_sid.len(), len)?;
         let sid = Arc::<[u8]>::from(request.sid);
-        let known = self.by_name.get(&*text).cloned();
+        let known = self.by_name.get(&text).cloned();
         let subscription = known
             .clone()
-            .unwrap_or_else(|| Subscription::new(&name, routing, request.excluded, &self.outbox));
-        subscription.add(sid.clone());
+            .unwrap_or_else(|| Subscription::new(&name, routing, request.echo, &self.outbox));
+        subscription.add(sid.clone(), permit);
         let topics = match known {
             Some(_) => 0,
             None => self.begin(&name, &subscription, deferred)?,
         };
-        self.by_name.insert(name.text.into(), subscription.clone());
-        self.by_sid.insert(sid, (subscription, permit));
+        self.by_name.insert(subscription.clone());
+        self.by_sid.insert(sid, subscription);
         Ok(topics)
     }
 
-    /// Removes a sid once it has got `max` messages in all, which may be at once.
-    pub(super) fn unsubscribe(&mut self, sid: &[u8], max: u64, deferred: &mut Deferred) {
-        let Some((subscription, _)) = self.by_sid.get(sid) else { return };
+    /// Removes a sid once it has got `max` messages in all, which may be at once. Returns how many
+    /// sids were compared.
+    pub(super) fn unsubscribe(&mut self, sid: &[u8], max: u64, deferred: &mut Deferred) -> usize {
+        let Some((sid, subscription)) = self.by_sid.get_key_value(sid) else { return 0 };
         let (subscription, shared) = (subscription.clone(), self.conn.pattern(&subscription.name));
         // No publisher is between asking what the sid wants and pushing it.
         let members = shared.as_ref().map(|shared| shared.members());
-        subscription.limit(sid, max);
+        let compared = subscription.limit(sid, max);
         drop(members);
         self.remove_expired(&subscription, deferred);
+        compared
     }
 
     /// Removes the sids of a subscription that have expired, and the subscription with the last one.
@@ -100,8 +108,8 @@ impl Subscriptions {
         }
     }
 
-    /// Removes the subscriptions that a reload has ended. Returns their subjects.
-    pub(super) fn remove_ended(&mut self, deferred: &mut Deferred) -> Vec<TopicName> {
+    /// Removes and returns the subscriptions that a reload has ended.
+    pub(super) fn remove_ended(&mut self, deferred: &mut Deferred) -> Vec<Arc<Subscription>> {
         let has_ended = |it: &&Arc<Subscription>| match it.routing {
             Routing::Fanout => self.conn.pattern(&it.name).is_none(),
             Routing::Queue => !self
@@ -111,7 +119,7 @@ impl Subscriptions {
         };
         let ended: Vec<_> = self.by_name.values().filter(has_ended).cloned().collect();
         ended.iter().for_each(|subscription| self.remove(subscription, deferred));
-        ended.iter().map(|subscription| subscription.subject.clone()).collect()
+        ended
     }
 
     /// Returns the subscription to a queue.
@@ -124,8 +132,11 @@ impl Subscriptions {
         if let Some(sid) = self.by_name.get(subject.as_str()).and_then(|it| it.any_sid()) {
             return (Some(sid), 0);
         }
-        let mut covering = self.by_name.values().filter(|it| it.subject.covers(subject));
-        (covering.find_map(|it| it.any_sid()), self.by_name.len())
+        // The broker's index spares a search of all subscriptions, of which there may be a million.
+        let topics = self.inner.topics.read();
+        let covering = topics.subscriptions.find(subject.as_str());
+        let mut own = covering.iter().filter_map(|it| self.by_name.get(&it.name));
+        (own.find_map(|it| it.any_sid()), covering.len())
     }
 
     /// Returns whether a subject is the name of a queue.

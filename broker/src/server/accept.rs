@@ -9,7 +9,7 @@ use rumormill_transport_api::{
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{BrokerInner, conn_guard::ConnGuard, session};
+use super::{BrokerInner, conn_guard::ConnGuard, limit_log::Limit, session};
 use crate::{ListenError, ServeError, wire::RefusedWhy};
 
 impl BrokerInner {
@@ -57,6 +57,9 @@ impl BrokerInner {
         let counter =
             if inserted.is_some() { &self.counters.accepted } else { &self.counters.refused };
         counter.add(1);
+        if inserted.is_none() {
+            self.limit_log.log(Limit::Conns, max_conns, || remote.to_string().into());
+        }
         Some(ConnGuard { inner: self.clone(), conn: inserted? })
     }
 

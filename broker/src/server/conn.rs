@@ -18,7 +18,7 @@ use rumormill_transport_api::{
 use tokio::time::Instant;
 
 use super::{
-    backlog::Backlog, outbox::Outbox, pattern_subscription::PatternSubscription,
+    backlog::Backlog, by_name::ByName, outbox::Outbox, pattern_subscription::PatternSubscription,
     shared_topic::SharedTopic,
 };
 use crate::{ConnId, TopicName, report::ConnStats};
@@ -43,7 +43,7 @@ struct Topics {
     known: HashMap<TopicName, KnownTopic>,
     subscriptions: usize,
     /// The subscriptions to patterns and of groups by name.
-    patterns: HashMap<Box<str>, Arc<PatternSubscription>>,
+    patterns: ByName<PatternSubscription>,
     /// At this number of known topics, removed ones are forgotten.
     max_known: usize,
     /// Credit for names that have no topic now.
@@ -223,7 +223,7 @@ impl ClientConn {
     }
 
     pub(crate) fn add_pattern(&self, subscription: &Arc<PatternSubscription>) {
-        self.topics().patterns.insert(subscription.name.clone(), subscription.clone());
+        self.topics().patterns.insert(subscription.clone());
     }
 
     pub(crate) fn remove_pattern(&self, name: &str) -> Option<Arc<PatternSubscription>> {
@@ -232,7 +232,7 @@ impl ClientConn {
 
     /// Forgets all subscriptions to patterns, and returns them.
     pub(crate) fn forget_all_patterns(&self) -> Vec<Arc<PatternSubscription>> {
-        mem::take(&mut self.topics().patterns).into_values().collect()
+        mem::take(&mut self.topics().patterns).values().cloned().collect()
     }
 
     /// Forgets a removed topic, to which the conn has published `bytes`.
@@ -244,8 +244,8 @@ impl ClientConn {
         if let Some(known) = topics.known.remove(&topic.name) {
             topics.subscriptions -= usize::from(known.is_subscribed);
         }
-        // Only our own clients count credit, and they have no long names.
-        if bytes == 0 || topic.name.is_long() {
+        // Only our own clients count credit, and they have no such names.
+        if bytes == 0 || topic.name.is_foreign() {
             return;
         }
         if topics.unknown.len() < MAX_UNKNOWN_TOPICS {

@@ -203,7 +203,7 @@ fn dispatch_to_member(
         // Subscriptions to patterns do not get the other frames: they may have many topics.
         Output::Send(_, frame) if BrokerFrame::is_gap(frame) => {
             (subscription.members().first_with_window().into_iter().collect(), &|conn| {
-                conn.outbox.push_control([&*subscription.head, frame].concat().into())
+                conn.outbox.push_control([&*subscription.head(), frame].concat().into())
             })
         }
         Output::Cut(_) => (subscription.members().conns().collect(), &|conn| {

@@ -1,4 +1,4 @@
-//! Gives a short message directly to sinks, if no other subscriber needs it.
+//! Gives short messages directly to sinks, if no other subscriber needs them.
 //!
 //! To copy such a message costs less than to make a block of it, and far less than to begin a topic.
 //! Requests and their replies are such messages, and each reply has a new name.
@@ -23,36 +23,40 @@ struct Rules<'a> {
 }
 
 impl BrokerInner {
-    /// Publishes a message without a block, and begins no topic for it. Returns how many subscribers
-    /// have got it. `None` if it has to be published to its topic, which also decides on all refusals.
+    /// Publishes messages of one topic without a block, and begins no topic for them. Adds to `receivers`
+    /// how many subscribers have got each. `None` if they have to be published to their topic, which
+    /// also decides on all refusals.
     pub(crate) fn publish_direct(
         &self,
         conn: &ClientConn,
-        message: &DirectMessage<'_>,
+        messages: &[DirectMessage<'_>],
+        receivers: &mut [u32],
         deferred: &mut Deferred,
-    ) -> Option<u32> {
-        let DirectMessage { topic: name, reply_to, headers, payload } = message;
-        let len = name.len() + reply_to.len() + headers.len() + payload.len();
-        if MAX_DIRECT_LEN < len || self.memory.is_short() || self.is_stopping() {
+    ) -> Option<()> {
+        let name = messages.first()?.topic;
+        let len = |it: &DirectMessage<'_>| it.reply_to.len() + it.headers.len() + it.payload.len();
+        let is_long = messages.iter().any(|message| MAX_DIRECT_LEN < name.len() + len(message));
+        if is_long || self.memory.is_short() || self.is_stopping() {
             return None;
         }
         // While this is locked, no topic and no subscription begins.
         let topics = self.topics.read();
         let mut deliver = |rules| {
             let covering = topics.subscriptions.find(name);
-            self.deliver(conn, message, &rules, covering, deferred)
+            self.deliver(conn, (messages, receivers), &rules, covering, deferred)
         };
-        if let Some(topic) = topics.by_name.get(*name) {
+        if let Some(topic) = topics.by_name.get(name) {
             let mut state = topic.lock();
             if !topic.is_live() || !state.topic.allows_direct() {
                 return None;
             }
             let (publish, subscribe, max_message) =
                 (&state.publish, &state.subscribe, state.max_message);
-            let count =
-                deliver(Rules { counted_in: &topic.name, publish, subscribe, max_message })?;
-            state.topic.on_direct(payload.len(), count);
-            return Some(count);
+            deliver(Rules { counted_in: &topic.name, publish, subscribe, max_message })?;
+            for (message, count) in messages.iter().zip(receivers) {
+                state.topic.on_direct(message.payload.len(), *count);
+            }
+            return Some(());
         }
         let config = self.current_config();
         let (pattern, entry) = config.entry_of_text(name).filter(|(it, _)| it.is_pattern())?;
@@ -61,24 +65,27 @@ impl BrokerInner {
         }
         let (publish, subscribe, max_message) =
             (&entry.publish, &entry.subscribe, entry.max_message_size);
-        let count = deliver(Rules { counted_in: pattern, publish, subscribe, max_message })?;
+        deliver(Rules { counted_in: pattern, publish, subscribe, max_message })?;
         self.counters.count_for_pattern(pattern, |sum| {
-            sum.next += 1;
-            sum.count_direct(payload.len(), count);
+            for (message, count) in messages.iter().zip(receivers) {
+                sum.next += 1;
+                sum.count_direct(message.payload.len(), *count);
+            }
         });
-        Some(count)
+        Some(())
     }
 
-    /// Gives a message to all subscriptions that cover it and want it, or returns `None`.
+    /// Gives messages to all subscriptions that cover them and want them, or returns `None`.
     fn deliver(
         &self,
         conn: &ClientConn,
-        message: &DirectMessage<'_>,
+        (messages, receivers): (&[DirectMessage<'_>], &mut [u32]),
         rules: &Rules<'_>,
         covering: Vec<&Arc<PatternSubscription>>,
         deferred: &mut Deferred,
-    ) -> Option<u32> {
-        let fits = message.headers.len() + message.payload.len() <= rules.max_message;
+    ) -> Option<()> {
+        let fits =
+            messages.iter().all(|it| it.headers.len() + it.payload.len() <= rules.max_message);
         if !fits || !rules.publish.admits(conn.identities()) {
             return None;
         }
@@ -89,15 +96,37 @@ impl BrokerInner {
         if admitted.iter().any(|subscription| subscription.members().has_window()) {
             return None;
         }
-        let mut push = |member, sink: &dyn Sink| {
-            deferred.on_pushed(member, sink.push_direct(rules.counted_in, message));
-        };
-        let served = by_group(&mut admitted).filter(|same| {
-            in_random_turn(same)
-                .any(|subscription| subscription.with_sink(conn.id, &mut push).is_some())
-        });
-        Some(served.count() as u32)
+        for same in by_group(&mut admitted) {
+            let count = push_to_one_of(same, conn, messages, rules.counted_in, deferred);
+            receivers.iter_mut().take(count).for_each(|receivers| *receivers += 1);
+        }
+        Some(())
     }
+}
+
+/// Gives each message to one sink of a subscription, or of groups of one name, until none wants more.
+/// Returns how many were taken.
+fn push_to_one_of(
+    same: &[&PatternSubscription],
+    publisher: &ClientConn,
+    messages: &[DirectMessage<'_>],
+    counted_in: &TopicName,
+    deferred: &mut Deferred,
+) -> usize {
+    let is_group = same.iter().any(|subscription| subscription.group.is_some());
+    let mut rest = messages;
+    while !rest.is_empty() {
+        let mut push = |member, sink: &dyn Sink| {
+            let wanted = if is_group || rest.len() == 1 { 1 } else { sink.wanted(publisher.id) };
+            let front;
+            (front, rest) = rest.split_at(wanted.clamp(1, rest.len() as u64) as usize);
+            deferred.on_pushed(member, sink.push_direct(counted_in, front));
+        };
+        if !in_random_turn(same).any(|it| it.with_sink(publisher.id, &mut push).is_some()) {
+            break;
+        }
+    }
+    messages.len() - rest.len()
 }
 
 /// The length of the longest message that is copied for each subscriber, in bytes.

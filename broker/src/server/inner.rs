@@ -25,6 +25,7 @@ use tokio::{
 use super::{
     conn_table::ConnTable,
     current_config::CurrentConfig,
+    limit_log::LimitLog,
     pattern_subscription::PatternSubscriptions,
     rejections::Rejections,
     shared_topic::{SharedTopic, TopicState},
@@ -55,6 +56,7 @@ pub(crate) struct BrokerInner {
     pub(crate) subscription_memory: MemoryLimiter,
     pub(crate) timer: Timer,
     pub(crate) counters: BrokerCounters,
+    pub(crate) limit_log: LimitLog,
     pub(crate) rejections: Rejections,
     pub(crate) stopping: watch::Sender<bool>,
     /// Notified when a topic may have drained, while the broker stops.
@@ -87,6 +89,7 @@ impl BrokerInner {
             subscription_memory: MemoryLimiter::new(config.limits.subscription_memory()),
             timer: Timer::default(),
             counters: BrokerCounters::default(),
+            limit_log: LimitLog::default(),
             rejections: Rejections::default(),
             stopping: watch::Sender::new(false),
             progress: Notify::new(),

@@ -11,8 +11,15 @@ pub(crate) struct Members<T, S> {
     members: Vec<Member<T, S>>,
     /// Topics with messages for which no member has room.
     waiting: Vec<T>,
-    /// Where the search for the next member begins.
-    cursor: usize,
+    cursor: Cursor,
+}
+
+/// Where the search for the next member begins.
+#[derive(Clone, Copy, Debug, Default)]
+struct Cursor {
+    index: usize,
+    /// How often in a row the member there was chosen. It has as many turns as its weight.
+    turns: usize,
 }
 
 /// How a member gets its messages.
@@ -28,6 +35,9 @@ pub(crate) enum Intake<S> {
 pub(crate) trait Waiting {
     /// Returns the bytes that wait in it.
     fn waiting(&self) -> usize;
+
+    /// Returns for how many members it stands.
+    fn weight(&self) -> usize;
 }
 
 /// The member that gets the next messages of a topic.
@@ -71,11 +81,16 @@ pub(crate) struct Acked<T> {
 
 impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
     pub(crate) fn new() -> Self {
-        Self { members: Vec::new(), waiting: Vec::new(), cursor: 0 }
+        Self { members: Vec::new(), waiting: Vec::new(), cursor: Cursor::default() }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.members.len()
+    }
+
+    /// Returns the number of members, where a sink counts as all that it stands for.
+    pub(crate) fn weight(&self) -> usize {
+        self.members.iter().map(Member::weight).sum()
     }
 
     pub(crate) fn conns(&self) -> impl Iterator<Item = ConnId> {
@@ -97,6 +112,8 @@ impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
 
     /// Adds a member. Returns the topics that have waited for one with room.
     pub(crate) fn join(&mut self, conn: ConnId, intake: Intake<S>) -> Vec<T> {
+        // Most subscriptions have one member, and a vector would begin with room for four.
+        self.members.reserve_exact(usize::from(self.members.is_empty()));
         self.members.push(Member { conn, intake, sent: 0, acked: 0, in_flight: VecDeque::new() });
         std::mem::take(&mut self.waiting)
     }
@@ -179,6 +196,13 @@ impl<T, S: Waiting> Member<T, S> {
         matches!(self.intake, Intake::Sink(_))
     }
 
+    fn weight(&self) -> usize {
+        match &self.intake {
+            Intake::Window(_) => 1,
+            Intake::Sink(sink) => sink.weight(),
+        }
+    }
+
     fn unacked(&self) -> u64 {
         match &self.intake {
             Intake::Window(_) => self.sent - self.acked,
@@ -198,11 +222,11 @@ impl<T, S: Waiting> Member<T, S> {
 /// flight. A sink empties sooner than a client acks, so the two kinds are not compared, but take turns.
 fn choose<'a, T, S: Waiting>(
     members: &'a [Member<T, S>],
-    cursor: &mut usize,
+    cursor: &mut Cursor,
     wants: impl Fn(&Intake<S>) -> bool,
 ) -> Assigned<'a, S> {
     let (count, mut is_wanted) = (members.len(), false);
-    let first = if *cursor < count { *cursor } else { 0 };
+    let first = if cursor.index < count { cursor.index } else { 0 };
     let in_turn = (first..count).chain(0..first).map(|index| (index, &members[index]));
     let wanting = in_turn.filter(|(_, member)| wants(&member.intake));
     let mut free = wanting.inspect(|_| is_wanted = true).filter(|(_, it)| it.room().is_some());
@@ -217,7 +241,10 @@ fn choose<'a, T, S: Waiting>(
             best = other;
         }
     }
-    *cursor = index + 1;
+    let turns = if index == cursor.index { cursor.turns + 1 } else { 1 };
+    let has_more = 1 < count && turns < members[index].weight();
+    *cursor =
+        if has_more { Cursor { index, turns } } else { Cursor { index: index + 1, turns: 0 } };
     Assigned::Member(best.conn, &best.intake)
 }
 
@@ -234,6 +261,10 @@ mod tests {
     impl Waiting for usize {
         fn waiting(&self) -> usize {
             *self
+        }
+
+        fn weight(&self) -> usize {
+            1
         }
     }
 

@@ -1,6 +1,9 @@
 //! An index that finds the patterns that cover a name.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    mem,
+};
 
 use crate::{
     ConnId, TopicName,
@@ -10,16 +13,62 @@ use crate::{
 /// Values by pattern. A lookup visits the levels of a name, not all patterns.
 #[derive(Debug)]
 pub(crate) struct PatternIndex<T> {
+    /// Values for names without wildcards, which need no levels. Most subscriptions are such.
+    names: HashMap<TopicName, Values<T>>,
+    patterns: Node<T>,
+}
+
+/// A level of patterns.
+#[derive(Debug)]
+struct Node<T> {
     /// Values whose pattern ends here.
-    here: BTreeMap<ConnId, T>,
+    here: Values<T>,
     /// Values whose pattern goes on with `>`.
-    rest: BTreeMap<ConnId, T>,
+    rest: Values<T>,
     any: Option<Box<Self>>,
     exact: HashMap<Box<str>, Box<Self>>,
 }
 
+/// The values of one name or pattern, by id. Most have one, for which a tree would have room for eleven.
+#[derive(Debug)]
+enum Values<T> {
+    One(ConnId, T),
+    #[expect(clippy::box_collection, reason = "it keeps the enum as small as one value")]
+    Many(Option<Box<BTreeMap<ConnId, T>>>),
+}
+
 impl<T> PatternIndex<T> {
     pub(crate) fn insert(&mut self, pattern: &TopicName, id: ConnId, value: T) {
+        if pattern.is_pattern() {
+            self.patterns.insert(pattern, id, value);
+        } else {
+            self.names.entry(pattern.clone()).or_insert(Values::EMPTY).insert(id, value);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, pattern: &TopicName, id: ConnId) -> Option<T> {
+        if pattern.is_pattern() {
+            return self.patterns.remove_below(&mut pattern.levels(), id);
+        }
+        let values = self.names.get_mut(pattern)?;
+        let removed = values.remove(id);
+        if values.is_empty() {
+            self.names.remove(pattern);
+        }
+        removed
+    }
+
+    /// Returns the values of all patterns that cover a name.
+    pub(crate) fn find(&self, name: &str) -> Vec<&T> {
+        let mut found = Vec::new();
+        self.patterns.find_below(Some(name), &mut found);
+        self.names.get(name).into_iter().for_each(|values| values.append_to(&mut found));
+        found
+    }
+}
+
+impl<T> Node<T> {
+    fn insert(&mut self, pattern: &TopicName, id: ConnId, value: T) {
         let mut node = self;
         for level in pattern.levels() {
             node = match level {
@@ -34,10 +83,6 @@ impl<T> PatternIndex<T> {
         node.here.insert(id, value);
     }
 
-    pub(crate) fn remove(&mut self, pattern: &TopicName, id: ConnId) -> Option<T> {
-        self.remove_below(&mut pattern.levels(), id)
-    }
-
     /// Removes a value, and the levels that nothing else needs.
     fn remove_below<'a>(
         &mut self,
@@ -45,8 +90,8 @@ impl<T> PatternIndex<T> {
         id: ConnId,
     ) -> Option<T> {
         match levels.next() {
-            None => self.here.remove(&id),
-            Some(Level::Rest) => self.rest.remove(&id),
+            None => self.here.remove(id),
+            Some(Level::Rest) => self.rest.remove(id),
             Some(Level::Any) => {
                 let removed = self.any.as_mut()?.remove_below(levels, id);
                 self.any.take_if(|any| any.is_empty());
@@ -63,18 +108,9 @@ impl<T> PatternIndex<T> {
         }
     }
 
-    /// Returns the values of all patterns that cover a name.
-    pub(crate) fn find(&self, name: &str) -> Vec<&T> {
-        let mut found = Vec::new();
-        self.find_below(Some(name), &mut found);
-        found
-    }
-
     fn find_below<'a>(&'a self, rest: Option<&str>, found: &mut Vec<&'a T>) {
         let values = if rest.is_some() { &self.rest } else { &self.here };
-        if !values.is_empty() {
-            found.extend(values.values());
-        }
+        values.append_to(found);
         let Some(rest) = rest.filter(|_| self.any.is_some() || !self.exact.is_empty()) else {
             return;
         };
@@ -83,15 +119,59 @@ impl<T> PatternIndex<T> {
         next.for_each(|next| next.find_below(rest, found));
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         let Self { here, rest, any, exact } = self;
         here.is_empty() && rest.is_empty() && any.is_none() && exact.is_empty()
     }
 }
 
+impl<T> Values<T> {
+    const EMPTY: Self = Self::Many(None);
+
+    fn insert(&mut self, id: ConnId, value: T) {
+        let mut all = match mem::replace(self, Self::EMPTY) {
+            Self::Many(None) => return *self = Self::One(id, value),
+            Self::Many(Some(all)) => all,
+            Self::One(id, value) => Box::new([(id, value)].into()),
+        };
+        all.insert(id, value);
+        *self = Self::Many(Some(all));
+    }
+
+    fn remove(&mut self, id: ConnId) -> Option<T> {
+        let (removed, rest) = match mem::replace(self, Self::EMPTY) {
+            Self::One(only, value) if only == id => (Some(value), Self::EMPTY),
+            Self::Many(Some(mut all)) => {
+                (all.remove(&id), Self::Many(Some(all).filter(|all| !all.is_empty())))
+            }
+            other => (None, other),
+        };
+        *self = rest;
+        removed
+    }
+
+    fn append_to<'a>(&'a self, found: &mut Vec<&'a T>) {
+        match self {
+            Self::One(_, value) => found.push(value),
+            Self::Many(Some(all)) => found.extend(all.values()),
+            Self::Many(None) => (),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        matches!(self, Self::Many(None))
+    }
+}
+
 impl<T> Default for PatternIndex<T> {
     fn default() -> Self {
-        Self { here: BTreeMap::new(), rest: BTreeMap::new(), any: None, exact: HashMap::new() }
+        Self { names: HashMap::new(), patterns: Node::default() }
+    }
+}
+
+impl<T> Default for Node<T> {
+    fn default() -> Self {
+        Self { here: Values::EMPTY, rest: Values::EMPTY, any: None, exact: HashMap::new() }
     }
 }
 
@@ -135,6 +215,6 @@ mod tests {
         for (id, pattern) in all {
             assert_eq!(index.remove(&pattern, ConnId(id)), Some(id));
         }
-        assert!(index.is_empty());
+        assert!(index.names.is_empty() && index.patterns.is_empty());
     }
 }

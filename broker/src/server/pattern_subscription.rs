@@ -10,6 +10,7 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 use super::{
+    by_name::Named,
     members::{Assigned, Intake, Members},
     shared_topic::SharedTopic,
     sink::Sink,
@@ -27,10 +28,8 @@ pub(crate) struct PatternSubscription {
     pub(crate) id: ConnId,
     pub(crate) pattern: TopicName,
     /// As clients name the subscription.
-    pub(crate) name: Box<str>,
+    pub(crate) name: Arc<str>,
     pub(crate) group: Option<Box<str>>,
-    /// What comes before the frames of topics.
-    pub(crate) head: Bytes,
     members: Mutex<Members<Arc<SharedTopic>, Arc<dyn Sink>>>,
     /// Adds it to the topics that it covers, when it has its first member.
     pub(crate) added: Once,
@@ -38,6 +37,11 @@ pub(crate) struct PatternSubscription {
 }
 
 impl PatternSubscription {
+    /// Returns what comes before the frames of topics.
+    pub(crate) fn head(&self) -> Bytes {
+        Matched::head(&self.name)
+    }
+
     pub(crate) fn members(&self) -> MutexGuard<'_, Members<Arc<SharedTopic>, Arc<dyn Sink>>> {
         self.members.lock()
     }
@@ -54,6 +58,12 @@ impl PatternSubscription {
             Assigned::Member(conn, Intake::Sink(sink)) => Some(push(conn, &**sink)),
             _ => None,
         }
+    }
+}
+
+impl Named for PatternSubscription {
+    fn name(&self) -> &str {
+        &self.name
     }
 }
 
@@ -74,7 +84,7 @@ pub(crate) fn in_random_turn<'a>(
 ) -> impl Iterator<Item = &'a PatternSubscription> {
     let mut first = 0;
     if 1 < groups.len() {
-        let sizes = || groups.iter().map(|group| group.members().len());
+        let sizes = || groups.iter().map(|group| group.members().weight());
         let chosen = rand::random_range(0..sizes().sum::<usize>().max(1));
         let ends = sizes().scan(0, |end, size| {
             *end += size;
@@ -137,9 +147,8 @@ impl PatternSubscriptions {
         let subscription = Arc::new(PatternSubscription {
             id: ConnId::of_subscription(subscriptions.serial),
             pattern: name.pattern.clone(),
-            name: name.text.into(),
+            name: name.shared_text(),
             group: name.group.map(Box::from),
-            head: Matched::head(name.text),
             members: Mutex::new(Members::new()),
             added: Once::new(),
             _permit: permit,
@@ -178,8 +187,8 @@ impl PatternSubscriptions {
         let has_ended = (unacked.is_some() || !is_open) && members.len() == 0;
         if has_ended {
             subscriptions.by_id.remove(&subscription.id);
-            if subscriptions.groups.get(&subscription.name) == Some(&subscription.id) {
-                subscriptions.groups.remove(&subscription.name);
+            if subscriptions.groups.get(&*subscription.name) == Some(&subscription.id) {
+                subscriptions.groups.remove(&*subscription.name);
             }
         }
         (!has_ended).then(|| unacked.unwrap_or_default())

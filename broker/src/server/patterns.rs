@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     BrokerInner, conn::ClientConn, created_topics::SUBSCRIBER_LEN, deferred::Deferred,
-    members::Intake, pattern_subscription::PatternSubscription, sink::Sink,
+    limit_log::Limit, members::Intake, pattern_subscription::PatternSubscription, sink::Sink,
 };
 use crate::{
     Access, ConnId, Routing, TopicName,
@@ -32,9 +32,7 @@ impl BrokerInner {
         if conn.pattern(name.text).is_some() {
             return Err(RefusedWhy::AlreadySubscribed);
         }
-        if self.limits().max_subscriptions <= conn.subscriptions() {
-            return Err(RefusedWhy::TooManySubscriptions);
-        }
+        self.check_subscriptions(conn, conn.subscriptions())?;
         let max_message = self.check_pattern(&name.pattern, conn)?;
         let head_len = 2 + name.text.len() + Deliver::head_len("") + usize::from(u8::MAX);
         if max_frame < head_len + LENGTH_PREFIX_LEN + max_message {
@@ -74,23 +72,38 @@ impl BrokerInner {
             return Ok(group);
         }
         let count = self.count_covered(&name.pattern);
-        let levels = name.pattern.levels().count();
-        let len = SUBSCRIBER_LEN * (1 + count) + LEVEL_LEN * levels + 4 * name.text.len();
-        Ok(self.patterns.insert(name, self.subscription_permit(conn.subscriptions(), len)?))
+        let levels = if name.pattern.is_pattern() { name.pattern.levels().count() } else { 0 };
+        let copies = if levels == 0 && name.group.is_none() { 1 } else { 4 };
+        let len = SUBSCRIPTION_LEN
+            + SUBSCRIBER_LEN * count
+            + LEVEL_LEN * levels
+            + copies * name.text.len();
+        Ok(self.patterns.insert(name, self.subscription_permit(conn, conn.subscriptions(), len)?))
+    }
+
+    /// Checks that a conn that has `count` subscriptions may have another one.
+    pub(crate) fn check_subscriptions(
+        &self,
+        conn: &ClientConn,
+        count: usize,
+    ) -> Result<(), RefusedWhy> {
+        self.limit_log.check_subscriptions(conn, count, self.limits().max_subscriptions)
     }
 
     /// Acquires the memory for another subscription of a conn that has `count`. The last eighth is for
     /// conns that have few, so that others cannot keep new clients from subscribing.
     pub(crate) fn subscription_permit(
         &self,
+        conn: &ClientConn,
         count: usize,
         len: usize,
     ) -> Result<MemoryPermit, RefusedWhy> {
         let memory = &self.subscription_memory;
-        if FEW_SUBSCRIPTIONS <= count && memory.limit() / 8 * 7 < memory.used() + len {
-            return Err(RefusedWhy::Memory);
-        }
-        memory.try_acquire(len).ok_or(RefusedWhy::Memory)
+        let has_room = count < FEW_SUBSCRIPTIONS || memory.used() + len <= memory.limit() / 8 * 7;
+        has_room.then(|| memory.try_acquire(len)).flatten().ok_or_else(|| {
+            self.limit_log.log(Limit::SubscriptionMemory, self.limits().memory, || conn.label());
+            RefusedWhy::Memory
+        })
     }
 
     /// Makes a conn a member of a subscription, and adds that to the topics that it covers. Returns
@@ -254,5 +267,7 @@ impl BrokerInner {
 
 /// So many subscriptions of a conn may use the last of the memory.
 const FEW_SUBSCRIPTIONS: usize = 8;
+/// What a subscription costs without its name and its topics, in bytes.
+const SUBSCRIPTION_LEN: usize = 576;
 /// What a level of a pattern costs in the index, in bytes.
 const LEVEL_LEN: usize = 256;

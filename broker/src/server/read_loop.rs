@@ -240,7 +240,8 @@ impl<'a> ReadLoop<'a> {
                 Err(why) => self.refuse(why, name, None, 0),
             };
         }
-        let max_subscriptions = self.inner.limits().max_subscriptions;
+        let (inner, max_subscriptions) =
+            (self.inner.clone(), self.inner.limits().max_subscriptions);
         self.with_or_refuse(name, |topic, state, now, out| {
             if !state.subscribe.admits(conn.identities()) {
                 return Err(RefusedWhy::NotAllowed);
@@ -249,8 +250,12 @@ impl<'a> ReadLoop<'a> {
             if max_frame < Deliver::head_len(name) + LENGTH_PREFIX_LEN + state.max_message {
                 return Err(RefusedWhy::TooLarge);
             }
-            if !conn.is_subscribed(topic) && max_subscriptions <= conn.subscriptions() {
-                return Err(RefusedWhy::TooManySubscriptions);
+            if !conn.is_subscribed(topic) {
+                inner.limit_log.check_subscriptions(
+                    conn,
+                    conn.subscriptions(),
+                    max_subscriptions,
+                )?;
             }
             state.topic.subscribe(now, conn.id, window, resume, out)?;
             conn.set_subscribed(topic, true);

@@ -14,18 +14,22 @@ pub(crate) trait Sink: Send + Sync {
     /// Returns the bytes that wait in it, or 0 if they are few: members that keep up take turns.
     fn waiting(&self) -> usize;
 
+    /// Returns for how many members of a group it stands.
+    fn weight(&self) -> usize;
+
     /// Returns how many more messages of a publisher it takes.
     fn wanted(&self, publisher: ConnId) -> u64;
 
     /// Queues messages, no more than it wants.
     fn push(&self, topic: &TopicName, block: TakenBlock) -> Pushed;
 
-    /// Queues a copy of a message that it wants. If that is never written, it counts for `counted_in`:
+    /// Queues copies of messages, no more than it wants. Those that are never written count for `counted_in`:
     /// a topic, or a pattern of the configuration.
-    fn push_direct(&self, counted_in: &TopicName, message: &DirectMessage<'_>) -> Pushed;
+    fn push_direct(&self, counted_in: &TopicName, messages: &[DirectMessage<'_>]) -> Pushed;
 }
 
 /// A message as a client of the sinks' protocol has sent it.
+#[derive(Clone, Copy)]
 pub(crate) struct DirectMessage<'a> {
     /// The valid name of a topic.
     pub(crate) topic: &'a str,
@@ -38,6 +42,10 @@ pub(crate) struct DirectMessage<'a> {
 impl Waiting for Arc<dyn Sink> {
     fn waiting(&self) -> usize {
         Sink::waiting(&**self)
+    }
+
+    fn weight(&self) -> usize {
+        Sink::weight(&**self)
     }
 }
 

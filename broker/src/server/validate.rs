@@ -23,7 +23,7 @@ fn check_limits(limits: &Limits, faults: &mut Vec<ConfigFault>) {
     let Limits { max_conns, max_subscriptions, memory, .. } = limits;
     let checks = [
         ("max_conns", (1..=1_000_000).contains(max_conns), "1 to 1,000,000"),
-        ("max_subscriptions", (1..=65_536).contains(max_subscriptions), "1 to 65,536"),
+        ("max_subscriptions", (1..=100_000_000).contains(max_subscriptions), "1 to 100,000,000"),
         ("memory", 0 < *memory, "at least 1 byte"),
         ("idle", IDLE_RANGE.contains(&limits.idle), "100 ms to 1 day"),
         ("handshake", HANDSHAKE_RANGE.contains(&limits.handshake), "10 ms to 1 day"),

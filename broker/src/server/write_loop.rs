@@ -154,7 +154,8 @@ impl WriteLoop {
             (has_more, (before + 1, state.topic.last_sent(id).unwrap_or(before)))
         });
         let Some((has_more, messages)) = taken else { return };
-        let max_frame = self.transport_max_frame - subscription.head.len();
+        let head = subscription.head();
+        let max_frame = self.transport_max_frame - head.len();
         if max_frame < frames.largest() {
             // What cannot be split is too long with this head, too, and ends the conn later.
             frames = fragment_batch(&frames, max_frame).unwrap_or(frames);
@@ -165,7 +166,7 @@ impl WriteLoop {
                 len += frame.len();
             }
             let parts = frame.parts().iter().cloned();
-            batch.push_parts(std::iter::once(subscription.head.clone()).chain(parts));
+            batch.push_parts(std::iter::once(head.clone()).chain(parts));
         }
         if 0 < len && !subscription.members().on_sent(conn.id, topic, messages, len) {
             // It has left in the meantime.

@@ -1,5 +1,7 @@
 //! What subscriptions to patterns and of groups exchange beside the frames of topics.
 
+use std::sync::Arc;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
@@ -75,6 +77,15 @@ impl<'a> SubscriptionName<'a> {
             None => pattern.is_pattern(),
         };
         is_valid.then_some(Self { text, pattern, group })
+    }
+
+    /// Returns the whole name, which shares its memory with the pattern if it has no more than that.
+    pub(crate) fn shared_text(&self) -> Arc<str> {
+        if self.text == self.pattern.as_str() {
+            self.pattern.shared_text()
+        } else {
+            self.text.into()
+        }
     }
 
     /// Returns whether a text is no plain name of a topic, valid or not.

@@ -16,7 +16,7 @@ fn write(folder: &Path, bytes: impl AsRef<[u8]>, mode: u32) -> String {
 }
 
 /// Replaces the file of an option in one step. Returns the option with its value.
-fn write_as(folder: &Path, option: &str, bytes: impl AsRef<[u8]>, mode: u32) -> String {
+pub(super) fn write_as(folder: &Path, option: &str, bytes: impl AsRef<[u8]>, mode: u32) -> String {
     let (path, beside) = (folder.join(option), folder.join("beside"));
     fs::write(&beside, bytes).expect("a file");
     fs::set_permissions(&beside, fs::Permissions::from_mode(mode)).expect("our own file");
@@ -28,7 +28,7 @@ fn login(user: &str, password: &str) -> String {
     format!("CONNECT {{\"verbose\":false,\"user\":\"{user}\",\"pass\":\"{password}\"}}\r\n")
 }
 
-fn only_for(client: Principal) -> Config {
+pub(super) fn only_for(client: Principal) -> Config {
     let access = Access::Only(vec![client]);
     config([(
         "a",
@@ -70,50 +70,30 @@ async fn an_nkey_proves_the_node_of_its_key_for_one_conn() {
     assert_eq!(replaying.rest().await, "-ERR 'Authorization Violation'\r\n");
 }
 
-#[cfg(feature = "nats-tls")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_is_required_and_proves_its_name() {
-    use std::sync::Arc;
-
-    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-    use tokio_rustls::{
-        TlsConnector,
-        rustls::{ClientConfig, RootCertStore, pki_types::PrivateKeyDer},
-    };
-
-    // Each certificate is its own authority.
-    let [server, known, stranger] = ["localhost", "billing.example", "billing.example"]
-        .map(|name| rcgen::generate_simple_self_signed([name.into()]).expect("a certificate"));
+async fn a_client_without_credentials_is_the_anonymous_user() {
     let folder = TempDir::new().expect("a folder");
-    let files = [
-        ("ca", known.cert.pem()),
-        ("cert", server.cert.pem()),
-        ("key", server.signing_key.serialize_pem()),
-    ];
-    let options = files.map(|(option, pem)| write_as(folder.path(), option, pem, 0o600)).join("&");
-    let only = only_for(Principal::Name("billing.example".into()));
-    let (_test, addr) = start(only, &format!("?{options}")).await;
-    for (shown, wanted) in [(Some(&known), Some("+OK")), (Some(&stranger), None), (None, None)] {
-        let mut roots = RootCertStore::empty();
-        roots.add(server.cert.der().clone()).expect("a certificate");
-        let builder = ClientConfig::builder_with_provider(rumormill_identity::tls::provider());
-        let builder = builder.with_safe_default_protocol_versions().expect("TLS 1.3");
-        let builder = builder.with_root_certificates(roots);
-        let config = match shown {
-            Some(it) => {
-                let key = PrivateKeyDer::try_from(it.signing_key.serialize_der()).expect("a key");
-                builder.with_client_auth_cert(vec![it.cert.der().clone()], key).expect("a pair")
-            }
-            None => builder.with_no_client_auth(),
-        };
-        let stream = RawClient::open(&addr).await.stream.into_inner();
-        let name = "localhost".try_into().expect("a name");
-        let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
-        let mut tls = connecting.await.expect("the client's part ends first");
-        drop(tls.write_all(b"SUB a 1\r\n").await);
-        let reply = BufReader::new(tls).lines().next_line().await.ok().flatten();
-        assert_eq!(reply.as_deref(), wanted);
-    }
+    let options = write(folder.path(), "anonymous guest\n", 0o600);
+    let (_test, addr) = start(only_for(Principal::Name("guest".into())), &options).await;
+    RawClient::with(&addr, "SUB a 1\r\n").await;
+    let mut wrong = RawClient::open(&addr).await;
+    wrong.send(&login("guest", "guess")).await;
+    assert_eq!(wrong.rest().await, "-ERR 'Authorization Violation'\r\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_stays_when_its_password_is_replaced_by_a_hash_of_it() {
+    let folder = TempDir::new().expect("a folder");
+    let options = write(folder.path(), "user alice U*U\nuser bob two\n", 0o600);
+    let (_test, addr) = start(any_topic(Limits::default()), &options).await;
+    let (mut alice, mut bob) = (RawClient::open(&addr).await, RawClient::open(&addr).await);
+    alice.exchange(&login("alice", "U*U")).await;
+    bob.exchange(&login("bob", "two")).await;
+    let hash = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW";
+    write(folder.path(), format!("user alice {hash}\nuser bob {hash}\n"), 0o600);
+    assert_eq!(bob.rest().await, "-ERR 'Authorization Violation'\r\n");
+    assert_eq!(RawClient::open(&addr).await.exchange(&login("alice", "U*U")).await, "");
+    assert_eq!(alice.exchange("").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -153,5 +133,8 @@ fn an_address_that_cannot_be_used_names_the_cause() {
     check(&write(folder.path(), "token t\n\npassword p", 0o600), "auth: line 3 is none of");
     check("?auth=", "is empty");
     check("?cert=a.pem", "cert needs it");
+    check("?tls_first=true", "tls_first and tls_min need it");
+    check("?tls_first=1h", "a duration from 1ms to 2s");
+    check("?tls_min=1.1", "neither 1.2 nor 1.3");
     check("?token=secret", "auth");
 }

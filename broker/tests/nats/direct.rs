@@ -96,3 +96,27 @@ async fn those_that_were_not_written_are_in_the_report() {
     let missed = (MESSAGES - stuck.rest().await.matches("x\r\n").count()) as u64;
     assert!((missed..missed + 300).contains(&left.left.messages), "{missed} {left:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_may_end_in_the_middle_of_a_run() {
+    for group in ["", "g "] {
+        let (_test, addr) = start(any_topic(Limits::default()), "").await;
+        let ops = format!("SUB back 0\r\nSUB a {group}1\r\nUNSUB 1 70\r\n");
+        let mut nats = RawClient::with(&addr, &ops).await;
+        let requests: String = (100..200).map(|it| request("a", &it.to_string())).collect();
+        let messages = (100..170).map(|it| format!("MSG a 1 back 3\r\n{it}\r\n"));
+        let statuses = "HMSG back 0 16 16\r\nNATS/1.0 503\r\n\r\n\r\n".repeat(30);
+        assert_eq!(nats.exchange(&requests).await, messages.collect::<String>() + &statuses);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_cannot_go_directly_keeps_its_place_in_a_run() {
+    let (_test, addr) = start(any_topic(Limits::default()), "").await;
+    let mut nats = RawClient::with(&addr, "SUB a 1\r\n").await;
+    let payloads = (0..200).map(|it| it.to_string().repeat(if it % 90 == 5 { 3_000 } else { 1 }));
+    nats.send(&payloads.clone().map(|it| request("a", &it)).collect::<String>()).await;
+    for payload in payloads {
+        assert_eq!(nats.message().await.2, payload);
+    }
+}

@@ -41,10 +41,10 @@ async fn a_slow_consumer_is_cut_and_the_others_get_everything() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscriber_that_lags_keeps_no_topics_alive() {
-    // There is memory for 8,000 topics.
-    const SUBJECTS: usize = 20_000;
+    // There is memory for 2,000 topics.
+    const SUBJECTS: usize = 5_000;
     let (_test, addr) =
-        start(any_topic(Limits { memory: 72 << 20, ..Limits::default() }), "").await;
+        start(any_topic(Limits { memory: 18 << 20, ..Limits::default() }), "").await;
     let (mut lagging, payload) = (RawClient::with(&addr, "SUB a.* 1\r\n").await, "x".repeat(100));
     // Two messages are a block, for which a topic begins.
     let block = |it| publish(&format!("a.{it}"), &payload).repeat(2);
@@ -66,7 +66,8 @@ async fn unused_topics_take_no_memory_from_many_subscriptions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_million_subscriptions_are_refused_beyond_the_limit() {
     const SUBSCRIPTIONS: usize = 1_000_000;
-    let (test, addr) = start(any_topic(Limits::default()), "").await;
+    let limits = Limits { max_subscriptions: 1_024, ..Limits::default() };
+    let (test, addr) = start(any_topic(limits), "").await;
     let (reader, mut writer) = RawClient::with(&addr, "").await.stream.into_inner().into_split();
     let mut ops = String::new();
     (0..SUBSCRIPTIONS).for_each(|sid| write!(ops, "SUB a.{sid} {sid}\r\n").expect("room"));
@@ -75,19 +76,32 @@ async fn a_million_subscriptions_are_refused_beyond_the_limit() {
     let mut other = RawClient::with(&addr, "SUB b 1\r\n").await;
     assert_eq!(other.exchange(&publish("b", "x")).await, "MSG b 1 1\r\nx\r\n");
     let mut lines = BufReader::new(reader).lines();
-    for _ in Limits::default().max_subscriptions..SUBSCRIPTIONS {
+    for _ in limits.max_subscriptions..SUBSCRIPTIONS {
         let line = within(lines.next_line()).await.expect("the conn is open");
         assert_eq!(line.as_deref(), Some(TOO_MANY.trim_end()));
     }
     let _writer = flood.await.expect("no panic").expect("all is read");
-    assert_eq!(test.broker.conns()[0].subscriptions, Limits::default().max_subscriptions);
+    assert_eq!(test.broker.conns()[0].subscriptions, limits.max_subscriptions);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_many_open_requests_may_have_a_subscription() {
+    const REQUESTS: usize = 70_000;
+    let (_test, addr) = start(any_topic(Limits::default()), "").await;
+    let mut client = RawClient::with(&addr, "").await;
+    for first in (0..REQUESTS).step_by(1_000) {
+        let ops = (first..first + 1_000).map(|sid| format!("SUB _INBOX.{sid} {sid}\r\n"));
+        assert_eq!(client.exchange(&ops.collect::<String>()).await, "");
+    }
+    let reply = client.exchange(&publish("_INBOX.69999", "x")).await;
+    assert_eq!(reply, "MSG _INBOX.69999 69999 1\r\nx\r\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriptions_count_for_the_memory_by_their_levels() {
     let (test, addr) = start(any_topic(Limits { memory: 1 << 20, ..Limits::default() }), "").await;
     let levels = ["a"; 99].join(".");
-    let ops: String = (0..100).map(|sid| format!("SUB {sid}.{levels} {sid}\r\n")).collect();
+    let ops: String = (0..100).map(|sid| format!("SUB {sid}.{levels}.* {sid}\r\n")).collect();
     let mut greedy = RawClient::with(&addr, "").await;
     let refused = greedy.exchange(&ops).await.matches(TOO_MANY).count();
     assert!((50..90).contains(&refused), "{refused}");

@@ -31,9 +31,13 @@ pub(crate) fn any_topic(limits: Limits) -> Config {
 /// Starts a broker. Returns it with its address for NATS clients, which has these options.
 pub(crate) async fn start(config: Config, options: &str) -> (TestBroker, Addr) {
     let test = TestBroker::with("tcp", config).await;
-    let addr = format!("nats://127.0.0.1:0{options}").parse().expect("an address");
-    let addr = test.broker.listen(&addr).await.expect("it can be bound");
+    let addr = listen(&test, "nats", options).await;
     (test, addr)
+}
+
+pub(crate) async fn listen(test: &TestBroker, scheme: &str, options: &str) -> Addr {
+    let addr = format!("{scheme}://127.0.0.1:0{options}").parse().expect("an address");
+    test.broker.listen(&addr).await.expect("it can be bound")
 }
 
 pub(crate) fn publish(subject: &str, payload: &str) -> String {
@@ -102,4 +106,14 @@ impl RawClient {
         within(self.stream.read_to_end(&mut rest)).await.unwrap_or_default();
         String::from_utf8_lossy(&rest).into()
     }
+}
+
+/// Sends the head of a request without its end. Returns the status and the body of the response.
+pub(crate) async fn http(addr: &Addr, head: &str) -> (u16, String) {
+    let stream = TcpStream::connect(addr.rest()).await.expect("a listener");
+    let mut client = RawClient { stream: BufReader::new(stream), info: String::new() };
+    client.send(&format!("{head}\r\n\r\n")).await;
+    let response = client.rest().await;
+    let (head, body) = response.split_once("\r\n\r\n").expect("a response");
+    (head[9..12].parse().expect("a status"), body.into())
 }

@@ -1,6 +1,7 @@
-//! The operations of NATS clients.
+//! What NATS clients send: operations, and before them requests of HTTP, certificates and frames of WebSocket.
 
 use rumormill_broker::nats::{
+    __fuzz::{parse_handshake, websocket_payloads},
     op::{Op, parse},
     parse_nkey,
 };
@@ -8,6 +9,8 @@ use rumormill_broker::nats::{
 /// Parses operations until the input ends. Where it is cut makes no difference to any of them.
 pub fn nats_ops(mut input: &[u8]) {
     parse_nkey(&String::from_utf8_lossy(input));
+    parse_handshake(input);
+    assert_eq!(websocket_payloads(input, 1), websocket_payloads(input, usize::MAX));
     while let Ok(Some((op, len))) = parse(input, MAX_PAYLOAD) {
         let (bytes, rest) = input.split_at(len);
         assert_eq!(parse(bytes, MAX_PAYLOAD), Ok(Some((op, len))));

@@ -57,6 +57,8 @@ pub fn seeds() -> Vec<Seed> {
     add("web_sockets", "too-long", b"\0\x82\xff\0\0\0\0\xff\xff\xff\xff\0\0\0\0".to_vec());
     add("web_sockets", "request", [b"\0", UPGRADE].concat());
     add("nats_ops", "session", NATS_SESSION.into());
+    add("nats_ops", "request", UPGRADE.into());
+    add("nats_ops", "frames", frames[1..].to_vec());
     for (name, body) in RELAYED {
         let head = [b"R\x02", &[2; 32][..], &7_u64.to_be_bytes()].concat();
         add("relay", name, [&head, *body].concat());

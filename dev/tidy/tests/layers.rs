@@ -28,7 +28,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("registry", &["transport-api"]),
     ("endpoint", &["identity", "registry", "transport-api"]),
     ("gossip", &["endpoint", "identity", "transport-api"]),
-    ("broker", &["endpoint", "identity", "registry", "tcp-socket", "transport-api"]),
+    (
+        "broker",
+        &["endpoint", "identity", "registry", "tcp-socket", "transport-api", "web-listener"],
+    ),
     (
         "node",
         &[
@@ -128,8 +131,8 @@ const NEWER_RUST: &[&str] = &["transport-dtls"];
 const FOUNDING: &str =
     "bytes ed25519-dalek inventory quinn rand rustls socket2 thiserror tokio tracing zeroize";
 /// The external crates that were added later. Each needs a sentence in docs/internals/decisions.md.
-const ADDED: &str = "aes anstyle-query base64 bech32 blake3 clap clap_complete data-encoding dimpl futures-core \
-    http-body-util humantime hyper hyper-util if-addrs interprocess itoa listenfd memchr nix percent-encoding \
+const ADDED: &str = "aes anstyle-query base64 bcrypt bech32 blake3 clap clap_complete data-encoding dimpl futures-core \
+    http-body-util httparse humantime hyper hyper-util if-addrs interprocess itoa listenfd memchr nix percent-encoding \
     quinn-proto quinn-udp ring rustix rustls-native-certs rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
     tungstenite url web-transport-proto widestring windows-service";
 /// The external crates that only tests may use. Each needs such a sentence, too.

@@ -126,7 +126,8 @@ pub(super) fn packed_addresses(
 /// Returns where clients reach a broker that listens at `bound`, unless that has no host and port. An
 /// unspecified IP stands for the host that the node advertises first.
 fn announced(bound: &Addr, advertise: &[Addr], usable_ips: &[IpAddr]) -> Option<Addr> {
-    let port = HostPort::parse(bound).ok()?.port();
+    // No client finds the listeners for WebSocket and for monitoring through gossip.
+    let port = HostPort::parse(bound).ok().filter(|_| !bound.scheme().starts_with("nats+"))?.port();
     let configured = advertise.iter().find(|addr| HostPort::parse(addr).is_ok());
     match configured.and_then(|addr| addr.rest().rsplit_once(':')) {
         Some((host, _)) if unspecified(bound).is_some() => {
@@ -178,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_broker_is_announced_at_the_best_address_of_its_node() {
-        let broker = "tcp://0.0.0.0:2 unix:///b.sock nats://10.0.0.9:3";
+        let broker = "tcp://0.0.0.0:2 unix:///b.sock nats://10.0.0.9:3 nats+ws://10.0.0.9:4";
         assert_eq!(record("", "tcp://0.0.0.0:1", ""), (7, String::new()));
         let wanted = "tcp://10.0.0.1:2 nats://10.0.0.9:3";
         assert_eq!(record("", "tcp://0.0.0.0:1", broker), (5, wanted.into()));

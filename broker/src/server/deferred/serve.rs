@@ -52,21 +52,22 @@ impl Deferred {
         subscription: &PatternSubscription,
         topic: &mut LockedTopic<'_>,
     ) -> Option<ConnId> {
-        let (id, is_long) = (subscription.id, topic.shared.name.is_long());
+        let (id, is_foreign) = (subscription.id, topic.shared.name.is_foreign());
         let mut members = subscription.members();
-        if !members.has_sink() && !is_long {
+        if !members.has_sink() && !is_foreign {
             let Assigned::Member(conn, _) = members.assign(topic.shared, |_| true) else {
                 return None;
             };
             return Some(conn);
         }
+        let size = members.weight();
         loop {
             let next = topic.state.topic.peek(id, &mut self.outputs)?;
             let wants = |intake: &Intake<Arc<dyn Sink>>| match intake {
-                Intake::Window(_) => !is_long,
+                Intake::Window(_) => !is_foreign,
                 Intake::Sink(sink) => 0 < sink.wanted(next.publisher),
             };
-            let share = share(next, members.len());
+            let share = share(next, size);
             match members.assign(topic.shared, wants) {
                 Assigned::Member(conn, Intake::Sink(sink)) => {
                     self.fill(id, (conn, &**sink), share, topic)?;
@@ -93,7 +94,7 @@ impl Deferred {
         // A topic that admits parked messages may have named one twice.
         groups.sort_unstable_by_key(|group| group.id);
         groups.dedup_by_key(|group| group.id);
-        let size = groups.iter().map(|group| group.members().len()).sum::<usize>().max(1);
+        let size = groups.iter().map(|group| group.members().weight()).sum::<usize>().max(1);
         loop {
             let mut all = groups.iter().map(|it| topic.state.topic.peek(it.id, &mut self.outputs));
             let next = all.next()??;
@@ -131,6 +132,6 @@ impl Deferred {
 
 /// Returns the messages that one of the members gets at once: so few that each gets some.
 fn share(next: NextBlock, members: usize) -> NextBlock {
-    let count = if members == 1 { next.count } else { (next.count / (4 * members as u64)).max(1) };
+    let count = if members <= 1 { next.count } else { (next.count / (4 * members as u64)).max(1) };
     NextBlock { count, ..next }
 }

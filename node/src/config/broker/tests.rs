@@ -313,7 +313,7 @@ fn a_reload_compares_topics_by_name() {
         })
         .collect();
     let expected = [
-        "server.max_connections 1000 5",
+        "server.max_connections 65536 5",
         "topics.a \"fanout\" -",
         "topics.b.buffer_size 65536 7",
         "topics.c - \"queue\"",

@@ -35,7 +35,8 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Whether an address is that of a broker's listener for NATS clients, which is no transport.
     pub(in crate::config) fn is_nats(&self, addr: &Addr) -> bool {
-        addr.scheme() == "nats" && !self.registry.contains("nats")
+        ["nats", "nats+http", "nats+ws"].contains(&addr.scheme())
+            && !self.registry.contains(addr.scheme())
     }
 
     /// Returns why the transport cannot use the address for this purpose.

@@ -127,6 +127,8 @@ fn is_overlapping(one: &HostPort, other: &HostPort) -> bool {
 const PROTOCOLS: &[(&str, &str)] = &[
     ("dtls", "udp"),
     ("nats", "tcp"),
+    ("nats+http", "tcp"),
+    ("nats+ws", "tcp"),
     ("quic", "udp"),
     ("tcp", "tcp"),
     ("tls", "tcp"),

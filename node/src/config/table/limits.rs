@@ -10,10 +10,10 @@ macro_rules! server_limits {
                 "How long a client may send nothing, or read nothing, before its conn is closed. Clients of this library send something three times as often.";
             concat!($section, ".handshake_timeout"), Live duration(std::time::Duration::from_millis(10), $crate::config::table::HOUR), |$c| $limits.handshake,
                 "How long the handshake of a new conn may take.";
-            concat!($section, ".max_subscriptions"), Live integer(1, 65_536), |$c| $limits.max_subscriptions,
+            concat!($section, ".max_subscriptions"), Live integer(1, 100_000_000), |$c| $limits.max_subscriptions,
                 "Subscriptions of one conn. A further one is refused.";
             concat!($section, ".memory"), Live size(64 << 10, 1 << 40), |$c| $limits.memory,
-                "Bytes of all queued messages. A message counts once, however many subscribers it waits for. Beyond that, new ones are refused.";
+                "Bytes of all queued messages. A message counts once, however many subscribers it waits for. Beyond that, new ones are refused. Subscriptions may take three quarters as much again, and at least 1.25GiB unless this is set below its default.";
             concat!($section, ".publish_window"), Restart $crate::config::rule::NoDefault(size(1 << 10, 1 << 30)), |$c| $window,
                 "Bytes that a conn may publish to a topic before the broker grants more; at least the max_message_size of every topic. Unless set: 1MiB, or the longest of those if that is more.";
         }

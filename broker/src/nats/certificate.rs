@@ -1,0 +1,171 @@
+//! The names in a client's certificate, by which the file of accounts finds its user.
+
+use std::iter;
+
+/// A name in a certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum CertificateName {
+    /// An email address or a DNS name in lower case, or a URI.
+    Alternative(Box<str>),
+    /// The attributes of the subject, sorted: tools disagree about their order.
+    Subject(Vec<(&'static str, String)>),
+}
+
+impl CertificateName {
+    /// Parses a name as an operator writes it. A subject has the form of RFC 4514: `CN=billing,O=Acme\, Inc`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let first = text.split_once('=').map(|(attribute, _)| attribute.trim());
+        if !first.is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_alphanumeric())) {
+            return (!text.contains(char::is_whitespace)).then(|| Self::alternative(text));
+        }
+        let attribute = |text: &String| {
+            let (name, value) = text.split_once('=')?;
+            let known = ATTRIBUTES.iter().find(|(it, _)| it.eq_ignore_ascii_case(name.trim()))?;
+            Some((known.0, value.trim().to_owned()))
+        };
+        split_attributes(text).iter().map(attribute).collect::<Option<_>>().map(Self::subject)
+    }
+
+    /// Returns the names of a certificate in the order in which nats-server tries them: email addresses,
+    /// DNS names, URIs, and the subject. TLS has verified the certificate.
+    pub(super) fn all_in(certificate: &[u8]) -> Vec<Self> {
+        let signed = first(certificate, SEQUENCE).and_then(|it| first(it, SEQUENCE));
+        let signed = signed.unwrap_or_default();
+        let alternatives = alternative_names(signed).unwrap_or_default();
+        let texts = [EMAIL, DNS_NAME, URI].into_iter().flat_map(|tag| tagged(alternatives, tag));
+        let alternatives = texts.filter_map(|it| str::from_utf8(it).ok()).map(Self::alternative);
+        // The algorithm, the issuer and the dates come before the subject.
+        let subject = tagged(signed, SEQUENCE).nth(3).and_then(attributes);
+        alternatives.chain(subject.map(Self::subject)).collect()
+    }
+
+    fn alternative(text: &str) -> Self {
+        let is_uri = text.contains(':');
+        Self::Alternative(if is_uri { text.into() } else { text.to_ascii_lowercase().into() })
+    }
+
+    fn subject(mut attributes: Vec<(&'static str, String)>) -> Self {
+        attributes.sort_unstable();
+        Self::Subject(attributes)
+    }
+}
+
+/// Splits a subject at the commas and plus signs that no backslash escapes.
+fn split_attributes(text: &str) -> Vec<String> {
+    let (mut all, mut current, mut characters) = (Vec::new(), String::new(), text.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            ',' | '+' => all.push(std::mem::take(&mut current)),
+            '\\' => current.extend(characters.next()),
+            _ => current.push(character),
+        }
+    }
+    all.push(current);
+    all
+}
+
+fn alternative_names(signed: &[u8]) -> Option<&[u8]> {
+    let mut extensions = tagged(first(first(signed, EXTENSIONS)?, SEQUENCE)?, SEQUENCE);
+    let extension = extensions.find(|it| first(it, OBJECT_ID) == Some(SUBJECT_ALT_NAME))?;
+    first(first(extension, OCTET_STRING)?, SEQUENCE)
+}
+
+/// Returns `None` if an attribute is unknown: without it, the subject could equal that of another client.
+fn attributes(subject: &[u8]) -> Option<Vec<(&'static str, String)>> {
+    let attribute = |pair| {
+        let mut parts = values(pair);
+        let ((_, id), (tag, value)) = (parts.next()?, parts.next()?);
+        let (name, _) = ATTRIBUTES.iter().find(|(_, known)| *known == id)?;
+        let text = str::from_utf8(value).ok().filter(|_| TEXT_TAGS.contains(&tag))?;
+        Some((*name, text.to_owned()))
+    };
+    tagged(subject, SET).flat_map(|set| tagged(set, SEQUENCE)).map(attribute).collect()
+}
+
+fn first(der: &[u8], tag: u8) -> Option<&[u8]> {
+    tagged(der, tag).next()
+}
+
+fn tagged(der: &[u8], wanted: u8) -> impl Iterator<Item = &[u8]> {
+    values(der).filter(move |(tag, _)| *tag == wanted).map(|(_, content)| content)
+}
+
+/// Returns the tag and the content of each value in DER, up to the first malformed one.
+fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    iter::from_fn(move || {
+        let (tag, len, rest) = match *der {
+            [tag, len @ ..=0x7f, ref rest @ ..] => (tag, len.into(), rest),
+            [tag, 0x81, len, ref rest @ ..] => (tag, len.into(), rest),
+            [tag, 0x82, high, low, ref rest @ ..] => (tag, u16::from_be_bytes([high, low]), rest),
+            _ => return None,
+        };
+        let content;
+        (content, der) = rest.split_at_checked(len.into())?;
+        Some((tag, content))
+    })
+}
+
+const OCTET_STRING: u8 = 0x04;
+const OBJECT_ID: u8 = 0x06;
+const SEQUENCE: u8 = 0x30;
+const SET: u8 = 0x31;
+const EMAIL: u8 = 0x81;
+const DNS_NAME: u8 = 0x82;
+const URI: u8 = 0x86;
+const EXTENSIONS: u8 = 0xa3;
+/// UTF8String, PrintableString and IA5String.
+const TEXT_TAGS: [u8; 3] = [0x0c, 0x13, 0x16];
+const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
+/// The attributes of subjects, with their object ids.
+const ATTRIBUTES: [(&str, &[u8]); 12] = [
+    ("C", &[0x55, 4, 6]),
+    ("CN", &[0x55, 4, 3]),
+    ("DC", &[0x09, 0x92, 0x26, 0x89, 0x93, 0xf2, 0x2c, 0x64, 1, 25]),
+    ("emailAddress", &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 9, 1]),
+    ("L", &[0x55, 4, 7]),
+    ("O", &[0x55, 4, 10]),
+    ("OU", &[0x55, 4, 11]),
+    ("postalCode", &[0x55, 4, 17]),
+    ("serialNumber", &[0x55, 4, 5]),
+    ("ST", &[0x55, 4, 8]),
+    ("street", &[0x55, 4, 9]),
+    ("UID", &[0x09, 0x92, 0x26, 0x89, 0x93, 0xf2, 0x2c, 0x64, 1, 1]),
+];
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair, SanType};
+
+    use super::*;
+
+    fn names(other_attribute: DnType) -> Vec<CertificateName> {
+        let mut params = CertificateParams::new(["Billing.example".into()]).unwrap();
+        params.subject_alt_names.extend([
+            SanType::URI("spiffe://acme/Billing?a=b".try_into().unwrap()),
+            SanType::Rfc822Name("billing@acme.example".try_into().unwrap()),
+        ]);
+        params.distinguished_name.push(DnType::CommonName, "billing");
+        params.distinguished_name.push(other_attribute, "Acme, Inc");
+        CertificateName::all_in(params.self_signed(&KeyPair::generate().unwrap()).unwrap().der())
+    }
+
+    #[test]
+    fn the_names_of_a_certificate_equal_those_that_an_operator_writes() {
+        let written = [
+            "billing@acme.example",
+            "billing.EXAMPLE",
+            "spiffe://acme/Billing?a=b",
+            r"o = Acme\, Inc, CN=billing",
+        ];
+        let written = written.map(|text| CertificateName::parse(text).unwrap());
+        assert_eq!(names(DnType::OrganizationName), written);
+        assert_eq!(names(DnType::CustomDnType(vec![2, 5, 4, 12])), written[..3]);
+    }
+
+    #[test]
+    fn a_malformed_name_is_refused() {
+        for text in ["title=x", "CN=a,b", "two words"] {
+            assert_eq!(CertificateName::parse(text), None, "{text}");
+        }
+    }
+}

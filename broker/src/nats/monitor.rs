@@ -1,0 +1,123 @@
+//! The monitoring routes of nats-server that probes and exporters use: `/healthz`, `/varz` and `/connz`.
+
+mod connz;
+
+use std::{sync::Arc, time::Duration};
+
+use rumormill_identity::Timestamp;
+use rumormill_transport_api::HostPort;
+use serde_json::{Value, json};
+use tokio::{net::TcpStream, time::timeout};
+
+pub(super) use self::connz::Query;
+use super::{
+    client_error::ClientError,
+    handshake,
+    http::{Request, Response},
+    info::{SERVER_NAME, VERSION},
+    op::MAX_CONTROL_LINE,
+    secrets::Secrets,
+    server::Server,
+    settings::SCHEME,
+};
+
+/// Answers one request, and closes the conn.
+pub(super) async fn serve(server: Arc<Server>, secrets: Arc<Secrets>, tcp: TcpStream) {
+    let answer = async {
+        let Some(mut stream) = handshake::secure(tcp, &secrets).await? else { return Ok(()) };
+        match Request::read(&mut stream).await? {
+            Ok(request) => respond(&server, &request).send(&request.method, stream).await?,
+            Err(refusal) => refusal.send("", stream).await?,
+        }
+        Ok::<_, ClientError>(())
+    };
+    if let Ok(Err(error)) = timeout(server.inner.limits().handshake, answer).await {
+        tracing::debug!(%error, "a request for a monitoring route has failed");
+    }
+}
+
+fn respond(server: &Server, request: &Request) -> Response {
+    if !matches!(&*request.method, "GET" | "HEAD") {
+        let refusal = Response::text("405 Method Not Allowed", "These routes take GET and HEAD.");
+        return refusal.with_headers("Allow: GET, HEAD\r\n");
+    }
+    match &*request.path {
+        "/healthz" if server.state.borrow().is_lame_duck => {
+            let status = json!({ "status": "unavailable", "error": "the broker is about to stop" });
+            Response::json("503 Service Unavailable", &status)
+        }
+        "/healthz" => Response::json(OK, &json!({ "status": "ok" })),
+        "/varz" => Response::json(OK, &varz(server)),
+        "/connz" => match Query::of(request) {
+            Ok(query) => Response::json(OK, &query.answer(server)),
+            Err(problem) => Response::text("400 Bad Request", &problem),
+        },
+        "/" => Response::text(OK, ROUTES),
+        _ => Response::text("404 Not Found", ROUTES),
+    }
+}
+
+fn varz(server: &Server) -> Value {
+    let (limits, state) = (server.inner.limits(), server.state.borrow().clone());
+    let (open, totals) = (server.clients.open(), server.clients.totals());
+    let listener = server.inner.addresses().values().find(|it| it.scheme() == SCHEME).cloned();
+    let socket = match listener.as_ref().map(HostPort::parse) {
+        Some(Ok(HostPort::Socket(socket))) => Some(socket),
+        _ => None,
+    };
+    let uptime = server.started.elapsed();
+    json!({
+        "server_id": server.id,
+        "server_name": SERVER_NAME,
+        "version": VERSION,
+        "proto": 1,
+        "host": socket.map(|socket| socket.ip().to_string()).unwrap_or_default(),
+        "port": socket.map_or(0, |socket| socket.port()),
+        "connect_urls": state.connect_urls,
+        "max_connections": limits.max_conns,
+        "max_subscriptions": limits.max_subscriptions,
+        "max_control_line": MAX_CONTROL_LINE,
+        "max_payload": state.max_payload,
+        "start": time_before(uptime),
+        "now": time_before(Duration::ZERO),
+        "uptime": duration(uptime),
+        "connections": open.len(),
+        "total_connections": totals.conns,
+        "routes": 0,
+        "remotes": 0,
+        "leafnodes": 0,
+        "in_msgs": totals.received[0],
+        "in_bytes": totals.received[1],
+        "out_msgs": totals.sent[0],
+        "out_bytes": totals.sent[1],
+        "slow_consumers": totals.slow_consumers,
+        "subscriptions": open.iter().map(|conn| conn.subscriptions().len()).sum::<usize>(),
+    })
+}
+
+/// Returns the time that was so long ago, in the form of RFC 3339.
+fn time_before(age: Duration) -> String {
+    Timestamp(Timestamp::now().0.saturating_sub(age.as_secs())).to_string()
+}
+
+/// Formats a duration as nats-server does: `1d0h3m4s`.
+fn duration(duration: Duration) -> String {
+    let all = duration.as_secs();
+    let parts = [(all / 86_400, 'd'), (all / 3_600 % 24, 'h'), (all / 60 % 60, 'm')];
+    let parts = parts.into_iter().skip_while(|(count, _)| *count == 0).chain([(all % 60, 's')]);
+    parts.map(|(count, unit)| format!("{count}{unit}")).collect()
+}
+
+const OK: &str = "200 OK";
+const ROUTES: &str = "The routes are /healthz, /varz and /connz.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_begins_with_its_largest_unit() {
+        let texts = [0, 61, 86_584].map(|seconds| duration(Duration::from_secs(seconds)));
+        assert_eq!(texts, ["0s", "1m1s", "1d0h3m4s"]);
+    }
+}

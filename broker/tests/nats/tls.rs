@@ -1,0 +1,159 @@
+//! When TLS begins, which versions it has, and what certificates prove.
+
+use std::sync::Arc;
+
+use rcgen::{CertifiedKey, KeyPair};
+use rumormill_broker::{Config, Limits, Principal};
+use rumormill_transport_api::Addr;
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::TcpStream,
+};
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{
+        ClientConfig, RootCertStore, SupportedProtocolVersion, pki_types::PrivateKeyDer,
+        version::TLS13,
+    },
+};
+
+use super::{
+    accounts::{only_for, write_as},
+    raw_client::{RawClient, any_topic, listen, start},
+};
+use crate::client::{
+    scripted_broker::{wait_until, within},
+    test_broker::TestBroker,
+};
+
+/// It is its own authority.
+type Certificate = CertifiedKey<KeyPair>;
+
+struct TlsBroker {
+    test: TestBroker,
+    addr: Addr,
+    certificate: Certificate,
+    /// The options that name the files.
+    files: String,
+    _folder: TempDir,
+}
+
+fn certificate(name: &str) -> Certificate {
+    rcgen::generate_simple_self_signed([name.into()]).expect("a certificate")
+}
+
+impl TlsBroker {
+    /// `files` are options with the contents of their files.
+    async fn start(config: Config, files: &[(&str, String)], options: &str) -> Self {
+        let (folder, certificate) = (TempDir::new().expect("a folder"), certificate("localhost"));
+        let own =
+            [("cert", certificate.cert.pem()), ("key", certificate.signing_key.serialize_pem())];
+        let write = |(option, text): &(&str, String)| write_as(folder.path(), option, text, 0o600);
+        let files = own.iter().chain(files).map(write).collect::<Vec<_>>().join("&");
+        let (test, addr) = start(config, &format!("?{files}{options}")).await;
+        Self { test, addr, certificate, files, _folder: folder }
+    }
+
+    async fn after_info(&self) -> TcpStream {
+        let client = RawClient::open(&self.addr).await;
+        assert!(client.info.contains("\"tls_required\":true"), "{}", client.info);
+        client.stream.into_inner()
+    }
+
+    /// Begins TLS, and sends a text. Returns the first line that comes, which is empty if TLS fails.
+    async fn first_line(
+        &self,
+        stream: TcpStream,
+        (version, shown): (&'static SupportedProtocolVersion, Option<&Certificate>),
+        text: &str,
+    ) -> String {
+        let mut roots = RootCertStore::empty();
+        roots.add(self.certificate.cert.der().clone()).expect("a certificate");
+        let builder = ClientConfig::builder_with_provider(rumormill_identity::tls::provider());
+        let builder = builder.with_protocol_versions(&[version]).expect("a version that it has");
+        let builder = builder.with_root_certificates(roots);
+        let config = match shown {
+            Some(it) => {
+                let key = PrivateKeyDer::try_from(it.signing_key.serialize_der()).expect("a key");
+                builder.with_client_auth_cert(vec![it.cert.der().clone()], key).expect("a pair")
+            }
+            None => builder.with_no_client_auth(),
+        };
+        let name = "localhost".try_into().expect("a name");
+        let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        let Ok(mut tls) = within(connecting).await else { return String::new() };
+        drop(tls.write_all(text.as_bytes()).await);
+        within(BufReader::new(tls).lines().next_line()).await.ok().flatten().unwrap_or_default()
+    }
+}
+
+async fn dial(addr: &Addr) -> TcpStream {
+    TcpStream::connect(addr.rest()).await.expect("a listener")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_is_required_and_proves_its_name() {
+    let [known, stranger] = ["billing.example"; 2].map(certificate);
+    let only = only_for(Principal::Name("billing.example".into()));
+    let broker = TlsBroker::start(only, &[("ca", known.cert.pem())], "").await;
+    for (shown, wanted) in [(Some(&known), "+OK"), (Some(&stranger), ""), (None, "")] {
+        let stream = broker.after_info().await;
+        assert_eq!(broker.first_line(stream, (&TLS13, shown), "SUB a 1\r\n").await, wanted);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listed_certificate_is_a_user() {
+    let accounts = ("auth", "certificate billing billing.example".to_owned());
+    for (name, wanted) in
+        [("billing.example", "+OK"), ("b.example", "-ERR 'Authorization Violation'")]
+    {
+        let (shown, only) = (certificate(name), only_for(Principal::Name("billing".into())));
+        let broker =
+            TlsBroker::start(only, &[("ca", shown.cert.pem()), accounts.clone()], "").await;
+        let stream = broker.after_info().await;
+        assert_eq!(broker.first_line(stream, (&TLS13, Some(&shown)), "SUB a 1\r\n").await, wanted);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_may_come_before_the_info() {
+    let broker = TlsBroker::start(any_topic(Limits::default()), &[], "&tls_first=true").await;
+    let line = broker.first_line(dial(&broker.addr).await, (&TLS13, None), "").await;
+    assert!(line.starts_with("INFO {"), "{line}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_does_not_begin_tls_in_time_gets_the_info_first() {
+    let broker = TlsBroker::start(any_topic(Limits::default()), &[], "&tls_first=10ms").await;
+    let stream = broker.after_info().await;
+    assert_eq!(broker.first_line(stream, (&TLS13, None), "PING\r\n").await, "PONG");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listeners_for_http_have_tls_too() {
+    let broker = TlsBroker::start(any_topic(Limits::default()), &[], "").await;
+    let request = "GET /healthz HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+        Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+    for (scheme, status) in [("nats+ws", "101 Switching Protocols"), ("nats+http", "200 OK")] {
+        let addr = listen(&broker.test, scheme, &format!("?{}", broker.files)).await;
+        let line = broker.first_line(dial(&addr).await, (&TLS13, None), request).await;
+        assert_eq!(line, format!("HTTP/1.1 {status}"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_health_check_is_no_refused_client() {
+    for options in ["", "&tls_first=true"] {
+        let broker = TlsBroker::start(any_topic(Limits::default()), &[], options).await;
+        drop(dial(&broker.addr).await);
+        let resetting = dial(&broker.addr).await;
+        wait_until(|| broker.test.broker.stats().accepted == 2).await;
+        resetting.set_zero_linger().expect("a socket");
+        drop(resetting);
+        wait_until(|| broker.test.broker.stats().conns == 0).await;
+        let stats = broker.test.broker.stats();
+        assert_eq!((stats.closed, stats.cut.len()), (2, 0), "{options} {:?}", stats.cut);
+    }
+}
