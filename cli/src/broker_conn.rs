@@ -90,7 +90,9 @@ impl ConnectArgs {
 
     /// Connects to the first broker that answers.
     async fn connect(&self, addrs: &[Addr], config: ClientConfig) -> Result<Client> {
-        if let Some(addr) = addrs.iter().find(|addr| addr.scheme() == "nats") {
+        if let Some(addr) =
+            addrs.iter().find(|addr| addr.scheme().split('+').next() == Some("nats"))
+        {
             return Err(Error::NatsAddress { addr: addr.clone() });
         }
         let registry = long_message_registry(addrs)?;

@@ -29,7 +29,7 @@ pub(super) use self::{
 };
 use crate::{
     Error, Result, output,
-    signals::{Hangups, Signals},
+    signals::{ServiceSignal, ServiceSignals, Signals},
 };
 
 /// A node or a broker.
@@ -73,7 +73,7 @@ pub(super) struct Supervisor<C> {
     pub(super) notifier: Notifier,
     loader: ConfigLoader<C>,
     watcher: FileWatcher,
-    hangups: Hangups,
+    service_signals: ServiceSignals,
     descriptors: DescriptorCheck,
     polls: Interval,
     watchdog: Option<Interval>,
@@ -81,6 +81,8 @@ pub(super) struct Supervisor<C> {
 
 /// What a service has to react to.
 pub(super) enum Wake {
+    /// A signal asks the service to let its NATS clients leave, and then to stop.
+    LameDuck,
     /// A second has passed.
     Poll,
     /// The configuration has to be read again, perhaps because a client of the admin API asks.
@@ -95,7 +97,7 @@ pub(super) async fn start<S: Service>(
     sources: (Sources, FlagNames),
 ) -> Result<ControlFlow<ExitCode, (S, S::Inbox, Supervisor<S::Loaded>)>> {
     // First, so that no signal is lost once peers know of the service.
-    let (mut signals, hangups) = (Signals::new()?, Hangups::new()?);
+    let (mut signals, service_signals) = (Signals::new()?, ServiceSignals::new()?);
     let mut loader = ConfigLoader::<S::Loaded>::new(sources);
     let loaded = tokio::select! {
         biased;
@@ -129,7 +131,7 @@ pub(super) async fn start<S: Service>(
         notifier,
         loader,
         watcher,
-        hangups,
+        service_signals,
         descriptors: DescriptorCheck::default(),
         polls: every(POLL_INTERVAL),
     };
@@ -159,7 +161,13 @@ impl<C: LoadedConfig> Supervisor<C> {
         loop {
             tokio::select! {
                 () = self.signals.next() => return Wake::Stop,
-                () = self.hangups.next() => return Wake::Reload(None),
+                signal = self.service_signals.next() => match signal {
+                    ServiceSignal::Reload => return Wake::Reload(None),
+                    ServiceSignal::ReopenLog => {
+                        output::note("SIGUSR1 has no effect: the log is no file that could be reopened");
+                    }
+                    ServiceSignal::LameDuck => return Wake::LameDuck,
+                },
                 Some(reload) = self.hooks.next() => return Wake::Reload(Some(reload)),
                 _ = self.polls.tick() => return Wake::Poll,
                 () = tick(&mut self.watchdog) => self.notifier.notify_watchdog(),

@@ -45,21 +45,36 @@ fn counts(last: &mut Option<Instant>, now: Instant) -> bool {
 /// Signals within this time after one that counted are repetitions.
 const REPETITION_INTERVAL: Duration = Duration::from_millis(200);
 
-/// SIGHUP. It no longer ends the program once this exists. It never comes on systems without it.
+/// The signals that only a service handles: SIGHUP, SIGUSR1 and SIGUSR2. They no longer end the program
+/// once this exists. They never come on systems without them.
 #[cfg(feature = "node")]
 #[derive(Debug)]
-pub(crate) struct Hangups(system::Hangup);
+pub(crate) struct ServiceSignals(system::ServiceSignals);
+
+/// What such a signal asks for. Scripts that were written for nats-server send all three.
+#[cfg(feature = "node")]
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(windows, expect(dead_code, reason = "Windows has no such signals"))]
+pub(crate) enum ServiceSignal {
+    /// SIGHUP.
+    Reload,
+    /// SIGUSR1.
+    ReopenLog,
+    /// SIGUSR2.
+    LameDuck,
+}
 
 #[cfg(feature = "node")]
-impl Hangups {
+impl ServiceSignals {
     pub(crate) fn new() -> Result<Self> {
-        system::hangup().map(Self).map_err(|source| Error::Start { source })
+        system::ServiceSignals::new().map(Self).map_err(|source| Error::Start { source })
     }
 
-    /// Waits for the next SIGHUP. Cancel-safe: none is lost.
-    pub(crate) async fn next(&mut self) {
-        if self.0.recv().await.is_none() {
-            std::future::pending().await
+    /// Waits for the next signal. Cancel-safe: none is lost.
+    pub(crate) async fn next(&mut self) -> ServiceSignal {
+        match self.0.recv().await {
+            Some(signal) => signal,
+            None => std::future::pending().await,
         }
     }
 }
@@ -71,7 +86,7 @@ mod system {
     use tokio::signal::unix::{Signal, SignalKind, signal};
 
     #[cfg(feature = "node")]
-    pub(super) type Hangup = Signal;
+    use super::ServiceSignal;
 
     /// SIGINT and SIGTERM.
     #[derive(Debug)]
@@ -96,8 +111,32 @@ mod system {
     }
 
     #[cfg(feature = "node")]
-    pub(super) fn hangup() -> io::Result<Hangup> {
-        signal(SignalKind::hangup())
+    #[derive(Debug)]
+    pub(super) struct ServiceSignals {
+        hangup: Signal,
+        user1: Signal,
+        user2: Signal,
+    }
+
+    #[cfg(feature = "node")]
+    impl ServiceSignals {
+        pub(super) fn new() -> io::Result<Self> {
+            Ok(Self {
+                hangup: signal(SignalKind::hangup())?,
+                user1: signal(SignalKind::user_defined1())?,
+                user2: signal(SignalKind::user_defined2())?,
+            })
+        }
+
+        /// Cancel-safe.
+        pub(super) async fn recv(&mut self) -> Option<ServiceSignal> {
+            tokio::select! {
+                Some(()) = self.hangup.recv() => Some(ServiceSignal::Reload),
+                Some(()) = self.user1.recv() => Some(ServiceSignal::ReopenLog),
+                Some(()) = self.user2.recv() => Some(ServiceSignal::LameDuck),
+                else => None,
+            }
+        }
     }
 }
 
@@ -143,21 +182,20 @@ mod system {
         }
     }
 
-    /// There is no such signal.
+    /// There are no such signals.
     #[cfg(feature = "node")]
     #[derive(Debug)]
-    pub(super) struct Hangup;
+    pub(super) struct ServiceSignals;
 
     #[cfg(feature = "node")]
-    impl Hangup {
-        pub(super) async fn recv(&mut self) -> Option<()> {
+    impl ServiceSignals {
+        pub(super) fn new() -> io::Result<Self> {
+            Ok(Self)
+        }
+
+        pub(super) async fn recv(&mut self) -> Option<super::ServiceSignal> {
             None
         }
-    }
-
-    #[cfg(feature = "node")]
-    pub(super) fn hangup() -> io::Result<Hangup> {
-        Ok(Hangup)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The event loop of `rumormill broker`.
 
-use std::process::ExitCode;
+use std::{pin::pin, process::ExitCode, time::Duration};
 
 use rumormill_node::{broker_server::BrokerServer, config::broker::Loaded};
 use serde_json::{Value, json};
@@ -56,11 +56,20 @@ impl BrokerLoop {
     }
 
     async fn run_until_stopped(&mut self) {
+        let (broker, mut is_lame_duck) = (self.server.broker().clone(), false);
+        let mut lame_duck = pin!(broker.lame_duck(LAME_DUCK_GRACE));
         loop {
             tokio::select! {
                 () = self.server.stopped() => return,
+                () = &mut lame_duck, if is_lame_duck => return,
                 wake = self.supervisor.next() => match wake {
                     Wake::Stop => return,
+                    Wake::LameDuck => {
+                        is_lame_duck = true;
+                        output::note(format_args!(
+                            "lame duck mode: the broker stops when its NATS clients have left, or in {LAME_DUCK_GRACE:?}"
+                        ));
+                    }
                     Wake::Poll if self.is_finished() => return,
                     Wake::Poll => self.supervisor.poll(&self.server.settings()),
                     Wake::Reload(request) => self.supervisor.reload(&self.server, request).await,
@@ -84,3 +93,6 @@ impl BrokerLoop {
         }
     }
 }
+
+/// How long NATS clients have to leave after SIGUSR2. nats-server begins to close their conns after that time.
+const LAME_DUCK_GRACE: Duration = Duration::from_secs(10);

@@ -15,13 +15,15 @@ each address and then `ready`. Messages go to standard error.
 On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
 it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has
 changed, the broker reads it again, and applies all changes, or none if one is invalid or needs a restart.
+On SIGUSR2 it gives NATS clients 10 s to leave (lame duck mode), and then stops. SIGUSR1 has no effect.
 
 Exit codes: 0 if all messages were delivered, 1 if some were not or the broker has failed, 2 if its configuration is
 invalid.
 
 Example: rumormill broker --topic events --topic tasks:queue
          rumormill broker --topic events --set topics.events.policy=block
-         rumormill broker --topic '>' --listen nats://127.0.0.1:4222
+         rumormill broker --nats
+         rumormill broker --nats --listen nats+ws://127.0.0.1:8080 --listen nats+http://127.0.0.1:8222
          rumormill broker --config /etc/rumormill/broker.toml")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -40,9 +42,12 @@ struct KeyFlags {
     /// Add a topic to those of the file (topics); NAME:queue adds a queue; repeatable
     #[arg(long, value_name = "NAME[:queue]")]
     topic: Vec<String>,
-    /// An address to listen at (server.listen), of any stream transport, or nats://HOST:PORT; repeatable
+    /// An address to listen at (server.listen), of any stream transport, or nats://, nats+ws:// or nats+http://; repeatable
     #[arg(long, value_name = "ADDR")]
     listen: Vec<Addr>,
+    /// Serve NATS clients on all subjects: --topic '>' --listen nats://HOST:PORT [default: 127.0.0.1:4222]
+    #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:4222", value_parser = nats_addr)]
+    nats: Option<Addr>,
     /// The file of its key, from `keygen` (server.identity)
     #[arg(long, value_name = "FILE")]
     identity: Option<String>,
@@ -72,7 +77,7 @@ impl Args {
     /// Returns the configured number of worker threads. An invalid configuration has none; its
     /// errors are reported later.
     pub(crate) fn worker_threads(&self) -> Option<usize> {
-        let topics = ("--topic", "topics", list(&self.key_flags.topic));
+        let topics = ("--topic", "topics", list(&self.key_flags.topics()));
         let (sources, _) = self.config.clone().sources([topics]);
         let loaded = sources.load_whole_broker(&Registry::linked().ok()?).ok()?;
         loaded.config.worker_threads
@@ -80,11 +85,18 @@ impl Args {
 }
 
 impl KeyFlags {
+    fn topics(&self) -> Vec<&str> {
+        let all = (self.nats.is_some() && !self.topic.iter().any(|it| it == ">")).then_some(">");
+        self.topic.iter().map(String::as_str).chain(all).collect()
+    }
+
     /// Returns option, key and value of each option that is set.
     fn flags(self, log: Option<LevelFilter>) -> impl IntoIterator<Item = KeyFlag> {
+        let name = |option, is_used| if is_used { option } else { "--nats" };
+        let listen: Vec<_> = self.nats.iter().chain(&self.listen).collect();
         [
-            ("--topic", "topics", list(&self.topic)),
-            ("--listen", "server.listen", list(&self.listen)),
+            (name("--topic", !self.topic.is_empty()), "topics", list(&self.topics())),
+            (name("--listen", !self.listen.is_empty()), "server.listen", list(&listen)),
             ("--identity", "server.identity", self.identity),
             ("--ca", "server.ca", self.ca),
             ("--cert", "server.cert", self.cert),
@@ -94,4 +106,8 @@ impl KeyFlags {
             ("--log-format", "log.format", self.log_format),
         ]
     }
+}
+
+fn nats_addr(text: &str) -> Result<Addr, rumormill_transport_api::Error> {
+    format!("nats://{}", text.strip_prefix("nats://").unwrap_or(text)).parse()
 }

@@ -98,7 +98,7 @@ impl NodeLoop {
         loop {
             tokio::select! {
                 wake = self.supervisor.next() => match wake {
-                    Wake::Stop => return StopReason::Signal,
+                    Wake::LameDuck | Wake::Stop => return StopReason::Signal,
                     Wake::Poll => self.on_poll(),
                     Wake::Reload(request) => {
                         self.supervisor.reload(&self.node, request).await;

@@ -1,11 +1,14 @@
 //! The listener for NATS clients in the program, and how the brokers of a cluster are found.
 
 use std::{
+    fs::File,
     io::{BufRead, BufReader, Lines, Write},
     net::TcpStream,
+    os::unix::fs::OpenOptionsExt,
     time::Duration,
 };
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::Folder;
@@ -16,9 +19,12 @@ use crate::program::{
 
 /// Connects, and subscribes to `events`.
 fn subscribe(addr: &str) -> Lines<BufReader<TcpStream>> {
+    send(addr, "CONNECT {\"verbose\":false,\"protocol\":1}\r\nSUB events 1\r\nPING\r\n")
+}
+
+fn send(addr: &str, ops: &str) -> Lines<BufReader<TcpStream>> {
     let mut stream = TcpStream::connect(addr).expect("a listener");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
-    let ops = "CONNECT {\"verbose\":false,\"protocol\":1}\r\nSUB events 1\r\nPING\r\n";
     stream.write_all(ops.as_bytes()).expect("the conn is open");
     BufReader::new(stream).lines()
 }
@@ -79,6 +85,53 @@ fn clients_find_the_broker_that_lives() {
     assert_eq!(published.code, Some(0), "{}", published.stderr);
     wait_for(&mut client, |line| line == "hello");
     wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&second_addr]));
+}
+
+/// Starts `rumormill broker --nats`. Returns it with the host and port for NATS clients.
+fn broker(folder: &Folder, options: &str, args: &[&str]) -> (Daemon, String) {
+    let nats = format!("127.0.0.1:0{options}");
+    let (broker, addr) = folder.broker(&[&["--nats", &nats], args].concat());
+    (broker, addr.trim_start_matches("nats://").into())
+}
+
+#[test]
+fn the_signals_of_nats_server_kill_no_broker() {
+    let folder = Folder::new();
+    let (broker, addr) = broker(&folder, "", &[]);
+    let mut client = subscribe(&addr);
+    wait_for(&mut client, |line| line == "PONG");
+    broker.signal(Signal::USR1);
+    broker.wait_for_stderr(|line| line.contains("SIGUSR1 has no effect"));
+    broker.signal(Signal::USR2);
+    wait_for(&mut client, |line| line.contains("\"ldm\":true"));
+    drop(client);
+    assert_eq!(broker.finish().code, Some(0));
+}
+
+#[test]
+fn a_limit_that_is_reached_is_logged_with_its_key() {
+    let folder = Folder::new();
+    let limits = ["--set", "server.max_connections=1", "--set", "server.max_subscriptions=1"];
+    let (broker, addr) = broker(&folder, "", &limits);
+    let mut client = send(&addr, "SUB a 1\r\nSUB b 2\r\n");
+    wait_for(&mut client, |line| line.contains("maximum subscriptions"));
+    broker.wait_for_stderr(|line| line.contains("raise server.max_subscriptions"));
+    wait_for(&mut send(&addr, ""), |line| line.contains("maximum connections"));
+    broker.wait_for_stderr(|line| line.contains("raise server.max_connections"));
+}
+
+#[test]
+fn health_checks_hide_no_refusal() {
+    let folder = Folder::new();
+    let accounts = folder.path("accounts");
+    let file = File::options().write(true).create_new(true).mode(0o600).open(&accounts);
+    file.and_then(|mut file| file.write_all(b"token right")).expect("a file");
+    let (broker, addr) = broker(&folder, &format!("?auth={accounts}"), &[]);
+    for ops in ["GET / HTTP/1.0\r\n\r\n", "PING\r\n", "CONNECT {\"auth_token\":\"wrong\"}\r\n"] {
+        drop(send(&addr, ""));
+        wait_for(&mut send(&addr, ops), |line| line.contains("Authorization Violation"));
+    }
+    broker.wait_for_stderr(|line| line.contains("is not in the file of the option auth"));
 }
 
 #[test]
