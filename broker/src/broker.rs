@@ -21,6 +21,8 @@ struct AbortOnDrop {
     inner: Arc<BrokerInner>,
     #[cfg(feature = "nats")]
     nats: Arc<crate::nats::Server>,
+    #[cfg(feature = "nats")]
+    nats_clients: Arc<crate::nats::Clients>,
 }
 
 impl Broker {
@@ -58,6 +60,8 @@ impl Broker {
         Ok(Self(Arc::new(AbortOnDrop {
             #[cfg(feature = "nats")]
             nats: crate::nats::Server::new(&inner),
+            #[cfg(feature = "nats")]
+            nats_clients: Arc::default(),
             inner,
         })))
     }
@@ -73,7 +77,7 @@ impl Broker {
     pub async fn listen(&self, addr: &Addr) -> Result<Addr, ListenError> {
         #[cfg(feature = "nats")]
         if crate::nats::Protocol::of(addr).is_some() {
-            return crate::nats::listen(&self.0.nats, addr).await;
+            return crate::nats::listen(&self.0.nats, &self.0.nats_clients, addr).await;
         }
         self.inner().listen(addr).await
     }

@@ -55,6 +55,7 @@ mod traffic;
 mod websocket;
 mod write_loop;
 
+pub(crate) use clients::Clients;
 pub(crate) use listener::listen;
 pub use nkey::parse_nkey;
 pub use secrets::check_addr;

@@ -9,7 +9,7 @@ use crate::ConnId;
 
 /// The clients that are admitted, for the monitoring routes.
 #[derive(Default)]
-pub(super) struct Clients(Mutex<Table>);
+pub(crate) struct Clients(Mutex<Table>);
 
 #[derive(Default)]
 struct Table {
@@ -29,12 +29,12 @@ pub(super) struct Totals {
 }
 
 /// Keeps a client in the table until it is dropped.
-pub(super) struct Listed<'a>(&'a NatsConn);
+pub(super) struct Listed<'a>(&'a Clients, &'a NatsConn);
 
 impl Clients {
-    pub(super) fn insert<'a>(&self, conn: &'a Arc<NatsConn>) -> Listed<'a> {
+    pub(super) fn insert<'a>(&'a self, conn: &'a Arc<NatsConn>) -> Listed<'a> {
         self.0.lock().open.insert(conn.client.id, conn.clone());
-        Listed(conn)
+        Listed(self, conn)
     }
 
     pub(super) fn count_slow_consumer(&self) {
@@ -66,8 +66,9 @@ impl Totals {
 
 impl Drop for Listed<'_> {
     fn drop(&mut self) {
-        let mut table = self.0.server.clients.0.lock();
-        table.open.remove(&self.0.client.id);
-        table.closed.add(self.0);
+        let Self(clients, conn) = self;
+        let mut table = clients.0.lock();
+        table.open.remove(&conn.client.id);
+        table.closed.add(conn);
     }
 }

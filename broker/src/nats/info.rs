@@ -4,7 +4,10 @@ use std::net::SocketAddr;
 
 use serde_json::json;
 
-use super::{server::State, session::Context, settings::Protocol};
+use super::{
+    server::{Server, State},
+    settings::{Protocol, Settings},
+};
 use crate::ConnId;
 
 /// The fields of an `INFO` that depend on the conn.
@@ -16,10 +19,15 @@ pub(super) struct Info {
 
 impl Info {
     /// Returns the line. `nonce` is what a client signs to prove its nkey.
-    pub(super) fn encode(&self, context: &Context, state: &State, nonce: Option<&str>) -> String {
-        let settings = &context.settings;
+    pub(super) fn encode(
+        &self,
+        server: &Server,
+        settings: &Settings,
+        state: &State,
+        nonce: Option<&str>,
+    ) -> String {
         let mut info = json!({
-            "server_id": context.server.id,
+            "server_id": server.id,
             "server_name": SERVER_NAME,
             "version": VERSION,
             "go": "",

@@ -11,6 +11,7 @@ use tokio::{
 };
 
 use super::{
+    clients::Clients,
     monitor,
     secrets::{FileVersions, Secrets},
     server::{Server, State},
@@ -27,11 +28,15 @@ struct Listener {
 }
 
 /// Listens at an address and serves its conns. Cancel-safe: nothing is bound unless it returns.
-pub(crate) async fn listen(server: &Arc<Server>, addr: &Addr) -> Result<Addr, ListenError> {
+pub(crate) async fn listen(
+    server: &Arc<Server>,
+    clients: &Arc<Clients>,
+    addr: &Addr,
+) -> Result<Addr, ListenError> {
     if server.state.borrow().is_lame_duck {
         return Err(ListenError::Stopped);
     }
-    let listener = Listener::bind(server, addr).await.map_err(RegistryError::from)?;
+    let listener = Listener::bind(server, clients, addr).await.map_err(RegistryError::from)?;
     let bound = listener.socket.addr().clone();
     let guard = ListenerGuard::new(&server.inner, bound.clone());
     // The monitoring routes outlast the lame duck mode, and report it.
@@ -41,7 +46,11 @@ pub(crate) async fn listen(server: &Arc<Server>, addr: &Addr) -> Result<Addr, Li
 }
 
 impl Listener {
-    async fn bind(server: &Arc<Server>, addr: &Addr) -> Result<Self, Error> {
+    async fn bind(
+        server: &Arc<Server>,
+        clients: &Arc<Clients>,
+        addr: &Addr,
+    ) -> Result<Self, Error> {
         let settings = Settings::of(addr)?;
         let versions = FileVersions::of(&settings);
         let secrets = watch::Sender::new(Arc::new(Secrets::load_first(&settings)?));
@@ -51,6 +60,7 @@ impl Listener {
         let socket = socket.with_event_loops(settings.event_loops)?;
         let context = Context {
             server: server.clone(),
+            clients: clients.clone(),
             settings: settings.into(),
             secrets: secrets.subscribe(),
         };
@@ -98,8 +108,7 @@ impl Listener {
         let protocol = context.settings.protocol;
         // Like refusals, requests are bounded by their number, and take no place of a client.
         let short_task = if protocol == Protocol::Monitor {
-            let secrets = self.secrets.borrow().clone();
-            inner.spawn(monitor::serve(context.server, secrets, connected.stream))
+            inner.spawn(monitor::serve(context, connected.stream))
         } else if let Ok(remote) = Addr::new(protocol.scheme(), &connected.peer.to_string())
             && let Some(guard) = inner.add_conn(&remote)
         {

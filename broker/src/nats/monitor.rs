@@ -2,7 +2,7 @@
 
 mod connz;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use rumormill_identity::Timestamp;
 use rumormill_transport_api::HostPort;
@@ -16,40 +16,40 @@ use super::{
     http::{Request, Response},
     info::{SERVER_NAME, VERSION},
     op::MAX_CONTROL_LINE,
-    secrets::Secrets,
-    server::Server,
+    session::Context,
     settings::SCHEME,
 };
 
 /// Answers one request, and closes the conn.
-pub(super) async fn serve(server: Arc<Server>, secrets: Arc<Secrets>, tcp: TcpStream) {
+pub(super) async fn serve(context: Context, tcp: TcpStream) {
+    let secrets = context.secrets.borrow().clone();
     let answer = async {
         let Some(mut stream) = handshake::secure(tcp, &secrets).await? else { return Ok(()) };
         match Request::read(&mut stream).await? {
-            Ok(request) => respond(&server, &request).send(&request.method, stream).await?,
+            Ok(request) => respond(&context, &request).send(&request.method, stream).await?,
             Err(refusal) => refusal.send("", stream).await?,
         }
         Ok::<_, ClientError>(())
     };
-    if let Ok(Err(error)) = timeout(server.inner.limits().handshake, answer).await {
+    if let Ok(Err(error)) = timeout(context.server.inner.limits().handshake, answer).await {
         tracing::debug!(%error, "a request for a monitoring route has failed");
     }
 }
 
-fn respond(server: &Server, request: &Request) -> Response {
+fn respond(context: &Context, request: &Request) -> Response {
     if !matches!(&*request.method, "GET" | "HEAD") {
         let refusal = Response::text("405 Method Not Allowed", "These routes take GET and HEAD.");
         return refusal.with_headers("Allow: GET, HEAD\r\n");
     }
     match &*request.path {
-        "/healthz" if server.state.borrow().is_lame_duck => {
+        "/healthz" if context.server.state.borrow().is_lame_duck => {
             let status = json!({ "status": "unavailable", "error": "the broker is about to stop" });
             Response::json("503 Service Unavailable", &status)
         }
         "/healthz" => Response::json(OK, &json!({ "status": "ok" })),
-        "/varz" => Response::json(OK, &varz(server)),
+        "/varz" => Response::json(OK, &varz(context)),
         "/connz" => match Query::of(request) {
-            Ok(query) => Response::json(OK, &query.answer(server)),
+            Ok(query) => Response::json(OK, &query.answer(context)),
             Err(problem) => Response::text("400 Bad Request", &problem),
         },
         "/" => Response::text(OK, ROUTES),
@@ -57,9 +57,9 @@ fn respond(server: &Server, request: &Request) -> Response {
     }
 }
 
-fn varz(server: &Server) -> Value {
+fn varz(Context { server, clients, .. }: &Context) -> Value {
     let (limits, state) = (server.inner.limits(), server.state.borrow().clone());
-    let (open, totals) = (server.clients.open(), server.clients.totals());
+    let (open, totals) = (clients.open(), clients.totals());
     let listener = server.inner.addresses().values().find(|it| it.scheme() == SCHEME).cloned();
     let socket = match listener.as_ref().map(HostPort::parse) {
         Some(Ok(HostPort::Socket(socket))) => Some(socket),

@@ -9,7 +9,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{clients::Clients, settings::SCHEME};
+use super::settings::SCHEME;
 use crate::server::{BrokerInner, ClientConn};
 
 /// What all NATS listeners and conns of a broker share.
@@ -18,7 +18,6 @@ pub(crate) struct Server {
     /// Identifies this run of the broker.
     pub(super) id: String,
     pub(super) started: Instant,
-    pub(super) clients: Clients,
     /// Each listener for clients and each conn has a receiver.
     pub(super) state: watch::Sender<State>,
     warnings: Mutex<LogLimiter<(&'static str, String)>>,
@@ -41,7 +40,6 @@ impl Server {
             inner: inner.clone(),
             id: BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()),
             started: Instant::now(),
-            clients: Clients::default(),
             state: watch::Sender::default(),
             warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
         };

@@ -18,6 +18,7 @@ use tokio::{
 use super::{
     accounts::Accounts,
     client_error::ClientError,
+    clients::Clients,
     conn::NatsConn,
     credentials::Credentials,
     handshake,
@@ -39,6 +40,7 @@ use crate::{
 #[derive(Clone)]
 pub(super) struct Context {
     pub(super) server: Arc<Server>,
+    pub(super) clients: Arc<Clients>,
     pub(super) settings: Arc<Settings>,
     pub(super) secrets: watch::Receiver<Arc<Secrets>>,
 }
@@ -91,7 +93,8 @@ pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected
 pub(super) async fn refuse(mut context: Context, connected: Connected) {
     let Connected { stream, local, peer, event_loop: _event_loop, .. } = connected;
     let info = Info { conn: crate::ConnId::BROKER, local, peer };
-    let info = info.encode(&context, &context.server.state.borrow(), None);
+    let info =
+        info.encode(&context.server, &context.settings, &context.server.state.borrow(), None);
     let secrets = context.secrets.borrow_and_update().clone();
     let open = handshake::open((stream, local), &info, &context.settings, &secrets);
     if let Ok(Ok(Some(stream))) = timeout(LINGER_TIMEOUT, open).await {
@@ -104,7 +107,9 @@ impl Session {
     /// Performs the handshake. Returns `None` if the client has left.
     async fn admit(&mut self, stream: TcpStream) -> Result<Option<Admitted>, ClientError> {
         let nonce = BASE64URL_NOPAD.encode(&rand::random::<[u8; 16]>());
-        let info = self.info.encode(&self.context, &self.state.borrow_and_update(), Some(&nonce));
+        let Context { server, settings, .. } = &self.context;
+        let info =
+            self.info.encode(server, settings, &self.state.borrow_and_update(), Some(&nonce));
         let secrets = self.context.secrets.borrow_and_update().clone();
         let deadline = Instant::now() + self.guard.inner.limits().handshake;
         let open =
@@ -145,10 +150,10 @@ impl Session {
     /// Runs both loops, and closes the conn.
     async fn serve(&mut self, admitted: Admitted) -> Result<CloseReason, ClientError> {
         let Admitted { mut input, writer, login } = admitted;
-        let Context { server, settings, .. } = &self.context;
+        let Context { server, settings, clients, .. } = self.context.clone();
         let conn =
-            Arc::new(NatsConn::new(server, &self.guard.conn, settings.protocol, self.info.peer));
-        let listed = server.clients.insert(&conn);
+            Arc::new(NatsConn::new(&server, &self.guard.conn, settings.protocol, self.info.peer));
+        let listed = clients.insert(&conn);
         let mut writing = pin!(WriteLoop::new(&conn, writer).run());
         let (ended, is_writing) = tokio::select! {
             ended = &mut writing => (ended, false),
@@ -157,7 +162,7 @@ impl Session {
         self.guard.remove_from_topics();
         drop(listed);
         if matches!(ended, Err(ClientError::SlowConsumer)) {
-            conn.server.clients.count_slow_consumer();
+            clients.count_slow_consumer();
         }
         if let Err(error) = &ended {
             self.log(error);
@@ -203,7 +208,8 @@ impl Session {
         loop {
             tokio::select! {
                 Ok(()) = state.changed() => if conn.options().updates {
-                    conn.outbox.push_line(info.encode(context, &state.borrow_and_update(), None));
+                    let state = state.borrow_and_update();
+                    conn.outbox.push_line(info.encode(&context.server, &context.settings, &state, None));
                 },
                 Ok(()) = context.secrets.changed() => {
                     let secrets = context.secrets.borrow_and_update().clone();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{duration, time_before};
-use crate::nats::{conn::NatsConn, http::Request, server::Server, settings::Protocol};
+use crate::nats::{conn::NatsConn, http::Request, session::Context, settings::Protocol};
 
 /// The parameters of a request.
 pub(in crate::nats) struct Query {
@@ -60,15 +60,15 @@ impl Query {
         })
     }
 
-    pub(super) fn answer(&self, server: &Server) -> Value {
-        let mut conns = server.clients.open();
+    pub(super) fn answer(&self, context: &Context) -> Value {
+        let mut conns = context.clients.open();
         conns.retain(|conn| self.cid.is_none_or(|cid| cid == conn.client.id.0));
         conns.sort_by_cached_key(|conn| Reverse((self.sort)(conn)));
         let mut room = MAX_LISTED_LEN;
         let page = conns.iter().skip(self.offset).take(self.limit);
         let page: Vec<_> = page.map(|conn| self.describe(conn, &mut room)).collect();
         json!({
-            "server_id": server.id,
+            "server_id": context.server.id,
             "now": time_before(Duration::ZERO),
             "num_connections": page.len(),
             "total": conns.len(),
