@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_broker::{
-    self as broker, Client, ClientConfig, PublishBatch, PublishError, Subscription, SubscriptionBatch, SubscriptionEvent, TopicName,
+    self as broker, Client, ClientConfig, PublishBatch, PublishError, Subscription,
+    SubscriptionBatch, SubscriptionEvent, TopicName,
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
