@@ -33,7 +33,7 @@
 //! # Ok(())
 //! # }
 //! ```
-
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(not(feature = "nats"), expect(dead_code, reason = "only NATS clients have sinks"))]
 
 mod broker;

@@ -11,6 +11,7 @@
 //! ```
 //!
 //! Data goes to standard output and messages go to standard error. The exit code is 0, 1 or 2.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "admin")]
 mod admin;

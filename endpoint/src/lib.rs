@@ -50,6 +50,7 @@
 //!
 //! Nodes of version 0.1 sign their frames instead, which others on the path can read. With
 //! [`Config::confidential`], an endpoint refuses them over transports that do not encrypt.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod config;
 mod endpoint;

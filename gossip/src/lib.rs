@@ -75,6 +75,7 @@
 //! - **A leaving node learns how many members have confirmed it** ([`LeaveReport`]).
 //! - **Everything is bounded** by [`Config`] or a constant, and what is refused or dropped is
 //!   counted ([`Counters`]).
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod driver;
 

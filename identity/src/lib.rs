@@ -21,6 +21,7 @@
 //! The feature `tls` adds what transports that encrypt need: credentials from the files of a
 //! certificate authority, and the module `tls`, by which both sides of a handshake verify each
 //! other. Without it, nothing of TLS is compiled.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod secret_key;
 mod signature;

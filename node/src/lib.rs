@@ -1,6 +1,7 @@
 //! Nodes and brokers as a whole: their configuration, their start, and their admin API.
 //!
 //! Programs use all of this through the crate `rumormill`, which also links the transports.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod builder;
 

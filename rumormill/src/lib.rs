@@ -217,6 +217,7 @@
 #![cfg_attr(not(feature = "endpoint"), doc = "[`endpoint::Endpoint`]: #messages-between-nodes")]
 #![cfg_attr(feature = "node", doc = "[`Node`]: node::Node")]
 #![cfg_attr(not(feature = "node"), doc = "[`Node`]: #nodes")]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod transports;
 

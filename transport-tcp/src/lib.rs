@@ -22,6 +22,7 @@
 //!
 //! The fields of [`Settings`] document all settings and their defaults. The same names are options
 //! in addresses and configuration.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod conn;
 mod listen;

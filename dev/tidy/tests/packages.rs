@@ -60,6 +60,18 @@ fn released_crates_have_a_page_and_licences() {
     }
 }
 
+#[test]
+fn the_docs_of_released_crates_show_all_features() {
+    for package in released().iter().filter(|package| !package.features.is_empty()) {
+        let name = &package.name;
+        let has_all = package.metadata["docs"]["rs"]["all-features"] == true;
+        assert!(has_all, "{name}: set all-features in [package.metadata.docs.rs]");
+        let root = tree::text(package.manifest_path.with_file_name("src/lib.rs").as_str());
+        let attribute = "#![cfg_attr(docsrs, feature(doc_cfg))]";
+        assert!(root.contains(attribute), "{name}: add {attribute} to lib.rs");
+    }
+}
+
 /// Returns the packages that can be published.
 fn released() -> Vec<Package> {
     let manifest = tree::root().join("Cargo.toml");

@@ -5,6 +5,7 @@
 //! - [`ListeningSocket`] binds an address and accepts streams. At `[::]` it accepts IPv6 only.
 //! - [`Settings`] are the options of both.
 //! - With the feature `tls`, the module `tls` has the halves of a TLS stream.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod dial;
 mod listen;

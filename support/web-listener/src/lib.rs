@@ -1,5 +1,6 @@
 //! What listeners for web pages share, whatever the transport: which pages may connect, the path in
 //! the URL, and the certificate that browsers accept.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod origins;
 mod refused_pages;
