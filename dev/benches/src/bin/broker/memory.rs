@@ -1,6 +1,5 @@
 //! Measures the memory that the broker uses for each subscriber.
 
-use rumormill_broker::SubscribeOptions;
 use tokio::runtime::Builder;
 
 use crate::{
