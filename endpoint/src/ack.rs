@@ -164,6 +164,11 @@ impl PendingAcks {
         self.is_due && !was_due
     }
 
+    /// Whether the frame with this counter has arrived over the conn.
+    pub(crate) fn has(&self, lane: Lane, counter: u64) -> bool {
+        self.lanes[lane as usize].is_some_and(|ack| ack.acks(counter))
+    }
+
     /// Returns when an ack becomes due, unless one is due already.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.since.filter(|_| !self.is_due).map(|since| since + MAX_ACK_DELAY)

@@ -43,22 +43,26 @@ pub struct Config {
     /// The limits of each inbox, for all peers together.
     pub inbox: QueueLimits,
     /// The maximum number of known peers. Peers that this node has not asked for get at most half
-    /// of it; one of them that has no conn is removed to make room for the next.
+    /// of it. To make room, [members](crate::Endpoint::set_member) that have failed or left are
+    /// removed, and peers without a conn that this node has not asked for.
     pub max_peers: usize,
     /// The maximum number of open conns, to and from peers and in the
     /// [pool](crate::Endpoint::pool).
     ///
-    /// At the limit, idle conns are closed to make room for a dial: first those of the pool, then
-    /// the conn to a peer that was idle longest. Dials wait for their turn in order. An accepted
-    /// conn for which there is no room is dropped, and counted as
-    /// [`Rejected::Crowded`](crate::Rejected::Crowded).
+    /// Idle conns to peers are closed so that a sixteenth of the limit stays free. At the limit, they
+    /// are closed for each new conn: first those of the pool, then the conn to a peer that was idle
+    /// longest. Dials wait for their turn in order.
+    ///
+    /// An accepted conn displaces another only once its peer is authenticated. Until then, up to 16
+    /// are open beyond the limit. Further ones, and those for which no conn becomes idle within the
+    /// timeout of a dial, are dropped and counted as [`Rejected::Crowded`](crate::Rejected::Crowded).
     pub max_conns: usize,
     /// The limits and timeouts of the pool. Its `conns` has no effect here.
     pub pool: pool::Limits,
     /// The maximum number of accepted conns, of all listeners together; further ones wait to be
     /// accepted. A source (an IPv4 address, or 64 bits of an IPv6 address) gets at most half of
     /// them, and a quarter for conns whose peers are not authenticated yet; its further conns are
-    /// dropped.
+    /// dropped. Idle conns are closed so that a sixteenth of both limits stays free.
     pub max_accepted: usize,
     /// The timeouts of dials (handshake included), reads and writes.
     pub timeouts: Timeouts,
@@ -98,7 +102,7 @@ impl Config {
             max_message: 10 << 20,
             outbox: QueueLimits { messages: 4096, bytes: OUTBOX_BYTES },
             inbox: QueueLimits { messages: 4096, bytes: 64 << 20 },
-            max_peers: 4096,
+            max_peers: 16_384,
             max_conns: 1000,
             pool: pool::Limits::default(),
             max_accepted: 1000,

@@ -5,29 +5,35 @@ pub(crate) mod attach;
 pub(crate) mod context;
 pub(crate) mod coop;
 mod delivery;
+pub(crate) mod headroom;
 pub(crate) mod input_limiter;
 pub(crate) mod limit;
 pub(crate) mod link;
 pub(crate) mod pacer;
 pub(crate) mod read_loop;
 pub(crate) mod sent_frames;
+mod stall;
 pub(crate) mod write_loop;
 
 use std::{
+    convert::Infallible,
+    future::pending,
     sync::{Arc, Once},
     time::Duration,
 };
 
 use bytes::Bytes;
 use rumormill_transport_api::{AnyReader, AnyWriter, End};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::Instrument;
 
 use crate::{
+    accept::limit::AcceptPermit,
     conn::{
         context::{CloseReason, ConnContext},
+        headroom::Origin,
         input_limiter::InputLimiter,
-        limit::Evictable,
+        limit::Permit,
         link::Link,
         sent_frames::{AckTimeouts, Unacked},
         write_loop::WriteLoop,
@@ -61,8 +67,8 @@ async fn run_established(
     established: Established,
 ) {
     let Established { peer, session, key, info, reader, writer, arrived, .. } = established;
-    let (_permits, expires) = (established.permits, established.expires);
-    let Some(_conn_count) = peer.count_conn() else {
+    let (permit, accept_permit) = established.permits;
+    let Some(_conn_count) = peer.count_conn(link) else {
         endpoint.counters.rejected(Rejected::Crowded);
         tracing::debug!("closed a conn: the peer has too many");
         // Without this, the peer would be dialled again at once.
@@ -94,16 +100,18 @@ async fn run_established(
     } else {
         Opened::Accepted
     });
-    let evictable: Arc<dyn Evictable> = link.clone();
-    endpoint.conn_limiter.register(Arc::downgrade(&evictable));
     let requeue = RequeueOnDrop(&context);
     let write_loop = WriteLoop::new(&context, role.lane(), established.max_frame);
     let input_limiter = InputLimiter::new(info, established.last_flight);
     let reason = tokio::select! {
         biased;
         () = link.aborted() => CloseReason::LocallyClosed,
-        () = passed(expires) => CloseReason::LocallyClosed,
+        () = endpoint.admission_ended(peer, established.rules, established.expires) => {
+            CloseReason::LocallyClosed
+        }
+        never = context.hold_permit(permit, accept_permit.as_ref()) => match never {},
         reason = context.run(write_loop, (reader, writer), input_limiter, arrived) => reason,
+        () = context.stalled(role) => CloseReason::Broken(ConnFailure::Silent),
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
     if endpoint.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
@@ -117,12 +125,7 @@ async fn run_established(
         peer.count_failure();
     }
     if let CloseReason::Broken(why) = reason {
-        counters.broke(why);
-        // Over datagrams, a peer dials from the address at which it can be dialled.
-        let addr = link.route().unwrap_or(&info.remote);
-        let mut rng = endpoint.rng();
-        let problem = broken(why).into();
-        peer.with_routes(|routes| routes.on_failure(addr, problem, Instant::now(), &mut *rng));
+        context.on_broken(why);
     }
     peer.withdraw(link);
     drop(requeue);
@@ -155,6 +158,40 @@ impl ConnContext<'_> {
         ConnRole::ALL.iter().for_each(|role| endpoint.restore_if_worse(peer, *role));
         if endpoint.is_closed() {
             link.drain();
+        }
+    }
+
+    /// Holds the permit of the conn, which may be evicted from now on. A provisional permit is replaced
+    /// while the conn is in use already; if no idle conn gives way in time, this one is closed.
+    async fn hold_permit(&self, mut permit: Permit, accepted: Option<&AcceptPermit>) -> Infallible {
+        let Self { endpoint, link, info, .. } = self;
+        if permit.is_provisional {
+            let deadline = Instant::now() + endpoint.config.timeouts.dial;
+            if let Ok(regular) = endpoint.conn_limiter.acquire(deadline).await {
+                permit = regular;
+            } else {
+                endpoint.refusal_log.crowded(&info.remote, "max_conns are open", Instant::now());
+                endpoint.counters.rejected(Rejected::Crowded);
+                link.drain();
+            }
+        }
+        let _permit = permit;
+        endpoint.conn_limiter.register(Arc::<Link>::downgrade(link));
+        let origin = accepted.map_or(Origin::Dialled, |permit| Origin::Accepted(permit.source()));
+        endpoint.headroom.register(link, origin);
+        pending().await
+    }
+
+    /// Counts the failure of this conn, and of its route unless a new conn uses that.
+    fn on_broken(&self, why: ConnFailure) {
+        let Self { endpoint, peer, link, info, .. } = self;
+        self.counters.broke(why);
+        // Over datagrams, a peer dials from the address at which it can be dialled.
+        let addr = link.route().unwrap_or(&info.remote);
+        let is_successor = |other: &Arc<Link>| other.route() == Some(addr) && other.is_after(link);
+        if !(link.is_replaced() && peer.with_conns(|conns| conns.links().any(is_successor))) {
+            let (mut rng, problem) = (endpoint.rng(), broken(why).into());
+            peer.with_routes(|routes| routes.on_failure(addr, problem, Instant::now(), &mut *rng));
         }
     }
 
@@ -220,14 +257,6 @@ fn broken(why: ConnFailure) -> &'static str {
         ConnFailure::Cut => "the conn broke",
         ConnFailure::Misbehaved => "the peer sent too much invalid input",
         ConnFailure::Silent => "the peer fell silent",
-    }
-}
-
-/// Waits until `deadline`, or for ever.
-async fn passed(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
     }
 }
 

@@ -1,9 +1,12 @@
 //! The public handle of an endpoint.
 
+pub(crate) mod admit;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod inner;
+mod members;
 pub(crate) mod peer_sender;
+mod peer_table;
 pub(crate) mod request;
 pub(crate) mod send;
 
@@ -105,7 +108,9 @@ impl Endpoint {
         let inner = Arc::new(inner);
         inner.spawn(run_connector(inner.clone(), requests));
         let cloned = inner.clone();
-        inner.spawn(async move { cloned.expire_keys().await });
+        inner.spawn(async move { cloned.expire_keys_and_tickets().await });
+        let cloned = inner.clone();
+        inner.spawn(async move { cloned.keep_headroom().await });
         let inboxes = Inboxes { control: control.1, gossip: gossip.1, bulk: bulk.1 };
         Ok((Self { inner, accepting }, inboxes))
     }
@@ -202,7 +207,8 @@ impl Endpoint {
     }
 
     /// Replaces the admission rules, for example after a change of the node list or a revocation of
-    /// tickets. Removes the peers that are not admitted any more, and returns their ids.
+    /// tickets. Closes the conns of the peers that are not admitted any more, drops their messages,
+    /// and returns their ids. They are removed, unless they are [members](Self::set_member).
     pub fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
         self.inner.set_admission(admission)
     }
@@ -319,8 +325,8 @@ impl Endpoint {
     }
 
     /// Returns the receiver of peers for which messages wait although no dial is through after half
-    /// a second, or after the first failed attempt. `None` if it was taken before: there is one for
-    /// each endpoint.
+    /// a second, or after the first failed attempt, and of those whose conns have
+    /// [stalled](PeerStatus::is_stalled). `None` if it was taken before: there is one for each endpoint.
     ///
     /// A peer is reported again with each later attempt, as long as messages wait and it has no
     /// conn. While 256 reports are unread, further ones are skipped.

@@ -95,6 +95,11 @@ impl Payload {
 }
 
 impl Kind {
+    /// Returns the id of a request; `None` for other kinds.
+    pub(crate) fn request_id(self) -> Option<u64> {
+        if let Self::Request(id) = self { Some(id) } else { None }
+    }
+
     /// Whether such a payload is a message, and not for the endpoint itself.
     pub(crate) fn is_message(self) -> bool {
         matches!(self, Self::Message | Self::Request(_) | Self::Reply(_))

@@ -36,7 +36,10 @@ use crate::{
         link::{Link, Scope},
     },
     dial::race::begin_confirming,
-    endpoint::inner::{EndpointInner, Event},
+    endpoint::{
+        admit::RulesVersion,
+        inner::{EndpointInner, Event},
+    },
     features::Features,
     frame::{Frame, HEAD, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
     handshake::{
@@ -72,6 +75,8 @@ pub(crate) struct Established {
     pub(crate) arrived: Vec<Bytes>,
     /// The length of the longest frame that both sides accept.
     pub(crate) max_frame: usize,
+    /// The admission rules by which the peer was checked, or earlier ones.
+    pub(crate) rules: RulesVersion,
     /// When the ticket of the peer expires.
     pub(crate) expires: Option<Instant>,
     pub(crate) last_flight: Option<LastFlight>,
@@ -128,10 +133,12 @@ impl HandshakeConn<'_> {
     /// Makes `session`, which was just verified, the current one of its peer. Returns the session
     /// to continue with, or `None` if the peer was removed meanwhile.
     fn adopt(&self, peer: &Peer, session: Arc<Session>) -> Option<Arc<Session>> {
-        let (session, is_another) = peer.adopt(session)?;
+        let (session, is_another) = peer.adopt(session, self.endpoint.counter_floor())?;
         self.endpoint.counters.links.verified.add(1);
         if is_another {
             tracing::debug!(node = %peer.node, "the peer has restarted");
+            let unopened = peer.retransmits().unopened_requests();
+            peer.requests.end_earlier_sessions(session.theirs.session, &unopened);
             self.endpoint.pool.evict(peer.node);
             self.endpoint.emit_event(Event::Restarted(peer.node));
         }
@@ -146,6 +153,9 @@ impl HandshakeConn<'_> {
         claims: &PeerClaims,
     ) -> HandshakeResult<(Arc<Peer>, Arc<Session>)> {
         let node = session.theirs.node;
+        if self.rules != self.endpoint.rules_version() {
+            self.check(claims)?;
+        }
         let peer = match (expected, &self.dialled) {
             (Some(peer), _) => Ok(peer.clone()),
             (None, Some(addr)) => {
@@ -233,6 +243,7 @@ impl HandshakeConn<'_> {
             reader: self.reader,
             writer: self.writer,
             arrived: self.early,
+            rules: self.rules,
             expires: data.expires,
             last_flight: data.last_flight,
             permits,

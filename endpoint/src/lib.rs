@@ -89,7 +89,7 @@ pub use dial::{
 pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
     clock::{Clock, SystemClock},
-    error::{Error, RequestError, SendError},
+    error::{Error, RequestError, RequestFailure, SendError},
     inner::Event,
     peer_sender::{PeerSender, TrySendError},
 };
@@ -99,7 +99,7 @@ pub use inbox::{
     Inbox,
     message_batch::{Message, MessageBatch, MessageRef},
 };
-pub use peer::{outbox::QueueLimits, status::PeerStatus};
+pub use peer::{member::Presence, outbox::QueueLimits, status::PeerStatus};
 pub use pool::{Pool, PooledConn};
 pub use stats::{
     ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot,

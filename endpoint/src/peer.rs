@@ -2,7 +2,9 @@
 
 pub(crate) mod conns;
 mod features;
+pub(crate) mod member;
 pub(crate) mod outbox;
+pub(crate) mod requests;
 pub(crate) mod retransmits;
 pub(crate) mod route;
 pub(crate) mod session;
@@ -10,7 +12,7 @@ pub(crate) mod status;
 pub(crate) mod unsent;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     net::IpAddr,
     sync::{
         Arc,
@@ -26,19 +28,18 @@ use rumormill_transport_api::{
     Addr, Delivery, NodeId,
     sync::{Mutex, MutexGuard},
 };
-use tokio::{
-    sync::{Notify, oneshot},
-    time::Instant,
-};
+use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    conn::link::{Link, Scope},
+    conn::link::{DRAINING, Link, Scope},
     dial::retry::Retry,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     peer::{
         conns::{ConnRole, Declined, PeerConns},
+        member::{Membership, Presence},
         outbox::{Outbox, QueueLimits},
+        requests::Requests,
         retransmits::Retransmits,
         route::{Route, Routes},
         session::Session,
@@ -48,21 +49,21 @@ use crate::{
     stats::EndpointCounters,
 };
 
+pub(crate) use requests::RequestOutcome;
+
 /// A peer: its queues, sessions, routes and conns.
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     pub(crate) outbox: Outbox,
     pub(crate) counters: Arc<EndpointCounters>,
+    pub(crate) requests: Requests,
     state: Mutex<PeerState>,
-    requests: Mutex<BTreeMap<u64, PendingRequest>>,
     retransmits: Mutex<Retransmits>,
     /// Failed attempts to reach the peer, in a row; an attempt tries all routes.
     failures: AtomicU32,
     /// Whether this node has asked for the peer, instead of only accepting it.
     is_wanted: AtomicBool,
-    /// The number of its conns, including those that are closing.
-    conn_count: AtomicU32,
     /// The length of the longest message that any known route can carry.
     max_message: AtomicUsize,
     /// Whether a dial was not requested because too many others were.
@@ -72,23 +73,6 @@ pub(crate) struct Peer {
     pub(crate) exchange: tokio::sync::Mutex<()>,
 }
 
-/// A request that waits for its reply.
-#[derive(Debug)]
-struct PendingRequest {
-    sent_at: Instant,
-    reply: oneshot::Sender<RequestOutcome>,
-}
-
-/// The outcome of a request.
-#[derive(Debug)]
-pub(crate) enum RequestOutcome {
-    Reply(Bytes),
-    /// The request left this node, and may or may not have arrived.
-    Lost,
-    /// The request never left this node.
-    Unreachable,
-}
-
 #[derive(Debug, Default)]
 struct PeerState {
     routes: Routes,
@@ -96,6 +80,8 @@ struct PeerState {
     excluded: Vec<(Addr, Box<str>)>,
     /// When anything was received from the peer last, on a conn that has ended.
     last_heard: Option<Instant>,
+    /// When a conn was closed last because it had stalled.
+    last_stall: Option<Instant>,
     /// The session in which the peer was authenticated.
     session: Option<Arc<Session>>,
     /// The session that a node at the peer's address claims. Frames are sealed for it until it is
@@ -107,8 +93,12 @@ struct PeerState {
     conns: PeerConns,
     /// The features that the peer advertises, and for which of its sessions.
     advertised_features: Option<(u64, Features)>,
-    /// The ticket that the peer has presented last.
-    ticket: Bytes,
+    /// All its conns, including those that are closing.
+    open: Vec<Arc<Link>>,
+    /// Its newest ticket, from a handshake or a record; `None` until it is authenticated and admitted.
+    ticket: Option<Bytes>,
+    /// What gossip has reported; `None` if the peer is no member.
+    membership: Option<Membership>,
     is_forgotten: bool,
 }
 
@@ -120,15 +110,21 @@ impl PeerState {
 
     /// Replaces the current session, and keeps the counters of the one before. Returns the session
     /// to continue with: the known one, if the peer was in it before.
-    fn supersede(&mut self, session: Arc<Session>) -> Arc<Session> {
+    fn supersede(&mut self, session: Arc<Session>, counter_floor: u64) -> Arc<Session> {
         let former = self.former.iter().position(|former| former.theirs == session.theirs);
         let session = former.and_then(|index| self.former.remove(index)).unwrap_or(session);
+        session.sealer.skip_to(counter_floor);
         self.former.extend(self.session.replace(session.clone()));
         if MAX_FORMER < self.former.len() {
             self.former.pop_front();
         }
         self.candidate = None;
         session
+    }
+
+    fn abort_conns(&mut self) {
+        self.conns.clear().for_each(drop);
+        self.open.iter().for_each(|link| link.abort());
     }
 }
 
@@ -145,11 +141,10 @@ impl Peer {
             outbox: Outbox::new(limits),
             counters,
             state: Mutex::new(PeerState { session, ..PeerState::default() }),
-            requests: Mutex::default(),
+            requests: Requests::default(),
             retransmits: Mutex::default(),
             failures: AtomicU32::new(0),
             is_wanted: AtomicBool::new(false),
-            conn_count: AtomicU32::new(0),
             max_message: AtomicUsize::new(usize::MAX),
             has_missed_dial: AtomicBool::new(false),
             routes_changed: Notify::new(),
@@ -227,7 +222,17 @@ impl Peer {
             last_heard: last_heard.map(|heard| heard.elapsed()),
             failures,
             is_refused,
+            is_stalled: links.iter().any(|link| link.is_stalled()),
         }
+    }
+
+    /// Returns when a conn was closed last because it had stalled.
+    pub(crate) fn last_stall(&self) -> Option<Instant> {
+        self.lock().last_stall
+    }
+
+    pub(crate) fn set_last_stall(&self, now: Instant) {
+        self.lock().last_stall = Some(now);
     }
 
     /// Notes that the conn of `link` has ended.
@@ -299,21 +304,65 @@ impl Peer {
     }
 
     /// Counts a conn until the returned guard is dropped. Returns `None` if there are too many.
-    pub(crate) fn count_conn(&self) -> Option<ConnCountGuard<'_>> {
-        let before = self.conn_count.fetch_add(1, Relaxed);
-        let guard = ConnCountGuard(self);
-        (before < MAX_CONNS).then_some(guard)
+    pub(crate) fn count_conn<'a>(&'a self, link: &'a Arc<Link>) -> Option<ConnCountGuard<'a>> {
+        let mut state = self.lock();
+        if state.is_forgotten {
+            link.abort();
+        }
+        (state.open.len() < MAX_CONNS).then(|| {
+            state.open.push(link.clone());
+            ConnCountGuard(self, link)
+        })
     }
 
-    /// Stores the ticket that the peer has presented.
-    pub(crate) fn set_ticket(&self, ticket: Bytes) {
-        self.lock().ticket = ticket;
-    }
-
-    /// Returns the ticket that the peer has presented; `None` if it was never authenticated.
-    pub(crate) fn ticket(&self) -> Option<Bytes> {
+    /// Returns the conns over which a reply may still arrive.
+    pub(crate) fn reply_conns(&self) -> Vec<Arc<Link>> {
         let state = self.lock();
-        state.session.as_ref().map(|_| state.ticket.clone())
+        let may_reply = |link: &&Arc<Link>| {
+            link.state() == DRAINING || state.conns.served_by(link).has(Lane::Bulk)
+        };
+        state.open.iter().filter(may_reply).cloned().collect()
+    }
+
+    /// Stores the ticket that the peer has presented in a handshake.
+    pub(crate) fn set_ticket(&self, ticket: Bytes) {
+        self.lock().ticket = Some(ticket);
+    }
+
+    /// Returns the newest ticket of the peer; `None` until it is authenticated and admitted.
+    pub(crate) fn ticket(&self) -> Option<Bytes> {
+        self.lock().ticket.clone()
+    }
+
+    /// Stores what gossip reports about the peer. Returns the report before.
+    pub(crate) fn set_membership(&self, mut new: Membership) -> Option<Membership> {
+        let mut state = self.lock();
+        let before = state.membership.take();
+        // A record that repeats its ticket may be older than the last handshake.
+        if state.ticket.is_some() && before.as_ref().is_none_or(|it| it.ticket != new.ticket) {
+            state.ticket = Some(new.ticket.clone());
+        }
+        let same = before.as_ref().filter(|before| before.presence == new.presence);
+        new.since = same.map_or(new.since, |before| before.since);
+        state.membership = Some(new);
+        before
+    }
+
+    /// Returns whether the peer takes part in the cluster; `None` if it is no member.
+    pub(crate) fn presence(&self) -> Option<Presence> {
+        self.lock().membership.as_ref().map(|membership| membership.presence)
+    }
+
+    /// Returns since when the peer is a member that has failed or left.
+    pub(crate) fn gone_since(&self) -> Option<Instant> {
+        self.lock().membership.as_ref()?.gone_since()
+    }
+
+    /// Aborts the conns of a peer that is not admitted any more.
+    pub(crate) fn expel(&self) {
+        let mut state = self.lock();
+        state.ticket = None;
+        state.abort_conns();
     }
 
     /// Whether there is a conn on which the peer was authenticated.
@@ -358,8 +407,13 @@ impl Peer {
     }
 
     /// Makes `session`, which was just verified, the current one. Returns the session to continue
-    /// with, and whether the peer has restarted; `None` if the peer was removed.
-    pub(crate) fn adopt(&self, session: Arc<Session>) -> Option<(Arc<Session>, bool)> {
+    /// with, and whether the peer has restarted; `None` if the peer was removed. The frames of another
+    /// session than the current one are numbered above `counter_floor`.
+    pub(crate) fn adopt(
+        &self,
+        session: Arc<Session>,
+        counter_floor: u64,
+    ) -> Option<(Arc<Session>, bool)> {
         let mut state = self.lock();
         if state.is_forgotten {
             return None;
@@ -371,7 +425,7 @@ impl Peer {
                 if is_another {
                     state.conns.clear().for_each(|link| link.abort());
                 }
-                (state.supersede(session), is_another)
+                (state.supersede(session, counter_floor), is_another)
             }
         })
     }
@@ -447,18 +501,14 @@ impl Peer {
     }
 
     /// Marks the peer as removed, refuses further messages for it, and aborts its conns. Returns its
-    /// current session.
-    pub(crate) fn forget(&self) -> Option<Arc<Session>> {
+    /// current session, and the earlier ones.
+    pub(crate) fn forget(&self) -> (Option<Arc<Session>>, VecDeque<Arc<Session>>) {
         self.outbox.close();
         let mut state = self.lock();
         state.is_forgotten = true;
-        state.conns.clear().for_each(|link| link.abort());
-        let session = state.session.take();
+        state.abort_conns();
         state.candidate = None;
-        state.former.clear();
-        drop(state);
-        self.requests().clear();
-        session
+        (state.session.take(), std::mem::take(&mut state.former))
     }
 
     /// Aborts the conns that use one of these IP addresses of this machine.
@@ -493,26 +543,9 @@ impl Peer {
         self.failures.store(0, Relaxed);
     }
 
-    /// Adds a request with this id, and returns the receiver of its outcome.
-    pub(crate) fn add_request(&self, id: u64) -> oneshot::Receiver<RequestOutcome> {
-        let (reply, receiver) = oneshot::channel();
-        self.requests().insert(id, PendingRequest { sent_at: Instant::now(), reply });
-        receiver
-    }
-
     /// Resolves a request, if it is still pending. Returns when it was sent.
     pub(crate) fn complete_request(&self, id: u64, reply: RequestOutcome) -> Option<Instant> {
-        let request = self.requests().remove(&id)?;
-        request.reply.send(reply).ok().map(|()| request.sent_at)
-    }
-
-    /// Removes a request whose caller has stopped waiting.
-    pub(crate) fn cancel_request(&self, id: u64) {
-        self.requests().remove(&id);
-    }
-
-    fn requests(&self) -> MutexGuard<'_, BTreeMap<u64, PendingRequest>> {
-        self.requests.lock()
+        self.requests.complete(id, reply)
     }
 
     fn lock(&self) -> MutexGuard<'_, PeerState> {
@@ -521,16 +554,16 @@ impl Peer {
 }
 
 /// Counts a conn of a peer until it is dropped.
-pub(crate) struct ConnCountGuard<'a>(&'a Peer);
+pub(crate) struct ConnCountGuard<'a>(&'a Peer, &'a Arc<Link>);
 
 impl Drop for ConnCountGuard<'_> {
     fn drop(&mut self) {
-        self.0.conn_count.fetch_sub(1, Relaxed);
+        self.0.lock().open.retain(|link| !Arc::ptr_eq(link, self.1));
     }
 }
 
 /// The maximum number of conns of a peer. Three are in use; more exist only while others close.
-const MAX_CONNS: u32 = 16;
+const MAX_CONNS: usize = 16;
 /// The maximum number of excluded addresses that are kept for a peer.
 pub(crate) const MAX_EXCLUDED: usize = 16;
 /// The number of earlier sessions that are kept. Only the holder of the peer's key can start one.
@@ -556,7 +589,7 @@ mod tests {
         let peer = Peer::new(node, limits, Arc::default(), None);
         let enter = |session| {
             let session = peer.session_for(&cluster, ours, NodeSession { node, session });
-            peer.adopt(session.expect("it is a key")).expect("it is not forgotten")
+            peer.adopt(session.expect("it is a key"), 0).expect("it is not forgotten")
         };
         let (first, _) = enter(1);
         assert!(enter(2).1, "it has started again");
@@ -565,7 +598,7 @@ mod tests {
         // A handshake that had begun before the session was known.
         enter(2);
         let fresh = Session::new(&cluster, ours, first.theirs).map(Arc::new);
-        let (back, _) = peer.adopt(fresh.expect("it is a key")).expect("it is not forgotten");
+        let (back, _) = peer.adopt(fresh.expect("it is a key"), 0).expect("it is not forgotten");
         assert!(Arc::ptr_eq(&first, &back));
         (3..=30).for_each(|session| _ = enter(session));
         assert_eq!(peer.lock().former.len(), MAX_FORMER);

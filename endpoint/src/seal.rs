@@ -123,6 +123,16 @@ impl Sealer {
         self.counters[lane as usize].load(Relaxed)
     }
 
+    /// Returns the highest counter that was used in any lane.
+    pub(crate) fn highest_counter(&self) -> u64 {
+        self.counters.iter().map(|counter| counter.load(Relaxed)).max().unwrap_or_default()
+    }
+
+    /// Has all further counters be higher than `floor`.
+    pub(crate) fn skip_to(&self, floor: u64) {
+        self.counters.iter().for_each(|counter| _ = counter.fetch_max(floor, Relaxed));
+    }
+
     /// Returns the tag of the frames.
     pub(crate) fn tag(&self) -> Tag {
         self.tag

@@ -55,7 +55,8 @@ pub struct Config {
     /// new ones are rejected and counted.
     pub members_max: usize,
     /// How long members that failed or left are remembered. Until then, failed ones are still
-    /// contacted.
+    /// contacted. Of each kind, only the latest 64 are remembered, or as many as were ever live at
+    /// once if that is more.
     pub failed_kept: Duration,
     /// How long the version of a forgotten member is kept as a tombstone, so that no replay brings
     /// it back.

@@ -4,6 +4,7 @@ mod broadcast_request;
 #[cfg(feature = "stream")]
 mod event_stream;
 mod outputs;
+mod peers;
 mod reachability;
 mod relay;
 mod rumor_channel;
@@ -541,10 +542,10 @@ impl Driver {
     }
 }
 
-/// Limits the config to what the endpoint can do. A member beyond its maximum of peers could not be
-/// probed, and a rumor longer than its messages would reach no member.
+/// Limits the config to what the endpoint can do. A rumor longer than its messages would reach no
+/// member.
 fn clamp_config(config: Config, endpoint: &Endpoint) -> Config {
-    let members_max = config.members_max.min(endpoint.max_peers());
+    let members_max = peers::members_max(&config, endpoint.max_peers());
     let longest = endpoint.max_message().saturating_sub(MAX_RUMORS_MESSAGE - MAX_RUMOR);
     let rumors = Dissemination { longest: config.rumors.longest.min(longest), ..config.rumors };
     Config { members_max, rumors, ..config }

@@ -215,7 +215,8 @@ pub struct Endpoint {
     /// How much of each class may be queued for the application, from all peers together; 4,096
     /// messages and 64 MiB by default.
     pub inbox: QueueLimits,
-    /// Peers that are known at a time; 4,096 by default.
+    /// Peers that are known at a time; 16,384 by default. The default grows with
+    /// `gossip.members_max`.
     pub max_peers: usize,
     /// Conns that are open at a time, including those of the pool; 1,000 by default.
     pub max_conns: usize,
@@ -331,6 +332,8 @@ impl Config {
         let Endpoint { signing, confidential, max_message, outbox, inbox, .. } = self.endpoint;
         let Endpoint { max_peers, max_conns, max_accepted, timeouts, idle, retry, .. } =
             self.endpoint;
+        let is_default = max_peers == Endpoint::default().max_peers;
+        let max_peers = if is_default { max_peers.max(self.gossip.members_max) } else { max_peers };
         endpoint::Config {
             ticket: files.ticket.clone(),
             reach: self.reach.clone(),

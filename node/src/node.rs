@@ -35,7 +35,7 @@ use bytes::Bytes;
 #[cfg(feature = "broker")]
 use rumormill_broker::{Broker, StopReport};
 use rumormill_endpoint::{
-    Class, CloseReport, Endpoint, Message, PeerSender, RequestError, SendError,
+    Class, CloseReport, Endpoint, Message, PeerSender, RequestError, RequestFailure, SendError,
 };
 #[cfg(feature = "stream")]
 use rumormill_gossip::EventStream;
@@ -269,7 +269,8 @@ impl Node {
     }
 
     /// Sends a request to another node, and waits for the reply, but no longer than `deadline`. The
-    /// request arrives at most once.
+    /// request arrives at most once. The wait ends early if the other node restarts, fails or leaves,
+    /// or if this one leaves.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -283,6 +284,22 @@ impl Node {
         deadline: Duration,
     ) -> Result<Bytes, RequestError> {
         self.0.endpoint.request(to, request, deadline).await
+    }
+
+    /// Like [`request`](Self::request), with an error that says why no reply came.
+    ///
+    /// # Errors
+    /// [`RequestFailure`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the request may still be sent.
+    pub async fn request_with_reason(
+        &self,
+        to: NodeId,
+        request: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, RequestFailure> {
+        self.0.endpoint.request_with_reason(to, request, deadline).await
     }
 
     /// Replies to a request. Does nothing if `to` is a message that expects no reply.

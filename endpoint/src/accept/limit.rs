@@ -44,6 +44,11 @@ impl AcceptLimiter {
         Arc::new(Self { sources: Mutex::default(), open, unauthenticated })
     }
 
+    /// Returns the maximum number of conns of a source.
+    pub(crate) fn max_open(&self) -> usize {
+        self.open
+    }
+
     /// Returns a permit for an accepted conn, or `None` if its source has reached a limit.
     pub(crate) fn try_acquire(self: &Arc<Self>, info: &Info, now: Instant) -> Option<AcceptPermit> {
         let source = source(info);
@@ -76,6 +81,11 @@ impl Source {
 }
 
 impl AcceptPermit {
+    /// Returns the source of the conn, if its transport has sources.
+    pub(crate) fn source(&self) -> Option<IpAddr> {
+        self.source
+    }
+
     /// Notes that the peer of the conn is authenticated.
     pub(crate) fn mark_authenticated(&mut self) {
         if !self.is_authenticated {

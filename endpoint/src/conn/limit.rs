@@ -25,9 +25,13 @@ use tokio::{
 /// Each open conn holds a [`Permit`]; if none is left, tasks wait in order. An idle conn of the
 /// pool holds an [`IdleSlot`] instead, and is evicted first. An idle link keeps its permit, and is
 /// evicted if a task waits.
+///
+/// An accepted conn that finds no permit gets a provisional one, of which there are a few beyond the
+/// limit. It may wait for a regular one once its peer is authenticated, so a stranger evicts nothing.
 pub(crate) struct ConnLimiter {
     limit: usize,
     permits: Arc<Semaphore>,
+    provisional: Arc<Semaphore>,
     /// Held by the first task that waits. Only it evicts links, so that no more are evicted than
     /// necessary.
     turn: tokio::sync::Mutex<()>,
@@ -57,6 +61,8 @@ pub(crate) trait Evictable: Send + Sync {
 #[derive(Debug)]
 pub(crate) struct Permit {
     _permit: OwnedSemaphorePermit,
+    /// Whether it is beyond the limit, and has to be replaced soon.
+    pub(crate) is_provisional: bool,
 }
 
 /// Counts one idle conn that holds no permit.
@@ -84,6 +90,7 @@ impl ConnLimiter {
         Arc::new(Self {
             limit,
             permits: Arc::new(Semaphore::new(limit)),
+            provisional: Arc::new(Semaphore::new(MAX_PROVISIONAL)),
             turn: tokio::sync::Mutex::default(),
             waiting: AtomicUsize::new(0),
             idle: AtomicUsize::new(0),
@@ -132,10 +139,17 @@ impl ConnLimiter {
         self.limit / 4 * 3 <= self.in_use() + self.idle()
     }
 
-    /// Returns a permit for an accepted conn, if one is free. Evicts nothing: a conn that a peer
-    /// opens never displaces one that this node has dialled.
+    /// Returns a permit, if one is free. Evicts nothing.
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
-        let permit = self.try_reserve().filter(|_| self.in_use() + self.idle() <= self.limit);
+        self.try_reserve().filter(|_| self.in_use() + self.idle() <= self.limit)
+    }
+
+    /// Returns a permit for the handshake of an accepted conn: a free one, or else a provisional one.
+    pub(crate) fn try_acquire_for_handshake(&self) -> Option<Permit> {
+        let permit = self.try_acquire().or_else(|| {
+            let permit = self.provisional.clone().try_acquire_owned().ok()?;
+            Some(Permit { _permit: permit, is_provisional: true })
+        });
         if permit.is_none() {
             self.count_refusal();
         }
@@ -181,7 +195,7 @@ impl ConnLimiter {
             return None;
         }
         let permit = self.permits.clone().try_acquire_owned().ok()?;
-        Some(Permit { _permit: permit })
+        Some(Permit { _permit: permit, is_provisional: false })
     }
 
     /// Cancel-safe: both queues take back what they have assigned to a dropped future.
@@ -192,7 +206,7 @@ impl ConnLimiter {
         loop {
             if let Ok(permit) = timeout_at(next_eviction, &mut permit).await {
                 let permit = permit.expect("invariant: the semaphore is never closed");
-                return Permit { _permit: permit };
+                return Permit { _permit: permit, is_provisional: false };
             }
             self.evict_link();
             next_eviction = Instant::now() + EVICT_INTERVAL;
@@ -296,6 +310,9 @@ fn longest_idle(evictables: &[Arc<dyn Evictable>]) -> Option<&Arc<dyn Evictable>
     idle.min_by_key(|(since, _)| *since).map(|(_, evictable)| evictable)
 }
 
+/// The number of accepted conns that may be open beyond the limit, until there is room for them.
+/// Further ones are dropped.
+const MAX_PROVISIONAL: usize = 16;
 /// The minimum time between two warnings that the limit is reached.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the first task waits for a permit before another link is evicted.

@@ -19,7 +19,10 @@ use tokio::{sync::Notify, time::Instant};
 
 use crate::{
     ack::PendingAcks,
-    conn::{limit::Evictable, sent_frames::SentFrames},
+    conn::{
+        limit::Evictable,
+        sent_frames::{SentFrame, SentFrames},
+    },
     endpoint::clock::saturating_add,
 };
 
@@ -36,6 +39,9 @@ pub(crate) struct Link {
     scope: Scope,
     state: AtomicU8,
     is_replaced: AtomicBool,
+    /// Whether an ack is overdue, and no other conn to the peer answers.
+    is_stalled: AtomicBool,
+    ack_awaited: Notify,
     changed: Notify,
     aborted: Notify,
     /// Handshake messages to send between the frames. Only datagrams need them.
@@ -78,6 +84,8 @@ impl Link {
             scope,
             state: AtomicU8::new(OPEN),
             is_replaced: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
+            ack_awaited: Notify::new(),
             changed: Notify::new(),
             aborted: Notify::new(),
             handshake_messages: Mutex::default(),
@@ -140,6 +148,37 @@ impl Link {
 
     pub(crate) fn is_replaced(&self) -> bool {
         self.is_replaced.load(SeqCst)
+    }
+
+    /// Whether this conn was opened later than `other`.
+    pub(crate) fn is_after(&self, other: &Self) -> bool {
+        self.since > other.since
+    }
+
+    /// Notes whether the conn has stalled. Returns whether it had before.
+    pub(crate) fn set_stalled(&self, is_stalled: bool) -> bool {
+        self.is_stalled.swap(is_stalled, SeqCst)
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(SeqCst)
+    }
+
+    /// Notes that a frame is about to be sent, and keeps it until its ack.
+    pub(crate) fn on_sent(&self, frame: SentFrame) {
+        self.sent_frames().on_sent(frame);
+        self.ack_awaited.notify_one();
+    }
+
+    /// Waits until a frame was sent. Only one task may wait. Cancel-safe.
+    pub(crate) async fn ack_awaited(&self) {
+        self.ack_awaited.notified().await;
+    }
+
+    /// Has a probe sent, which the peer acks at once.
+    pub(crate) fn probe(&self) {
+        self.sent_frames().request_probe();
+        self.wake();
     }
 
     /// Has the conn aborted.

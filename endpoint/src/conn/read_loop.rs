@@ -197,6 +197,8 @@ impl ConnContext<'_> {
         len: usize,
         opened: Result<OpenedFrame, Rejected>,
     ) -> Result<(), Rejected> {
+        let is_retransmit =
+            matches!(opened, Err(Rejected::Replayed)) && self.is_retransmit(lane, counter);
         let ack = |urgency| self.queue_ack((lane, counter), len, urgency);
         match &opened {
             Ok(frame) => {
@@ -211,6 +213,10 @@ impl ConnContext<'_> {
             Err(Rejected::Old) if !self.is_lossy() => ack(AckUrgency::Again),
             Err(_) => (),
         }
+        if is_retransmit {
+            tracing::trace!(?lane, counter, "the frame has arrived over another conn before");
+            return Ok(());
+        }
         let mut frame = opened?;
         // The write loop runs in this task, so the ack leaves only after the piece is stored.
         if let Some(message) = frame.piece.take().and_then(|piece| self.reassemble(lane, piece)) {
@@ -218,6 +224,16 @@ impl ConnContext<'_> {
         }
         self.deliver(frame).await;
         Ok(())
+    }
+
+    /// Whether a frame that was opened before comes from the peer itself, which sends unacked frames
+    /// again when one conn replaces another. That is no fault, so it is not counted as one.
+    fn is_retransmit(&self, lane: Lane, counter: u64) -> bool {
+        if self.is_sequenced() || self.is_authenticated_by_transport() {
+            return true;
+        }
+        // A third party can repeat datagrams, too, so only the first of each on a new conn passes.
+        self.is_lossy() && self.link.is_young() && !self.link.pending_acks().has(lane, counter)
     }
 
     fn queue_ack(&self, (lane, counter): (Lane, u64), len: usize, urgency: AckUrgency) {
@@ -247,6 +263,9 @@ impl ConnContext<'_> {
         for piece in &outcome.pieces {
             if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane, *piece) {
                 self.endpoint.counters.carried(message.class.one_message());
+                self.peer
+                    .requests
+                    .on_sealed(message.kind.request_id(), self.session.theirs.session);
             }
         }
         // There may be room for more frames, or some of the earlier ones are lost.

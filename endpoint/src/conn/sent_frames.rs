@@ -36,6 +36,7 @@ pub(crate) struct SentFrames {
     /// The latest measured round trip, and when it was measured.
     round_trip: Option<(Duration, Instant)>,
     probed: Option<Instant>,
+    is_probe_requested: bool,
     /// When the oldest frame that may need a retransmit was last sent, or earlier.
     retransmit_from: Option<Instant>,
     highest: [u64; 3],
@@ -246,6 +247,7 @@ impl SentFrames {
             last_ack: None,
             round_trip: None,
             probed: None,
+            is_probe_requested: false,
             retransmit_from: None,
             highest: [0; 3],
             last_activity: now,
@@ -403,6 +405,9 @@ impl SentFrames {
 
     /// Returns what to do at `now`.
     pub(crate) fn next_action(&self, timeouts: &AckTimeouts, now: Instant) -> NextAction {
+        if self.is_probe_requested {
+            return NextAction::Probe;
+        }
         let is_open =
             |frame: &&SentFrame| frame.is_ack_eliciting && self.largest_acked < frame.number;
         let retransmit_at = timeouts.probe.and_then(|interval| {
@@ -464,7 +469,21 @@ impl SentFrames {
 
     /// Notes that a probe was sent.
     pub(crate) fn on_probe_sent(&mut self, now: Instant) {
-        self.probed = Some(now);
+        (self.probed, self.is_probe_requested) = (Some(now), false);
+    }
+
+    /// Has a probe be the next action.
+    pub(crate) fn request_probe(&mut self) {
+        self.is_probe_requested = true;
+    }
+
+    /// Returns from when on the next ack could arrive; `None` if none is awaited, or if messages would
+    /// be lost with the conn because their frame was not kept.
+    pub(crate) fn ack_expected_at(&self, timeouts: &AckTimeouts) -> Option<Instant> {
+        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame))?;
+        let since = self.last_ack.map_or(oldest.sent, |last_ack| last_ack.max(oldest.sent));
+        let is_kept = oldest.bytes.is_some() || oldest.piece.is_some();
+        is_kept.then(|| since + self.transfer_time(timeouts))
     }
 
     /// Notes that the peer has received the frame that ends with `token`, and could not open it.

@@ -298,6 +298,9 @@ impl<'a> WriteLoop<'a> {
         let ConnContext { endpoint, peer, session, link, .. } = self.context;
         let (sealer, payloads) = (&session.sealer, std::mem::take(&mut self.payloads));
         let (count, messages) = (payloads.count(), payloads.messages());
+        if lane == Lane::Bulk {
+            peer.requests.on_sealed(payloads.request_ids(), session.theirs.session);
+        }
         let is_encrypted_by_transport = self.context.is_authenticated_by_transport();
         let mut position = None;
         let (counter, frame) = match self.sealing.as_ref().filter(|_| !is_encrypted_by_transport) {
@@ -324,7 +327,7 @@ impl<'a> WriteLoop<'a> {
                 .with(messages, is_ack_eliciting)
                 .with_piece(self.piece.take())
                 .sealed_with(&self.sealing, position);
-            link.sent_frames().on_sent(sent_frame);
+            link.on_sent(sent_frame);
         }
         self.batch.push(frame);
     }
@@ -390,7 +393,7 @@ impl<'a> WriteLoop<'a> {
         match frame {
             Some(frame) => {
                 tracing::trace!(?lane, counter, "sending a frame of another conn again");
-                link.sent_frames().on_sent(sent_frame.again(now));
+                link.on_sent(sent_frame.again(now));
                 self.batch.push(frame);
             }
             None => peer.give_up_frame(&sent_frame),

@@ -49,6 +49,7 @@ async fn handle_request(
         DialReason::BetterRoute => restore(endpoint, peer, role).await,
         DialReason::UntriedRoutes => try_routes(endpoint, peer, role).await,
         DialReason::NewKey => renew_key(endpoint, peer, role).await,
+        DialReason::Doubt => dial_again(endpoint, peer, role).await,
     }
 }
 
@@ -130,11 +131,32 @@ async fn try_routes(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
 async fn renew_key(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) {
     let link = peer.with_conns(|conns| conns.link(role).cloned());
     let Some(route) = link.as_ref().and_then(|link| link.route()) else { return };
-    let addrs = [route.clone()];
+    replace_conn(&endpoint, &peer, role, std::slice::from_ref(route)).await;
+}
+
+/// Dials a peer whose conns are in doubt. The route of the current conn comes last: a new conn helps
+/// there if a NAT has forgotten the old one, but not if the route is blocked.
+async fn dial_again(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) {
+    let has_route = peer.with_routes(|routes| routes.has(role.delivery()));
+    let role = if has_route { role } else { role.substitute() };
+    let link = peer.with_conns(|conns| conns.link(role).cloned());
+    let current = link.as_ref().and_then(|link| link.route());
+    let mut addrs = peer.with_routes(|routes| routes.to_try(role.delivery(), Instant::now()));
+    addrs.sort_by_key(|addr| Some(addr) == current);
+    replace_conn(&endpoint, &peer, role, &addrs).await;
+}
+
+/// Dials these addresses once. A new conn replaces the one of `role`.
+async fn replace_conn(
+    endpoint: &Arc<EndpointInner>,
+    peer: &Arc<Peer>,
+    role: ConnRole,
+    addrs: &[Addr],
+) {
     let dialled = tokio::select! {
         biased;
         () = endpoint.closed() => None,
-        dialled = endpoint.dial_fastest(&addrs, &peer, role, None) => dialled,
+        dialled = endpoint.dial_fastest(addrs, peer, role, None) => dialled,
     };
     if let Some((established, addr)) = dialled {
         endpoint.run_dialled(established, addr, role).await;

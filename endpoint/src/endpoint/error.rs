@@ -137,8 +137,54 @@ pub enum RequestError {
     /// The request never left this node: no route leads to the peer. It is safe to send it again.
     #[error("no route leads to the peer")]
     Unreachable,
-    /// The request was sent, and no reply came in time. The peer may have received it and acted on
-    /// it.
-    #[error("no reply came in time; the peer may have received the request")]
+    /// No reply came in time, or none can come any more. The peer may have received the request and
+    /// acted on it. [`RequestFailure`] has the reasons.
+    #[error("no reply came; the peer may have received the request")]
     Uncertain,
+}
+
+/// Why a request has no reply, in more detail than [`RequestError`].
+///
+/// Except after [`NotSent`](Self::NotSent) and [`Unreachable`](Self::Unreachable), the peer may have
+/// received the request and acted on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestFailure {
+    /// This node has left, or its endpoint was closed.
+    #[error("this node was closed before a reply came; the peer may have received the request")]
+    Closed,
+    /// The request was sent, and the peer has not acked it.
+    #[error("the request was not acked; the peer may have received it")]
+    Lost,
+    /// The request was not queued.
+    #[error(transparent)]
+    NotSent(#[from] SendError),
+    /// The peer was declared failed.
+    #[error("the peer failed before it replied; it may have received the request")]
+    PeerFailed,
+    /// The peer has left its cluster.
+    #[error("the peer left before it replied; it may have received the request")]
+    PeerLeft,
+    /// The peer was removed, or is not admitted any more.
+    #[error("the peer was removed before it replied; it may have received the request")]
+    PeerRemoved,
+    /// The peer has restarted.
+    #[error("the peer restarted before it replied; it may have received the request")]
+    PeerRestarted,
+    /// The deadline has passed.
+    #[error("no reply came in time; the peer may have received the request")]
+    Timeout,
+    /// The request never left this node: no route leads to the peer. It is safe to send it again.
+    #[error("no route leads to the peer")]
+    Unreachable,
+}
+
+impl From<RequestFailure> for RequestError {
+    fn from(failure: RequestFailure) -> Self {
+        match failure {
+            RequestFailure::NotSent(error) => Self::NotSent(error),
+            RequestFailure::Unreachable => Self::Unreachable,
+            _ => Self::Uncertain,
+        }
+    }
 }

@@ -31,11 +31,14 @@ use tokio::{
 
 use crate::{
     accept::limit::AcceptLimiter,
-    admission::{Admission, Denied, Ticket, refusal_log::RefusalLog},
+    admission::{Admission, refusal_log::RefusalLog},
     config::{Config, Signing},
-    conn::limit::ConnLimiter,
+    conn::{
+        headroom::{Counts, Headroom},
+        limit::ConnLimiter,
+    },
     dial::retry::RetryBudget,
-    endpoint::{clock::saturating_add, error::Error},
+    endpoint::error::{Error, RequestFailure},
     frame::{Class, Lane},
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
     inbox::{self, reassembly::StalledMessages},
@@ -43,13 +46,15 @@ use crate::{
     pool::Pool,
     seal::{Cluster, NodeSession},
     session::{Moment, exchange},
-    stats::{Dropped, EndpointCounters},
+    stats::EndpointCounters,
 };
 
 /// The state that all tasks of an endpoint share.
 pub(crate) struct EndpointInner {
     pub(crate) config: Config,
-    admission: RwLock<Admission>,
+    pub(super) admission: RwLock<Admission>,
+    /// How often the admission rules were replaced.
+    pub(super) rules_version: AtomicU64,
     ticket: RwLock<Bytes>,
     pub(crate) key: SecretKey,
     pub(crate) us: NodeSession,
@@ -57,13 +62,16 @@ pub(crate) struct EndpointInner {
     pub(crate) counters: Arc<EndpointCounters>,
     pub(crate) accept_limiter: Arc<AcceptLimiter>,
     pub(crate) conn_limiter: Arc<ConnLimiter>,
+    pub(crate) headroom: Headroom,
     pub(crate) pool: Pool,
     pub(crate) refusal_log: RefusalLog,
     pub(crate) stalled: Mutex<StalledMessages>,
     registry: Arc<Registry>,
     inboxes: [Arc<inbox::InboxSender>; 3],
-    peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
-    retired: Mutex<VecDeque<Arc<Session>>>,
+    pub(super) peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    /// The sessions of removed peers, the latest last.
+    pub(super) retired: Mutex<VecDeque<(NodeId, Arc<Session>)>>,
+    pub(super) counter_floor: AtomicU64,
     request_ids: AtomicU64,
     listeners: Mutex<Vec<Addr>>,
     /// `None` once the endpoint is aborted.
@@ -91,10 +99,18 @@ impl EndpointInner {
         let conn_limiter = ConnLimiter::new(config.max_conns);
         let pool = Pool::with_conn_limiter(conn_limiter.clone(), registry.clone(), config.pool);
         let mut rng = config.seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
+        let accept_limiter = AcceptLimiter::of(config.max_accepted);
+        let (all, accepted) = (config.max_conns, config.max_accepted);
         Self {
+            headroom: Headroom::new(Counts {
+                all,
+                accepted,
+                per_source: accept_limiter.max_open(),
+            }),
             us: NodeSession { node: key.node(), session: rng.next_u64() },
             cluster: Cluster::named(&config.cluster),
-            accept_limiter: AcceptLimiter::of(config.max_accepted),
+            accept_limiter,
+            rules_version: AtomicU64::new(0),
             admission: RwLock::new(config.admission.clone()),
             ticket: RwLock::new(config.ticket.clone()),
             config,
@@ -108,6 +124,7 @@ impl EndpointInner {
             inboxes,
             peers: RwLock::default(),
             retired: Mutex::default(),
+            counter_floor: AtomicU64::new(0),
             request_ids: AtomicU64::new(rng.next_u64()),
             listeners: Mutex::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
@@ -137,14 +154,25 @@ impl EndpointInner {
         nonce
     }
 
-    /// Deletes the session keys that are over, again and again until the endpoint is closed.
-    pub(crate) async fn expire_keys(&self) {
-        while timeout(KEY_EXPIRY_INTERVAL, self.closed()).await.is_err() {
-            let now = Instant::now();
+    /// Deletes the session keys that are over, and disconnects the peers whose tickets are, again and
+    /// again until the endpoint is closed. The system clock may have been set since their handshakes.
+    pub(crate) async fn expire_keys_and_tickets(&self) {
+        while timeout(EXPIRY_INTERVAL, self.closed()).await.is_err() {
+            let (mut peers, now) = (self.peers(), Instant::now());
             self.stalled.lock().expire(now);
-            self.peers().iter().for_each(|peer| peer.expire_keys(now));
-            let retired = self.retired.lock();
-            retired.iter().for_each(|session| session.keys.expire(now));
+            peers.iter().for_each(|peer| peer.expire_keys(now));
+            self.retired.lock().iter().for_each(|(_, session)| session.keys.expire(now));
+            peers.retain(|peer| peer.is_connected());
+            self.expel_denied(peers);
+        }
+    }
+
+    /// Closes idle conns whenever a limit of conns is near, until the endpoint is closed.
+    pub(crate) async fn keep_headroom(&self) {
+        tokio::select! {
+            biased;
+            () = self.closed() => (),
+            () = self.headroom.keep() => (),
         }
     }
 
@@ -205,6 +233,7 @@ impl EndpointInner {
         let tasks = self.tasks().take();
         drop(tasks);
         self.inboxes.iter().for_each(|inbox| inbox.close());
+        self.peers().iter().for_each(|peer| peer.requests.end_all(RequestFailure::Closed));
     }
 
     /// Waits until the endpoint is closed. Waiting tasks are woken in order, unlike those of a
@@ -271,34 +300,6 @@ impl EndpointInner {
         }
     }
 
-    pub(crate) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peers.read().get(&node).cloned()
-    }
-
-    pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
-        self.peers.read().values().cloned().collect()
-    }
-
-    /// Returns the peer, and marks it as wanted by this node. Adds it if it is not known.
-    pub(crate) fn peer_or_new(
-        &self,
-        node: NodeId,
-        routes: impl FnOnce() -> Vec<Addr>,
-    ) -> Result<Arc<Peer>, Error> {
-        let mut peers = self.peers.write();
-        if let Some(known) = peers.get(&node) {
-            known.mark_wanted();
-            return Ok(known.clone());
-        }
-        if self.config.max_peers <= peers.len() {
-            return Err(Error::TooManyPeers { limit: self.config.max_peers });
-        }
-        let peer = self.enter(&mut peers, node);
-        peer.set_routes(self.routes(routes()));
-        peer.mark_wanted();
-        Ok(peer)
-    }
-
     /// Makes routes of these addresses, with what their transports can do.
     pub(crate) fn routes(&self, addrs: Vec<Addr>) -> Vec<Route> {
         let caps = |addr: &Addr| match self.transport(addr) {
@@ -312,94 +313,6 @@ impl EndpointInner {
             .collect()
     }
 
-    /// Returns the peer, which has connected by itself, and adds it if there is room. Such peers
-    /// get at most half of the table, so that they cannot keep out the peers that this node wants.
-    pub(crate) fn inbound_peer(&self, node: NodeId) -> Result<Arc<Peer>, Error> {
-        if let Some(known) = self.peer(node) {
-            return Ok(known);
-        }
-        let mut peers = self.peers.write();
-        if let Some(known) = peers.get(&node) {
-            return Ok(known.clone());
-        }
-        let limit = self.config.max_peers;
-        let inbound = || peers.values().filter(|peer| peer.is_inbound_only());
-        let mut removed = None;
-        if limit <= peers.len() || limit.div_ceil(2) <= inbound().count() {
-            let idle = inbound().find(|peer| peer.is_idle_inbound()).map(|peer| peer.node);
-            removed = self.take_peer(&mut peers, idle.ok_or(Error::TooManyPeers { limit })?);
-        }
-        let peer = self.enter(&mut peers, node);
-        drop(peers);
-        removed.iter().for_each(|removed| self.clear_removed(removed));
-        Ok(peer)
-    }
-
-    fn enter(&self, peers: &mut BTreeMap<NodeId, Arc<Peer>>, node: NodeId) -> Arc<Peer> {
-        let (limits, counters) = (self.config.outbox, self.counters.clone());
-        let peer = Arc::new(Peer::new(node, limits, counters, self.revive(node)));
-        peers.insert(node, peer.clone());
-        tracing::debug!(%node, "a new peer");
-        peer
-    }
-
-    /// Removes a peer, closes its conns and drops its messages. Returns whether it was known.
-    pub(crate) fn remove_peer(&self, node: NodeId) -> bool {
-        let mut peers = self.peers.write();
-        let removed = self.take_peer(&mut peers, node);
-        drop(peers);
-        removed.iter().for_each(|removed| self.clear_removed(removed));
-        removed.is_some()
-    }
-
-    /// Takes a peer out of the table, and closes its conns.
-    fn take_peer(
-        &self,
-        peers: &mut BTreeMap<NodeId, Arc<Peer>>,
-        node: NodeId,
-    ) -> Option<Arc<Peer>> {
-        let peer = peers.remove(&node)?;
-        tracing::debug!(%node, "removed the peer");
-        if let Some(session) = peer.forget() {
-            self.retire(session);
-        }
-        Some(peer)
-    }
-
-    /// Drops everything that is kept for a removed peer.
-    fn clear_removed(&self, peer: &Peer) {
-        self.pool.evict(peer.node);
-        for lane in Lane::ALL {
-            peer.drop_waiting(lane, Dropped::Forgotten);
-        }
-    }
-
-    /// Keeps the session of a removed peer. If the peer came back in the same session and the
-    /// counters had begun anew, it would refuse all frames of this node as replays, and this node
-    /// would accept its old ones.
-    fn retire(&self, session: Arc<Session>) {
-        let mut retired = self.retired.lock();
-        if self.config.max_peers <= retired.len() {
-            retired.pop_front();
-        }
-        retired.push_back(session);
-    }
-
-    fn revive(&self, node: NodeId) -> Option<Arc<Session>> {
-        let mut retired = self.retired.lock();
-        let index = retired.iter().position(|session| session.theirs.node == node)?;
-        retired.remove(index)
-    }
-
-    /// Checks whether a node may be a member, and returns when its ticket expires.
-    pub(crate) fn admit(&self, node: NodeId, ticket: &[u8]) -> Result<Option<Instant>, Denied> {
-        let ticket = self.check_ticket(node, ticket)?;
-        let now = self.config.clock.unix_seconds();
-        let remaining = ticket.map(|ticket| ticket.not_after.saturating_sub(now).saturating_add(1));
-        Ok(remaining
-            .map(|remaining| saturating_add(Instant::now(), Duration::from_secs(remaining))))
-    }
-
     /// Returns the ticket that this node presents.
     pub(crate) fn ticket(&self) -> Bytes {
         self.ticket.read().clone()
@@ -407,26 +320,6 @@ impl EndpointInner {
 
     pub(crate) fn set_ticket(&self, ticket: Bytes) {
         *self.ticket.write() = ticket;
-    }
-
-    /// Checks whether a node may be a member now, and returns the contents of its ticket.
-    pub(crate) fn check_ticket(
-        &self,
-        node: NodeId,
-        ticket: &[u8],
-    ) -> Result<Option<Ticket>, Denied> {
-        let admission = self.admission.read().clone();
-        admission.admit(&self.cluster, node, ticket, self.config.clock.unix_seconds())
-    }
-
-    /// Replaces the admission rules, and removes the peers that are not admitted any more.
-    pub(crate) fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
-        *self.admission.write() = admission;
-        let is_denied = |peer: &Arc<Peer>| {
-            peer.ticket().is_some_and(|ticket| self.admit(peer.node, &ticket).is_err())
-        };
-        let denied = self.peers().into_iter().filter(is_denied).map(|peer| peer.node);
-        denied.filter(|node| self.remove_peer(*node)).collect()
     }
 
     /// Returns the challenge that replies to a Hello, or `None` if its source address is validated.
@@ -472,7 +365,7 @@ impl EndpointInner {
     }
 
     /// Queues a dial for the connector. Does nothing if the endpoint is closed.
-    fn request_dial(&self, peer: &Arc<Peer>, role: ConnRole, reason: DialReason) {
+    pub(crate) fn request_dial(&self, peer: &Arc<Peer>, role: ConnRole, reason: DialReason) {
         let request = DialRequest { peer: peer.clone(), role, reason };
         if !self.is_closed() && self.dial_requests.try_send(request).is_err() {
             // Only requests for removed peers can have filled the queue. The next message asks again.
@@ -480,7 +373,7 @@ impl EndpointInner {
             peer.with_conns(|conns| match reason {
                 DialReason::NoConn => conns.end_dialling(role),
                 DialReason::BetterRoute | DialReason::UntriedRoutes => conns.end_restoring(role),
-                DialReason::NewKey => (),
+                DialReason::NewKey | DialReason::Doubt => (),
             });
         }
     }
@@ -516,10 +409,10 @@ impl EndpointInner {
         self.stuck_peers.set(sender).ok().map(|()| receiver)
     }
 
-    /// Reports that messages wait for `peer` and no dial has reached it yet, unless there is a conn.
+    /// Reports that messages wait for `peer` and no dial has reached it yet, unless a conn answers.
     pub(crate) fn report_stuck(&self, peer: &Peer) {
         if let Some(stuck_peers) = self.stuck_peers.get()
-            && !peer.is_connected()
+            && (!peer.is_connected() || peer.status().is_stalled)
         {
             // If there is no room, the next attempt reports the peer again.
             stuck_peers.try_send(peer.node).ok();
@@ -565,6 +458,8 @@ pub(crate) enum DialReason {
     NewKey,
     /// The peer has dialled this node, and some of its addresses were never dialled.
     UntriedRoutes,
+    /// The current conns may be dead, or lead to an earlier session of the peer.
+    Doubt,
 }
 
 /// An event of a peer.
@@ -580,8 +475,8 @@ pub enum Event {
     Unreachable(NodeId),
 }
 
-/// How often session keys that are over are deleted.
-const KEY_EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
+/// How often session keys and tickets are checked for their end.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 /// The capacity of the channel of events. A subscriber that is slower loses the oldest ones.
 const MAX_EVENTS: usize = 1024;
 /// The maximum number of unread reports of stuck peers.

@@ -8,14 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill_transport_api::{Delivery, NodeId};
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     conn::sent_frames::AckTimeouts,
     endpoint::{
         Endpoint,
         clock::saturating_add,
-        error::{RequestError, SendError},
+        error::{RequestError, RequestFailure, SendError},
         inner::EndpointInner,
     },
     frame::{Class, Kind, Lane, Payload},
@@ -26,6 +29,9 @@ use crate::{
 impl Endpoint {
     /// Sends a request to a peer and waits for the reply, for at most `deadline`. The request
     /// arrives at most once.
+    ///
+    /// The wait ends early if no reply can come: the peer has restarted, failed or left, or this
+    /// endpoint is closed. [`request_with_reason`](Self::request_with_reason) reports which.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -38,12 +44,28 @@ impl Endpoint {
         request: impl Into<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, RequestError> {
+        Ok(self.request_with_reason(to, request, deadline).await?)
+    }
+
+    /// Like [`request`](Self::request), with an error that says why no reply came.
+    ///
+    /// # Errors
+    /// [`RequestFailure`].
+    ///
+    /// # Cancel safety
+    /// As for [`request`](Self::request).
+    pub async fn request_with_reason(
+        &self,
+        to: NodeId,
+        request: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, RequestFailure> {
         self.send_request(to, request.into(), deadline, 1).await
     }
 
     /// Like [`request`](Self::request), for a request that may safely arrive several times. It is
-    /// sent again if it was lost with its conn or the reply is late, up to the attempts of
-    /// [`Config::retry`](crate::Config::retry).
+    /// sent again if it was lost with its conn, the peer has restarted or the reply is late, up to the
+    /// attempts of [`Config::retry`](crate::Config::retry).
     ///
     /// # Errors
     /// As for [`request`](Self::request).
@@ -57,7 +79,7 @@ impl Endpoint {
         deadline: Duration,
     ) -> Result<Bytes, RequestError> {
         let attempts = self.inner.config.retry.attempts.max(1);
-        self.send_request(to, request.into(), deadline, attempts).await
+        Ok(self.send_request(to, request.into(), deadline, attempts).await?)
     }
 
     /// Replies to a request. Does nothing if `to` is not a request.
@@ -77,22 +99,24 @@ impl Endpoint {
         request: Bytes,
         within: Duration,
         attempts: u32,
-    ) -> Result<Bytes, RequestError> {
+    ) -> Result<Bytes, RequestFailure> {
         let (endpoint, deadline) = (&self.inner, saturating_add(Instant::now(), within));
         let peer = endpoint.peer(to).ok_or(SendError::UnknownPeer)?;
         let guard = CancelOnDrop { peer: &peer, id: endpoint.next_request_id() };
         // By then it is known whether a frame was lost over datagrams, be it the request or the reply.
         let reply_timeout = AckTimeouts::of(Delivery::Datagram, endpoint.config.timeouts).silence();
-        for attempt in 1..=attempts {
-            let mut reply = peer.add_request(guard.id);
+        let mut attempt = 1;
+        loop {
+            let mut reply = peer.requests.add(guard.id);
             let payload = Payload {
                 class: Class::Bulk,
                 kind: Kind::Request(guard.id),
                 bytes: request.clone(),
             };
             match self.send_in(to, Lane::Bulk, payload) {
+                Err(SendError::Closed) if attempt > 1 => return Err(RequestFailure::Closed),
                 // The request was sent before, and its reply may still arrive.
-                Err(_) if 1 < attempt => (),
+                Err(_) if attempt > 1 => (),
                 sent => sent?,
             }
             let until = if attempt < attempts {
@@ -100,28 +124,43 @@ impl Endpoint {
             } else {
                 deadline
             };
-            let outcome = timeout_at(until, &mut reply).await;
-            match outcome {
-                Ok(Ok(RequestOutcome::Reply(bytes))) => return Ok(bytes),
-                Ok(Ok(RequestOutcome::Unreachable)) if attempt == 1 => {
-                    return Err(RequestError::Unreachable);
-                }
-                Ok(_) | Err(_) => (),
-            }
+            let failure = match wait_for(&mut reply, until, attempt).await {
+                Err(
+                    failure @ (RequestFailure::Lost
+                    | RequestFailure::PeerRestarted
+                    | RequestFailure::Timeout),
+                ) => failure,
+                result => return result,
+            };
             let is_last = attempts <= attempt || deadline <= Instant::now() || peer.is_forgotten();
-            if !is_last && may_retry(endpoint) {
-                endpoint.counters.repeated.add(1);
-                continue;
+            if is_last || !may_retry(endpoint) {
+                return match failure {
+                    // There is no further attempt, but the reply may only be late.
+                    RequestFailure::Timeout => wait_for(&mut reply, deadline, attempt).await,
+                    failure => Err(failure),
+                };
             }
-            // There is no further attempt, but the reply may only be late.
-            if outcome.is_err()
-                && let Ok(Ok(RequestOutcome::Reply(bytes))) = timeout_at(deadline, reply).await
-            {
-                return Ok(bytes);
-            }
-            break;
+            endpoint.counters.repeated.add(1);
+            attempt += 1;
         }
-        Err(RequestError::Uncertain)
+    }
+}
+
+/// Waits for the outcome of an attempt.
+async fn wait_for(
+    reply: &mut oneshot::Receiver<RequestOutcome>,
+    until: Instant,
+    attempt: u32,
+) -> Result<Bytes, RequestFailure> {
+    match timeout_at(until, reply).await {
+        Ok(Ok(RequestOutcome::Reply(bytes))) => Ok(bytes),
+        Ok(Ok(RequestOutcome::Unreachable)) if attempt == 1 => Err(RequestFailure::Unreachable),
+        // An earlier attempt may have arrived.
+        Ok(Ok(RequestOutcome::Unreachable | RequestOutcome::Lost) | Err(_)) => {
+            Err(RequestFailure::Lost)
+        }
+        Ok(Ok(RequestOutcome::Ended(why))) => Err(why),
+        Err(_) => Err(RequestFailure::Timeout),
     }
 }
 
@@ -138,6 +177,6 @@ struct CancelOnDrop<'a> {
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        self.peer.cancel_request(self.id);
+        self.peer.requests.cancel(self.id);
     }
 }

@@ -131,6 +131,17 @@ impl EncodedPayloads {
         self.messages.iter_mut().zip(other.messages).for_each(|(sum, more)| *sum += more);
     }
 
+    /// Returns the ids of the requests among the payloads.
+    pub(crate) fn request_ids(&self) -> impl Iterator<Item = u64> {
+        let mut rest = &self.buffer[self.start..self.end];
+        let kinds = std::iter::from_fn(move || {
+            let head = PayloadHead::read(&mut rest).ok()?;
+            rest = rest.get(head.len..)?;
+            Some(head.kind)
+        });
+        kinds.filter_map(Kind::request_id)
+    }
+
     /// Removes and returns the first payload.
     pub(crate) fn pop(&mut self) -> Option<Payload> {
         let (head, contents) = self.first()?;

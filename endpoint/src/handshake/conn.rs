@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     admission::{Denied, refusal::Refusal},
-    endpoint::{error::Error, inner::EndpointInner},
+    endpoint::{admit::RulesVersion, error::Error, inner::EndpointInner},
     frame::Frame,
     handshake::{
         message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce},
@@ -45,6 +45,8 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) peer_offer: Offer,
     /// The sequence of frames, if both sides have agreed on one.
     pub(crate) sequence: Option<Sequence>,
+    /// The admission rules at the beginning of the handshake.
+    pub(crate) rules: RulesVersion,
     /// The bytes received so far.
     received_bytes: usize,
 }
@@ -128,6 +130,7 @@ impl<'a> HandshakeConn<'a> {
             refusal: None,
             peer_offer: Offer::NONE,
             sequence: None,
+            rules: endpoint.rules_version(),
             received_bytes: 0,
         }
     }

@@ -78,7 +78,7 @@ async fn authenticate_dialer(
         crowded("its source has too many, or has sent forged frames");
         return None;
     };
-    let Some(permit) = endpoint.conn_limiter.try_acquire() else {
+    let Some(permit) = endpoint.conn_limiter.try_acquire_for_handshake() else {
         crowded("max_conns are open");
         return None;
     };

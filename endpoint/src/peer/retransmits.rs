@@ -89,6 +89,12 @@ impl Retransmits {
         std::iter::from_fn(|| self.pop(is_match)).collect()
     }
 
+    /// Returns the ids of the requests that the peer is known not to have opened.
+    pub(crate) fn unopened_requests(&self) -> Vec<u64> {
+        let unopened = self.waiting.iter().filter(|retransmit| retransmit.is_unopened());
+        unopened.flat_map(Retransmit::messages).filter_map(|it| it.kind.request_id()).collect()
+    }
+
     /// Returns the length of the oldest frame of a lane; 0 if there is none or it was not kept.
     pub(crate) fn next_len(&self, lane: Lane) -> usize {
         let is_match = |retransmit: &&Retransmit| retransmit.sent_frame.lane == lane;

@@ -24,6 +24,8 @@ pub struct PeerStatus {
     pub failures: Vec<(Addr, Box<str>)>,
     /// Whether the peer did not admit this node in the last dial of one of its addresses.
     pub is_refused: bool,
+    /// Whether an ack is overdue, and the peer answers on none of its conns.
+    pub is_stalled: bool,
 }
 
 /// Returns the reason why a dial has failed, without the address.

@@ -103,6 +103,11 @@ impl KeyRing {
         keys.current.take_if(|key| key.is_over(now));
     }
 
+    /// Deletes all keys.
+    pub(crate) fn clear(&self) {
+        *self.lock() = Keys::default();
+    }
+
     fn lock(&self) -> MutexGuard<'_, Keys> {
         self.0.lock()
     }

@@ -211,3 +211,43 @@ async fn datagrams_fail() {
 async fn one_of_two_streams_fails() {
     all(&["tcp", "quic"], "tcp").await;
 }
+
+/// A blocked route is left long before the read timeout of 5 s, if another one leads to the peer.
+#[tokio::test(start_paused = true)]
+async fn a_request_stalls_briefly_when_its_route_is_blocked() {
+    for schemes in [&["tcp", "quic"][..], &["udp", "tcp"], &["udp", "tcp", "quic"]] {
+        for is_dialled_by_peer in [false, true] {
+            let network = Network::new(7);
+            let a = Node::start(&network, "a", 1, schemes).await;
+            let b = Node::start(&network, "b", 2, schemes).await;
+            a.add_peer(&b);
+            b.add_peer(&a);
+            let (from, to) = if is_dialled_by_peer { (&b, &a) } else { (&a, &b) };
+            from.request(to, "first").await;
+            pause(millis(3000)).await;
+            network.partition_both("a-tcp", "b-tcp");
+            let took = a.request(&b, "blocked").await;
+            assert!(took < millis(3000), "{schemes:?} {is_dialled_by_peer}: {took:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conn_outlasts_a_short_silence_of_all_routes() {
+    let (network, schemes) = (Network::new(7), ["tcp"]);
+    let a = Node::start(&network, "a", 1, &schemes).await;
+    let b = Node::start(&network, "b", 2, &schemes).await;
+    a.add_peer(&b);
+    a.request(&b, "first").await;
+    network.partition_both("a-tcp", "b-tcp");
+    let heal = async {
+        pause(millis(4000)).await;
+        assert!(a.endpoint.peer_status(b.id()).is_some_and(|status| status.is_stalled));
+        network.heal_both("a-tcp", "b-tcp");
+    };
+    tokio::join!(a.request(&b, "delayed"), heal);
+    pause(millis(100)).await;
+    let status = a.endpoint.peer_status(b.id()).expect("a peer");
+    assert!(!status.is_stalled && status.failures.is_empty(), "{status:?}");
+    close_and_check(a, b).await;
+}

@@ -8,9 +8,9 @@ use rumormill_transport_api::{Addr, NodeId};
 use tracing::{trace, warn};
 
 use crate::{
-    Member, Output, Via,
+    Event, Member, Output, Via,
     driver::{Driver, KeyConflict, MemberInfo, RumorEvent},
-    unpack, unpack_broker, unpack_features,
+    unpack, unpack_broker,
 };
 
 impl Driver {
@@ -19,21 +19,25 @@ impl Driver {
         while let Some(output) = self.swim.poll() {
             match output {
                 Output::Send { to, via, bytes } => self.send(to, via, bytes),
-                Output::Learn { node, session, addresses } => {
+                Output::Learn { node, addresses, .. } => {
                     self.set_advertised_addrs(node, &addresses);
-                    self.endpoint.set_advertised_features(
-                        node,
-                        session,
-                        unpack_features(&addresses),
-                    );
+                    self.update_peer(node);
                     has_changed = true;
                 }
                 Output::Forget(node) => {
                     self.endpoint.remove_peer(node);
                     has_changed = true;
                 }
-                Output::Noted(_) => has_changed = true,
-                Output::Event(event) => events.push(event),
+                Output::Noted(node) => {
+                    self.update_peer(node);
+                    has_changed = true;
+                }
+                Output::Event(event) => {
+                    if let Event::Failed { node, .. } | Event::Left(node) = event {
+                        self.update_peer(node);
+                    }
+                    events.push(event);
+                }
                 Output::Rumor(rumor) => self.rumor_sender.send(RumorEvent::Rumor(rumor)),
                 Output::Gap(gap) => self.rumor_sender.send(RumorEvent::Gap(gap)),
                 Output::Left(report) => {
@@ -64,6 +68,7 @@ impl Driver {
     }
 
     fn send(&self, to: NodeId, via: Via, bytes: Bytes) {
+        self.restore_peer(to);
         if via == Via::Anew {
             self.endpoint.reset_backoff(to);
         }

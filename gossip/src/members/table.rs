@@ -39,6 +39,8 @@ pub(crate) struct MemberTable {
     /// Members that left recently: they may be restarted.
     left: BTreeSet<NodeId>,
     live_count: usize,
+    /// The highest number of live members so far.
+    peak_live_count: usize,
     /// The sum of the fingerprints of the live members.
     digest: u64,
     members_max: usize,
@@ -93,6 +95,7 @@ impl MemberTable {
             failed: BTreeSet::new(),
             left: BTreeSet::new(),
             live_count: 0,
+            peak_live_count: 0,
             digest: 0,
             members_max: config.members_max,
             record_age_max: config.record_age_max,
@@ -322,6 +325,27 @@ impl MemberTable {
         old
     }
 
+    /// Removes the oldest members that have failed, and those that have left, beyond the number that
+    /// is kept of each. Their versions stay as tombstones. Returns their ids.
+    ///
+    /// Each joiner gets and verifies all records, so nodes that come and go would make joins ever more
+    /// expensive. As many are kept as were ever live at once: a partition makes no more fail.
+    pub(crate) fn trim_former(&mut self, now: Time) -> Vec<NodeId> {
+        let (kept, failed) = (self.peak_live_count.max(MIN_FORMER_KEPT), self.failed.len());
+        let left = self.members.len() - self.live_count - failed;
+        let mut surplus = Vec::new();
+        for (status, count) in [(MemberStatus::Failed, failed), (MemberStatus::Left, left)] {
+            if count > kept {
+                let mut former: Vec<_> = self.iter().filter(|it| it.standing == status).collect();
+                // A joiner learns of many at the same time.
+                former.sort_by_key(|member| (member.since, member.record.issued));
+                surplus.extend(former[..count - kept].iter().map(|member| member.record.node));
+            }
+        }
+        surplus.iter().for_each(|node| self.forget(*node, Removal::Expired, now));
+        surplus
+    }
+
     /// Keeps the version of a member that is not in the table.
     pub(crate) fn add_tombstone(&mut self, record: &Record, now: Time) {
         if self.tombstones.get(record.node, record.version).is_none() {
@@ -367,6 +391,7 @@ impl MemberTable {
         let record = &member.record;
         if member.standing.is_live() {
             self.live_count += 1;
+            self.peak_live_count = self.peak_live_count.max(self.live_count);
             self.digest = self.digest.wrapping_add(member.fingerprint);
             self.names.add(&record.name, member.name_claim());
         }
@@ -400,6 +425,8 @@ impl MemberTable {
     }
 }
 
+/// How many members that have failed are kept even in a small cluster, and how many that have left.
+const MIN_FORMER_KEPT: usize = 64;
 /// How many members are tried for a short id, at most.
 const MAX_MATCHES: usize = 4;
 

@@ -245,6 +245,8 @@ impl<S: Signer> Swim<S> {
                 self.reissue(RecordState::Alive, now);
             }
         }
+        let surplus = self.table.trim_former(now);
+        self.clean_up(surplus);
         if self.timers.expire <= now {
             self.timers.expire = now + EXPIRE_EVERY;
             let Self { config, table, .. } = self;

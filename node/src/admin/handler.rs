@@ -10,7 +10,7 @@ use hyper::{
     header::{AUTHORIZATION, EXPECT, HeaderMap, HeaderValue},
     http::request::Parts,
 };
-use rumormill_endpoint::{RequestError, SendError};
+use rumormill_endpoint::{RequestFailure, SendError};
 use rumormill_gossip::{BroadcastError, ForgetError, JoinError, MemberInfo};
 use rumormill_transport_api::{Addr, NodeId, with_causes};
 
@@ -416,11 +416,11 @@ fn send_error(error: SendError) -> HttpError {
     }
 }
 
-fn request_error(error: RequestError) -> HttpError {
+fn request_error(error: RequestFailure) -> HttpError {
     match error {
-        RequestError::NotSent(error) => send_error(error),
-        RequestError::Unreachable => HttpError::new(StatusCode::BAD_GATEWAY, error),
-        RequestError::Uncertain => HttpError::new(StatusCode::GATEWAY_TIMEOUT, error),
+        RequestFailure::NotSent(error) => send_error(error),
+        RequestFailure::Unreachable => HttpError::new(StatusCode::BAD_GATEWAY, error),
+        _ => HttpError::new(StatusCode::GATEWAY_TIMEOUT, error),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestError, SendError};
+use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestFailure, SendError};
 use rumormill_gossip::{
     BroadcastError, Event, ForgetError, JoinError, MemberInfo, RumorId, RumorReceiver,
 };
@@ -44,7 +44,7 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
         to: NodeId,
         bytes: Bytes,
         deadline: Duration,
-    ) -> impl Future<Output = Result<Bytes, RequestError>> + Send;
+    ) -> impl Future<Output = Result<Bytes, RequestFailure>> + Send;
     /// The broker that the node hosts.
     #[cfg(feature = "broker")]
     fn broker(&self) -> Option<rumormill_broker::Broker> {
@@ -172,8 +172,8 @@ impl NodeApi for Node {
         to: NodeId,
         bytes: Bytes,
         deadline: Duration,
-    ) -> Result<Bytes, RequestError> {
-        self.request(to, bytes, deadline).await
+    ) -> Result<Bytes, RequestFailure> {
+        self.request_with_reason(to, bytes, deadline).await
     }
 
     #[cfg(feature = "broker")]

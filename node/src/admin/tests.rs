@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestError, SendError};
+use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestFailure, SendError};
 use rumormill_gossip::{
     BroadcastError, Event, ForgetError, JoinError, MemberInfo, MemberStatus, RumorId,
     RumorReceiver, Version,
@@ -128,11 +128,11 @@ impl NodeApi for FakeNode {
         _: NodeId,
         bytes: Bytes,
         deadline: Duration,
-    ) -> Result<Bytes, RequestError> {
+    ) -> Result<Bytes, RequestFailure> {
         match &*bytes {
             b"wait" => timeout(deadline, std::future::pending())
                 .await
-                .unwrap_or(Err(RequestError::Uncertain)),
+                .unwrap_or(Err(RequestFailure::Timeout)),
             _ => Ok(bytes),
         }
     }

@@ -16,8 +16,8 @@ pub(super) use self::{listeners::ListenAddr, transports::Trials};
 use super::table::certificates::OF_NODE;
 
 use super::{
-    Admin,
-    diagnostics::Diagnostics,
+    Admin, Endpoint,
+    diagnostics::{Diagnostics, Severity},
     draft::Draft,
     key_ref::KeyRef,
     kind::ConfigKind,
@@ -42,6 +42,7 @@ impl Checks<'_, Draft> {
         self.check_admission();
         self.check_gossip();
         self.check_endpoint();
+        self.check_members_max();
         self.check_admin(&self.draft.admin.clone(), !self.draft.settings.admin_origins.is_empty());
         self.check_addresses();
         self.check_transports();
@@ -97,6 +98,22 @@ impl Checks<'_, Draft> {
         if is_kept_short {
             let remedy = "keep tombstones at least for that age, or the dead return by replay";
             self.clash("gossip.tombstones_kept", "gossip.record_age_max", remedy);
+        }
+    }
+
+    /// Warns if both limits are set, and that of the members cannot be reached. A default follows the
+    /// other limit.
+    fn check_members_max(&mut self) {
+        let (key, max_peers) = ("gossip.members_max", self.draft.endpoint.max_peers);
+        let is_set = |key: &str| self.locations.contains_key(key);
+        let is_limited = max_peers != Endpoint::default().max_peers;
+        if is_set(key) && is_limited && self.draft.gossip.members_max > max_peers {
+            let problem = format!(
+                "but endpoint.max_peers is {max_peers}, and each member is a peer; raise that, too"
+            );
+            let (location, value) = (self.location_of(key), self.value_excerpt(key));
+            let fault = Fault::Contradiction { problem: problem.into() };
+            self.diagnostics.report(Severity::Warning, &location, key, value, fault);
         }
     }
 

@@ -99,7 +99,7 @@ impl RelayInner {
     fn needs_relay(&self, node: NodeId) -> bool {
         self.endpoint.uses_relays()
             && self.is_live(node)
-            && self.endpoint.live_session(node).is_none()
+            && self.endpoint.peer_status(node).is_none_or(|it| it.route.is_none() || it.is_stalled)
     }
 
     /// Returns the members to ask for a conn to `target`, in an order that differs between members

@@ -206,3 +206,24 @@ fn a_short_id_matches_all_node_ids_that_begin_with_it() {
     assert!(table.matching([7; 8]).eq(twins));
     assert_eq!(table.matching([8; 8]).count(), 0);
 }
+
+#[test]
+fn the_oldest_former_members_give_way_and_stay_dead() {
+    let mut table = table();
+    for byte in 1..=100 {
+        table.admit(leaving(byte, 1, 2), &Grant::Member, NOW + Duration::from_secs(byte.into()));
+    }
+    assert_eq!(table.trim_former(NOW), (1..=36).map(node).collect::<Vec<_>>());
+    assert_eq!(table.iter().count(), MIN_FORMER_KEPT);
+    assert_eq!(offer(&mut table, record(1, 1, 1)), Err(RecordRejection::Stale));
+}
+
+#[test]
+fn all_members_behind_a_partition_are_kept() {
+    let mut table = table();
+    for byte in 1..=200 {
+        table.admit(record(byte, 1, 1), &Grant::Member, NOW);
+    }
+    (1..=200).for_each(|byte| table.fail(accusation(AccusationKind::Failed, byte, 1, 0), NOW));
+    assert_eq!((table.trim_former(NOW), table.failed().len()), (vec![], 200));
+}

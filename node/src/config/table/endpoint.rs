@@ -20,11 +20,11 @@ pub(in crate::config) const ENDPOINT: &[Key<Draft>] = keys! {
     "endpoint.max_message", Restart size(64 << 10, GIB), |c| c.endpoint.max_message,
         "The length of the longest message that is sent or received. Raising it needs no other key.";
     "endpoint.max_peers", Restart COUNT, |c| c.endpoint.max_peers,
-        "Peers that are known at once. A further one is refused, and peers that have dialled this node get at most half of the places.";
+        "Peers that are known at once. Members that have failed or left make room; then a further one is refused. Peers that have only dialled this node get at most half of the places. The default grows with gossip.members_max.";
     "endpoint.max_conns", Restart COUNT, |c| c.endpoint.max_conns,
-        "Open conns, those of the pool included. Idle ones are closed for new ones; then dials wait.";
+        "Open conns, those of the pool included. Idle ones are closed for new ones; then dials wait. Up to 16 more are open while their peers are authenticated.";
     "endpoint.max_accepted", Restart COUNT, |c| c.endpoint.max_accepted,
-        "Accepted conns that are open at once; further ones wait. One source address gets at most half of them.";
+        "Accepted conns that are open at once. Idle ones are closed for new ones; then further ones wait. One source address gets at most half of them.";
     "endpoint.idle", Restart duration(Duration::from_millis(100), DAY), |c| c.endpoint.idle,
         "How long a conn without messages is kept.";
     "endpoint.outbox.messages", Restart COUNT, |c| c.endpoint.outbox.messages,

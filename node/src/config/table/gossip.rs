@@ -43,9 +43,9 @@ pub(in crate::config) const GOSSIP: &[Key<Draft>] = keys! {
     "gossip.packet", Restart integer(960, 65_507), |c| c.gossip.packet,
         "The longest packet, signature included. 960 bytes hold a record of any length.";
     "gossip.members_max", Restart integer(1, 1 << 20), |c| c.gossip.members_max,
-        "Members that are known at once. Beyond that, failed and former members are forgotten first, and then new ones are refused.";
+        "Members that are known at once; never more than endpoint.max_peers. Beyond that, failed and former members are forgotten first, and then new ones are refused.";
     "gossip.failed_kept", Restart duration(S, YEAR), |c| c.gossip.failed_kept,
-        "How long members that have failed or left are remembered. Failed ones are looked for until then.";
+        "How long members that have failed or left are remembered. Failed ones are looked for until then. Of each kind, the latest 64 are remembered, or as many as were ever alive at once.";
     "gossip.tombstones_kept", Restart duration(S, YEAR), |c| c.gossip.tombstones_kept,
         "How long the version of a forgotten member is remembered, so that no replay brings the member back; at least gossip.record_age_max.";
     "gossip.tombstones_max", Restart integer(1, 1 << 24), |c| c.gossip.tombstones_max,

@@ -1,0 +1,105 @@
+//! Replaces a stream that has stalled, long before its timeout.
+//!
+//! A firewall or a NAT that drops a conn tells neither end. From here it looks like a peer that is slow
+//! or paused, whose conns have to stay. So an overdue ack only starts a search: other conns are probed,
+//! routes are dialled, and a relay is requested. The stream is closed only if the peer answers there.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep_until};
+
+use crate::{
+    conn::{context::ConnContext, link::Link},
+    endpoint::inner::DialReason,
+    features::Features,
+    peer::conns::ConnRole,
+};
+
+impl ConnContext<'_> {
+    /// Waits until this conn is silent although its peer answers elsewhere. Cancel-safe.
+    pub(super) async fn stalled(&self, role: ConnRole) {
+        // Datagrams have a short timeout. A peer without pieces is silent while it sends a long frame.
+        if self.is_lossy() || !self.offer.features.contains(Features::PIECES) {
+            return pending().await;
+        }
+        let read = self.endpoint.config.timeouts.read;
+        loop {
+            self.overdue(read * OVERDUE_PERCENT / 100).await;
+            // If a new conn has not helped, the link is slow. Only the timeout ends this one.
+            if self.peer.last_stall().is_some_and(|last| last.elapsed() < read) {
+                sleep_until(Instant::now() + read).await;
+            } else if self.is_bypassed(role, read * GRACE_PERCENT / 100).await {
+                tracing::debug!("the conn has stalled, and the peer answers on another one");
+                return self.peer.set_last_stall(Instant::now());
+            }
+        }
+    }
+
+    /// Waits until a frame has had no ack for `patience`, and nothing else has arrived.
+    async fn overdue(&self, patience: Duration) {
+        loop {
+            let expected = self.link.sent_frames().ack_expected_at(&self.ack_timeouts);
+            match expected.map(|expected| expected.max(self.link.health().0) + patience) {
+                None => self.link.ack_awaited().await,
+                Some(overdue) if overdue > Instant::now() => sleep_until(overdue).await,
+                Some(_) => return,
+            }
+        }
+    }
+
+    /// Searches for other conns until the peer answers. Returns false if it does so on this one, and
+    /// otherwise aborts those on which it does not. A peer that resumes after a pause answers on all of
+    /// them within `grace`.
+    async fn is_bypassed(&self, role: ConnRole, grace: Duration) -> bool {
+        let Self { endpoint, peer, link, .. } = self;
+        let since = Instant::now();
+        let has_answered = |link: &Arc<Link>| {
+            let last_ack = link.sent_frames().last_ack();
+            last_ack >= Some(since) || link.health().0 >= since
+        };
+        let others = || {
+            let mut links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
+            links.retain(|other| !Arc::ptr_eq(other, link));
+            links
+        };
+        others().iter().for_each(|other| other.probe());
+        endpoint.request_dial(peer, role, DialReason::Doubt);
+        if self.may_dial_too(role) {
+            endpoint.request_dial(peer, role.substitute(), DialReason::Doubt);
+        }
+        let mut answered_elsewhere = None;
+        while !has_answered(link) {
+            if answered_elsewhere.is_none() && others().iter().any(has_answered) {
+                answered_elsewhere = Some(Instant::now());
+            }
+            match answered_elsewhere {
+                Some(answered) if answered.elapsed() >= grace => {
+                    others().iter().filter(|it| !has_answered(it)).for_each(|dead| dead.abort());
+                    return true;
+                }
+                None if since.elapsed() >= grace && !link.set_stalled(true) => {
+                    endpoint.report_stuck(peer);
+                }
+                Some(_) | None => (),
+            }
+            sleep_until(Instant::now() + grace / CHECKS_PER_GRACE).await;
+        }
+        link.set_stalled(false);
+        false
+    }
+
+    /// Whether the peer has routes of both kinds, and no conn of the other kind than `role`.
+    fn may_dial_too(&self, role: ConnRole) -> bool {
+        let other = role.substitute();
+        self.peer.with_routes(|routes| routes.has(role.delivery()) && routes.has(other.delivery()))
+            && self.peer.with_conns(|conns| conns.link(other).is_none())
+    }
+}
+
+/// After how much of the read timeout an ack is overdue. A peer whose inbox is full repeats its acks
+/// after a quarter.
+const OVERDUE_PERCENT: u32 = 35;
+/// How much of the read timeout other conns get before a relay is requested, and this one after they
+/// have answered.
+const GRACE_PERCENT: u32 = 5;
+const CHECKS_PER_GRACE: u32 = 5;

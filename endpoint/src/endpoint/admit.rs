@@ -1,0 +1,89 @@
+//! Decides which peers are admitted: at their handshakes, and again when rules or time change.
+
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
+
+use rumormill_transport_api::NodeId;
+use tokio::time::{Instant, sleep_until};
+
+use crate::{
+    admission::{Admission, Denied, Ticket},
+    endpoint::{clock::saturating_add, inner::EndpointInner},
+    peer::Peer,
+};
+
+/// Identifies the admission rules that are in force. It changes whenever they are replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RulesVersion(u64);
+
+impl EndpointInner {
+    /// Checks whether a node may be a member, and returns when its ticket expires.
+    pub(crate) fn admit(&self, node: NodeId, ticket: &[u8]) -> Result<Option<Instant>, Denied> {
+        let ticket = self.check_ticket(node, ticket)?;
+        let now = self.config.clock.unix_seconds();
+        let remaining = ticket.map(|ticket| ticket.not_after.saturating_sub(now).saturating_add(1));
+        Ok(remaining
+            .map(|remaining| saturating_add(Instant::now(), Duration::from_secs(remaining))))
+    }
+
+    /// Checks whether a node may be a member now, and returns the contents of its ticket.
+    pub(crate) fn check_ticket(
+        &self,
+        node: NodeId,
+        ticket: &[u8],
+    ) -> Result<Option<Ticket>, Denied> {
+        let admission = self.admission.read().clone();
+        admission.admit(&self.cluster, node, ticket, self.config.clock.unix_seconds())
+    }
+
+    pub(crate) fn rules_version(&self) -> RulesVersion {
+        RulesVersion(self.rules_version.load(SeqCst))
+    }
+
+    /// Replaces the admission rules. Disconnects the peers that are not admitted any more, and returns
+    /// their ids.
+    pub(crate) fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
+        *self.admission.write() = admission;
+        self.rules_version.fetch_add(1, SeqCst);
+        self.expel_denied(self.peers())
+    }
+
+    /// Disconnects those of `peers` that are not admitted now, and returns their ids. A member keeps
+    /// its addresses: gossip reports them only when they change, and it may be admitted again.
+    pub(super) fn expel_denied(&self, mut peers: Vec<Arc<Peer>>) -> Vec<NodeId> {
+        peers.retain(|peer| peer.ticket().is_some_and(|it| self.admit(peer.node, &it).is_err()));
+        for peer in &peers {
+            if peer.presence().is_some() {
+                peer.expel();
+                self.drop_work(peer);
+            } else {
+                self.remove_peer(peer.node);
+            }
+        }
+        peers.iter().map(|peer| peer.node).collect()
+    }
+
+    /// Waits until the peer of a conn is not admitted any more because of the time, or because the
+    /// rules have changed since the version that its handshake has checked. Later changes of the rules
+    /// abort the conn. `expires` is when the ticket of that handshake does; the peer may have a newer
+    /// one by then.
+    pub(crate) async fn admission_ended(
+        &self,
+        peer: &Peer,
+        checked: RulesVersion,
+        expires: Option<Instant>,
+    ) {
+        let admit = || self.admit(peer.node, &peer.ticket()?).ok();
+        let mut admitted = if checked == self.rules_version() { Some(expires) } else { admit() };
+        while let Some(expires) = admitted {
+            match expires {
+                Some(expires) => sleep_until(expires).await,
+                None => std::future::pending().await,
+            }
+            admitted = admit();
+        }
+        tracing::debug!("the peer is not admitted any more");
+    }
+}

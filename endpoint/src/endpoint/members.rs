@@ -1,0 +1,72 @@
+//! Applies what a membership protocol reports about peers.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rumormill_transport_api::NodeId;
+use tokio::time::{Instant, timeout};
+
+use crate::{
+    endpoint::{
+        Endpoint,
+        error::RequestFailure,
+        inner::{DialReason, EndpointInner},
+    },
+    peer::{
+        Peer,
+        conns::ConnRole,
+        member::{Membership, Presence},
+    },
+};
+
+impl Endpoint {
+    /// Whether the addresses of a peer were set or dialled, and it was not removed since.
+    pub fn has_addrs(&self, node: NodeId) -> bool {
+        self.inner.peer(node).is_some_and(|peer| !peer.is_inbound_only())
+    }
+
+    /// Reports that a peer is a member of the cluster, with the session and the ticket of its latest
+    /// record. Gossip calls this. Does nothing if the peer is not known.
+    ///
+    /// - A new ticket replaces that of the last handshake. A member keeps its addresses even while it
+    ///   is not admitted.
+    /// - Requests end if the member has failed, has restarted, or has left and closed its conns.
+    /// - A member that has failed or left is removed when the table of peers needs room.
+    pub fn set_member(&self, node: NodeId, presence: Presence, session: u64, ticket: Bytes) {
+        let Some(peer) = self.inner.peer(node) else { return };
+        let before =
+            peer.set_membership(Membership { presence, since: Instant::now(), session, ticket });
+        let is_changed = before.as_ref().is_none_or(|before| before.presence != presence);
+        let has_restarted = before.is_some_and(|before| before.session != session);
+        match presence {
+            _ if peer.requests.is_empty() => (),
+            Presence::Failed if is_changed => peer.requests.end_all(RequestFailure::PeerFailed),
+            Presence::Left if is_changed => {
+                self.inner.spawn(end_requests_after_leave(self.inner.clone(), peer));
+            }
+            // A record may be late. A handshake shows which session runs now.
+            Presence::Live if has_restarted && peer.live_session() != Some(session) => {
+                self.inner.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
+            }
+            Presence::Live | Presence::Failed | Presence::Left => (),
+        }
+    }
+}
+
+/// Ends the requests to a member that has left, once it cannot reply: it does so until it closes
+/// its conns. Datagrams have no close, so a silence counts as one.
+async fn end_requests_after_leave(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
+    let left = Instant::now();
+    while !peer.requests.is_empty() && peer.presence() == Some(Presence::Left) {
+        let heard = peer.reply_conns().iter().map(|link| link.health().0.max(left)).max();
+        if heard.is_none_or(|heard| endpoint.config.timeouts.read <= heard.elapsed()) {
+            return peer.requests.end_all(RequestFailure::PeerLeft);
+        }
+        if timeout(LEAVE_CHECK_INTERVAL, endpoint.closed()).await.is_ok() {
+            return;
+        }
+    }
+}
+
+/// How often the conns of a member that has left are checked, while requests wait for it.
+const LEAVE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
