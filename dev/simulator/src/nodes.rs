@@ -36,7 +36,7 @@ mod random_scenario;
 
 mod node;
 mod partitions;
-mod scheme_transport;
+pub(crate) mod scheme_transport;
 mod shared_log;
 
 pub use check::{Check, Violation, checks, violations};

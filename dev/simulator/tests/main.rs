@@ -2,3 +2,5 @@
 
 mod network;
 mod nodes;
+mod peers;
+mod soak;
