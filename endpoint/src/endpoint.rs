@@ -325,13 +325,19 @@ impl Endpoint {
     }
 
     /// Returns the receiver of peers for which messages wait although no dial is through after half
-    /// a second, or after the first failed attempt, and of those whose conns have
-    /// [stalled](PeerStatus::is_stalled). `None` if it was taken before: there is one for each endpoint.
+    /// a second, or after the first failed attempt. `None` if it was taken before: there is one for
+    /// each endpoint.
     ///
     /// A peer is reported again with each later attempt, as long as messages wait and it has no
     /// conn. While 256 reports are unread, further ones are skipped.
     pub fn stuck_peers(&self) -> Option<mpsc::Receiver<NodeId>> {
         self.inner.stuck_peers()
+    }
+
+    /// Subscribes to the peers whose conns are open but have [stalled](PeerStatus::is_stalled), from
+    /// now on. A relay may reach them. While 256 reports are unread, the oldest ones are dropped.
+    pub fn stalled_peers(&self) -> broadcast::Receiver<NodeId> {
+        self.inner.stalled_peers.subscribe()
     }
 
     /// Returns the current counters.

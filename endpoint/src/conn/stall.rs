@@ -78,7 +78,8 @@ impl ConnContext<'_> {
                     return true;
                 }
                 None if since.elapsed() >= grace && !link.set_stalled(true) => {
-                    endpoint.report_stuck(peer);
+                    // An error means that there is no subscriber.
+                    endpoint.stalled_peers.send(peer.node).ok();
                 }
                 Some(_) | None => (),
             }

@@ -83,6 +83,7 @@ pub(crate) struct EndpointInner {
     events: broadcast::Sender<Event>,
     dial_requests: mpsc::Sender<DialRequest>,
     stuck_peers: OnceLock<mpsc::Sender<NodeId>>,
+    pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) retry_budget: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
 }
@@ -135,6 +136,7 @@ impl EndpointInner {
             events: broadcast::Sender::new(MAX_EVENTS),
             dial_requests,
             stuck_peers: OnceLock::new(),
+            stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             retry_budget: Mutex::default(),
             rng: Mutex::new(rng),
         }
@@ -409,10 +411,10 @@ impl EndpointInner {
         self.stuck_peers.set(sender).ok().map(|()| receiver)
     }
 
-    /// Reports that messages wait for `peer` and no dial has reached it yet, unless a conn answers.
+    /// Reports that messages wait for `peer` and no dial has reached it yet, unless there is a conn.
     pub(crate) fn report_stuck(&self, peer: &Peer) {
         if let Some(stuck_peers) = self.stuck_peers.get()
-            && (!peer.is_connected() || peer.status().is_stalled)
+            && !peer.is_connected()
         {
             // If there is no room, the next attempt reports the peer again.
             stuck_peers.try_send(peer.node).ok();
@@ -479,5 +481,5 @@ pub enum Event {
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 /// The capacity of the channel of events. A subscriber that is slower loses the oldest ones.
 const MAX_EVENTS: usize = 1024;
-/// The maximum number of unread reports of stuck peers.
+/// The maximum number of unread reports of stuck peers, and of stalled ones.
 const MAX_STUCK_PEERS: usize = 256;

@@ -1,6 +1,10 @@
 //! Runs the soak of whole nodes, and prints a row for each stage.
 
-use std::{process::ExitCode, time::Duration};
+use std::{
+    io::{self, Write},
+    process::ExitCode,
+    time::Duration,
+};
 
 use clap::Parser;
 use rumormill_simulator::soak::{Soak, Stage};
@@ -24,21 +28,26 @@ struct Options {
 
 fn main() -> ExitCode {
     let Options { visitors, interval, stages, seed } = Options::parse();
-    println!("visitors   hours   failed   left  peers  conns  bytes/join  resident kB");
+    print("visitors   hours   failed   left  peers  conns  bytes/join  resident kB");
     let soak = Soak { visitors, interval: Duration::from_secs(interval), stages, seed };
     let report = soak.run(|Stage { visitors, elapsed, join_bytes, failed, left, peers, conns }| {
         let (hours, memory) = (elapsed.as_secs_f64() / 3600.0, resident_kb().unwrap_or_default());
-        println!(
+        print(&format!(
             "{visitors:8} {hours:7.1} {failed:8} {left:6} {peers:6} {conns:6} {join_bytes:11} {memory:>12}"
-        );
+        ));
     });
     let (sent, received, counted) = (report.sent, report.received, report.counted_losses);
-    println!(
+    print(&format!(
         "{sent} messages sent, {received} received, {counted} counted as dropped or uncertain"
-    );
+    ));
     let violations = report.violations();
-    violations.iter().for_each(|violation| println!("{violation}"));
+    violations.iter().for_each(|violation| print(violation));
     if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn print(line: &str) {
+    // The exit code has the result, even if the output is closed.
+    writeln!(io::stdout(), "{line}").ok();
 }
 
 /// Returns the resident memory of this process, where Linux reports it.

@@ -43,6 +43,7 @@ enum Ended {
 pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<RelayedConn>) {
     let (mut members, mut events) = (inner.members.clone(), inner.endpoint.events());
     let mut stuck_peers = inner.endpoint.stuck_peers();
+    let mut stalled_peers = inner.endpoint.stalled_peers();
     let (mut dials, mut tasks) = (Dials::default(), JoinSet::new());
     loop {
         let stuck = tokio::select! {
@@ -66,6 +67,11 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
                 Err(_) => return,
             },
             node = next_stuck(&mut stuck_peers) => node,
+            node = stalled_peers.recv() => match node {
+                Ok(node) => node,
+                Err(RecvError::Closed) => return,
+                Err(RecvError::Lagged(_)) => continue,
+            },
             event = events.recv() => match event {
                 Ok(Event::Unreachable(node)) => {
                     inner.close_through(node);
