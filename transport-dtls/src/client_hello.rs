@@ -1,6 +1,10 @@
 //! The ClientHello, the first message of a handshake (RFC 6347, section 4.2.2, and RFC 9147, section
 //! 5.3).
 
+mod layout;
+
+pub(crate) use layout::Layout;
+
 /// A ClientHello that arrived whole in one datagram.
 #[derive(Debug)]
 pub(crate) struct ClientHello<'a> {
@@ -49,21 +53,39 @@ impl<'a> ClientHello<'a> {
         Some(Self { random, cookie, start, session_id, choices, extensions })
     }
 
-    /// Returns the datagram with which the client began: the same message without a cookie.
+    /// Returns what a client may change when it repeats this message with the cookie.
+    pub(crate) fn layout(&self) -> Layout {
+        let padding = self.extensions.iter().find(|extension| extension.kind == PADDING);
+        Layout::new(&self.kinds(), padding.map(|padding| padding.content.len()))
+    }
+
+    /// Returns the types of the extensions, without that of the cookie.
+    fn kinds(&self) -> Vec<u16> {
+        self.extensions
+            .iter()
+            .map(|extension| extension.kind)
+            .filter(|kind| *kind != COOKIE)
+            .collect()
+    }
+
+    /// Returns the datagram with which the client began: the same message without a cookie, in the
+    /// layout that it had then.
     ///
-    /// DTLS 1.3 authenticates it, too. A client may change nothing else, except that it adapts the padding
-    /// to the new length (RFC 8446, section 4.1.2).
-    pub(crate) fn first(&self) -> Vec<u8> {
-        let is_cookie = |extension: &&Extension<'_>| extension.kind == COOKIE;
-        let removed = self.extensions.iter().find(is_cookie).map_or(0, |it| 4 + it.content.len());
+    /// DTLS 1.3 authenticates it, too. A client changes nothing else, since the listener asks for no other
+    /// key (RFC 8446, section 4.1.2).
+    pub(crate) fn first(&self, layout: Layout) -> Vec<u8> {
+        let (mut kinds, padding) = (self.kinds(), layout.padding().map(|len| vec![0; len]));
+        kinds.retain(|kind| *kind != PADDING || padding.is_some());
+        if padding.is_some() && !kinds.contains(&PADDING) {
+            kinds.push(PADDING);
+        }
         let mut extensions = Vec::new();
-        for extension in self.extensions.iter().filter(|extension| !is_cookie(extension)) {
-            let Extension { kind, content } = extension;
-            let padding = if *kind == PADDING { removed } else { 0 };
+        for kind in layout.order(kinds) {
+            let repeated = self.extensions.iter().find(|extension| extension.kind == kind);
+            let content =
+                if kind == PADDING { padding.as_deref() } else { repeated.map(|it| it.content) };
             extensions.extend(kind.to_be_bytes());
-            extensions.extend(((content.len() + padding) as u16).to_be_bytes());
-            extensions.extend(*content);
-            extensions.resize(extensions.len() + padding, 0);
+            push_vector(&mut extensions, 2, content.unwrap_or_default());
         }
         let [suites, compression] = self.choices;
         let mut body = self.start.to_vec();
@@ -82,6 +104,24 @@ impl<'a> ClientHello<'a> {
     }
 }
 
+/// Whether a datagram is the answer of a server of DTLS 1.2 to a ClientHello: its request for a cookie, or
+/// a ServerHello with a cipher suite that is not of version 1.3.
+pub(crate) fn is_answer_of_1_2(datagram: &[u8]) -> bool {
+    let Some(([HANDSHAKE, MAJOR_VERSION, _, 0, 0, ..], message)) =
+        datagram.split_first_chunk::<RECORD_HEADER_LEN>()
+    else {
+        return false;
+    };
+    match message.split_first_chunk::<MESSAGE_HEADER_LEN>() {
+        Some(([HELLO_VERIFY_REQUEST, ..], _)) => true,
+        Some(([SERVER_HELLO, _, _, _, _, _, 0, 0, 0, ..], mut body)) => {
+            let session_id = take(&mut body, 34).and_then(|_| vector(&mut body, 1));
+            session_id.is_some() && body.first().is_some_and(|suite| *suite != SUITES_OF_1_3)
+        }
+        _ => false,
+    }
+}
+
 fn extensions<'a>(body: &mut &'a [u8]) -> Option<Vec<Extension<'a>>> {
     let (mut rest, mut extensions) = (&[][..], Vec::new());
     if !body.is_empty() {
@@ -89,6 +129,9 @@ fn extensions<'a>(body: &mut &'a [u8]) -> Option<Vec<Extension<'a>>> {
     }
     while !rest.is_empty() {
         let kind = u16::from_be_bytes(take(&mut rest, 2)?.try_into().ok()?);
+        // No type occurs twice (RFC 8446, section 4.2).
+        let is_new = extensions.iter().all(|earlier: &Extension<'_>| earlier.kind != kind);
+        (is_new && extensions.len() < MAX_EXTENSIONS).then_some(())?;
         extensions.push(Extension { kind, content: vector(&mut rest, 2)? });
     }
     body.is_empty().then_some(extensions)
@@ -115,14 +158,20 @@ fn length(bytes: &[u8]) -> usize {
     bytes.iter().fold(0, |len, byte| len << 8 | usize::from(*byte))
 }
 
+/// Browsers send fewer than 20 extensions.
+const MAX_EXTENSIONS: usize = 64;
 const RECORD_HEADER_LEN: usize = 13;
 const MESSAGE_HEADER_LEN: usize = 12;
 /// The type of a record that carries handshake messages.
 pub(crate) const HANDSHAKE: u8 = 22;
 /// The first byte of the version in a record.
 const MAJOR_VERSION: u8 = 0xfe;
-/// The type of the message.
+/// The types of messages.
 const CLIENT_HELLO: u8 = 1;
+const SERVER_HELLO: u8 = 2;
+const HELLO_VERIFY_REQUEST: u8 = 3;
+/// The first byte of the cipher suites of version 1.3.
+const SUITES_OF_1_3: u8 = 0x13;
 /// The types of extensions (RFC 7685, section 3, and RFC 8446, section 4.2).
 const PADDING: u16 = 21;
 const COOKIE: u16 = 44;
@@ -155,14 +204,21 @@ mod tests {
     #[test]
     fn the_first_hello_is_found_in_the_second() {
         let cookie = [&[0, 32][..], &[9; 32]].concat();
-        let first = hello(&[], &[(43, &[1]), (PADDING, &[0; 40])]);
-        let second = hello(&[], &[(43, &[1]), (COOKIE, &cookie), (PADDING, &[0; 2])]);
-        assert_eq!(first.len(), second.len());
-        let parsed = ClientHello::parse(&second).unwrap();
-        assert_eq!((parsed.random, parsed.cookie), ([7; 32], Some([9; 32])));
-        assert_eq!(parsed.first(), first);
-        let parsed = ClientHello::parse(&first).unwrap();
-        assert_eq!((parsed.cookie, parsed.first()), (None, first));
+        let (a, b, c) = ((51, &[1][..]), (43, &[2][..]), (10, &[3][..]));
+        let (cookie, long, short) =
+            ((COOKIE, &*cookie), (PADDING, &[0; 40][..]), (PADDING, &[0; 2][..]));
+        for (first, second) in [
+            (&[a, b, long][..], &[a, b, cookie, short][..]),
+            (&[a, long, b], &[a, b, cookie]),
+            (&[a, b], &[a, b, cookie, short]),
+            (&[a, b, c], &[b, cookie, c, a]),
+        ] {
+            let (first, second) = (hello(&[], first), hello(&[], second));
+            let layout = ClientHello::parse(&first).unwrap().layout();
+            let parsed = ClientHello::parse(&second).unwrap();
+            assert_eq!((parsed.random, parsed.cookie), ([7; 32], Some([9; 32])));
+            assert_eq!(parsed.first(layout), first);
+        }
     }
 
     #[test]
@@ -170,7 +226,7 @@ mod tests {
         let second = hello(&[9; 32], &[(23, &[])]);
         let parsed = ClientHello::parse(&second).unwrap();
         assert_eq!(parsed.cookie, Some([9; 32]));
-        assert_eq!(parsed.first(), hello(&[], &[(23, &[])]));
+        assert_eq!(parsed.first(parsed.layout()), hello(&[], &[(23, &[])]));
     }
 
     #[test]

@@ -236,6 +236,8 @@ impl DtlsWriter {
     /// Encrypts some messages.
     fn seal(&mut self) -> Result<()> {
         let mut session = self.inner.session();
+        // The library renews worn keys only when it is told the time, and the reader may wait for long.
+        session.on_time(Instant::now().into_std(), &mut self.events)?;
         let mut gathered = Vec::new();
         while let Some(message) = self.pending.get(self.sealed) {
             if MAX_SHARED_BYTES <= self.events.datagrams.bytes() {

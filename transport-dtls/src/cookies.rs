@@ -14,10 +14,16 @@ use rumormill_transport_api::{Error, Result};
 use rumormill_udp_socket::{Gate, Verdict};
 use tokio::time::Instant;
 
-use crate::{Config, client_hello::ClientHello, session::Session};
+use crate::{
+    Config,
+    client_hello::{ClientHello, Layout},
+    session::Session,
+};
 
 /// The cookies of a listener. A cookie proves that a peer receives what is sent to its address, so a
 /// handshake is never made with a forged one, and no reply is longer than the request.
+///
+/// It has the [`Layout`] of the first ClientHello, and then 16 bytes of an HMAC.
 pub(crate) struct Cookies {
     secret: Key,
     since: Instant,
@@ -36,17 +42,32 @@ impl Cookies {
     pub(crate) fn valid(&self, from: SocketAddr, hello: &ClientHello<'_>) -> Option<[u8; 32]> {
         let period = self.period();
         let is_valid = |cookie: &[u8; 32]| {
-            [period, period.saturating_sub(1)]
-                .into_iter()
-                .any(|period| verify(&self.secret, &content(from, hello, period), cookie).is_ok())
+            [period, period.saturating_sub(1)].into_iter().any(|period| {
+                let expected = self.cookie(from, hello, Layout::of_cookie(cookie), period);
+                // The time of comparing two HMACs of them says nothing about the expected one.
+                verify(&self.secret, cookie, sign(&self.secret, &expected).as_ref()).is_ok()
+            })
         };
         hello.cookie.filter(is_valid)
     }
 
+    fn cookie(
+        &self,
+        from: SocketAddr,
+        hello: &ClientHello<'_>,
+        layout: Layout,
+        period: u64,
+    ) -> [u8; 32] {
+        let content =
+            [from.to_string().as_bytes(), &hello.random, &layout.0, &period.to_be_bytes()].concat();
+        let tag = sign(&self.secret, &content);
+        let cookie = [&layout.0, &tag.as_ref()[..16]].concat();
+        cookie.try_into().expect("invariant: both halves have 16 bytes")
+    }
+
     /// Returns the datagram that asks the peer for a cookie.
     fn request(&self, from: SocketAddr, hello: &ClientHello<'_>) -> Result<Vec<u8>> {
-        let tag = sign(&self.secret, &content(from, hello, self.period()));
-        let cookie = tag.as_ref().try_into().expect("invariant: the tag of SHA-256 has 32 bytes");
+        let cookie = self.cookie(from, hello, hello.layout(), self.period());
         let now = Instant::now().into_std();
         Session::listen(&self.config.dtls, &self.config.credentials, now)
             .request_cookie(hello, cookie, now)
@@ -78,11 +99,6 @@ impl fmt::Debug for Cookies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cookies").finish_non_exhaustive()
     }
-}
-
-/// Returns what a cookie authenticates.
-fn content(from: SocketAddr, hello: &ClientHello<'_>, period: u64) -> Vec<u8> {
-    [from.to_string().as_bytes(), &hello.random, &period.to_be_bytes()].concat()
 }
 
 /// How long cookies are made with the same content. Each is valid until the end of the next period.

@@ -11,7 +11,8 @@
 //! - **Closing** ends both directions ([`End::Whole`](rumormill_transport_api::End)). The peer is told
 //!   several times, since any datagram may be lost. If all are, or if the program is killed, the peer is only
 //!   silent: protocols above need timeouts.
-//! - **Keep reading**: only the reader answers when the peer repeats the end of a handshake.
+//! - **Keep reading**: only the reader answers when the peer repeats the end of a handshake, and sees that
+//!   the peer has acknowledged new keys. DTLS 1.3 renews them after about 8 million messages.
 //! - **Peers that begin again** at the same address, after they have lost the conn, replace it: it is
 //!   [`Cut`](rumormill_transport_api::Error::Cut), if it is still read. A peer whose address changes has to
 //!   dial again.
@@ -103,15 +104,16 @@ impl Dtls {
     /// [`Error::Unsupported`] without credentials, [`Error::Option`] for credentials that DTLS cannot use.
     pub fn new(settings: Settings, context: &Context) -> Result<Self> {
         let credentials = Arc::new(DtlsCredentials::new(context)?);
-        let config = Config { dtls: Arc::new(library_config()?), credentials };
+        let config = Config { dtls: Arc::new(library_config(MAX_RECORDS_PER_KEY)?), credentials };
         Ok(Self { settings: settings.in_range(), config, counters: context.counters.clone() })
     }
 }
 
-fn library_config() -> Result<dimpl::Config> {
+fn library_config(max_records_per_key: u64) -> Result<dimpl::Config> {
     dimpl::Config::builder()
         .with_crypto_provider(crypto::provider())
         .flight_start_rto(FIRST_RETRANSMIT)
+        .aead_encryption_limit(max_records_per_key)
         .flight_retries(RETRANSMITS)
         .build()
         .map_err(|error| {
@@ -158,7 +160,8 @@ pub mod __fuzz {
 
     /// Returns a ClientHello without its cookie, and whether it had one.
     pub fn client_hello(datagram: &[u8]) -> Option<(Vec<u8>, bool)> {
-        ClientHello::parse(datagram).map(|hello| (hello.first(), hello.cookie.is_some()))
+        ClientHello::parse(datagram)
+            .map(|hello| (hello.first(hello.layout()), hello.cookie.is_some()))
     }
 }
 
@@ -171,7 +174,62 @@ pub mod __bench {
     }
 }
 
+/// Keys are renewed before they have encrypted so many records (RFC 9147, section 4.5.3).
+const MAX_RECORDS_PER_KEY: u64 = 1 << 23;
 /// When an unanswered message of a handshake is repeated for the first time. Each further time takes twice
 /// as long, so that a dial ends after about 20 s without an answer.
 const FIRST_RETRANSMIT: Duration = Duration::from_millis(300);
 const RETRANSMITS: usize = 5;
+
+#[cfg(test)]
+mod tests {
+    use rumormill_identity::SecretKey;
+    use rumormill_transport_api::{Batch, Conn, Listener, Reader, Writer};
+    use tokio::{net::UdpSocket, time::timeout};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_side_that_only_sends_renews_its_keys() {
+        let credentials = Some(SecretKey::generate().credentials().into());
+        let context = Context { credentials, ..Context::default() };
+        let mut dtls = Dtls::new(Settings::default(), &context).unwrap();
+        dtls.config.dtls = library_config(20).unwrap().into();
+        let mut listener = dtls.listen(&"dtls://127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let relay = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let through = format!("dtls://{}", relay.local_addr().unwrap());
+        let to = listener.addr().rest().parse().unwrap();
+        let send = async {
+            let target = Target::new(through.parse().unwrap());
+            let (dialled, accepted) = tokio::join!(dtls.dial(&target), listener.accept());
+            let (Conn { mut reader, mut writer, .. }, mut accepted) =
+                (dialled.unwrap(), accepted.unwrap());
+            tokio::spawn(async move { reader.recv(&mut Vec::new()).await });
+            loop {
+                writer.send(&mut Batch::from_iter(["message"])).await.unwrap();
+                accepted.reader.recv(&mut Vec::new()).await.unwrap();
+            }
+        };
+        // The lowest two bits of an encrypted record are those of its epoch. Messages begin in epoch 3.
+        let reach_epoch_5 = async {
+            let (mut datagram, mut dialer) = ([0; 2048], to);
+            loop {
+                let (len, from) = relay.recv_from(&mut datagram).await.unwrap();
+                if from != to {
+                    dialer = from;
+                    if datagram[0] & 0b1110_0011 == 0b0010_0001 {
+                        return;
+                    }
+                }
+                relay
+                    .send_to(&datagram[..len], if from == to { dialer } else { to })
+                    .await
+                    .unwrap();
+            }
+        };
+        tokio::select! {
+            reached = timeout(Duration::from_secs(30), reach_epoch_5) => reached.unwrap(),
+            () = send => (),
+        }
+    }
+}

@@ -12,7 +12,7 @@ use rumormill_identity::tls::{DtlsCredentials, alert_error};
 use rumormill_transport_api::{Batch, Error, Result};
 
 use crate::{
-    client_hello::{ClientHello, HANDSHAKE},
+    client_hello::{ClientHello, HANDSHAKE, Layout, is_answer_of_1_2},
     crypto,
     settings::Version,
 };
@@ -27,6 +27,8 @@ pub(crate) struct Session {
     timer: Instant,
     now: Instant,
     is_connected: bool,
+    /// Whether this side has dialled with version 1.3.
+    needs_1_3: bool,
 }
 
 /// What follows from a datagram, a message or the time.
@@ -64,7 +66,7 @@ impl Session {
             Version::V13 => Dtls::new_13(config, certificate, now),
         };
         dtls.set_active(true);
-        Self::new(dtls, now)
+        Self { needs_1_3: version == Version::V13, ..Self::new(dtls, now) }
     }
 
     /// Creates the session of a listener, which waits for a ClientHello.
@@ -83,6 +85,7 @@ impl Session {
             timer: now,
             now,
             is_connected: false,
+            needs_1_3: false,
         }
     }
 
@@ -96,7 +99,9 @@ impl Session {
     ) -> Result<Vec<u8>> {
         let mut events = Events::default();
         self.on_time(now, &mut events)?;
-        crypto::with_cookie(cookie, || self.receive(&hello.first(), &mut events))?;
+        crypto::with_cookie(cookie, || {
+            self.receive(&hello.first(Layout::of_cookie(&cookie)), &mut events)
+        })?;
         let request = events.datagrams.get(0).map(|datagram| datagram.to_bytes().to_vec());
         request.ok_or_else(|| Error::protocol("a ClientHello is answered"))
     }
@@ -111,7 +116,7 @@ impl Session {
     ) -> Result<()> {
         crypto::with_cookie(cookie, || {
             // The library was not there when the peer was asked for the cookie.
-            self.receive(&hello.first(), events)?;
+            self.receive(&hello.first(Layout::of_cookie(&cookie)), events)?;
             events.datagrams.clear();
             self.receive(datagram, events)
         })
@@ -132,6 +137,9 @@ impl Session {
             return Ok(());
         }
         if !self.is_connected {
+            if self.needs_1_3 && is_answer_of_1_2(datagram) {
+                return Err(Error::protocol("it speaks DTLS 1.2 only; add the option version=1.2"));
+            }
             // The library expects room for any certificate that has arrived.
             let len = self.buffer.len() + datagram.len();
             if MAX_HANDSHAKE_LEN < len {
@@ -241,7 +249,7 @@ fn failure(error: dimpl::Error) -> Error {
             alert_error(description.into())
         }
         dimpl::Error::Timeout(_) => {
-            let problem = "it did not answer, and may not speak DTLS";
+            let problem = "it did not answer, and may not speak DTLS, or only with version=1.2";
             Error::Cut { source: Some(io::Error::new(io::ErrorKind::TimedOut, problem)) }
         }
         error => Error::protocol(format!("DTLS failed: {error}")),

@@ -4,6 +4,7 @@ use std::{io::ErrorKind, path::Path, process::Stdio, time::Duration};
 
 use rcgen::PKCS_ECDSA_P256_SHA256;
 use rumormill_transport_api::{Error, Listener, PeerIdentity, Target, Transport};
+use rumormill_transport_dtls::{Dtls, DtlsConn};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     process::{Child, ChildStdin, ChildStdout, Command},
@@ -70,6 +71,33 @@ async fn its_client_exchanges_messages() {
 }
 
 #[tokio::test]
+async fn a_dial_with_version_1_3_to_its_server_names_the_option() {
+    let (authority, directory) = (Authority::new(), tempfile::tempdir().unwrap());
+    authority.write(directory.path(), "localhost");
+    let dialer = authority.peer("dialer.example", &PKCS_ECDSA_P256_SHA256).unwrap();
+    let free = std::net::UdpSocket::bind("127.0.0.1:0").and_then(|it| it.local_addr()).unwrap();
+    let arguments = ["s_server", "-accept", &free.to_string(), "-listen"];
+    let Some(_server) = OpenSsl::start(directory.path(), &arguments) else { return };
+    let target = Target::new(format!("dtls://{free}").parse().unwrap());
+    let error = dial_when_up(&dialer, &target).await.unwrap_err();
+    assert!(error.to_string().contains("add the option version=1.2"), "{error}");
+}
+
+async fn dial_when_up(dialer: &Dtls, target: &Target) -> Result<DtlsConn, Error> {
+    let mut ticks = interval(Duration::from_millis(20));
+    let dialling = async {
+        loop {
+            ticks.tick().await;
+            match dialer.dial(target).await {
+                Err(Error::Unreachable { .. }) => (),
+                dialled => return dialled,
+            }
+        }
+    };
+    soon(dialling).await
+}
+
+#[tokio::test]
 async fn its_server_exchanges_messages() {
     let (authority, directory) = (Authority::new(), tempfile::tempdir().unwrap());
     authority.write(directory.path(), "localhost");
@@ -80,17 +108,7 @@ async fn its_server_exchanges_messages() {
     let dialer = authority.peer("dialer.example", &PKCS_ECDSA_P256_SHA256).unwrap();
     let addr = format!("dtls://localhost:{}?version=1.2", free.port());
     let target = Target::new(addr.parse().unwrap());
-    let mut ticks = interval(Duration::from_millis(20));
-    let dialling = async {
-        loop {
-            ticks.tick().await;
-            match dialer.dial(&target).await {
-                Err(Error::Unreachable { .. }) => (),
-                dialled => return dialled,
-            }
-        }
-    };
-    let mut dialled = soon(dialling).await.unwrap();
+    let mut dialled = dial_when_up(&dialer, &target).await.unwrap();
     assert_eq!(dialled.info.proof, Some(PeerIdentity::Name("localhost".into())));
     send(&mut dialled.writer, "hello\n").await;
     assert_eq!(server.recv().await.as_deref(), Some("hello"));
