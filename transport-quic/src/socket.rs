@@ -10,6 +10,7 @@ use std::{
 };
 
 use quinn::{Connection, Endpoint, ServerConfig, TokioRuntime};
+use rumormill_transport_api::request_buffer_size;
 use rumormill_transport_api::{Addr, Result};
 use socket2::{Domain, Protocol, Type};
 
@@ -99,10 +100,14 @@ fn bind(at: SocketAddr, settings: &Settings) -> io::Result<std::net::UdpSocket> 
         socket.set_only_v6(true)?;
     }
     if let Some(bytes) = settings.recv_buffer {
-        socket.set_recv_buffer_size(bytes as usize)?;
+        request_buffer_size("recv_buffer", bytes as usize, |size| {
+            socket.set_recv_buffer_size(size)
+        });
     }
     if let Some(bytes) = settings.send_buffer {
-        socket.set_send_buffer_size(bytes as usize)?;
+        request_buffer_size("send_buffer", bytes as usize, |size| {
+            socket.set_send_buffer_size(size)
+        });
     }
     // No option to reuse the address is set: for UDP it would let another process take it.
     socket.bind(&at.into())?;

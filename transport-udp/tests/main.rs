@@ -3,6 +3,7 @@
 mod bounds;
 mod conformance;
 mod conns;
+mod fallback;
 mod flood;
 mod icmp_errors;
 mod lifetimes;

@@ -42,6 +42,16 @@ fn set_up() {
 
 async fn near() {
     let far = Far::start();
+    if env::var_os(crate::fallback::FALLBACK).is_some() {
+        for to in [&far.v4, &far.v6] {
+            let mut conn = dial(&Udp::default(), to).await.expect("there is a way");
+            // The fallback does not know the MTU.
+            check_packet(&mut conn, 1200).await;
+            check_lengths(&mut conn, 1500).await;
+            check_batches(&mut conn).await;
+        }
+        return;
+    }
     for offload in [true, false] {
         let settings = Settings { offload, ..Settings::default() };
         for (to, packet) in [(&far.v4, 1500 - 28), (&far.v6, 1500 - 48)] {

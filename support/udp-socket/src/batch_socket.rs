@@ -18,6 +18,7 @@ use socket2::{Domain, Protocol, Type};
 use tokio::{io::Interest, net::UdpSocket, task::coop};
 
 use rumormill_transport_api::canonical;
+use rumormill_transport_api::request_buffer_size;
 
 use crate::{
     Settings,
@@ -36,8 +37,7 @@ pub(crate) struct BatchSocket {
 impl BatchSocket {
     pub(crate) fn open(at: SocketAddr, settings: Settings) -> io::Result<Self> {
         let socket = bind(at, settings)?;
-        let setup = || UdpSocketState::new(UdpSockRef::from(&socket));
-        let state = kernel::keep_fragmentation(&socket, at, setup)?;
+        let state = kernel::set_up(&socket, at)?;
         // If these two calls fail, the socket still works: with coalesced datagrams, and without
         // ICMP errors.
         if !settings.offload {
@@ -154,7 +154,7 @@ impl BatchReceiver {
         batch.clear();
         let mut receive = || {
             batch.receive(state, UdpSockRef::from(io))?;
-            if kernel::WAKES_PER_DATAGRAM && !batch.is_full() {
+            if kernel::wakes_per_datagram() && !batch.is_full() {
                 Err(io::ErrorKind::WouldBlock.into())
             } else {
                 Ok(())
@@ -237,10 +237,14 @@ fn bind(at: SocketAddr, settings: Settings) -> io::Result<socket2::Socket> {
         socket.set_only_v6(true)?;
     }
     if let Some(bytes) = settings.recv_buffer {
-        socket.set_recv_buffer_size(bytes as usize)?;
+        request_buffer_size("recv_buffer", bytes as usize, |size| {
+            socket.set_recv_buffer_size(size)
+        });
     }
     if let Some(bytes) = settings.send_buffer.or(DEFAULT_SEND_BUFFER) {
-        socket.set_send_buffer_size(bytes as usize)?;
+        request_buffer_size("send_buffer", bytes as usize, |size| {
+            socket.set_send_buffer_size(size)
+        });
     }
     // No option to reuse the address is set: for UDP it would let another process take it.
     socket.bind(&at.into())?;

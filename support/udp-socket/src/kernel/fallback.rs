@@ -5,11 +5,15 @@ use std::{
     net::{IpAddr, SocketAddr, UdpSocket},
 };
 
+use quinn_udp::UdpSocketState;
+
 use crate::kernel::IcmpError;
 
 /// Whether a socket that was read empty becomes ready with each datagram that arrives. Unknown
 /// here.
-pub(crate) const WAKES_PER_DATAGRAM: bool = false;
+pub(crate) fn wakes_per_datagram() -> bool {
+    false
+}
 
 /// Returns `None`: the MTU is unknown.
 pub(crate) fn mtu(_connected: &UdpSocket) -> Option<usize> {
@@ -21,13 +25,14 @@ pub(crate) fn interfaces() -> Vec<(IpAddr, IpAddr)> {
     Vec::new()
 }
 
-/// Runs `setup`, which may disable the fragmentation of long datagrams.
-pub(crate) fn keep_fragmentation<T>(
-    _socket: &socket2::Socket,
-    _at: SocketAddr,
-    setup: impl FnOnce() -> io::Result<T>,
-) -> io::Result<T> {
-    setup()
+/// Returns the state for sending and receiving on a socket that is bound to `at`.
+///
+/// Creating it sets don't-fragment, by which every message beyond the MTU would be lost, and no safe call
+/// clears that on all systems. So the state is created with another socket of the same kind. Datagrams
+/// then arrive without their destination, and the system chooses the source address of replies.
+pub(crate) fn set_up(_socket: &socket2::Socket, mut at: SocketAddr) -> io::Result<UdpSocketState> {
+    at.set_port(0);
+    UdpSocketState::new((&UdpSocket::bind(at)?).into())
 }
 
 /// Does nothing: datagrams are never coalesced.
@@ -54,9 +59,4 @@ pub(crate) fn may_be_icmp_error(error: &io::Error) -> bool {
 /// Returns `false`, since the error is unknown.
 pub(crate) fn is_too_long(_error: &io::Error) -> bool {
     false
-}
-
-/// Waits until `socket` may be writable.
-pub(crate) async fn writable(socket: &tokio::net::UdpSocket) -> io::Result<()> {
-    socket.writable().await
 }

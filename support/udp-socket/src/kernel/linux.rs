@@ -16,6 +16,7 @@ use nix::{
         ControlMessageOwned, MsgFlags, RecvMsg, SockaddrStorage, recvmsg, setsockopt, sockopt,
     },
 };
+use quinn_udp::UdpSocketState;
 use rustix::net::sockopt::{
     ip_mtu, ip_mtu_discover, ipv6_mtu, ipv6_mtu_discover, set_ip_mtu_discover,
     set_ipv6_mtu_discover,
@@ -26,7 +27,9 @@ use tokio::{io::Interest, task::yield_now};
 use crate::kernel::IcmpError;
 
 /// Whether a socket that was read empty becomes ready with each datagram that arrives.
-pub(crate) const WAKES_PER_DATAGRAM: bool = true;
+pub(crate) fn wakes_per_datagram() -> bool {
+    true
+}
 
 /// Returns the MTU of the path that `connected` is connected over, headers included.
 pub(crate) fn mtu(connected: &UdpSocket) -> Option<usize> {
@@ -44,15 +47,12 @@ pub(crate) fn interfaces() -> Vec<(IpAddr, IpAddr)> {
     addrs.filter_map(|(address, mask)| Some((ip(&address?)?, ip(&mask?)?))).collect()
 }
 
-/// Runs `setup`, and then restores the fragmentation of long datagrams, which it disables.
-pub(crate) fn keep_fragmentation<T>(
-    socket: &socket2::Socket,
-    at: SocketAddr,
-    setup: impl FnOnce() -> io::Result<T>,
-) -> io::Result<T> {
+/// Returns the state for sending and receiving. Creating it disables the fragmentation of long datagrams,
+/// which is restored.
+pub(crate) fn set_up(socket: &socket2::Socket, at: SocketAddr) -> io::Result<UdpSocketState> {
     let v4 = ip_mtu_discover(socket)?;
     let v6 = at.is_ipv6().then(|| ipv6_mtu_discover(socket)).transpose()?;
-    let result = setup()?;
+    let result = UdpSocketState::new(socket.into())?;
     set_ip_mtu_discover(socket, v4)?;
     if let Some(v6) = v6 {
         set_ipv6_mtu_discover(socket, v6)?;
