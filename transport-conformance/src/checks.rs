@@ -7,6 +7,7 @@ mod hostile;
 mod listening;
 mod messages;
 mod resources;
+mod systems;
 
 use std::pin::Pin;
 
@@ -56,6 +57,7 @@ macro_rules! checks {
 
 checks! {
     messages::batches_exceed_the_carriers_buffers "a batch of 24 MiB arrives whole; one of datagrams leaves the conn usable";
+    messages::empty_messages_hold_up_nothing "messages behind a hundred empty ones arrive, in both directions";
     messages::many_small_messages_stay_apart "10,000 messages of 0 to 60 bytes in one batch arrive as they were";
     messages::messages_may_be_copied "messages that a batch has copied arrive as others, also between these";
     messages::messages_may_have_parts "a message of several slices, or none, arrives as one";
@@ -88,6 +90,9 @@ checks! {
     listening::options_are_known_or_refused "an unknown option in an address is an error";
     listening::silent_dialers_hold_up_nobody "with 1,000 dialers that say nothing, others are accepted and served" alone;
     listening::taken_addresses_are_refused "a second listener is `InUse`, the first is untouched, and the address is free afterwards";
+
+    systems::refused_tuning_is_no_error "with buffers of 2 GiB in the options `recv_buffer` and `send_buffer`, if it has them, conns work";
+    systems::resolved_addresses_keep_their_name "an address that was resolved to a socket is dialled there, and no other name than its own is proven";
 
     hostile::hostile_bytes_are_typed_errors "1,000 streams of random bytes end in typed errors, and other conns are not affected";
     hostile::hostile_headers_allocate_nothing "200 announcements of 4 GiB or the limit cost no memory" alone;

@@ -73,6 +73,7 @@ macro_rules! suite {
             dropped_recvs_lose_nothing
             dropped_sends_lose_nothing
             each_half_lives_in_its_own_task
+            empty_messages_hold_up_nothing
             expectations_are_honoured_or_refused
             finished_halves_stay_finished
             half_close_leaves_the_other_direction
@@ -87,6 +88,8 @@ macro_rules! suite {
             polite_close_delivers_everything
             recv_and_recv_batch_agree
             recv_is_bounded
+            refused_tuning_is_no_error
+            resolved_addresses_keep_their_name
             send_flushes
             silent_dialers_hold_up_nobody
             sizes_from_nothing_to_the_limit

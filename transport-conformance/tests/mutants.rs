@@ -16,7 +16,9 @@ use self::{
 
 fn fixture(defect: Option<Defect>) -> Fixture {
     let pipe = Pipe::new(defect);
-    Fixture::new(pipe.clone(), "pipe://host:0").raw(move |addr| pipe.clone().raw(addr)).paused()
+    Fixture::new(pipe.clone(), "pipe://127.0.0.1:0")
+        .raw(move |addr| pipe.clone().raw(addr))
+        .paused()
 }
 
 fn passes(check: &Check, defect: Option<Defect>) -> bool {
@@ -29,7 +31,7 @@ fn failed(defect: Option<Defect>) -> Vec<&'static str> {
 
 /// Returns the checks that do not run if the fixture has no raw dialer.
 fn unrun_without_raw() -> Vec<&'static str> {
-    let bare = || Fixture::new(Pipe::new(None), "pipe://host:0").paused();
+    let bare = || Fixture::new(Pipe::new(None), "pipe://127.0.0.1:0").paused();
     let unrun = CHECKS.iter().filter(|check| check.run(bare) != Applicable::Yes);
     let mut names: Vec<_> = unrun.map(|check| check.name).collect();
     names.sort_unstable();

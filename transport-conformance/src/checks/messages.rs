@@ -39,6 +39,16 @@ pub(crate) async fn sizes_from_nothing_to_the_limit(fixture: Fixture) -> Applica
     Applicable::Yes
 }
 
+pub(crate) async fn empty_messages_hold_up_nothing(fixture: Fixture) -> Applicable {
+    let Pair { mut dialer, mut accepted, listener: _listener } = fixture.pair().await;
+    let delivery = dialer.info.caps.delivery;
+    let mut sent = vec![Bytes::new(); 100];
+    sent.push(Bytes::from("behind the empty ones"));
+    exchange(delivery, &mut dialer.writer, &mut accepted.reader, &sent).await;
+    exchange(delivery, &mut accepted.writer, &mut dialer.reader, &sent).await;
+    Applicable::Yes
+}
+
 pub(crate) async fn too_large_ends_nothing(fixture: Fixture) -> Applicable {
     let Pair { mut dialer, mut accepted, listener: _listener } = fixture.pair().await;
     let caps = dialer.info.caps;

@@ -37,6 +37,12 @@ defects! {
     SendLosesRest dropped_sends_lose_nothing;
     /// Both halves share a lock.
     HalvesShareLock each_half_lives_in_its_own_task;
+    /// The message behind a hundred empty ones is not sent.
+    DeafAfterEmpty empty_messages_hold_up_nothing;
+    /// `listen` fails if a buffer is too large for the system.
+    TuningIsFatal refused_tuning_is_no_error;
+    /// `dial` verifies the IP address instead of the name that was resolved to it.
+    NameLost resolved_addresses_keep_their_name;
     /// `dial` ignores the expected identity.
     ExpectationIgnored expectations_are_honoured_or_refused;
     /// A closed writer accepts messages.

@@ -170,10 +170,15 @@ impl PipeWriter {
             Some(Defect::EmptyLost) if len == 8 && messages[0].is_empty() => {
                 messages.remove(0);
             }
+            Some(Defect::DeafAfterEmpty)
+                if len == 101 && messages[..100].iter().all(|it| it.is_empty()) =>
+            {
+                messages.pop();
+            }
             Some(Defect::PartsStayApart) => {
                 messages = batch.iter().flat_map(|m| m.parts().to_vec()).collect()
             }
-            Some(Defect::SwapsMessages) if 100 < len && len < 200 => messages.swap(0, 1),
+            Some(Defect::SwapsMessages) if 101 < len && len < 200 => messages.swap(0, 1),
             _ => (),
         }
         batch.clear();

@@ -12,8 +12,8 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, AddrUse, Caps, Conn, Error, FrameReader, FrameWriter, Framing, Info, Listener, Result,
-    Target, Transport,
+    Addr, AddrUse, Caps, Conn, Error, FrameReader, FrameWriter, Framing, Info, Listener,
+    OptionSpec, PeerIdentity, Result, Target, Transport,
 };
 use tokio::{
     io::{DuplexStream, Join, duplex, join},
@@ -119,7 +119,11 @@ impl Pipe {
     }
 
     fn check_options(&self, addr: &Addr) -> Result<()> {
-        if self.has(Defect::OptionsIgnored) { Ok(()) } else { addr.options().check(&[]) }
+        if self.has(Defect::OptionsIgnored) {
+            Ok(())
+        } else {
+            addr.options().check(&[OptionSpec::new("recv_buffer", "0", "")])
+        }
     }
 }
 
@@ -168,11 +172,17 @@ impl Transport for Pipe {
         } else {
             target.addr.clone()
         };
-        Ok(self.conn(stream, Addr::new("pipe", "dialer")?, remote, Shared::default()))
+        let mut conn = self.conn(stream, Addr::new("pipe", "dialer")?, remote, Shared::default());
+        let proven = |name| if self.has(Defect::NameLost) { "127.0.0.1" } else { name };
+        conn.info.proof = target.addr.name().map(|name| PeerIdentity::Name(proven(name).into()));
+        Ok(conn)
     }
 
     async fn listen(&self, addr: &Addr) -> Result<PipeListener> {
         self.check(addr, AddrUse::Listen)?;
+        if self.has(Defect::TuningIsFatal) && addr.options().get("recv_buffer").is_some() {
+            return Err(Error::io("setting a buffer", io::ErrorKind::OutOfMemory.into()));
+        }
         let mut listeners = self.listeners();
         let name = match addr.rest().strip_suffix(":0") {
             Some(host) => (1..)
