@@ -8,7 +8,8 @@ pub(crate) mod retry;
 use std::{sync::Arc, time::Duration};
 
 use rumormill_transport_api::{
-    Addr, AddrUse, End, Error as TransportError, Expect, Target, Transport,
+    Addr, AddrUse, AnyConn, AnyTransport, End, Error as TransportError, Expect, PeerIdentity,
+    Target, Transport,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -76,6 +77,9 @@ impl EndpointInner {
                 // dialling one.
                 Err(TransportError::Busy { .. }) if target.from.is_some() => {
                     transport.dial(&Target { from: None, ..target.clone() }).await
+                }
+                Err(error @ TransportError::Unsupported { .. }) if target.expect != Expect::Any => {
+                    dial_web_server(&transport, addr).await?.ok_or(error)
                 }
                 dialled => dialled,
             }
@@ -171,4 +175,14 @@ impl EndpointInner {
             });
         }
     }
+}
+
+/// Dials a node behind a proxy that decrypts. The transport can prove only the name of the proxy, and the
+/// handshake proves the node. Returns `None` if the transport proves no name either.
+async fn dial_web_server(
+    transport: &AnyTransport,
+    addr: &Addr,
+) -> Result<Option<AnyConn>, TransportError> {
+    let conn = transport.dial(&Target::new(addr.clone())).await?;
+    Ok(matches!(conn.info.proof, Some(PeerIdentity::Name(_))).then_some(conn))
 }

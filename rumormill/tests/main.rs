@@ -12,6 +12,7 @@ mod one_machine;
 #[cfg(feature = "cli")]
 mod program;
 mod relay;
+mod reverse_proxies;
 mod started_programs;
 mod streams;
 mod transport_options;

@@ -34,7 +34,7 @@ mod deprecated;
 
 pub use deprecated::*;
 pub use listen::TcpListener;
-pub use rumormill_tcp_socket::Settings;
+pub use rumormill_tcp_socket::{ProxyProtocol, Settings};
 
 use std::{num::NonZeroUsize, sync::Arc};
 
@@ -61,7 +61,8 @@ pub const FACTORY: Factory = Factory {
         let settings = Settings::default().with(&context.options)?;
         let event_loops = EventLoops::count(&context.options)?.flatten();
         let counters = context.counters.clone();
-        Ok(AnyTransport::new(Tcp { settings, event_loops, counters }))
+        let proxies = ProxyProtocol::default().overridden(&context.options)?;
+        Ok(AnyTransport::new(Tcp { settings, event_loops, proxies, counters }))
     },
 };
 
@@ -72,6 +73,7 @@ inventory::submit! { FACTORY }
 pub struct Tcp {
     settings: Settings,
     event_loops: Option<NonZeroUsize>,
+    proxies: ProxyProtocol,
     counters: Arc<Counters>,
 }
 
@@ -86,6 +88,13 @@ impl Tcp {
     #[must_use]
     pub fn with_event_loops(self, count: Option<NonZeroUsize>) -> Self {
         Self { event_loops: count, ..self }
+    }
+
+    /// Lets listeners read the PROXY protocol from these addresses. The option `proxy_protocol` in an
+    /// address overrides it.
+    #[must_use]
+    pub fn with_proxy_protocol(self, proxies: ProxyProtocol) -> Self {
+        Self { proxies, ..self }
     }
 }
 
@@ -108,7 +117,8 @@ impl Transport for Tcp {
     async fn listen(&self, addr: &Addr) -> Result<TcpListener> {
         let settings = self.settings.with(addr.options())?;
         let event_loops = EventLoops::count(addr.options())?.unwrap_or(self.event_loops);
-        TcpListener::bind(addr, settings, event_loops, self.counters.clone()).await
+        let proxies = self.proxies.overridden(addr.options())?;
+        TcpListener::bind(addr, settings, event_loops, proxies, self.counters.clone()).await
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {

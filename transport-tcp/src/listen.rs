@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use rumormill_tcp_socket::{ListeningSocket, Settings};
+use rumormill_tcp_socket::{ListeningSocket, ProxyProtocol, Settings};
 use rumormill_transport_api::{Addr, Counters, Listener, Result};
 
 use crate::{FACTORY, TcpConn, TcpReader, TcpWriter, conn::conn};
@@ -19,9 +19,12 @@ impl TcpListener {
         at: &Addr,
         settings: Settings,
         event_loops: Option<NonZeroUsize>,
+        proxies: ProxyProtocol,
         counters: Arc<Counters>,
     ) -> Result<Self> {
-        let socket = ListeningSocket::bind(FACTORY.scheme, at, settings, counters).await?;
+        let socket = ListeningSocket::bind(FACTORY.scheme, at, settings, counters)
+            .await?
+            .with_proxy_protocol(proxies);
         Ok(Self { socket: socket.with_event_loops(event_loops)?, settings })
     }
 }

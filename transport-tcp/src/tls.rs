@@ -48,6 +48,7 @@ pub use settings::Settings;
 use std::{num::NonZeroUsize, sync::Arc};
 
 use rumormill_identity::tls::Sessions;
+use rumormill_tcp_socket::ProxyProtocol;
 use rumormill_transport_api::{
     Addr, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop, EventLoops,
     Factory, FrameReader, FrameWriter, HostPort, Info, Result, Target, Transport, inventory,
@@ -83,6 +84,7 @@ inventory::submit! { FACTORY }
 pub struct Tls {
     settings: Settings,
     event_loops: Option<NonZeroUsize>,
+    proxies: ProxyProtocol,
     /// With session resumption, and without.
     configs: [Arc<TlsConfig>; 2],
     counters: Arc<Counters>,
@@ -104,7 +106,8 @@ impl Tls {
             TlsConfig::new(context, Sessions::Never)?.into(),
         ];
         let event_loops = EventLoops::count(&context.options)?.flatten();
-        Ok(Self { settings, event_loops, configs, counters: context.counters.clone() })
+        let proxies = ProxyProtocol::default().overridden(&context.options)?;
+        Ok(Self { settings, event_loops, proxies, configs, counters: context.counters.clone() })
     }
 
     /// Does the same as [`Tcp::with_event_loops`](crate::Tcp::with_event_loops). Handshakes are done
@@ -112,6 +115,12 @@ impl Tls {
     #[must_use]
     pub fn with_event_loops(self, count: Option<NonZeroUsize>) -> Self {
         Self { event_loops: count, ..self }
+    }
+
+    /// Does the same as [`Tcp::with_proxy_protocol`](crate::Tcp::with_proxy_protocol).
+    #[must_use]
+    pub fn with_proxy_protocol(self, proxies: ProxyProtocol) -> Self {
+        Self { proxies, ..self }
     }
 
     fn config(&self, settings: &Settings) -> Arc<TlsConfig> {
@@ -154,7 +163,8 @@ impl Transport for Tls {
         let settings = self.settings.with(addr.options())?;
         let event_loops = EventLoops::count(addr.options())?.unwrap_or(self.event_loops);
         let (config, counters) = (self.config(&settings), self.counters.clone());
-        TlsListener::bind(addr, config, settings, event_loops, counters).await
+        let proxies = self.proxies.overridden(addr.options())?;
+        TlsListener::bind(addr, config, settings, event_loops, proxies, counters).await
     }
 
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {

@@ -10,7 +10,7 @@ use rumormill_transport_api::{
 
 use crate::{
     Settings, WtConn,
-    datagrams::{DatagramReader, DatagramWriter},
+    datagrams::{DatagramReader, DatagramWriter, Peer},
     session::Session,
     streams::{ByteReader, ByteWriter},
 };
@@ -38,6 +38,7 @@ pub(crate) fn conn(
     (local, remote): (Addr, Addr),
     settings: &Settings,
     counters: Arc<Counters>,
+    peer: Peer,
 ) -> WtConn {
     let (session, caps, framing) = (Arc::new(session), settings.caps(), settings.framing);
     let (reader, writer) = match stream {
@@ -46,8 +47,12 @@ pub(crate) fn conn(
             WriterKind::Stream(FrameWriter::new(ByteWriter::new(send, session), framing)),
         ),
         None => (
-            ReaderKind::Datagrams(DatagramReader::new(session.clone(), caps.max_message, counters)),
-            WriterKind::Datagrams(DatagramWriter::new(session, caps.max_message)),
+            ReaderKind::Datagrams(DatagramReader::new(
+                session.clone(),
+                caps.max_message,
+                counters.clone(),
+            )),
+            WriterKind::Datagrams(DatagramWriter::new(session, caps.max_message, peer, counters)),
         ),
     };
     let info = Info::new(local, remote, caps);

@@ -35,6 +35,16 @@ pub(crate) struct DatagramWriter {
     /// How many messages of `taken` were sent.
     sent: usize,
     state: WriterState,
+    peer: Peer,
+    counters: Arc<Counters>,
+}
+
+/// The other end of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Peer {
+    /// A web page, whose request has an origin.
+    Page,
+    Program,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,14 +113,25 @@ impl Reader for DatagramReader {
 }
 
 impl DatagramWriter {
-    pub(crate) fn new(session: Arc<Session>, max_message: usize) -> Self {
+    pub(crate) fn new(
+        session: Arc<Session>,
+        max_message: usize,
+        peer: Peer,
+        counters: Arc<Counters>,
+    ) -> Self {
         let state = WriterState::Open;
-        Self { session, max_message, taken: Batch::default(), sent: 0, state }
+        Self { session, max_message, taken: Batch::default(), sent: 0, state, peer, counters }
     }
 
     /// Sends what was taken. It waits while the network takes less than that.
     async fn flush(&mut self) -> Result<()> {
         while let Some(message) = self.taken.get(self.sent) {
+            // Chromium delivers no further datagram after an empty one.
+            if message.is_empty() && self.peer == Peer::Page {
+                self.counters.messages_unsent.add(1);
+                self.sent += 1;
+                continue;
+            }
             let mut datagram = BytesMut::with_capacity(SESSION.len() + message.len());
             datagram.put_slice(SESSION);
             message.slices().for_each(|slice| datagram.put_slice(slice));

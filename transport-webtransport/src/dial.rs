@@ -14,6 +14,7 @@ use web_transport_proto::{ConnectRequest, ConnectResponse};
 use crate::{
     FACTORY, Inner, Settings, WtConn, config,
     conn::conn,
+    datagrams::Peer,
     http3::{ControlStreams, cut, open_stream},
     request::{refused, url},
     session::Session,
@@ -38,7 +39,14 @@ pub(crate) async fn dial(inner: &Arc<Inner>, target: &Target) -> Result<WtConn> 
             Error::Cut { source: Some(source) } => unreachable(source),
             error => error,
         })?;
-        Ok(conn(session, stream, (local, addr.clone()), &settings, inner.counters.clone()))
+        Ok(conn(
+            session,
+            stream,
+            (local, addr.clone()),
+            &settings,
+            inner.counters.clone(),
+            Peer::Program,
+        ))
     };
     match timeout(QUEUE_FACTOR * settings.handshake, attempt).await {
         Ok(dialled) => dialled,
@@ -52,7 +60,7 @@ async fn connect(
     host_port: &HostPort,
     settings: &Settings,
 ) -> Result<Connection> {
-    let verifier = Arc::new(Verifier::new(settings)?);
+    let verifier = Arc::new(Verifier::new(addr, settings)?);
     let config = config::client(verifier.clone().config()?, settings)?;
     let remotes = HostPort::resolve_to_dial(addr).await?;
     let (inner, addr, name) = (inner.clone(), addr.clone(), host_port.certificate_name());

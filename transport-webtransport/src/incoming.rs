@@ -12,6 +12,7 @@ use web_transport_proto::{ConnectRequest, ConnectResponse};
 use crate::{
     FACTORY, Inner, Settings, WtConn, config,
     conn::conn,
+    datagrams::Peer,
     http3::{ControlStreams, accept_stream, cut},
     request::{Refusal, check},
     session::{NO_ERROR, Session},
@@ -119,13 +120,15 @@ impl ListenerContext {
         if let Err(refusal) = check(&request, &self.settings, local) {
             return Err(self.refuse(&connection, send, refusal).await);
         }
+        let is_page = request.is_ok_and(|request| request.headers.contains_key("origin"));
+        let peer = if is_page { Peer::Page } else { Peer::Program };
         ConnectResponse::OK.write(&mut send).await.map_err(cut)?;
         let stream =
             if self.settings.datagrams { None } else { Some(accept_stream(&connection).await?) };
         let addr = |addr: SocketAddr| Addr::new(FACTORY.scheme, &addr.to_string());
         let addrs = (addr(local)?, addr(connection.remote_address())?);
         let session = Session::new(connection, control, (send, recv));
-        Ok(conn(session, stream, addrs, &self.settings, self.inner.counters.clone()))
+        Ok(conn(session, stream, addrs, &self.settings, self.inner.counters.clone(), peer))
     }
 
     /// Answers a request with the status of its refusal, and waits until the dialer has it.

@@ -1,4 +1,4 @@
-//! Messages over WebTransport (HTTP/3): scheme `wt`, addresses `wt://host:port`.
+//! Messages over WebTransport (HTTP/3): scheme `wt`, addresses `wt://host:port/path`.
 //!
 //! Web pages can connect, as they do over `ws`, but by QUIC: a lost packet delays only the conn that it
 //! belongs to, and messages can be datagrams. Between nodes, `quic` is the better choice, since both of
@@ -9,7 +9,8 @@
 //!   directions. Messages are framed on it as `rumormill-transport-api` defines it: the length in four
 //!   big-endian bytes, then the payload. A dialer cannot open further streams.
 //! - **`datagrams=true`** on both sides makes each message a datagram, which arrives whole or not at
-//!   all, with at most 1,149 bytes. The session has no stream then.
+//!   all, with at most 1,149 bytes. The session has no stream then. An empty message to a web page is
+//!   dropped, since Chromium delivers no datagram after an empty one.
 //! - **Pages of other sites are refused**, as over `ws`: see [`Origins`]. Programs that are no browsers
 //!   send no origin and are accepted.
 //! - **Other requests get an answer** with a status: 403 for a page that may not connect, 404 for
@@ -31,8 +32,9 @@
 //! [secure](rumormill_transport_api::Caps::secure). Nodes encrypt by themselves, and dial each other so.
 //!
 //! With the options `cert` and `key`, a listener shows the certificate of an authority. It is read again
-//! when its file has changed. Its address needs no hash and remains valid. Other programs than browsers
-//! dial it with the option `ca`.
+//! when its files have changed. Its address needs no hash and remains valid. Other programs than browsers
+//! dial it with the option `ca`, which names a file or `system`. An address without a port, such as
+//! `wt://example.com/events`, is verified by the authorities of the system.
 //!
 //! # Limits
 //!
@@ -74,6 +76,7 @@ use rumormill_transport_api::{
     Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, Result, Target,
     Transport, inventory,
 };
+use rumormill_web_listener::WebCertificate;
 
 use crate::{own_certificates::OwnCertificates, sockets::DialSockets, verifier::Verifier};
 
@@ -167,9 +170,18 @@ impl Transport for WebTransport {
         let settings = self.inner.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose)?;
         if purpose != AddrUse::Listen {
-            Verifier::new(&settings)?;
+            Verifier::new(addr, &settings)?;
         }
         Ok(())
+    }
+
+    fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
+        match self.inner.settings.for_addr(addr)?.web {
+            Some(files) if purpose == AddrUse::Listen => {
+                WebCertificate::load(files, config::HTTP3).map(drop)
+            }
+            _ => self.check_addr(addr, purpose),
+        }
     }
 }
 

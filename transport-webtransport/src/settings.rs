@@ -65,7 +65,11 @@ impl Default for Settings {
 impl Settings {
     pub(crate) const OPTIONS: &[OptionSpec] = &[
         Framing::BUFFER,
-        OptionSpec::new("ca", "", "file of authorities, to dial a web server by its name"),
+        OptionSpec::new(
+            "ca",
+            "",
+            "file of authorities, or system, to dial a web server by its name",
+        ),
         OptionSpec::new("cert", "", "file of the certificate that a listener shows"),
         OptionSpec::new("cert_hash", "", "SHA-256 of the certificates that a listener may show"),
         OptionSpec::new("datagrams", "false", "whether messages are datagrams, on both sides"),

@@ -10,7 +10,7 @@ use std::{
 };
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
-use rumormill_transport_api::sync::Mutex;
+use rumormill_transport_api::{request_buffer_size, sync::Mutex};
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// The sockets that only dial, one for each family of addresses. The first dial that needs one opens it.
@@ -49,12 +49,12 @@ pub(crate) fn open(at: SocketAddr, server: Option<ServerConfig>) -> io::Result<E
     if at.is_ipv6() {
         socket.set_only_v6(true)?;
     }
-    socket.set_recv_buffer_size(KERNEL_BUFFER)?;
-    socket.set_send_buffer_size(KERNEL_BUFFER)?;
+    request_buffer_size("recv_buffer", KERNEL_BUFFER, |size| socket.set_recv_buffer_size(size));
+    request_buffer_size("send_buffer", KERNEL_BUFFER, |size| socket.set_send_buffer_size(size));
     // No option to reuse the address is set: for UDP it would let another process take it.
     socket.bind(&at.into())?;
     Endpoint::new(EndpointConfig::default(), server, socket.into(), Arc::new(TokioRuntime))
 }
 
-/// The size of both buffers of the kernel, in bytes. It silently uses less if its limit is lower.
+/// The size of both buffers of the kernel, in bytes. A system with a lower limit gets less.
 const KERNEL_BUFFER: usize = 2 << 20;

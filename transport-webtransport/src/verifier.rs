@@ -3,15 +3,14 @@
 use std::{io, path::Path, sync::Arc};
 
 use rumormill_identity::{
-    read_certificates,
-    tls::{handshake_error, provider},
+    SYSTEM_AUTHORITIES,
+    tls::{handshake_error, provider, web_verifier},
 };
-use rumormill_transport_api::{Addr, Error, Result, sync::Mutex, with_causes};
+use rumormill_transport_api::{Addr, Error, Result, sync::Mutex};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, OtherError, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, OtherError, SignatureScheme,
     client::{
-        Resumption, WebPkiServerVerifier,
+        Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
     crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
@@ -32,20 +31,24 @@ pub(crate) struct Verifier {
 #[derive(Debug)]
 enum Trust {
     Any,
-    Authorities(Arc<WebPkiServerVerifier>),
+    Authorities(Arc<dyn ServerCertVerifier>),
     Hashes(CertHashes),
 }
 
 impl Verifier {
-    /// Creates the verifier for a dial with these settings.
+    /// Creates the verifier for a dial to `addr` with these settings.
     ///
     /// # Errors
     /// [`Error::Option`] if they name authorities that TLS cannot use.
-    pub(crate) fn new(settings: &Settings) -> Result<Self> {
+    pub(crate) fn new(addr: &Addr, settings: &Settings) -> Result<Self> {
         let provider = provider();
         let trust = match (&settings.cert_hash, &settings.ca) {
             (Some(hashes), _) => Trust::Hashes(hashes.clone()),
-            (None, Some(ca)) => Trust::Authorities(authorities(ca, provider.clone())?),
+            (None, Some(ca)) => Trust::Authorities(web_verifier(ca)?),
+            // A URL as browsers have it is verified as browsers do.
+            (None, None) if addr.has_default_port() => {
+                Trust::Authorities(web_verifier(Path::new(SYSTEM_AUTHORITIES))?)
+            }
             (None, None) => Trust::Any,
         };
         Ok(Self { trust, provider, problem: Mutex::new(None) })
@@ -121,16 +124,6 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
-}
-
-fn authorities(ca: &Path, provider: Arc<CryptoProvider>) -> Result<Arc<WebPkiServerVerifier>> {
-    let unusable = |error: &dyn std::error::Error| Error::option("ca", with_causes(error));
-    let mut roots = RootCertStore::empty();
-    for authority in read_certificates(ca).map_err(|error| unusable(&error))? {
-        roots.add(CertificateDer::from(authority)).map_err(|error| unusable(&error))?;
-    }
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
-    verifier.map_err(|error| unusable(&error))
 }
 
 const OTHER_HASH: &str = "its certificate is not one of those in cert_hash. A listener that makes its \

@@ -12,7 +12,7 @@ use tungstenite::{
     http::HeaderValue,
 };
 
-use crate::{SUBPROTOCOL, Settings};
+use crate::{SUBPROTOCOL, Settings, head::lists};
 
 /// Why a request does not open a conn. Each variant has a status of HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub(crate) enum Refusal {
     /// The origin is that of a page that may not connect.
     ForeignOrigin(Box<str>),
     HeadTooLong,
+    /// A load balancer asks whether the listener runs.
+    HealthCheck,
     Malformed,
     NoSuchPath,
     /// A plain request, or a proxy that does not pass the upgrade on.
@@ -39,13 +41,49 @@ pub(crate) fn answer(
     local: SocketAddr,
     page_scheme: &str,
 ) -> Result<Vec<u8>, Refusal> {
-    let request = match Request::try_parse(head) {
+    let opened = open(head, settings, local, page_scheme);
+    opened.map_err(|refusal| match refusal {
+        Refusal::NoSuchPath | Refusal::NoUpgrade | Refusal::OtherMethod
+            if is_health_check(head, settings) =>
+        {
+            Refusal::HealthCheck
+        }
+        refusal => refusal,
+    })
+}
+
+/// Whether a request is a health check. HAProxy sends `OPTIONS /` unless it is told otherwise.
+fn is_health_check(head: &[u8], settings: &Settings) -> bool {
+    let mut words = head.split(|byte| matches!(byte, b' ' | b'?'));
+    let (method, path) = (words.next(), words.next());
+    match method {
+        Some(b"GET" | b"HEAD") => {
+            settings.health.iter().any(|health| Some(health.as_str().as_bytes()) == path)
+        }
+        Some(b"OPTIONS") => !settings.health.is_empty(),
+        _ => false,
+    }
+}
+
+fn open(
+    head: &[u8],
+    settings: &Settings,
+    local: SocketAddr,
+    page_scheme: &str,
+) -> Result<Vec<u8>, Refusal> {
+    let mut request = match Request::try_parse(head) {
         Ok(Some((_, request))) => request,
         Ok(None) => return Err(Refusal::Malformed),
         Err(error) => return Err(refusal(&error)),
     };
     if request.uri().path() != settings.path.as_str() {
         return Err(Refusal::NoSuchPath);
+    }
+    // The library reads only the first header of a name, and `Upgrade` not as a list.
+    for (name, token) in [("Connection", "upgrade"), ("Upgrade", "websocket")] {
+        if lists(request.headers(), name, token) {
+            request.headers_mut().insert(name, HeaderValue::from_static(token));
+        }
     }
     let mut response = create_response(&request).map_err(|error| refusal(&error))?;
     for origin in request.headers().get_all("Origin") {
@@ -93,6 +131,9 @@ impl Refusal {
     pub(crate) fn response(&self) -> String {
         let (status, headers, text) = self.parts();
         let mut response = format!("HTTP/1.1 {status}\r\n{headers}");
+        if text.is_empty() {
+            return response + "Content-Length: 0\r\n\r\n";
+        }
         let len = text.len() + 1;
         write!(
             response,
@@ -121,6 +162,7 @@ impl Refusal {
                 CLOSE,
                 "The headers of the request are too long.",
             ),
+            Self::HealthCheck => ("200 OK", "Connection: close\r\nCache-Control: no-store\r\n", ""),
             Self::Malformed => {
                 ("400 Bad Request", CLOSE, "This is no valid request for a WebSocket.")
             }
@@ -181,6 +223,13 @@ mod tests {
         let offer = "Sec-WebSocket-Protocol: chat, rumormill";
         let response = answer_to("GET / HTTP/1.1", &[offer]).unwrap();
         assert!(response.contains("sec-websocket-protocol: rumormill\r\n"), "{response}");
+    }
+
+    #[test]
+    fn headers_are_lists() {
+        let headers =
+            ["Connection: keep-alive", "Connection: TE,upgrade", "Upgrade: h2c, WebSocket"];
+        assert!(answer_to("GET / HTTP/1.1", &headers).is_ok());
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! Turns a stream into a conn after the handshake of WebSocket.
 
 use rumormill_transport_api::{Addr, Conn, EventLoop, Info, Result, bytes::BytesMut};
+use tokio::io::AsyncRead;
 
 use crate::{Settings, UrlPath, WsReader, WsWriter, frame::Role, output::SharedOutput};
 
 /// Returns the conn over the halves of a stream. `buffer` has what arrived behind the handshake.
-pub(crate) fn conn<R, W>(
+pub(crate) fn conn<R: AsyncRead + Unpin + Send + 'static, W>(
     (read, write): (R, W),
     info: Info,
     role: Role,
@@ -17,7 +18,7 @@ pub(crate) fn conn<R, W>(
     Conn {
         info,
         writer: WsWriter::new(output.clone(), framing.max_message),
-        reader: WsReader::new(read, output, role, framing, buffer),
+        reader: WsReader::new(read, output, role, framing, buffer).with_pings(settings.ping),
     }
 }
 
@@ -30,10 +31,11 @@ pub(crate) fn in_event_loop<R, W>(
     Conn { info, reader, writer: writer.in_event_loop(event_loop) }
 }
 
-/// Returns `addr` with the option that a dialer needs to reach `path`.
-pub(crate) fn with_path(addr: &Addr, path: &UrlPath) -> Result<Addr> {
+/// Returns `addr` with `path` in the form in which `given` has it: behind the port, or as an option.
+pub(crate) fn with_path(addr: &Addr, path: &UrlPath, given: &Addr) -> Result<Addr> {
     match path.as_str() {
         "/" => Ok(addr.clone()),
+        path if given.rest().ends_with(path) => format!("{addr}{path}").parse(),
         path => format!("{addr}?path={path}").parse(),
     }
 }

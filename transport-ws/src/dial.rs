@@ -2,9 +2,9 @@
 
 use std::io;
 
-use rumormill_tcp_socket as tcp;
+use rumormill_tcp_socket::{self as tcp, Connected};
 use rumormill_transport_api::{
-    Addr, Error, HostPort, Result, Target,
+    Addr, Caps, Error, HostPort, Info, Result, Target,
     bytes::{Buf, BytesMut},
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -21,23 +21,36 @@ use crate::{
     FACTORY, SUBPROTOCOL, Settings, UrlPath, WsConn,
     conn::{conn, with_path},
     frame::Role,
-    head::{HeadError, is_response_start, read_head},
+    head::{HeadError, authority, is_response_start, lists, read_head},
 };
 
 pub(crate) async fn dial(target: &Target, settings: &Settings) -> Result<WsConn> {
-    let host = host_header(&HostPort::parse_named(&target.addr)?);
-    let connected = tcp::dial(&target.addr, settings.tcp).await?;
-    let mut info = connected.info(FACTORY.scheme, settings.caps())?;
-    info.remote = with_path(&info.remote, &settings.path)?;
+    let host = authority(&HostPort::parse_named(&target.addr)?, Some(80));
+    let (connected, info) =
+        connect(&target.addr, FACTORY.scheme, settings.caps(), settings).await?;
     let mut stream = connected.stream;
     let rest = request(&mut stream, &target.addr, &host, &settings.path).await?;
     Ok(conn(stream.into_split(), info, Role::Client, settings, rest))
 }
 
-/// Returns the host and port as a URL has them, without the interface of a link-local address.
-pub(crate) fn host_header(host_port: &HostPort) -> String {
-    let (host, port) = (host_port.certificate_name(), host_port.port());
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+/// Opens the stream to `addr`, directly or through a proxy.
+pub(crate) async fn connect(
+    addr: &Addr,
+    scheme: &str,
+    caps: Caps,
+    settings: &Settings,
+) -> Result<(Connected, Info)> {
+    let proxy = settings.proxy.towards(addr)?;
+    let connected = match &proxy {
+        Some(proxy) => proxy.tunnel(addr, settings.tcp).await?,
+        None => tcp::dial(addr, settings.tcp).await?,
+    };
+    let mut info = connected.info(scheme, caps)?;
+    if proxy.is_some() {
+        info.remote = Addr::new(scheme, &authority(&HostPort::parse(addr)?, None))?;
+    }
+    info.remote = with_path(&info.remote, &settings.path, addr)?;
+    Ok((connected, info))
 }
 
 /// Requests a WebSocket from the listener at `addr`. Returns what it sent behind its response.
@@ -85,7 +98,9 @@ fn check_status(status: StatusCode, addr: &Addr, path: &UrlPath) -> Result<()> {
     };
     match status.as_u16() {
         101 => Ok(()),
-        404 => refused(&format!("there is no WebSocket at the path {path}: set the option 'path'")),
+        404 => refused(&format!(
+            "there is no WebSocket at the path {path}: write the listener's path behind the port, or set the option 'path'"
+        )),
         426 => refused("a proxy before the listener may not pass the upgrade on"),
         429 | 500.. => {
             let source = io::Error::other(format!("a server answers {status}"));
@@ -101,11 +116,8 @@ fn check_status(status: StatusCode, addr: &Addr, path: &UrlPath) -> Result<()> {
 /// that knows nothing of WebSocket.
 fn check_upgrade(response: &Response, key: &str) -> Result<()> {
     let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
-    let is = |name, expected: &str| {
-        header(name).is_some_and(|value| value.eq_ignore_ascii_case(expected))
-    };
-    let is_confirmed = is("Upgrade", "websocket")
-        && is("Connection", "upgrade")
+    let is_confirmed = lists(response.headers(), "Upgrade", "websocket")
+        && lists(response.headers(), "Connection", "upgrade")
         && header("Sec-WebSocket-Accept") == Some(&derive_accept_key(key.as_bytes()))
         && header("Sec-WebSocket-Extensions").is_none();
     if !is_confirmed {
@@ -124,18 +136,6 @@ fn no_web_socket() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_host_header_has_no_interface() {
-        for (addr, expected) in [
-            ("ws://node.example.:1", "node.example:1"),
-            ("ws://127.0.0.1:1", "127.0.0.1:1"),
-            ("ws://[fe80::1%eth0]:1", "[fe80::1]:1"),
-        ] {
-            let host_port = HostPort::parse(&addr.parse().unwrap()).unwrap();
-            assert_eq!(host_header(&host_port), expected);
-        }
-    }
 
     #[test]
     fn a_status_says_whether_to_dial_again() {

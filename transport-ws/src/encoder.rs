@@ -32,6 +32,8 @@ pub(crate) struct Encoder {
     large: VecDeque<Large>,
     /// The payload of the latest ping that has no reply yet.
     ping: Option<Bytes>,
+    /// Whether this side has to send a ping.
+    is_ping_due: bool,
     close: Close,
 }
 
@@ -72,6 +74,7 @@ impl Encoder {
             accepted: 0,
             large: VecDeque::new(),
             ping: None,
+            is_ping_due: false,
             close: Close::None,
         }
     }
@@ -85,6 +88,11 @@ impl Encoder {
     /// RFC 6455 permits, so pings cannot fill the memory.
     pub(crate) fn push_pong(&mut self, ping: Bytes) {
         self.ping = Some(ping);
+    }
+
+    /// Queues a ping, unless one is queued.
+    pub(crate) fn push_ping(&mut self) {
+        self.is_ping_due = true;
     }
 
     /// Queues the close frame behind all messages.
@@ -155,7 +163,9 @@ impl Encoder {
     }
 
     fn has_control(&self) -> bool {
-        self.ping.is_some() || matches!(self.close, Close::Last(_) | Close::Next(_))
+        self.ping.is_some()
+            || self.is_ping_due
+            || matches!(self.close, Close::Last(_) | Close::Next(_))
     }
 
     /// Encodes the control frames that are due between two messages.
@@ -165,6 +175,9 @@ impl Encoder {
         }
         if let Some(payload) = self.ping.take() {
             encode_control(Kind::Pong, &payload, self.role, &mut self.gathered);
+        }
+        if mem::take(&mut self.is_ping_due) {
+            encode_control(Kind::Ping, &[], self.role, &mut self.gathered);
         }
         let code = match self.close {
             Close::Next(code) => code,

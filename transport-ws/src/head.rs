@@ -2,8 +2,9 @@
 
 use std::io;
 
-use rumormill_transport_api::bytes::BytesMut;
+use rumormill_transport_api::{HostPort, bytes::BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tungstenite::http::HeaderMap;
 
 /// Why no head was read.
 #[derive(Debug)]
@@ -68,6 +69,20 @@ pub(crate) fn is_response_start(bytes: &[u8]) -> bool {
     bytes[..len] == start[..len]
 }
 
+/// Returns the host and port as a URL has them: without the interface of a link-local address, and
+/// without the default port.
+pub(crate) fn authority(host_port: &HostPort, default_port: Option<u16>) -> String {
+    let (host, port) = (host_port.certificate_name(), host_port.port());
+    let host = if host.contains(':') { format!("[{host}]") } else { host };
+    if Some(port) == default_port { host } else { format!("{host}:{port}") }
+}
+
+/// Whether the headers of this name list `token`, in any case (RFC 9110, section 5.6.1).
+pub(crate) fn lists(headers: &HeaderMap, name: &str, token: &str) -> bool {
+    let values = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|item| item.trim().eq_ignore_ascii_case(token))
+}
+
 /// The length at which a head is too long. Browsers send cookies of the same host, whatever the port.
 const MAX_HEAD: usize = 16 << 10;
 const MIN_READ: usize = 1 << 10;
@@ -81,6 +96,19 @@ mod tests {
     async fn read(mut bytes: &[u8]) -> (Result<usize, HeadError>, BytesMut) {
         let mut buffer = BytesMut::new();
         (read_head(&mut bytes, &mut buffer, is_request_start).await, buffer)
+    }
+
+    #[test]
+    fn an_authority_has_no_interface_and_no_default_port() {
+        for (addr, expected) in [
+            ("ws://node.example.:1", "node.example:1"),
+            ("ws://node.example:80", "node.example"),
+            ("ws://127.0.0.1:443", "127.0.0.1:443"),
+            ("ws://[fe80::1%eth0]", "[fe80::1]"),
+        ] {
+            let host_port = HostPort::parse(&addr.parse().unwrap()).unwrap();
+            assert_eq!(authority(&host_port, Some(80)), expected);
+        }
     }
 
     #[tokio::test]

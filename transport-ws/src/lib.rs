@@ -1,23 +1,28 @@
-//! Messages over WebSocket (RFC 6455): scheme `ws`, addresses `ws://host:port`.
+//! Messages over WebSocket (RFC 6455): scheme `ws`, addresses `ws://host:port/path`.
 //!
 //! Browsers can connect, and so can programs behind a reverse proxy that speaks HTTP. Each message is
 //! a binary frame. Nothing is encrypted and no peer proves its identity, so a [`Target::expect`]
 //! other than `Any` is refused.
 //!
 //! - **Dialling and listening** over TCP are the same as for the scheme `tcp`. Both sides need the
-//!   same `path`, which is `/` by default.
+//!   same path, which is `/` by default. The default port is 80.
+//! - **Dialers use the proxy in `HTTPS_PROXY`**, but not for the hosts in `NO_PROXY` and not for this
+//!   machine: see [`HttpProxy`].
 //! - **Pages of other sites are refused.** A browser lets any page connect to any address, also to
 //!   `localhost`. A listener accepts pages of its own host and port, and those in the option
 //!   `origins`. Programs that are no browsers send no origin and are accepted.
 //! - **Other requests get an answer** with a status: 426 for a request without an upgrade, 404 for
-//!   another path, 403 for a page that may not connect.
+//!   another path, 403 for a page that may not connect. A health check at `/health` or `/healthz` gets
+//!   200.
 //! - **The subprotocol is `rumormill`.** Clients may offer none, but no other.
 //! - **Closing** ends both directions ([`End::Whole`](rumormill_transport_api::End)): the peer's writer
 //!   returns `Closed` as soon as its reader has seen the end. The reader returns
-//!   [`Cut`](rumormill_transport_api::Error) if the peer has left without a close frame.
-//! - **Pings are answered while `recv` is pending.** This side sends none.
+//!   [`Cut`](rumormill_transport_api::Error) if the peer has left without a close frame, or
+//!   with the code of an error.
+//! - **Pings are answered while `recv` is pending.** Meanwhile this side sends one after each 4 s
+//!   in which nothing has arrived, so that proxies keep an idle connection.
 //! - **Behind a proxy**, all dialers have the address of the proxy, and share the limits that apply to
-//!   an address. The header `X-Forwarded-For` is not used, because any dialer can send it.
+//!   an address, unless the proxy sends the [PROXY protocol](ProxyProtocol). The header `X-Forwarded-For` is not used, because any dialer can send it.
 //!
 //! The feature `wss` adds the scheme `wss`, which encrypts: see the module `wss`. Without the feature,
 //! no TLS code is compiled.
@@ -28,25 +33,30 @@
 
 mod conn;
 mod dial;
+mod http_proxy;
 mod listen;
 mod settings;
 
 #[cfg(feature = "wss")]
 pub mod wss;
 
+mod keep_alive;
 mod reader;
 mod writer;
 
 mod encoder;
 mod output;
 
+mod close_frame;
 mod frame;
 
 mod answer;
 mod head;
 
+pub use http_proxy::HttpProxy;
 pub use listen::WsListener;
 pub use reader::WsReader;
+pub use rumormill_tcp_socket::ProxyProtocol;
 pub use rumormill_web_listener::{Origins, UrlPath};
 pub use settings::Settings;
 pub use writer::WsWriter;
@@ -133,7 +143,10 @@ pub mod __fuzz {
     }
 
     /// Returns the listener's reader of what follows a request.
-    pub fn reader<R, W>(read: R, write: W, framing: Framing) -> WsReader<R, W> {
+    pub fn reader<R, W>(read: R, write: W, framing: Framing) -> WsReader<R, W>
+    where
+        R: tokio::io::AsyncRead + Unpin + Send + 'static,
+    {
         let output = SharedOutput::new(write, Role::Server, framing.buffer.get());
         WsReader::new(read, output, Role::Server, framing, BytesMut::new())
     }

@@ -23,7 +23,8 @@ use crate::{
 pub struct WsListener {
     socket: ListeningSocket,
     addr: Addr,
-    handshakes: Handshakes<WsConn>,
+    /// A health check ends without a conn.
+    handshakes: Handshakes<Option<WsConn>>,
     rules: Arc<Rules>,
 }
 
@@ -45,7 +46,8 @@ impl WsListener {
         let socket =
             ListeningSocket::bind(FACTORY.scheme, at, settings.tcp, counters.clone()).await?;
         let socket = socket.with_event_loops(settings.event_loops)?;
-        let addr = with_path(socket.addr(), &settings.path)?;
+        let addr = with_path(socket.addr(), &settings.path, at)?;
+        let socket = socket.with_proxy_protocol(settings.proxy_protocol.clone());
         let handshakes = Handshakes::new(settings.handshakes.get(), settings.handshake, counters);
         Ok(Self { socket, addr, handshakes, rules: Arc::new(Rules::new(settings, "http")) })
     }
@@ -59,10 +61,11 @@ impl WsListener {
                 receive_request(&mut stream, &mut buffer, &rules, connected.local, connected.peer)
                     .await?;
             Ok(async move {
+                let Some(response) = response else { return Ok(None) };
                 let written = stream.write_all(&response).await;
                 written.map_err(|e| Error::io("accepting a WebSocket", e))?;
                 let conn = conn(stream.into_split(), info, Role::Server, &rules.settings, buffer);
-                Ok(in_event_loop(conn, connected.event_loop))
+                Ok(Some(in_event_loop(conn, connected.event_loop)))
             })
         });
         Ok(())
@@ -82,7 +85,7 @@ impl Listener for WsListener {
             // Cancel-safe: both are, and nothing is awaited after them.
             tokio::select! {
                 biased;
-                conn = self.handshakes.step() => if let Some(conn) = conn {
+                conn = self.handshakes.step() => if let Some(Some(conn)) = conn {
                     return Ok(conn);
                 },
                 accepted = self.socket.accept(), if self.handshakes.has_room() => {
@@ -99,20 +102,20 @@ impl Rules {
     }
 }
 
-/// Reads a dialer's request and returns the response that accepts it. Any other request is refused
-/// here. What follows the request stays in `buffer`.
+/// Reads a dialer's request and returns the response that accepts it. Any other request is
+/// answered here, and a health check returns `None`. What follows the request stays in `buffer`.
 pub(crate) async fn receive_request<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     buffer: &mut BytesMut,
     rules: &Rules,
     local: SocketAddr,
     peer: SocketAddr,
-) -> Result<Vec<u8>> {
+) -> Result<Option<Vec<u8>>> {
     let refusal = match read_head(stream, buffer, is_request_start).await {
         Ok(len) => match answer(&buffer[..len], &rules.settings, local, rules.page_scheme) {
             Ok(response) => {
                 buffer.advance(len);
-                return Ok(response);
+                return Ok(Some(response));
             }
             Err(refusal) => refusal,
         },
@@ -124,6 +127,9 @@ pub(crate) async fn receive_request<S: AsyncRead + AsyncWrite + Unpin>(
         rules.refused_pages.log(origin, peer);
     }
     let refused = refuse(stream, &refusal).await;
+    if refusal == Refusal::HealthCheck {
+        return Ok(None);
+    }
     refused.map_err(|e| Error::io("refusing a dialer", e))?;
     let status = refusal.status();
     Err(Error::protocol(format!("a dialer requests a WebSocket; it got the answer {status}")))

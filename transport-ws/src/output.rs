@@ -6,6 +6,7 @@
 //! flight.
 
 use std::{
+    any::Any,
     io::{self, IoSlice},
     pin::Pin,
     sync::Arc,
@@ -38,6 +39,8 @@ pub(crate) struct Output<W> {
     /// The tasks that wait until the stream takes more. A stream keeps only one waker.
     read_waker: Option<Waker>,
     write_waker: Option<Waker>,
+    /// What a dropped reader has left, to be dropped with the writer.
+    pub(crate) unread_input: Option<Box<dyn Any + Send>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,7 @@ impl<W> SharedOutput<W> {
             state: State::Open,
             read_waker: None,
             write_waker: None,
+            unread_input: None,
         })))
     }
 

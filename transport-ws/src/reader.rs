@@ -1,11 +1,13 @@
 //! The half of a conn that receives.
 
 use std::{
+    any::Any,
     future::poll_fn,
     io,
     mem::{self, MaybeUninit},
     pin::{Pin, pin},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use rumormill_transport_api::{
@@ -18,7 +20,9 @@ use tokio::{
 };
 
 use crate::{
+    close_frame::end_of,
     frame::{Header, Kind, MAX_HEADER, Role, Violation, apply_mask},
+    keep_alive::{KeepAlive, UnreadInput},
     output::{Half, SharedOutput},
 };
 
@@ -26,7 +30,11 @@ use crate::{
 /// and to the peer's close, so keep a call of `recv` pending.
 #[derive(Debug)]
 pub struct WsReader<R, W> {
-    stream: R,
+    /// `None` only while the reader is dropped.
+    stream: Option<R>,
+    /// Wraps the stream in [`UnreadInput`]. `drop` cannot, since it lacks the bounds.
+    leave_unread: fn(R) -> Box<dyn Any + Send>,
+    keep_alive: Option<KeepAlive>,
     output: SharedOutput<W>,
     role: Role,
     framing: Framing,
@@ -44,8 +52,8 @@ pub struct WsReader<R, W> {
 
 /// The end of the messages that have arrived.
 enum Stop {
-    /// The peer has sent its close frame.
-    Closed,
+    /// The peer has sent its close frame, with which the reader ends.
+    Closed(Box<Error>),
     /// The next frame lacks at least so many bytes.
     Missing(usize),
 }
@@ -58,9 +66,14 @@ impl<R, W> WsReader<R, W> {
         role: Role,
         framing: Framing,
         buffer: BytesMut,
-    ) -> Self {
+    ) -> Self
+    where
+        R: AsyncRead + Unpin + Send + 'static,
+    {
         Self {
-            stream,
+            stream: Some(stream),
+            leave_unread: |stream| Box::new(UnreadInput(stream)),
+            keep_alive: None,
             output,
             role,
             framing,
@@ -73,8 +86,14 @@ impl<R, W> WsReader<R, W> {
         }
     }
 
-    pub(crate) fn in_event_loop(self, event_loop: Option<EventLoop>) -> Self {
-        Self { event_loop, ..self }
+    pub(crate) fn in_event_loop(mut self, event_loop: Option<EventLoop>) -> Self {
+        self.event_loop = event_loop;
+        self
+    }
+
+    pub(crate) fn with_pings(mut self, interval: Option<Duration>) -> Self {
+        self.keep_alive = interval.map(KeepAlive::new);
+        self
     }
 
     /// Moves complete messages from the buffer to `into`, at most [`MAX_RECV`]. If there are any, a
@@ -101,7 +120,7 @@ impl<R, W> WsReader<R, W> {
             match header.kind {
                 Kind::Binary if header.is_final => into.push(payload.freeze()),
                 Kind::Binary | Kind::Continuation => into.extend(self.join(payload, &header)),
-                Kind::Close => return Ok(Stop::Closed),
+                Kind::Close => return Ok(Stop::Closed(end_of(&payload)?.into())),
                 Kind::Ping => {
                     self.output.lock().encoder.push_pong(Bytes::copy_from_slice(&payload));
                     self.owes_control = true;
@@ -166,20 +185,33 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> WsReader<R, W> {
             }
             match stop {
                 _ if before < into.len() => return Ok(()).into(),
-                Stop::Closed => {
+                Stop::Closed(end) => {
                     self.output.lock().end();
                     self.try_write_control(cx);
                     self.output.lock().try_shutdown(cx);
-                    return Err(Error::Closed).into();
+                    return Err(*end).into();
                 }
                 Stop::Missing(missing) => {
                     // Cancel-safe: bytes land in `self.buffer` or nowhere.
-                    if ready!(self.poll_fill(cx, missing))? == 0 {
+                    let filled = self.poll_fill(cx, missing);
+                    self.keep_alive(cx, filled.is_ready());
+                    if ready!(filled)? == 0 {
                         let source = Some(io::ErrorKind::UnexpectedEof.into());
                         return Err(Error::Cut { source }).into();
                     }
                 }
             }
+        }
+    }
+
+    /// Notes input, or else sends a ping if one is due.
+    fn keep_alive(&mut self, cx: &mut Context<'_>, has_input: bool) {
+        let Some(keep_alive) = &mut self.keep_alive else { return };
+        if has_input {
+            keep_alive.on_input();
+        } else if keep_alive.is_due(cx) {
+            self.output.lock().encoder.push_ping();
+            self.try_write_control(cx);
         }
     }
 
@@ -202,7 +234,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> WsReader<R, W> {
         let is_long = MIN_SPARE_CAPACITY < missing;
         let limit = if is_long { missing + MAX_HEADER } else { usize::MAX };
         let mut room = (&mut self.buffer).limit(limit);
-        let filled = pin!(self.stream.read_buf(&mut room)).poll(cx);
+        let filled = pin!(stream(&mut self.stream).read_buf(&mut room)).poll(cx);
         match &filled {
             Poll::Ready(Ok(read)) => self.is_busy = !is_long && SCRATCH_LEN <= *read,
             Poll::Ready(Err(_)) => (),
@@ -218,7 +250,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> WsReader<R, W> {
     fn poll_first(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let mut scratch = [MaybeUninit::<u8>::uninit(); SCRATCH_LEN];
         let mut scratch = ReadBuf::uninit(&mut scratch);
-        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut scratch))?;
+        ready!(Pin::new(stream(&mut self.stream)).poll_read(cx, &mut scratch))?;
         let arrived = scratch.filled();
         self.is_busy = arrived.len() == SCRATCH_LEN;
         if self.is_busy {
@@ -253,6 +285,16 @@ where
     fn runtime(&self) -> Option<&Handle> {
         self.event_loop.as_ref().map(EventLoop::runtime)
     }
+}
+
+impl<R, W> Drop for WsReader<R, W> {
+    fn drop(&mut self) {
+        self.output.lock().unread_input = self.stream.take().map(self.leave_unread);
+    }
+}
+
+fn stream<R>(stream: &mut Option<R>) -> &mut R {
+    stream.as_mut().expect("invariant: only `drop` takes the stream")
 }
 
 /// Below this capacity, reading into the same buffer costs more system calls than a new buffer

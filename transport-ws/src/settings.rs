@@ -2,9 +2,11 @@
 
 use std::{num::NonZeroUsize, ops::RangeInclusive, time::Duration};
 
-use rumormill_tcp_socket as tcp;
-use rumormill_transport_api::{Addr, Caps, End, EventLoops, OptionSpec, Options, Result};
+use rumormill_tcp_socket::{self as tcp, ProxyProtocol};
+use rumormill_transport_api::{Addr, Caps, End, Error, EventLoops, OptionSpec, Options, Result};
 use rumormill_web_listener::{Origins, UrlPath};
+
+use crate::HttpProxy;
 
 /// Settings of a [`Ws`](crate::Ws) transport, or of one listener or dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,11 +21,21 @@ pub struct Settings {
     /// Handshakes that may be pending at one listener, up to 65,535. If the table is full, a new
     /// one replaces another: see [`Handshakes`](rumormill_transport_api::Handshakes).
     pub handshakes: NonZeroUsize,
+    /// The paths at which a listener answers a request without an upgrade with 200, for the health checks
+    /// of load balancers.
+    pub health: Vec<UrlPath>,
     /// The web pages that may connect to a listener, besides those of the listener's own host and
     /// port. Programs that are no browsers may always connect.
     pub origins: Origins,
     /// The path in the URL of a listener. Dialers need the same path.
     pub path: UrlPath,
+    /// The interval of pings while nothing arrives, 10 ms to 1 h. The longest silence is twice as long.
+    /// `None`: no pings are sent.
+    pub ping: Option<Duration>,
+    /// The proxy through which a dialer connects.
+    pub proxy: HttpProxy,
+    /// The proxies from which a listener reads the PROXY protocol.
+    pub proxy_protocol: ProxyProtocol,
     /// Settings of the TCP conn below, and the limits of messages.
     pub tcp: tcp::Settings,
 }
@@ -34,8 +46,12 @@ impl Default for Settings {
             event_loops: None,
             handshake: Duration::from_secs(5),
             handshakes: const { NonZeroUsize::new(1024).unwrap() },
+            health: paths(HEALTH).expect("invariant: the default is valid"),
             origins: Origins::default(),
             path: UrlPath::default(),
+            ping: Some(Duration::from_secs(4)),
+            proxy: HttpProxy::default(),
+            proxy_protocol: ProxyProtocol::default(),
             tcp: tcp::Settings::default(),
         }
     }
@@ -47,12 +63,19 @@ impl Settings {
         const OWN: &[OptionSpec] = &[
             OptionSpec::new("handshake", "5s", "how long a dialer's handshake may take, 1ms to 1h"),
             OptionSpec::new("handshakes", "1024", "handshakes that may be pending, 1 to 65535"),
+            OptionSpec::new("health", HEALTH, "paths at which a listener answers health checks"),
             OptionSpec::new(
                 "origins",
                 "",
                 "web pages that may connect, as https://a.example,https://b.example; *: all",
             ),
             OptionSpec::new("path", "/", "path in the URL, the same for both sides"),
+            OptionSpec::new("ping", "4s", "interval of pings while nothing arrives; 0s: never"),
+            OptionSpec::new(
+                "proxy",
+                "env",
+                "proxy of a dialer: env (HTTPS_PROXY), off or http://host:port",
+            ),
         ];
         let mut all = [OWN[0]; TCP.len() + OWN.len()];
         let mut at = 0;
@@ -66,7 +89,7 @@ impl Settings {
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
-    /// [`Error::Option`](rumormill_transport_api::Error::Option) for an unknown key, or a value that
+    /// [`Error::Option`] for an unknown key, or a value that
     /// is malformed or out of range.
     pub fn with(&self, options: &Options) -> Result<Self> {
         if options.is_empty() {
@@ -87,12 +110,22 @@ impl Settings {
         let handshakes = options.number("handshakes", 1..=65_535)?.and_then(NonZeroUsize::new);
         let origins = options.get("origins").map(str::parse).transpose()?;
         let path = options.get("path").map(str::parse).transpose()?;
+        let health = options.get("health").map(paths).transpose()?;
+        let proxy = options.get("proxy").map(str::parse).transpose()?;
+        let ping = match options.duration("ping")? {
+            Some(Duration::ZERO) => None,
+            _ => options.duration_within("ping", PING)?.or(self.ping),
+        };
         Ok(Self {
             event_loops: EventLoops::count(options)?.unwrap_or(self.event_loops),
             handshake: options.duration_within("handshake", HANDSHAKE)?.unwrap_or(self.handshake),
             handshakes: handshakes.unwrap_or(self.handshakes),
+            health: health.unwrap_or_else(|| self.health.clone()),
             origins: origins.unwrap_or_else(|| self.origins.clone()),
             path: path.unwrap_or_else(|| self.path.clone()),
+            ping,
+            proxy: proxy.unwrap_or_else(|| self.proxy.clone()),
+            proxy_protocol: self.proxy_protocol.overridden(options)?,
             tcp: self.tcp.overridden(options)?,
         })
     }
@@ -102,6 +135,14 @@ impl Settings {
     }
 }
 
+fn paths(list: &str) -> Result<Vec<UrlPath>> {
+    let paths = list.split(',').filter(|path| !path.is_empty()).map(str::parse);
+    let wrong = |_| Error::option("health", format!("is no list of paths; write it as {HEALTH}"));
+    paths.collect::<Result<_>>().map_err(wrong)
+}
+
+const HEALTH: &str = "/health,/healthz";
+const PING: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
 /// What a conn can do. A close frame ends both directions, and without one the conn was cut.
 pub(crate) const CAPS: Caps = Caps { end: End::Whole, tells_cuts: true, ..Caps::STREAM };
 /// How long a handshake may take.
@@ -135,6 +176,7 @@ mod tests {
             origins: "https://a.example".parse().unwrap(),
             path: "/gossip".parse().unwrap(),
             tcp,
+            ..Settings::default()
         };
         assert_eq!(all.unwrap(), expected);
         assert_eq!(with(&[]).unwrap(), Settings::default());
@@ -156,6 +198,11 @@ mod tests {
             ("origin", "*", "did you mean 'origins'?"),
             ("origins", "a.example", "write https://a.example"),
             ("path", "gossip", "write /gossip"),
+            ("health", "up", "write it as /health,/healthz"),
+            ("ping", "1ms", "from 10ms to 1h"),
+            ("proxy", "socks5://a:1", "http://host:port"),
+            ("proxy", "http://a:b@c:1", "put them into HTTPS_PROXY"),
+            ("proxy_protocol", "true", "write ADDRESS/BITS"),
             ("keepalive", "10ms", "use 0s, or 1s to 32767s"),
         ] {
             let message = with(&[(key, value)]).unwrap_err().to_string();

@@ -1,13 +1,16 @@
-//! Messages over WebSocket over TLS 1.3: scheme `wss`, addresses `wss://host:port`.
+//! Messages over WebSocket over TLS 1.3: scheme `wss`, addresses `wss://host:port/path`.
 //!
 //! - **Between nodes** both sides authenticate as over `tls`, with the node's
 //!   [`Credentials`]: by node id, or by a name that an authority has certified.
 //! - **Browsers and other clients** have no such certificate. A listener admits them if the options
-//!   `cert` and `key` name a certificate that they accept. It is read again when its file has changed.
+//!   `cert` and `key` name a certificate that they accept. It is read again when its files have changed.
 //!   Such a client proves no identity.
-//! - **A dialer that reaches a web server**, such as a reverse proxy that decrypts, needs the option
-//!   `ca`: the authorities of web servers, of which one must have certified the host name in the
-//!   address.
+//! - **A dialer that reaches a web server**, such as a reverse proxy that decrypts, verifies the host name
+//!   in the address by the authorities of the system, or by those in the option `ca`. A node whose
+//!   credentials have authorities trusts only these, unless it has the option.
+//! - **An address without a port**, such as `wss://example.com/events`, has to lead to a web server, as in a
+//!   browser. With a port, the listener may also be any node, unless the target expects a certain one.
+//!   `ca=system` rules that out.
 //!
 //! Everything else is as for `ws`: see [the crate](crate). The fields of [`Settings`] document all
 //! settings. The same names are options in addresses and configuration.
@@ -28,8 +31,9 @@ use rumormill_transport_api::{
     Addr, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, Factory, HostPort,
     Result, Target, Transport, inventory,
 };
+use rumormill_web_listener::WebCertificate;
 
-use self::config::TlsConfig;
+use self::config::{HTTP, TlsConfig};
 use crate::{WsReader, WsWriter, settings::CAPS};
 
 /// A WebSocket conn over TLS.
@@ -96,5 +100,14 @@ impl Transport for Wss {
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose).map(drop)
+    }
+
+    fn check_files(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
+        let Settings { ca, web, .. } = self.settings.for_addr(addr)?;
+        if purpose == AddrUse::Listen {
+            web.map_or(Ok(()), |files| WebCertificate::load(files, HTTP).map(drop))
+        } else {
+            ca.map_or(Ok(()), |ca| self.config.web_servers(&ca).map(drop))
+        }
     }
 }

@@ -13,7 +13,7 @@ use crate::support::{echo, listen, soon};
 /// Sends a request to a listener, and returns all that it answers until it closes the stream.
 async fn answer_to(options: &str, request: &[u8]) -> String {
     let listener = listen(options).await;
-    let to = listener.addr().rest().to_string();
+    let to = listener.addr().rest().replace("/events", "");
     let asking = async {
         let mut stream = TcpStream::connect(to).await.expect("a listener");
         stream.write_all(request).await.expect("sending");
@@ -47,6 +47,34 @@ async fn other_requests_get_a_status_and_a_text() {
         let answer = answer_to("", request.as_bytes()).await;
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}\r\n")), "{answer}");
         assert!(answer.contains(hint), "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn health_checks_get_200() {
+    for (options, request, status) in [
+        ("", "GET /healthz HTTP/1.1", 200),
+        ("/events", "HEAD /health?from=balancer HTTP/1.0", 200),
+        ("/events", "OPTIONS / HTTP/1.0", 200),
+        ("?health=/", "GET / HTTP/1.1", 200),
+        ("", "POST /health HTTP/1.1", 405),
+        ("?health=", "GET /health HTTP/1.1", 404),
+    ] {
+        let answer = answer_to(options, format!("{request}\r\n\r\n").as_bytes()).await;
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {answer}");
+    }
+}
+
+#[tokio::test]
+async fn a_path_may_be_behind_the_port() {
+    let listener = listen("/events").await;
+    let addr = listener.addr().clone();
+    assert!(addr.rest().ends_with("/events"), "{addr}");
+    tokio::spawn(echo(listener));
+    let as_option = addr.to_string().replace("/events", "?path=/events").parse().unwrap();
+    for addr in [addr, as_option] {
+        let target = Target::new(addr);
+        assert_eq!(soon(Ws::default().dial(&target)).await.unwrap().info.remote, target.addr);
     }
 }
 

@@ -6,6 +6,7 @@ mod conformance;
 mod http;
 mod nginx;
 mod other_peers;
+mod proxies;
 #[cfg(feature = "wss")]
 mod wss;
 #[cfg(feature = "wss")]

@@ -89,6 +89,29 @@ async fn pings_are_answered_and_fragments_are_joined() {
 }
 
 #[tokio::test]
+async fn an_idle_conn_gets_pings() {
+    let mut listener = listen("?ping=20ms").await;
+    let (mut client, mut conn) = connect(&mut listener, None).await;
+    let pinged = async { [next(&mut client).await, next(&mut client).await] };
+    tokio::select! {
+        pings = pinged => assert!(pings.iter().all(Message::is_ping), "{pings:?}"),
+        received = recv(&mut conn.reader) => panic!("{received:?}"),
+    }
+}
+
+#[tokio::test]
+async fn the_close_code_of_an_error_is_a_cut() {
+    let mut listener = listen("").await;
+    let (mut client, mut conn) = connect(&mut listener, None).await;
+    let frame = CloseFrame { code: CloseCode::Size, reason: "too big".into() };
+    soon(client.close(Some(frame))).await.unwrap();
+    let Err(Error::Cut { source: Some(why) }) = recv(&mut conn.reader).await else {
+        panic!("no cut")
+    };
+    assert!(why.to_string().contains("1009") && why.to_string().contains("too big"), "{why}");
+}
+
+#[tokio::test]
 async fn a_violation_closes_the_conn_with_its_code() {
     let mut listener = listen("?max_message=1KiB").await;
     for (message, code, is_expected) in [

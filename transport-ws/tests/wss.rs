@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use rcgen::{CertificateParams, KeyPair};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{
-    Error, Expect, Listener, NodeId, PeerIdentity, Target, Transport, Writer,
+    Addr, AddrUse, Error, Expect, Listener, NodeId, PeerIdentity, Target, Transport, Writer,
 };
 use rumormill_transport_ws::wss::{Settings, Wss, WssListener};
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
@@ -110,6 +110,66 @@ async fn browsers_are_admitted_with_a_certificate_of_their_own() {
     let (dialled, accepted) = tokio::join!(soon(bob.dial(&target)), soon(listener.accept()));
     assert!(dialled.is_ok());
     assert_eq!(accepted.unwrap().info.proof, Some(PeerIdentity::Node(bob_id)));
+}
+
+#[tokio::test]
+async fn a_url_without_a_port_accepts_no_node_of_unknown_key() {
+    let ((alice_id, alice), (_, bob)) = (node(), node());
+    let mut listener = listen(&alice, "").await;
+    let socket = listener.addr().rest().parse().unwrap();
+    let target = |url: &str| Target::new(url.parse::<Addr>().unwrap().resolved_to(socket).unwrap());
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    assert!(soon(bob.dial(&target("wss://a.example:443"))).await.is_ok());
+    let known = Target { expect: Expect::Node(alice_id), ..target("wss://a.example") };
+    assert!(soon(bob.dial(&known)).await.is_ok());
+    for url in ["wss://a.example", "wss://a.example:443?ca=system"] {
+        let error = soon(bob.dial(&target(url))).await.map(drop).unwrap_err();
+        // The latter on a system without authorities.
+        assert!(matches!(error, Error::Unproven { .. } | Error::Option { .. }), "{error:?}");
+    }
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_renewal_that_has_failed_is_read_again() {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    let directory = tempfile::tempdir().unwrap();
+    certify(directory.path());
+    let (files, (_, alice)) = (directory.path().display(), node());
+    let options = format!("?cert={files}/cert.pem&key={files}/key.pem");
+    let mut listener = listen(&alice, &options).await;
+    let addr = format!("{}?ca={files}/cert.pem", listener.addr()).parse::<Addr>().unwrap();
+    let socket = listener.addr().rest().parse().unwrap();
+    let target = Target::new(addr.with_host("localhost:1").unwrap().resolved_to(socket).unwrap());
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    certify(directory.path());
+    let at: Addr = format!("wss://127.0.0.1:0{options}").parse().unwrap();
+    for (mode, is_usable) in [(0o644, false), (0o600, true)] {
+        fs::set_permissions(directory.path().join("key.pem"), fs::Permissions::from_mode(mode))
+            .unwrap();
+        tokio::time::pause();
+        tokio::time::advance(std::time::Duration::from_secs(61)).await;
+        tokio::time::resume();
+        assert_eq!(alice.check_files(&at, AddrUse::Listen).is_ok(), is_usable);
+        assert_eq!(soon(alice.dial(&target)).await.is_ok(), is_usable);
+    }
+}
+
+#[tokio::test]
+async fn a_bundle_of_authorities_may_be_large() {
+    let directory = tempfile::tempdir().unwrap();
+    certify(directory.path());
+    let (path, unusable) = (
+        directory.path().join("cert.pem"),
+        "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
+    );
+    let at: Addr = format!("wss://a.example?ca={}", path.display()).parse().unwrap();
+    let bundle = std::fs::read_to_string(&path).unwrap().repeat(1000) + unusable;
+    for (bundle, is_usable) in [(&*bundle, true), (unusable, false)] {
+        std::fs::write(&path, bundle).unwrap();
+        assert_eq!(node().1.check_files(&at, AddrUse::Dial).is_ok(), is_usable);
+    }
 }
 
 #[tokio::test]

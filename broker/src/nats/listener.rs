@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_identity::FileWatch;
 use rumormill_registry::Error as RegistryError;
 use rumormill_tcp_socket::{Connected, ListeningSocket};
 use rumormill_transport_api::{Addr, Backoff, Error, with_causes};
@@ -13,7 +14,7 @@ use tokio::{
 use super::{
     clients::Clients,
     monitor,
-    secrets::{FileVersions, Secrets},
+    secrets::Secrets,
     server::{Server, State},
     session::{self, Context},
     settings::{Protocol, Settings},
@@ -24,7 +25,7 @@ struct Listener {
     socket: ListeningSocket,
     context: Context,
     secrets: watch::Sender<Arc<Secrets>>,
-    versions: FileVersions,
+    files: FileWatch,
 }
 
 /// Listens at an address and serves its conns. Cancel-safe: nothing is bound unless it returns.
@@ -52,7 +53,7 @@ impl Listener {
         addr: &Addr,
     ) -> Result<Self, Error> {
         let settings = Settings::of(addr)?;
-        let versions = FileVersions::of(&settings);
+        let files = FileWatch::new(settings.files());
         let secrets = watch::Sender::new(Arc::new(Secrets::load_first(&settings)?));
         let socket =
             ListeningSocket::bind(settings.protocol.scheme(), addr, settings.tcp, Arc::default())
@@ -64,7 +65,7 @@ impl Listener {
             settings: settings.into(),
             secrets: secrets.subscribe(),
         };
-        Ok(Self { socket, context, secrets, versions })
+        Ok(Self { socket, context, secrets, files })
     }
 
     /// Admits conns until `state` says that the broker is about to stop, or until it stops.
@@ -122,18 +123,16 @@ impl Listener {
     }
 
     fn reload_changed_files(&mut self) {
-        let versions = FileVersions::of(&self.context.settings);
-        if versions == self.versions {
+        let Some(loaded) = self.files.reload(|| Secrets::load(&self.context.settings)) else {
             return;
-        }
-        match Secrets::load(&self.context.settings) {
+        };
+        match loaded {
             Ok(secrets) => drop(self.secrets.send_replace(secrets.into())),
             Err(error) => {
                 let (addr, problem) = (self.socket.addr(), with_causes(&error));
                 tracing::warn!(%addr, problem, "the earlier accounts and certificate stay in use");
             }
         }
-        self.versions = versions;
     }
 }
 

@@ -1,6 +1,6 @@
 //! The contents of the files that a listener's address names.
 
-use std::{fs, path::Path, time::SystemTime};
+use std::path::Path;
 
 use rumormill_identity::read_secret_text;
 use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Result, with_causes};
@@ -23,10 +23,6 @@ pub(super) struct Secrets {
     pub(super) tls: Option<TlsAcceptor>,
 }
 
-/// When each of the files was changed, and its length.
-#[derive(PartialEq, Eq)]
-pub(super) struct FileVersions(Vec<Option<(SystemTime, u64)>>);
-
 impl Secrets {
     /// Reads the files for a new listener, which is of no use if it admits no client.
     pub(super) fn load_first(settings: &Settings) -> Result<Self> {
@@ -42,16 +38,6 @@ impl Secrets {
             accounts: settings.auth.as_deref().map(load_accounts).transpose()?,
             tls: settings.tls.as_ref().map(TlsAcceptor::load).transpose()?,
         })
-    }
-}
-
-impl FileVersions {
-    pub(super) fn of(settings: &Settings) -> Self {
-        let version = |path| {
-            let metadata = fs::metadata(path).ok()?;
-            Some((metadata.modified().ok()?, metadata.len()))
-        };
-        Self(settings.files().map(version).collect())
     }
 }
 

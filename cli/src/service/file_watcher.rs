@@ -1,13 +1,8 @@
 //! Watches files for changes by polling them.
 
-use std::{
-    fs::{self, Metadata},
-    future::pending,
-    mem,
-    path::{Path, PathBuf},
-    time::SystemTime,
-};
+use std::{future::pending, mem, path::PathBuf};
 
+use rumormill_identity::FileVersion;
 use tokio::task::JoinHandle;
 
 /// The fingerprints of some files, by which a change since the last read is noticed.
@@ -22,8 +17,8 @@ pub(super) struct FileWatcher {
     poll: Option<JoinHandle<Vec<Fingerprint>>>,
 }
 
-/// Length, time of the last change, and inode of a file; `None` if there is no file.
-pub(super) type Fingerprint = Option<(u64, Option<SystemTime>, u64)>;
+/// The version of a file; `None` if there is no file.
+pub(super) type Fingerprint = Option<FileVersion>;
 
 impl FileWatcher {
     /// Watches files that had these fingerprints when they were read.
@@ -83,36 +78,28 @@ impl FileWatcher {
 
 /// Returns the fingerprints of files. It blocks as long as their file system does.
 pub(super) fn fingerprints(files: &[PathBuf]) -> Vec<Fingerprint> {
-    files.iter().map(|file| fingerprint(file)).collect()
-}
-
-/// Links are followed, since Kubernetes replaces a link when a file changes.
-fn fingerprint(file: &Path) -> Fingerprint {
-    let metadata = fs::metadata(file).ok()?;
-    Some((metadata.len(), metadata.modified().ok(), inode(&metadata)))
-}
-
-/// The inode differs if a file was replaced by another one of the same length at the same time.
-#[cfg(unix)]
-fn inode(metadata: &Metadata) -> u64 {
-    std::os::unix::fs::MetadataExt::ino(metadata)
-}
-
-#[cfg(not(unix))]
-fn inode(_: &Metadata) -> u64 {
-    0
+    files.iter().map(|file| FileVersion::of(file)).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
-    fn file(len: u64) -> Fingerprint {
-        Some((len, None, 0))
+    /// Returns a function from the numbers below 5 to the fingerprints of different files.
+    fn files() -> impl Fn(usize) -> Fingerprint + Copy {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let versions = [0, 1, 2, 3, 4].map(|len| {
+            file.as_file().set_len(len).unwrap();
+            FileVersion::of(file.path())
+        });
+        move |number| versions[number]
     }
 
     #[test]
     fn a_change_counts_once_it_has_settled() {
+        let file = files();
         let mut watcher = FileWatcher::of(vec![file(1)]);
         for (polled, is_due) in [
             (file(1), false),
@@ -154,9 +141,10 @@ mod tests {
 
     #[tokio::test]
     async fn one_poll_runs_at_a_time() {
+        let file = files();
         let mut watcher = FileWatcher::of(vec![file(1)]);
         for is_due in [false, true, false] {
-            watcher.begin(|| Some(tokio::spawn(async { vec![file(2)] })));
+            watcher.begin(|| Some(tokio::spawn(async move { vec![file(2)] })));
             watcher.begin(|| panic!("one has begun"));
             assert_eq!(watcher.is_due().await, is_due);
             assert_eq!((watcher.take_due(), watcher.take_due()), (is_due, false));

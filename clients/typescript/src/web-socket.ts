@@ -5,10 +5,20 @@ import { type Conn, type Dial, type DialOptions, MAX_UNSENT_BYTES, tooLong } fro
 /** The subprotocol that clients offer. */
 export const SUBPROTOCOL = "rumormill";
 
+/** Returns the URL of an address whose path may be in the option `path`, as listeners print it. */
+export function withPathOption(address: string): string {
+  const url = new URL(address);
+  const path = url.searchParams.get("path");
+  if (path === null || url.pathname !== "/") return address;
+  url.pathname = path;
+  url.searchParams.delete("path");
+  return url.href;
+}
+
 /** Opens a conn with the WebSocket of the browser. */
 export const dialWebSocket: Dial = (url, options) =>
   new Promise((resolve, reject) => {
-    const socket = new WebSocket(url, SUBPROTOCOL);
+    const socket = new WebSocket(withPathOption(url), SUBPROTOCOL);
     const giveUp = () => {
       socket.close();
       reject(options.signal.reason);

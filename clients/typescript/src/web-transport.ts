@@ -41,11 +41,11 @@ export async function openSession(url: string, signal?: AbortSignal): Promise<We
   }
 }
 
-function sessionOf({ host, searchParams }: URL): WebTransport {
+function sessionOf({ host, pathname, searchParams }: URL): WebTransport {
   const hashes = searchParams.get("cert_hash")?.split(",") ?? [];
   const serverCertificateHashes = hashes.map((hash) => ({ algorithm: "sha-256", value: bytesOfHex(hash) }));
   const query = searchParams.get("datagrams") === "true" ? "?datagrams=true" : "";
-  const url = `https://${host}${searchParams.get("path") ?? "/"}${query}`;
+  const url = `https://${host}${searchParams.get("path") ?? (pathname || "/")}${query}`;
   return new WebTransport(url, hashes.length > 0 ? { serverCertificateHashes } : {});
 }
 

@@ -53,6 +53,7 @@ pub fn seeds() -> Vec<Seed> {
     add("framing", "cut", b"\xff\0\0\0\x05rum".to_vec());
     add("framing", "too-long", b"\0\0\0\0\x01a\xff\xff\xff\xff".to_vec());
     let frames = b"\x05\x82\x85\x01\x02\x03\x04stopp\x89\x80\0\0\0\0\x02\x80\0\0\0\0\x80\x81\0\0\0\0a\x88\x80\0\0\0\0";
+    add("proxy_headers", "version-1", b"PROXY TCP4 192.0.2.1 10.0.0.1 7 80\r\nGET".to_vec());
     add("web_sockets", "frames", frames.to_vec());
     add("web_sockets", "too-long", b"\0\x82\xff\0\0\0\0\xff\xff\xff\xff\0\0\0\0".to_vec());
     add("web_sockets", "request", [b"\0", UPGRADE].concat());

@@ -94,6 +94,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "gossip",
             "identity",
             "registry",
+            "tcp-socket",
             "transport-api",
             "transport-dtls",
             "transport-mem",

@@ -1,8 +1,8 @@
 //! A connected stream and its addresses.
 
-use std::{io, net::SocketAddr};
+use std::net::SocketAddr;
 
-use rumormill_transport_api::{Addr, Caps, EventLoop, Info, Result};
+use rumormill_transport_api::{Addr, Caps, EventLoop, Info, Result, request_option};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
@@ -16,7 +16,7 @@ pub struct Connected {
     pub stream: TcpStream,
     /// The address of this side.
     pub local: SocketAddr,
-    /// The address of the peer.
+    /// The address of the peer, or of the client that a listed proxy has named.
     pub peer: SocketAddr,
     /// The event loop in which the stream is registered. Both halves of the conn have to keep it.
     pub event_loop: Option<EventLoop>,
@@ -39,23 +39,22 @@ impl Connected {
     }
 }
 
-/// Sets the options of a stream. On some systems this fails if the peer has already left.
-pub(crate) fn prepare(connected: &Connected, settings: &Settings) -> io::Result<()> {
+/// Sets the options of a stream. They only tune it, so a system may refuse them.
+pub(crate) fn prepare(connected: &Connected, settings: &Settings) {
     let (stream, socket) = (&connected.stream, SockRef::from(&connected.stream));
     if settings.nodelay {
-        stream.set_nodelay(true)?;
+        request_option("nodelay", stream.set_nodelay(true));
     }
     if let Some(interval) = settings.keepalive {
         let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval);
-        socket.set_tcp_keepalive(&keepalive)?;
+        request_option("keepalive", socket.set_tcp_keepalive(&keepalive));
     }
     // A peer on this machine gets what it has room for at once. What the kernel would take ahead of
     // that are megabytes, which no cache holds when they are copied to the peer.
     #[cfg(any(target_os = "android", target_os = "linux"))]
     if settings.send_buffer.is_none() && connected.is_local() {
-        socket.set_tcp_notsent_lowat(MAX_UNSENT_LOCALLY)?;
+        request_option("TCP_NOTSENT_LOWAT", socket.set_tcp_notsent_lowat(MAX_UNSENT_LOCALLY));
     }
-    Ok(())
 }
 
 /// How many bytes the kernel takes ahead of a peer on this machine.
@@ -77,7 +76,7 @@ mod tests {
         let stream = settings.socket(to).unwrap().connect(to).await.unwrap();
         let local = stream.local_addr().unwrap();
         let connected = Connected { stream, local, peer: to, event_loop: None };
-        prepare(&connected, &settings).unwrap();
+        prepare(&connected, &settings);
         let socket = SockRef::from(&connected.stream);
         assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
         assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(42));

@@ -42,7 +42,7 @@ fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     let connected = Connected { stream, local, peer, event_loop: None };
-    prepare(&connected, settings)?;
+    prepare(&connected, settings);
     Ok(connected)
 }
 

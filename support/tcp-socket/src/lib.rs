@@ -3,6 +3,7 @@
 //! - [`dial`] resolves a name at each dial and tries its addresses as Happy Eyeballs does (RFC
 //!   8305).
 //! - [`ListeningSocket`] binds an address and accepts streams. At `[::]` it accepts IPv6 only.
+//! - [`ProxyProtocol`] lists the load balancers from which a listener learns the real client.
 //! - [`Settings`] are the options of both.
 //! - With the feature `tls`, the module `tls` has the halves of a TLS stream.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -11,6 +12,7 @@ mod dial;
 mod listen;
 
 mod connected;
+mod proxy_protocol;
 mod settings;
 
 #[cfg(feature = "tls")]
@@ -19,4 +21,11 @@ pub mod tls;
 pub use connected::Connected;
 pub use dial::dial;
 pub use listen::ListeningSocket;
+pub use proxy_protocol::ProxyProtocol;
 pub use settings::Settings;
+
+/// What the fuzz targets call.
+#[doc(hidden)]
+pub mod __fuzz {
+    pub use crate::proxy_protocol::header::{Parsed, parse};
+}

@@ -7,17 +7,23 @@ use std::{
     num::NonZeroUsize,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use rumormill_transport_api::{
-    AcceptErrors, Addr, AddrUse, Counters, Error, EventLoop, EventLoops, HostPort, Result,
-    bind_error,
+    AcceptErrors, Addr, AddrUse, Counters, Error, EventLoop, EventLoops, HostPort, LogLimiter,
+    Result, bind_error,
 };
-use tokio::net::{self, TcpStream};
+use tokio::{
+    net::{self, TcpStream},
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
 use crate::{
-    Settings,
+    ProxyProtocol, Settings,
     connected::{Connected, prepare},
+    proxy_protocol::read_client,
 };
 
 /// A listening socket.
@@ -28,6 +34,10 @@ pub struct ListeningSocket {
     settings: Settings,
     counters: Arc<Counters>,
     event_loops: Option<EventLoops>,
+    proxies: ProxyProtocol,
+    /// The streams of proxies whose header is being read.
+    headers: JoinSet<HeaderResult>,
+    missing_headers: LogLimiter<io::ErrorKind>,
 }
 
 impl ListeningSocket {
@@ -54,7 +64,16 @@ impl ListeningSocket {
         }
         let (socket, bound) = result.map_err(|e| failure(at, e))?;
         let addr = Addr::new(scheme, &bound.to_string())?;
-        Ok(Self { socket, addr, settings, counters, event_loops: None })
+        Ok(Self {
+            socket,
+            addr,
+            settings,
+            counters,
+            event_loops: None,
+            proxies: ProxyProtocol::default(),
+            headers: JoinSet::new(),
+            missing_headers: LogLimiter::new(2),
+        })
     }
 
     /// Starts so many event loops, and registers each stream in one of them.
@@ -65,6 +84,12 @@ impl ListeningSocket {
         let doing = || format!("starting the event loops of {}", self.addr);
         let event_loops = count.map(EventLoops::start).transpose();
         Ok(Self { event_loops: event_loops.map_err(|e| Error::io(doing(), e))?, ..self })
+    }
+
+    /// Reads the header of the PROXY protocol from these proxies. [`Connected::peer`] is then their client.
+    #[must_use]
+    pub fn with_proxy_protocol(self, proxies: ProxyProtocol) -> Self {
+        Self { proxies, ..self }
     }
 
     /// Returns the address as bound.
@@ -81,14 +106,47 @@ impl ListeningSocket {
         let mut errors = AcceptErrors::default();
         loop {
             // Cancel-safe: it accepts a stream or none, and nothing is awaited after it.
-            let accepted = poll_fn(|cx| self.poll_accept(cx)).await;
+            let next = poll_fn(|cx| match self.poll_headers(cx) {
+                Some(connected) => Poll::Ready(Next::Proxied(connected)),
+                None if self.headers.len() >= MAX_PENDING_HEADERS => Poll::Pending,
+                None => self.poll_accept(cx).map(Next::Accepted),
+            });
+            let accepted = match next.await {
+                Next::Accepted(accepted) => accepted,
+                Next::Proxied(connected) => return Ok(connected),
+            };
             let set_up = |connected| self.set_up(connected).map_err(map_peer_gone);
             match accepted.and_then(set_up) {
+                Ok(connected) if self.proxies.lists(connected.peer.ip()) => {
+                    self.headers.spawn(with_client(connected));
+                }
                 Ok(connected) => return Ok(connected),
                 Err(error) if errors.concerns_conn(&error) => self.counters.conns_vanished.add(1),
                 Err(error) => return Err(Error::io(format!("accepting at {}", self.addr), error)),
             }
         }
+    }
+
+    /// Returns the next stream whose header has arrived. Those that have failed are counted.
+    fn poll_headers(&mut self, cx: &mut Context<'_>) -> Option<Connected> {
+        while let Poll::Ready(Some(read)) = self.headers.poll_join_next(cx) {
+            match read {
+                Ok(Ok(connected)) => return Some(connected),
+                Ok(Err((from, kind @ (io::ErrorKind::InvalidData | io::ErrorKind::TimedOut)))) => {
+                    if let Some(unlogged) = self.missing_headers.admit(kind, Instant::now()) {
+                        tracing::warn!(
+                            %from, at = %self.addr,
+                            "an address in the option proxy_protocol sends no header of the PROXY \
+                             protocol; turn it on in the proxy, or remove the address{unlogged}"
+                        );
+                    }
+                }
+                // Health checks connect and leave.
+                Ok(Err(_)) | Err(_) => (),
+            }
+            self.counters.conns_vanished.add(1);
+        }
+        None
     }
 
     /// Accepts a stream, which tokio registers in the runtime that is entered.
@@ -101,12 +159,29 @@ impl ListeningSocket {
 
     fn set_up(&self, (stream, peer, event_loop): Accepted) -> io::Result<Connected> {
         let connected = Connected { local: stream.local_addr()?, stream, peer, event_loop };
-        prepare(&connected, &self.settings)?;
+        prepare(&connected, &self.settings);
         Ok(connected)
     }
 }
 
 type Accepted = (TcpStream, SocketAddr, Option<EventLoop>);
+
+/// The stream, or the address of the proxy and why it has sent no header.
+type HeaderResult = std::result::Result<Connected, (SocketAddr, io::ErrorKind)>;
+
+enum Next {
+    Accepted(io::Result<Accepted>),
+    Proxied(Connected),
+}
+
+/// Replaces the address of a proxy by that of its client.
+async fn with_client(mut connected: Connected) -> HeaderResult {
+    match timeout(HEADER_TIMEOUT, read_client(&mut connected.stream)).await {
+        Ok(Ok(client)) => Ok(Connected { peer: client.unwrap_or(connected.peer), ..connected }),
+        Ok(Err(error)) => Err((connected.peer, error.kind())),
+        Err(_) => Err((connected.peer, io::ErrorKind::TimedOut)),
+    }
+}
 
 fn bind(at: SocketAddr, settings: Settings) -> io::Result<(net::TcpListener, SocketAddr)> {
     let socket = settings.socket(at)?;
@@ -135,3 +210,8 @@ fn failure(at: &Addr, source: io::Error) -> Error {
         _ => Error::io(format!("listening at {at}"), source),
     }
 }
+
+/// How long a proxy may take to send its header.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// While so many headers are awaited, further dialers wait in the backlog of the kernel.
+const MAX_PENDING_HEADERS: usize = 1024;

@@ -2,9 +2,13 @@
 
 use std::{io, net::SocketAddr, time::Duration};
 
-use rumormill_transport_api::{Caps, EventLoops, Framing, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Caps, EventLoops, Framing, OptionSpec, Options, Result, request_buffer_size,
+};
 use socket2::SockRef;
 use tokio::net::TcpSocket;
+
+use crate::ProxyProtocol;
 
 /// Settings of a transport over TCP, or of one listener or dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +47,8 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The options that set the fields of the same names, and [the one](EventLoops::OPTION) for event
-    /// loops, which the transports parse.
+    /// The options that set the fields of the same names, and those for [event loops](EventLoops::OPTION)
+    /// and [proxies](ProxyProtocol::OPTION), which the transports parse.
     pub const OPTIONS: &[OptionSpec] = &[
         OptionSpec::new("backlog", "1024", "conns that may wait to be accepted, 1 to 65535"),
         Framing::BUFFER,
@@ -56,6 +60,7 @@ impl Settings {
         EventLoops::OPTION,
         Framing::MAX_MESSAGE,
         OptionSpec::new("nodelay", "true", "whether small writes go out at once"),
+        ProxyProtocol::OPTION,
         OptionSpec::new(
             "recv_buffer",
             "0",
@@ -88,6 +93,7 @@ impl Settings {
     /// of range.
     pub fn overridden(self, options: &Options) -> Result<Self> {
         EventLoops::count(options)?;
+        ProxyProtocol::default().overridden(options)?;
         Ok(Self {
             backlog: options.number("backlog", 1..=65_535)?.unwrap_or(self.backlog),
             framing: self.framing.with(options)?,
@@ -114,10 +120,14 @@ impl Settings {
             SockRef::from(&socket).set_only_v6(true)?;
         }
         if let Some(bytes) = self.recv_buffer {
-            socket.set_recv_buffer_size(bytes)?;
+            request_buffer_size("recv_buffer", bytes as usize, |size| {
+                SockRef::from(&socket).set_recv_buffer_size(size)
+            });
         }
         if let Some(bytes) = self.send_buffer {
-            socket.set_send_buffer_size(bytes)?;
+            request_buffer_size("send_buffer", bytes as usize, |size| {
+                SockRef::from(&socket).set_send_buffer_size(size)
+            });
         }
         Ok(socket)
     }

@@ -1,17 +1,10 @@
 //! The certificate that a listener shows to browsers, from files that are replaced before it expires.
 
-use std::{
-    path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
-use rumormill_identity::{read_certificate_key, read_certificates, tls::provider};
-use rumormill_transport_api::{Error, Result, sync::Mutex, with_causes};
-use rustls::{
-    ServerConfig,
-    pki_types::{CertificateDer, PrivateKeyDer},
-};
+use rumormill_identity::{FileWatch, tls::NamedServer};
+use rumormill_transport_api::{Result, sync::Mutex, with_causes};
+use rustls::{ServerConfig, server::ServerSessionMemoryCache};
 use tokio::time::Instant;
 
 use crate::WebFiles;
@@ -27,7 +20,7 @@ pub struct WebCertificate {
 #[derive(Debug)]
 struct Current {
     server: Arc<ServerConfig>,
-    modified: Option<SystemTime>,
+    watch: FileWatch,
     checked: Instant,
 }
 
@@ -35,59 +28,47 @@ impl WebCertificate {
     /// Reads the files. `protocol` is the name that both sides agree on (ALPN, RFC 7301).
     ///
     /// # Errors
-    /// [`Error::Option`] if TLS cannot use them.
+    /// [`Error::Option`](rumormill_transport_api::Error::Option) if TLS cannot use them.
     pub fn load(files: WebFiles, protocol: &[u8]) -> Result<Self> {
         let current = Current {
-            modified: modified(&files.cert),
+            watch: FileWatch::new([&files.cert, &files.key]),
             server: server(&files, protocol)?,
             checked: Instant::now(),
         };
         Ok(Self { files, protocol: protocol.into(), current: Mutex::new(current) })
     }
 
-    /// Returns the configuration for the next handshake. Once a minute, it is read again if the file
-    /// of the certificate has changed. If the new one cannot be used, the old one stays.
+    /// Returns the configuration for the next handshake. Once a minute, the files are read again if one
+    /// has changed. Until they can be used, the old certificate stays.
     pub fn server(&self) -> Arc<ServerConfig> {
         let mut current = self.current.lock();
         let now = Instant::now();
         if current.checked + CHECK_INTERVAL < now {
             current.checked = now;
-            let modified = modified(&self.files.cert);
-            if modified != current.modified {
-                current.modified = modified;
-                match server(&self.files, &self.protocol) {
-                    Ok(server) => current.server = server,
-                    Err(error) => {
-                        let (path, problem) = (self.files.cert.display(), with_causes(&error));
-                        tracing::warn!(%path, problem, "the earlier certificate stays in use");
-                    }
+            match current.watch.reload(|| server(&self.files, &self.protocol)) {
+                Some(Ok(server)) => current.server = server,
+                Some(Err(error)) => {
+                    let (path, problem) = (self.files.cert.display(), with_causes(&error));
+                    tracing::warn!(%path, problem, "the earlier certificate stays in use");
                 }
+                None => (),
             }
         }
         current.server.clone()
     }
 }
 
-fn modified(path: &Path) -> Option<SystemTime> {
-    std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok()
-}
-
 fn server(files: &WebFiles, protocol: &[u8]) -> Result<Arc<ServerConfig>> {
-    let unusable =
-        |option, error: &dyn std::error::Error| Error::option(option, with_causes(error));
-    let chain = read_certificates(&files.cert).map_err(|error| unusable("cert", &error))?;
-    let key = read_certificate_key(&files.key).map_err(|error| unusable("key", &error))?;
-    let key = PrivateKeyDer::try_from(key.as_slice());
-    let key = key.map_err(|problem| Error::option("key", problem))?.clone_key();
-    let builder = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|error| unusable("cert", &error))?;
-    let chain = chain.into_iter().map(CertificateDer::from).collect();
-    let server = builder.with_no_client_auth().with_single_cert(chain, key);
-    let mut server = server.map_err(|error| unusable("cert", &error))?;
+    let mut server =
+        ServerConfig::clone(NamedServer::load(&files.cert, &files.key, None)?.config());
     server.alpn_protocols = vec![protocol.to_vec()];
+    // Clients prove nothing, so a session cannot outlive a proof.
+    server.session_storage = ServerSessionMemoryCache::new(MAX_SESSIONS);
+    server.send_tls13_tickets = 2;
     Ok(server.into())
 }
 
+/// How many sessions clients can resume. Beyond it, the oldest are dropped.
+const MAX_SESSIONS: usize = 256;
 /// How often the files are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ use rumormill_transport_api::{Error, Options, Result};
 pub struct WebFiles {
     /// The certificate, followed by those between it and the authority.
     pub cert: PathBuf,
-    /// The secret key; only its owner may access the file.
+    /// The secret key; only its owner may access the file, and its group if the owner is root.
     pub key: PathBuf,
 }
 

@@ -5,7 +5,7 @@
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use rumormill_tcp_socket::{Connected, ListeningSocket};
+use rumormill_tcp_socket::{Connected, ListeningSocket, ProxyProtocol};
 use rumormill_transport_api::{
     Addr, Counters, Error, EventLoop, Handshakes, Info, Listener, Result,
 };
@@ -30,10 +30,12 @@ impl TlsListener {
         config: Arc<TlsConfig>,
         settings: Settings,
         event_loops: Option<NonZeroUsize>,
+        proxies: ProxyProtocol,
         counters: Arc<Counters>,
     ) -> Result<Self> {
         let socket =
             ListeningSocket::bind(FACTORY.scheme, at, settings.tcp, counters.clone()).await?;
+        let socket = socket.with_proxy_protocol(proxies);
         let handshakes = Handshakes::new(settings.handshakes.get(), settings.handshake, counters);
         Ok(Self { socket: socket.with_event_loops(event_loops)?, handshakes, config, settings })
     }

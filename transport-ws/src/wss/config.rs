@@ -6,7 +6,7 @@
 use std::{path::Path, sync::Arc};
 
 use rumormill_identity::{
-    read_certificates,
+    read_authorities,
     tls::{Sessions, Tls},
 };
 use rumormill_transport_api::{Context, Credentials, Error, Result, with_causes};
@@ -17,6 +17,9 @@ use tokio_rustls::TlsConnector;
 pub(super) struct TlsConfig {
     /// Between nodes, as over `tls`.
     pub(super) nodes: Dialing,
+    /// For a host that may be a node or a web server. `None` if the credentials have authorities, which
+    /// are then the only ones to trust.
+    pub(super) nodes_and_web: Option<TlsConnector>,
     pub(super) server: Arc<ServerConfig>,
     credentials: Arc<Credentials>,
 }
@@ -35,14 +38,16 @@ impl TlsConfig {
         let credentials = context.credentials.clone().ok_or_else(|| {
             Error::unsupported("encrypting without a key", "give the node an identity")
         })?;
+        let nodes_and_web =
+            tls.proves_nodes().then(|| connector(tls.client_of_nodes_and_web(), &[NODES, HTTP]));
         let nodes = Dialing::new(tls, &[NODES, HTTP]);
-        Ok(Self { nodes, server: server.into(), credentials })
+        Ok(Self { nodes, nodes_and_web, server: server.into(), credentials })
     }
 
-    /// Returns the configuration to dial web servers that one of the authorities in a file has
+    /// Returns the configuration to dial web servers that one of the authorities in `ca` has
     /// certified.
     pub(super) fn web_servers(&self, ca: &Path) -> Result<Dialing> {
-        let authorities = read_certificates(ca);
+        let authorities = read_authorities(ca);
         let authorities = authorities.map_err(|error| Error::option("ca", with_causes(&error)))?;
         let Credentials { node, chain, key, .. } = &*self.credentials;
         let credentials =
@@ -54,10 +59,13 @@ impl TlsConfig {
 
 impl Dialing {
     fn new(tls: Tls, protocols: &[&[u8]]) -> Self {
-        let mut client = ClientConfig::clone(tls.client());
-        client.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-        Self { tls, connector: Arc::new(client).into() }
+        Self { connector: connector(ClientConfig::clone(tls.client()), protocols), tls }
     }
+}
+
+fn connector(mut client: ClientConfig, protocols: &[&[u8]]) -> TlsConnector {
+    client.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+    Arc::new(client).into()
 }
 
 impl std::fmt::Debug for TlsConfig {

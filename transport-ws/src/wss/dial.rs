@@ -1,17 +1,21 @@
 //! Dials a listener over TLS, and requests a WebSocket from it.
 
-use std::{io, net::Ipv4Addr};
+use std::{io, net::Ipv4Addr, path::Path};
 
-use rumormill_identity::tls::handshake_error;
-use rumormill_tcp_socket::{self as tcp, tls::split};
-use rumormill_transport_api::{Addr, Error, HostPort, Result, Target};
+use rumormill_identity::{
+    SYSTEM_AUTHORITIES,
+    tls::{handshake_error, node_of},
+};
+use rumormill_tcp_socket::tls::split;
+use rumormill_transport_api::{Addr, Error, Expect, HostPort, PeerIdentity, Result, Target};
 use rustls::pki_types::ServerName;
 
 use super::{FACTORY, Settings, WssConn, config::TlsConfig};
 use crate::{
-    conn::{conn, with_path},
-    dial::{host_header, request},
+    conn::conn,
+    dial::{connect, request},
     frame::Role,
+    head::authority,
 };
 
 pub(super) async fn dial(
@@ -21,26 +25,56 @@ pub(super) async fn dial(
 ) -> Result<WssConn> {
     let (addr, host_port) = (&target.addr, HostPort::parse_named(&target.addr)?);
     let host = host_port.certificate_name();
-    let web_servers = settings.ca.as_deref().map(|ca| config.web_servers(ca)).transpose()?;
-    let config = web_servers.as_ref().unwrap_or(&config.nodes);
+    let web_servers =
+        authorities(target, config, settings).map(|ca| config.web_servers(ca)).transpose()?;
+    let dialing = web_servers.as_ref().unwrap_or(&config.nodes);
     // An expectation that TLS cannot check is refused before anything is opened.
-    server_name(config.tls.server_name(target, &host, (Ipv4Addr::UNSPECIFIED, 0).into())?)?;
-    let connected = tcp::dial(addr, settings.ws.tcp).await?;
-    let mut info = connected.info(FACTORY.scheme, settings.caps())?;
-    info.remote = with_path(&info.remote, &settings.ws.path)?;
-    let expected = config.tls.server_name(target, &host, connected.peer)?;
-    let name = server_name(expected.clone())?;
-    let tls = config.connector.connect(name, connected.stream).await;
+    let expected = dialing.tls.server_name(target, &host, (Ipv4Addr::UNSPECIFIED, 0).into())?;
+    let either = config.nodes_and_web.as_ref().filter(|_| web_servers.is_none());
+    let name = server_name(if either.is_some() { host.clone() } else { expected.clone() })?;
+    let (connected, mut info) =
+        connect(addr, FACTORY.scheme, settings.caps(), &settings.ws).await?;
+    let tls = either.unwrap_or(&dialing.connector).connect(name, connected.stream).await;
     let mut tls = tls.map_err(|error| failure(addr, error))?;
     let certificates = tls.get_ref().1.peer_certificates().unwrap_or_default();
-    info.proof = Some(config.tls.listener_identity(target, &expected, certificates)?);
-    let requested = request(&mut tls, addr, &host_header(&host_port), &settings.ws.path).await;
+    info.proof = Some(if either.is_some() && certificates.first().and_then(node_of).is_none() {
+        web_server_identity(target, &host)?
+    } else {
+        dialing.tls.listener_identity(target, &expected, certificates)?
+    });
+    let requested =
+        request(&mut tls, addr, &authority(&host_port, Some(443)), &settings.ws.path).await;
     let rest = requested.map_err(|error| match error {
         // A listener decides about our certificate after the handshake has ended here.
         Error::Unreachable { source, .. } => failure(addr, source),
         error => error,
     })?;
     Ok(conn(split(tls, true), info, Role::Client, &settings.ws, rest))
+}
+
+/// Returns the authorities of web servers, if the listener has to be one.
+fn authorities<'a>(
+    target: &Target,
+    config: &TlsConfig,
+    settings: &'a Settings,
+) -> Option<&'a Path> {
+    let needs_name = match target.expect {
+        // A URL as browsers have it is verified as browsers do. Any attacker can show the key of a node.
+        Expect::Any => target.addr.has_default_port(),
+        Expect::Name(_) => true,
+        Expect::Node(_) | Expect::Uid(_) => false,
+    };
+    let of_system = needs_name && config.nodes_and_web.is_some();
+    settings.ca.as_deref().or_else(|| of_system.then(|| Path::new(SYSTEM_AUTHORITIES)))
+}
+
+/// Returns what a web server has proven, which an authority of the system has certified for `host`.
+fn web_server_identity(target: &Target, host: &str) -> Result<PeerIdentity> {
+    if target.expect == Expect::Any {
+        return Ok(PeerIdentity::Name(host.into()));
+    }
+    let what = format!("proving a node's key behind the web server at {}", target.addr);
+    Err(Error::unsupported(what, "expect a name or any peer"))
 }
 
 fn server_name(name: String) -> Result<ServerName<'static>> {

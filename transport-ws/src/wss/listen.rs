@@ -30,7 +30,8 @@ use crate::{
 pub struct WssListener {
     socket: ListeningSocket,
     addr: Addr,
-    handshakes: Handshakes<WssConn>,
+    /// A health check ends without a conn.
+    handshakes: Handshakes<Option<WssConn>>,
     shared: Arc<Shared>,
 }
 
@@ -54,7 +55,8 @@ impl WssListener {
         let ws = settings.ws;
         let socket = ListeningSocket::bind(FACTORY.scheme, at, ws.tcp, counters.clone()).await?;
         let socket = socket.with_event_loops(ws.event_loops)?;
-        let addr = with_path(socket.addr(), &ws.path)?;
+        let addr = with_path(socket.addr(), &ws.path, at)?;
+        let socket = socket.with_proxy_protocol(ws.proxy_protocol.clone());
         let handshakes = Handshakes::new(ws.handshakes.get(), ws.handshake, counters);
         let shared = Arc::new(Shared { config, web, rules: Rules::new(ws, "https") });
         Ok(Self { socket, addr, handshakes, shared })
@@ -70,7 +72,7 @@ impl WssListener {
             let hello = hello.map_err(|e| Error::io("reading a dialer's hello", e))?;
             Ok(async move {
                 let conn = shared.handshake(hello, info, addrs).await?;
-                Ok(in_event_loop(conn, connected.event_loop))
+                Ok(conn.map(|conn| in_event_loop(conn, connected.event_loop)))
             })
         });
         Ok(())
@@ -83,7 +85,7 @@ impl Shared {
         hello: StartHandshake<TcpStream>,
         mut info: Info,
         (local, peer): (SocketAddr, SocketAddr),
-    ) -> Result<WssConn> {
+    ) -> Result<Option<WssConn>> {
         let is_node = hello.client_hello().alpn().is_some_and(|mut it| it.any(|it| it == NODES));
         // Without a certificate for browsers, all clients need one themselves.
         let web = self.web.as_ref().filter(|_| !is_node);
@@ -96,10 +98,11 @@ impl Shared {
         }
         let mut buffer = BytesMut::new();
         let response = receive_request(&mut tls, &mut buffer, &self.rules, local, peer).await?;
+        let Some(response) = response else { return Ok(None) };
         let failed = |e| Error::io("accepting a WebSocket", e);
         tls.write_all(&response).await.map_err(failed)?;
         tls.flush().await.map_err(failed)?;
-        Ok(conn(split(tls, true), info, Role::Server, &self.rules.settings, buffer))
+        Ok(Some(conn(split(tls, true), info, Role::Server, &self.rules.settings, buffer)))
     }
 }
 
@@ -116,7 +119,7 @@ impl Listener for WssListener {
             // Cancel-safe: both are, and nothing is awaited after them.
             tokio::select! {
                 biased;
-                conn = self.handshakes.step() => if let Some(conn) = conn {
+                conn = self.handshakes.step() => if let Some(Some(conn)) = conn {
                     return Ok(conn);
                 },
                 accepted = self.socket.accept(), if self.handshakes.has_room() => {

@@ -12,7 +12,7 @@ use super::FACTORY;
 #[non_exhaustive]
 pub struct Settings {
     /// The authorities of web servers, in PEM, for dialing. One of them must have certified the host
-    /// name in the address. `None`: the listener must be a node, as over `tls`.
+    /// name in the address. `system` stands for those of the system. For `None`, see [the module](super).
     pub ca: Option<PathBuf>,
     /// The certificate that a listener shows to browsers, and its secret key. `None`: only nodes can
     /// connect.
@@ -25,7 +25,7 @@ impl Settings {
     pub(crate) const OPTIONS: &[OptionSpec] = &{
         const WS: &[OptionSpec] = crate::Settings::OPTIONS;
         const OWN: &[OptionSpec] = &[
-            OptionSpec::new("ca", "", "file of authorities, to dial a web server by its name"),
+            OptionSpec::new("ca", "", "file of authorities, or system, to dial only a web server"),
             OptionSpec::new(
                 "cert",
                 "",

@@ -5,7 +5,7 @@ import { type ClientRequest, request as httpRequest } from "node:http";
 import { request as httpsRequest } from "node:https";
 import type { Socket } from "node:net";
 import type { Conn, Dial, DialOptions } from "../conn.js";
-import { SUBPROTOCOL } from "../web-socket.js";
+import { SUBPROTOCOL, withPathOption } from "../web-socket.js";
 import { SocketConn } from "./socket-conn.js";
 import { WebSocketFraming } from "./web-socket-framing.js";
 
@@ -39,7 +39,7 @@ function startUpgrade(url: string, key: string, signal: AbortSignal): ClientRequ
     "sec-websocket-protocol": SUBPROTOCOL,
     "sec-websocket-version": "13",
   };
-  const target = new URL(url.replace(/^ws/i, "http"));
+  const target = new URL(withPathOption(url).replace(/^ws/i, "http"));
   return (isSecure ? httpsRequest : httpRequest)(target, { headers, signal, agent: false });
 }
 

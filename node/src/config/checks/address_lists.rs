@@ -42,7 +42,8 @@ impl<K: ConfigKind> Checks<'_, K> {
     /// Returns why the transport cannot use the address for this purpose.
     pub(super) fn address_fault(&mut self, addr: &Addr, purpose: AddrUse) -> Option<Fault> {
         let transport = self.trial(addr.scheme(), &Options::default())?;
-        Some(match transport.check_addr(addr, purpose).err()? {
+        let checked = transport.check_addr(addr, purpose);
+        Some(match checked.and_then(|()| transport.check_files(addr, purpose)).err()? {
             Error::Address { problem, .. } => Fault::Refused { problem },
             error => Fault::Transport { problem: error.to_string().into() },
         })

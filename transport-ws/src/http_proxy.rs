@@ -1,0 +1,203 @@
+//! The proxy through which a dialer connects, with the method CONNECT (RFC 9110, section 9.3.6).
+
+mod no_proxy;
+
+use std::{env, fmt, io, str::FromStr};
+
+use data_encoding::BASE64;
+use percent_encoding::percent_decode_str;
+use rumormill_tcp_socket::{self as tcp, Connected};
+use rumormill_transport_api::{Addr, AddrUse, Error, HostPort, Result, bytes::BytesMut};
+use tokio::{io::AsyncWriteExt, net::TcpStream};
+
+use crate::head::{HeadError, authority, is_response_start, read_head};
+
+/// The HTTP proxy through which a dialer connects. Its text form is one of these:
+///
+/// - `env`, the default: the proxy in the variable `https_proxy` or `HTTPS_PROXY`, which may have a user
+///   and a password. The hosts in `no_proxy` or `NO_PROXY` are dialled directly, and so are `localhost`,
+///   loopback and link-local addresses.
+/// - `off`: no proxy.
+/// - `http://host:port`: this proxy, for every host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HttpProxy(Choice);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Choice {
+    #[default]
+    Environment,
+    Fixed(Proxy),
+    Off,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Proxy {
+    addr: Addr,
+    /// The user and the password, in base64.
+    credentials: Option<String>,
+}
+
+impl HttpProxy {
+    /// Returns the proxy for a dial to `addr`, if it has one.
+    pub(crate) fn towards(&self, addr: &Addr) -> Result<Option<Proxy>> {
+        self.choose(addr, |name| env::var(name).ok())
+    }
+
+    fn choose(
+        &self,
+        addr: &Addr,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<Proxy>> {
+        match &self.0 {
+            Choice::Environment => (),
+            Choice::Fixed(proxy) => return Ok(Some(proxy.clone())),
+            Choice::Off => return Ok(None),
+        }
+        let first = |names: [&str; 2]| {
+            names.into_iter().filter_map(&variable).find(|value| !value.trim().is_empty())
+        };
+        let Some(url) = first(["https_proxy", "HTTPS_PROXY"]) else { return Ok(None) };
+        let exceptions = first(["no_proxy", "NO_PROXY"]).unwrap_or_default();
+        let hosts = [HostPort::parse_named(addr)?, HostPort::parse(addr)?];
+        if hosts.iter().any(|host| no_proxy::is_direct(host, &exceptions)) {
+            return Ok(None);
+        }
+        // The value is not shown, since it may have a password.
+        let wrong =
+            "is 'env', but HTTPS_PROXY is no http://host:port; correct it, or write proxy=off";
+        Proxy::parse(url.trim()).map(Some).ok_or_else(|| Error::option("proxy", wrong))
+    }
+}
+
+impl FromStr for HttpProxy {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let wrong = |problem| Err(Error::option("proxy", problem));
+        match (text, Proxy::parse(text).filter(|_| text.starts_with("http://"))) {
+            ("env", _) => Ok(Self(Choice::Environment)),
+            ("off" | "", _) => Ok(Self(Choice::Off)),
+            (_, Some(Proxy { credentials: Some(_), .. })) => {
+                wrong("has credentials, which logs would show; put them into HTTPS_PROXY")
+            }
+            (_, Some(proxy)) => Ok(Self(Choice::Fixed(proxy))),
+            (_, None) => wrong("is no proxy; write env, off or http://host:port"),
+        }
+    }
+}
+
+impl Proxy {
+    /// Parses `http://user:password@host:port`. All but the host may be left out.
+    fn parse(url: &str) -> Option<Self> {
+        let rest = match url.split_once("://") {
+            Some((scheme, rest)) => scheme.eq_ignore_ascii_case("http").then_some(rest)?,
+            None => url,
+        };
+        let (user, host) =
+            rest.rsplit_once('@').map_or((None, rest), |(user, host)| (Some(user), host));
+        // The scheme `ws` has the default port of HTTP.
+        let host_port = HostPort::parse_for(&Addr::new("ws", host).ok()?, AddrUse::Dial).ok()?;
+        let credentials = user.map(|user| {
+            let separator = if user.contains(':') { "" } else { ":" };
+            BASE64.encode(&percent_decode_str(&format!("{user}{separator}")).collect::<Vec<u8>>())
+        });
+        Some(Self { addr: Addr::new("http", &authority(&host_port, None)).ok()?, credentials })
+    }
+
+    /// Opens a tunnel to `to`, whose name the proxy resolves.
+    pub(crate) async fn tunnel(&self, to: &Addr, settings: tcp::Settings) -> Result<Connected> {
+        let (proxy, host) = (&self.addr, authority(&HostPort::parse_named(to)?, None));
+        let unreachable = |kind, problem: String| Error::Unreachable {
+            addr: to.clone(),
+            source: io::Error::new(kind, format!("the proxy at {proxy} {problem}")),
+        };
+        let mut connected = tcp::dial(proxy, settings).await.map_err(|error| match error {
+            Error::Unreachable { source, .. } => {
+                unreachable(source.kind(), format!("is not reached: {source}"))
+            }
+            error => error,
+        })?;
+        let refused = |status, cure| Error::Refused {
+            problem: format!("the proxy at {proxy} answers {status}; {cure}").into(),
+        };
+        match self.request(&mut connected.stream, &host).await {
+            Ok(200..300) => Ok(connected),
+            Ok(407) => Err(refused(407, "set HTTPS_PROXY to http://user:password@host:port")),
+            Ok(status @ (429 | 500..)) => {
+                Err(unreachable(io::ErrorKind::Other, format!("answers {status}")))
+            }
+            Ok(status) => {
+                Err(refused(status, "let it admit this host, or add the host to NO_PROXY"))
+            }
+            Err(error) => Err(unreachable(error.kind(), format!("has failed: {error}"))),
+        }
+    }
+
+    /// Returns the status of the response. Nothing follows that, since the dialer sends first.
+    async fn request(&self, stream: &mut TcpStream, host: &str) -> io::Result<u16> {
+        let header = |credentials| format!("Proxy-Authorization: Basic {credentials}\r\n");
+        let authorization = self.credentials.as_ref().map(header).unwrap_or_default();
+        let request = format!("CONNECT {host} HTTP/1.1\r\nHost: {host}\r\n{authorization}\r\n");
+        stream.write_all(request.as_bytes()).await?;
+        let mut head = BytesMut::new();
+        let status = match read_head(stream, &mut head, is_response_start).await {
+            Ok(_) => head.get(9..12).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()),
+            Err(HeadError::Io(error)) => return Err(error),
+            Err(HeadError::NotHttp | HeadError::TooLong) => None,
+        };
+        status.ok_or_else(|| io::Error::other("it does not speak HTTP"))
+    }
+}
+
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proxy").field("addr", &self.addr).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(addr: &Addr, variables: &[(&str, &str)]) -> Result<Option<Proxy>> {
+        let variable = |name: &str| Some(variables.iter().find(|(key, _)| *key == name)?.1.into());
+        HttpProxy::default().choose(addr, variable)
+    }
+
+    #[test]
+    fn the_environment_names_the_proxy() {
+        let addr: Addr = "wss://a.example/x".parse().unwrap();
+        for (url, expected, credentials) in [
+            ("http://proxy.example:3128/", "http://proxy.example:3128", None),
+            ("proxy.example", "http://proxy.example:80", None),
+            ("http://me:p%40ss@[::1]:8080", "http://[::1]:8080", Some("bWU6cEBzcw==")),
+        ] {
+            let proxy =
+                chosen(&addr, &[("https_proxy", ""), ("HTTPS_PROXY", url)]).unwrap().unwrap();
+            assert_eq!(
+                (&*proxy.addr.to_string(), proxy.credentials.as_deref()),
+                (expected, credentials)
+            );
+        }
+        assert_eq!(chosen(&addr, &[]).unwrap(), None);
+        let error =
+            chosen(&addr, &[("HTTPS_PROXY", "socks5://me:secret@a:1")]).unwrap_err().to_string();
+        assert!(error.contains("HTTPS_PROXY") && !error.contains("secret"), "{error}");
+    }
+
+    #[test]
+    fn a_resolved_address_is_exempt_by_its_name_or_its_socket() {
+        let addr: Addr = "wss://a.example".parse().unwrap();
+        for (ip, no_proxy, is_proxied) in [
+            ([192, 0, 2, 1], "", true),
+            ([192, 0, 2, 1], "a.example", false),
+            ([192, 0, 2, 1], "192.0.2.0/24", false),
+            ([127, 0, 0, 1], "", false),
+        ] {
+            let resolved = addr.resolved_to((ip, 443).into()).unwrap();
+            let proxy =
+                chosen(&resolved, &[("HTTPS_PROXY", "p.example:1"), ("NO_PROXY", no_proxy)]);
+            assert_eq!(proxy.unwrap().is_some(), is_proxied, "{ip:?} {no_proxy}");
+        }
+    }
+}
