@@ -8,8 +8,8 @@ use rumormill_transport_api::{Addr, AnyConn};
 use tokio::time::Instant;
 
 use crate::{
-    Changes, Config, ConfigError, ConnStats, ListenError, Retention, ServeError, Stats, StopReport,
-    TopicName,
+    Changes, Config, ConfigError, ConnStats, Discarded, ListenError, Retention, ServeError, Stats,
+    StopReport, TopicName,
     server::{BrokerInner, timer_loop, validate},
 };
 
@@ -158,7 +158,8 @@ impl Broker {
     /// # }
     /// ```
     ///
-    /// The messages count for [`Limits::memory`](crate::Limits::memory).
+    /// The messages count for [`Limits::memory`](crate::Limits::memory). They give way to new messages
+    /// when more than three quarters of it are used, beginning with the topics that keep the most.
     pub fn set_retention(&self, retention: BTreeMap<TopicName, Retention>) {
         self.inner().set_retention(retention);
     }
@@ -180,6 +181,11 @@ impl Broker {
             topics: inner.topic_stats(),
             routing: inner.counters.routing(),
         }
+    }
+
+    /// Returns the counts of messages that [`stats`](Self::stats) has no place for.
+    pub fn discarded(&self) -> Discarded {
+        self.inner().counters.discarded()
     }
 
     /// Returns the conns, oldest first.

@@ -46,7 +46,12 @@ impl MemoryLimiter {
 
     /// Returns whether more than three quarters are used.
     pub(crate) fn is_short(&self) -> bool {
-        self.limit() / 4 * 3 < self.used()
+        self.is_short_after(0)
+    }
+
+    /// Returns whether that is so with `bytes` more.
+    pub(crate) fn is_short_after(&self, bytes: usize) -> bool {
+        self.used().saturating_add(bytes) > self.limit() / 4 * 3
     }
 
     /// Changes the limit. If more is used than a smaller limit allows, it stays, and new permits

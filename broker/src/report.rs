@@ -7,6 +7,7 @@ use rumormill_transport_api::Histogram;
 use crate::{
     TopicName,
     stats::{TopicStats, UndeliveredRange},
+    wire::RefusedWhy,
 };
 
 /// The counters and the current state of a broker.
@@ -43,6 +44,19 @@ pub struct Stats {
 impl Stats {
     /// One in this many blocks is measured.
     pub const SAMPLE_INTERVAL: u32 = 16;
+}
+
+/// Messages whose end the [`TopicStats`] do not count, since the broker started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Discarded {
+    /// Messages that were refused before they reached a topic, by reason: the name is not valid, no
+    /// entry of the configuration covers it, or its topic could not begin.
+    pub without_topic: BTreeMap<RefusedWhy, u64>,
+    /// Messages that a fanout topic accepted while it had no subscribers and kept nothing.
+    pub without_subscribers: u64,
+    /// Messages that were kept for later subscribers, and gave way to new messages or topics.
+    pub evicted: u64,
 }
 
 /// Why a conn ended without an orderly close.

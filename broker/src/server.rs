@@ -19,6 +19,7 @@ mod direct;
 mod fragment;
 mod handshake;
 mod inner;
+mod kept_topics;
 mod limit_log;
 mod members;
 mod outbox;
@@ -38,6 +39,7 @@ mod timer;
 mod timer_loop;
 mod topic_lookup;
 mod topic_table;
+mod trouble_log;
 mod validate;
 mod write_loop;
 

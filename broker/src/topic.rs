@@ -24,6 +24,7 @@ mod retention;
 mod routing;
 mod slab;
 mod subscriber;
+mod trouble;
 
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ use self::{
 pub(crate) use self::{
     fetch::{NextBlock, TakenBlock},
     limits::FetchLimit,
+    trouble::Trouble,
 };
 pub(crate) use crate::stats::ConnId;
 use crate::{
@@ -87,7 +89,7 @@ impl Topic {
         let (router, next) = (Router::new(config.routing), TopicContext::FIRST_SEQ);
         let stats = TopicStats::default();
         Self {
-            context: TopicContext { name, config, epoch, memory, next, stats },
+            context: TopicContext { name, config, epoch, memory, next, stats, unrouted: 0 },
             router,
             publishers: Publishers::new(window),
             is_stopping: false,
@@ -181,7 +183,7 @@ impl Topic {
             out.push(Output::Send(from, refused));
         }
         if let Some(receipt) = receipt {
-            let to = self.router.subscribers();
+            let to = self.receivers(&block);
             let receipt = self.context.receipt(receipt, first, block.count(), to);
             out.push(Output::Send(from, receipt));
         }
@@ -224,11 +226,10 @@ impl Topic {
     fn admit_parked_front(&mut self, count: u32, out: &mut Vec<Output>) {
         let Some(admitted) = self.publishers.admit(count, self.context.next) else { return };
         let Admitted { block, from, receipt } = admitted;
-        let bytes = block.cost();
+        let (bytes, to) = (block.cost(), self.receivers(&block));
         self.router.push(&mut self.context, from, block, out);
         self.publishers.on_accepted(&self.context, from, bytes, out);
         if let Some((receipt, first, count)) = receipt {
-            let to = self.router.subscribers();
             out.push(Output::Send(from, self.context.receipt(receipt, first, count, to)));
         }
     }
@@ -429,7 +430,18 @@ impl Topic {
         self.router.subscribers()
     }
 
-    /// Returns the number of subscribers without those.
+    /// Returns the number of subscribers for the receipt of a block.
+    fn receivers(&self, block: &Block) -> usize {
+        self.subscribers().max(self.holds_request(block).into())
+    }
+
+    /// Returns whether a block is a request that a later subscriber may get. Its publisher must not be
+    /// told that there are no responders.
+    pub(crate) fn holds_request(&self, block: &Block) -> bool {
+        block.annotation().is_some_and(|it| it.is_request()) && self.router.holds_messages()
+    }
+
+    /// Returns the number of subscribers without subscriptions to patterns and of groups.
     pub(crate) fn subscribed_conns(&self) -> usize {
         match &self.router {
             Router::Fanout(fanout) => fanout.conns(),
@@ -482,6 +494,29 @@ impl Topic {
     /// Changes which messages are kept for later subscribers.
     pub(crate) fn set_retention(&mut self, now: Instant, retention: Retention) {
         self.router.set_retention(&self.context, now, retention);
+    }
+
+    /// Returns about the bytes that are kept for later subscribers; 0 only if there are no messages.
+    pub(crate) fn kept_len(&self) -> u64 {
+        let Router::Fanout(fanout) = &self.router else { return 0 };
+        fanout.kept_len()
+    }
+
+    /// Drops the older half of those messages, and the last one if it is alone. Returns how many.
+    pub(crate) fn evict_kept(&mut self) -> u64 {
+        let Router::Fanout(fanout) = &mut self.router else { return 0 };
+        fanout.evict_kept()
+    }
+
+    /// Returns when the last kept message came, if such messages are all that the topic is there for.
+    pub(crate) fn only_kept_since(&self) -> Option<Instant> {
+        let Router::Fanout(fanout) = &self.router else { return None };
+        fanout.last_kept().filter(|_| self.is_drained() && fanout.conns() == 0)
+    }
+
+    /// Returns how many messages had no subscriber and were not kept, since the last call.
+    pub(crate) fn take_unrouted(&mut self) -> u64 {
+        std::mem::take(&mut self.context.unrouted)
     }
 
     /// Refuses publishers and new subscribers from now on. Queued messages are still delivered.

@@ -7,7 +7,9 @@ pub(crate) mod scripted_broker;
 mod subscription_limits;
 mod subscriptions;
 
+mod conservation;
 mod end_to_end;
+mod eviction;
 mod patterns;
 mod random_patterns;
 mod requests;

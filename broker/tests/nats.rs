@@ -5,6 +5,7 @@
 mod accounts;
 mod direct;
 mod limits;
+mod losses;
 mod mixed;
 mod monitor;
 mod order;

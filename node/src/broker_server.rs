@@ -144,7 +144,7 @@ impl BrokerServer {
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     pub fn prometheus(&self) -> String {
-        build_page() + &broker_page(&self.0.broker.stats())
+        build_page() + &broker_page(&self.0.broker)
     }
 
     /// Applies another configuration to the running broker: all of it or nothing. Returns the keys

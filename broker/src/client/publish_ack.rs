@@ -18,7 +18,8 @@ pub struct Receipt {
     /// The sequence number of the message. In a topic that blocks publishers the real one may be
     /// higher, if messages of other publishers came between those of one block.
     pub seq: u64,
-    /// The number of subscribers that it was queued for. In a queue, the number of consumers.
+    /// The number of subscribers that it was queued for. In a queue, the number of consumers. At least
+    /// 1 for a request that a later subscriber may get, since it waits in a queue or is kept.
     pub subscribers: u32,
 }
 

@@ -134,6 +134,7 @@ impl Publisher {
         self.subject.clear();
         self.subject.push_str(str::from_utf8(subject).ok().filter(is_valid).unwrap_or_default());
         if self.subject.is_empty() {
+            self.conn.server.inner.counters.refuse_without_topic(RefusedWhy::BadName, 1);
             let subject = excerpt(&String::from_utf8_lossy(subject));
             self.conn.warn_of_drop(format_args!("'{subject}' is a pattern, or no valid subject"));
             if options.pedantic {
@@ -220,17 +221,23 @@ impl Publisher {
         let Self { conn, topics, deferred, subject, parked_in, .. } = self;
         let conn = &conn.client;
         deferred.unwanted = 0;
-        let subscribers = topics.with(subject, deferred, |topic, state, now, out| {
-            if !state.publish.admits(conn.identities()) {
-                state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
-                return Err(RefusedWhy::NotAllowed);
-            }
-            state.topic.publish(now, conn.id, None, block, out)?;
-            *parked_in = state.topic.has_parked_from(conn.id).then(|| topic.clone());
-            Ok(state.topic.subscribers())
-        })?;
+        let (subscribers, is_held) =
+            topics.with_block(subject, block, deferred, |topic, state, now, mut block, out| {
+                if !state.publish.admits(conn.identities()) {
+                    state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
+                    return Err(RefusedWhy::NotAllowed);
+                }
+                let is_held = state.topic.holds_request(&block);
+                // A message that is too long ends the conn, but takes no earlier ones along.
+                let earlier = block.split_before_longer(state.max_message);
+                let mut publish = |block| state.topic.publish(now, conn.id, None, block, out);
+                let published = earlier.map_or(Ok(()), &mut publish);
+                let published = publish(block).and(published);
+                *parked_in = state.topic.has_parked_from(conn.id).then(|| topic.clone());
+                published.map(|()| (state.topic.subscribers(), is_held))
+            })?;
         self.extra_cost += BLOCK_COST * (1 + subscribers);
-        Ok(subscribers.saturating_sub(mem::take(&mut self.deferred.unwanted)))
+        Ok(subscribers.saturating_sub(mem::take(&mut self.deferred.unwanted)).max(is_held.into()))
     }
 
     /// Tells the client, as far as its protocol can, that messages were refused.

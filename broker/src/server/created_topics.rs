@@ -9,7 +9,9 @@ use super::{
     topic_table::Topics,
 };
 use crate::{
-    Routing, TopicConfig, TopicName, TopicStats, memory::MemoryPermit, topic::Topic,
+    Routing, TopicConfig, TopicName, TopicStats,
+    memory::MemoryPermit,
+    topic::{Topic, Trouble},
     wire::RefusedWhy,
 };
 
@@ -171,8 +173,37 @@ impl BrokerInner {
         by_name.retain(|name, topic| {
             config.get().topics.contains_key(name) || !self.remove_if_unused(topic, config)
         });
+        if self.topic_memory.is_short() {
+            self.evict_topics(&mut by_name, config);
+        }
         topics.kept = by_name.len();
         topics.by_name = by_name;
+    }
+
+    /// Removes up to a quarter of the created topics: those that only keep messages, and have had none
+    /// for the longest time.
+    fn evict_topics(
+        &self,
+        topics: &mut BTreeMap<TopicName, Arc<SharedTopic>>,
+        config: &CurrentConfig,
+    ) {
+        let created = topics.values().filter(|it| !config.get().topics.contains_key(&it.name));
+        let last_used = |topic: &Arc<SharedTopic>| topic.lock().topic.only_kept_since();
+        let mut idle: Vec<_> =
+            created.filter_map(|it| Some((last_used(it)?, it.clone()))).collect();
+        idle.sort_unstable_by_key(|(since, topic)| (*since, topic.id));
+        for (_, topic) in idle.into_iter().take(topics.len().div_ceil(4)) {
+            let mut state = topic.lock();
+            while let evicted @ 1.. = state.topic.evict_kept() {
+                self.counters.evicted.add(evicted);
+            }
+            self.kept.update(&topic, &mut state);
+            drop(state);
+            self.troubles.log(config, &topic.name, Trouble::Evicted);
+            if self.remove_if_unused(&topic, config) {
+                topics.remove(&topic.name);
+            }
+        }
     }
 
     /// Removes a topic without subscribers and messages. Its numbers begin again when it comes back.

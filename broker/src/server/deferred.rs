@@ -21,17 +21,18 @@ use super::{
 };
 use crate::{
     ConnId, TopicName,
-    topic::Output,
+    topic::{Output, Trouble},
     wire::{Block, BrokerFrame},
 };
 
-/// Work that is done after the locks of topics are released: waking write loops, and publishing
-/// dead letters. Dropping this does what is left.
+/// Work that is done after the locks of topics are released: waking write loops, logging, and
+/// publishing dead letters. Dropping this does what is left.
 pub(crate) struct Deferred {
     inner: Arc<BrokerInner>,
     outputs: Vec<Output>,
     sleeping: Vec<Arc<ClientConn>>,
     dead_letters: Vec<(TopicName, Block)>,
+    troubles: Vec<(TopicName, Trouble)>,
     /// Subscriptions that have messages of the locked topic, and may have to take them at once.
     ready: Vec<Arc<PatternSubscription>>,
     /// Conns with sinks whose write loop has to be woken, and whose backlog a publisher has to wait for.
@@ -48,6 +49,7 @@ impl Deferred {
             outputs: Vec::new(),
             sleeping: Vec::new(),
             dead_letters: Vec::new(),
+            troubles: Vec::new(),
             ready: Vec::new(),
             woken: Vec::new(),
             congested: Vec::new(),
@@ -73,8 +75,20 @@ impl Deferred {
             self.serve_ready(&mut LockedTopic { shared: topic, state: &mut state, now });
         }
         self.inner.after_topic_change(topic, &mut state);
+        self.troubles.extend(state.new_troubles().map(|trouble| (topic.name.clone(), trouble)));
         topic.notify_waiters();
         Some(result)
+    }
+
+    /// Drops kept messages while memory is short for a block. The caller holds no lock.
+    pub(crate) fn make_room(&mut self, block: &Block) {
+        while self.inner.memory.is_short_after(block.cost() + MAX_BLOCK_OVERHEAD)
+            && let Some(topic) = self.inner.kept.largest()
+            && let Some(evicted) = self.with(&topic, |state, _, _| state.topic.evict_kept())
+        {
+            self.inner.counters.evicted.add(evicted);
+            self.troubles.push((topic.name.clone(), Trouble::Evicted));
+        }
     }
 
     /// Puts a control frame into a conn's outbox.
@@ -103,6 +117,9 @@ impl Deferred {
                 self.dead_letter(&name, block);
             }
         }
+        for (topic, trouble) in self.troubles.drain(..) {
+            self.inner.troubles.log(&self.inner.current_config(), &topic, trouble);
+        }
         let woken = self.woken.drain(..).filter_map(|id| self.inner.conns.get(id));
         self.sleeping.drain(..).chain(woken).for_each(|conn| conn.outbox.wake());
         self.congested.clear();
@@ -128,6 +145,7 @@ impl Deferred {
             return self.inner.counters.dead_letters_lost.add(block.count().into());
         };
         let count = u64::from(block.count());
+        self.make_room(&block);
         let lost = self.with(&topic, |state, now, out| {
             let before = state.topic.refused();
             // The topic may refuse all of the block or a part. Both are counted.
@@ -217,3 +235,6 @@ fn dispatch_to_member(
         }
     }
 }
+
+/// An upper bound for what a topic stores with a block, in bytes.
+const MAX_BLOCK_OVERHEAD: usize = 1_024;

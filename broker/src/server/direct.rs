@@ -100,6 +100,9 @@ impl BrokerInner {
             let count = push_to_one_of(same, conn, messages, rules.counted_in, deferred);
             receivers.iter_mut().take(count).for_each(|receivers| *receivers += 1);
         }
+        if let unwanted @ 1.. = receivers.iter().filter(|count| **count == 0).count() {
+            self.counters.without_subscribers.add(unwanted as u64);
+        }
         Some(())
     }
 }

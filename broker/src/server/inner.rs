@@ -25,6 +25,7 @@ use tokio::{
 use super::{
     conn_table::ConnTable,
     current_config::CurrentConfig,
+    kept_topics::KeptTopics,
     limit_log::LimitLog,
     pattern_subscription::PatternSubscriptions,
     rejections::Rejections,
@@ -32,6 +33,7 @@ use super::{
     stats::BrokerCounters,
     timer::Timer,
     topic_table::TopicTable,
+    trouble_log::TroubleLog,
 };
 use crate::{Config, Limits, Retention, TopicName, Undelivered, memory::MemoryLimiter};
 
@@ -54,6 +56,8 @@ pub(crate) struct BrokerInner {
     pub(crate) topic_memory: MemoryLimiter,
     /// A limit of their own, so that messages find their topics however many subscriptions there are.
     pub(crate) subscription_memory: MemoryLimiter,
+    pub(crate) kept: KeptTopics,
+    pub(crate) troubles: TroubleLog,
     pub(crate) timer: Timer,
     pub(crate) counters: BrokerCounters,
     pub(crate) limit_log: LimitLog,
@@ -87,6 +91,8 @@ impl BrokerInner {
             memory,
             topic_memory,
             subscription_memory: MemoryLimiter::new(config.limits.subscription_memory()),
+            kept: KeptTopics::default(),
+            troubles: TroubleLog::default(),
             timer: Timer::default(),
             counters: BrokerCounters::default(),
             limit_log: LimitLog::default(),
@@ -114,6 +120,7 @@ impl BrokerInner {
         let mut current = self.config.write();
         let retention = mem::take(&mut current.retention);
         *current = CurrentConfig { retention, ..config.into() };
+        self.troubles.retain(&current);
     }
 
     pub(crate) fn keep_retention(&self, retention: BTreeMap<TopicName, Retention>) {
@@ -142,6 +149,10 @@ impl BrokerInner {
     /// holds the topic's lock.
     pub(crate) fn after_topic_change(&self, topic: &Arc<SharedTopic>, state: &mut TopicState) {
         self.timer.schedule(topic, state);
+        self.kept.update(topic, state);
+        if let unrouted @ 1.. = state.topic.take_unrouted() {
+            self.counters.without_subscribers.add(unrouted);
+        }
         if self.is_stopping() {
             self.progress.notify_one();
         }

@@ -175,7 +175,10 @@ impl<'a> ReadLoop<'a> {
             Some(block) if is_valid || reply_to.is_empty() => {
                 self.publish_block(name, receipt, block, len);
             }
-            _ => self.refuse(RefusedWhy::BadName, name, receipt, 1),
+            _ => {
+                self.inner.counters.refuse_without_topic(RefusedWhy::BadName, 1);
+                self.refuse(RefusedWhy::BadName, name, receipt, 1);
+            }
         }
     }
 
@@ -185,24 +188,26 @@ impl<'a> ReadLoop<'a> {
         let (conn, max_frame, mut cached) = (self.conn, self.max_frame, self.may_publish);
         self.blocks = self.blocks.wrapping_add(1);
         let started = self.blocks.is_multiple_of(Stats::SAMPLE_INTERVAL).then(Instant::now);
-        let published = self.with(name, |topic, state, now, out| {
-            let version = (topic.id, state.version);
-            let is_allowed = match cached {
-                Some((cached, is_allowed)) if cached == version => is_allowed,
-                _ => state.publish.admits(conn.identities()),
-            };
-            cached = Some((version, is_allowed));
-            limit = state.max_message;
-            let why = match is_allowed {
-                true if len <= max_frame => {
-                    return state.topic.publish(now, conn.id, receipt, block, out);
-                }
-                true => RefusedWhy::TooLarge,
-                false => RefusedWhy::NotAllowed,
-            };
-            state.topic.refuse(conn.id, why, &block, out);
-            Err(why)
-        });
+        let (topics, deferred) = (&mut self.topics, &mut self.deferred);
+        let published =
+            topics.with_block(name, block, deferred, |topic, state, now, block, out| {
+                let version = (topic.id, state.version);
+                let is_allowed = match cached {
+                    Some((cached, is_allowed)) if cached == version => is_allowed,
+                    _ => state.publish.admits(conn.identities()),
+                };
+                cached = Some((version, is_allowed));
+                limit = state.max_message;
+                let why = match is_allowed {
+                    true if len <= max_frame => {
+                        return state.topic.publish(now, conn.id, receipt, block, out);
+                    }
+                    true => RefusedWhy::TooLarge,
+                    false => RefusedWhy::NotAllowed,
+                };
+                state.topic.refuse(conn.id, why, &block, out);
+                Err(why)
+            });
         self.may_publish = cached;
         if let Some(started) = started {
             self.inner.counters.routed(started.elapsed());

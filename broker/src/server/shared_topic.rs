@@ -9,7 +9,11 @@ use std::{
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::{Access, TopicConfig, TopicName, memory::MemoryPermit, topic::Topic};
+use crate::{
+    Access, TopicConfig, TopicName,
+    memory::MemoryPermit,
+    topic::{Topic, Trouble},
+};
 
 /// A topic behind its lock.
 pub(crate) struct SharedTopic {
@@ -35,6 +39,10 @@ pub(crate) struct TopicState {
     pub(crate) max_message: usize,
     /// When the timer will wake the topic.
     pub(crate) scheduled: Option<Instant>,
+    /// Its place among the topics that keep messages.
+    pub(crate) kept_rank: Option<u32>,
+    /// A bit for each [`Trouble`] that was reported.
+    troubles: u8,
 }
 
 impl SharedTopic {
@@ -52,6 +60,8 @@ impl SharedTopic {
             version: 0,
             max_message: config.max_message_size,
             scheduled: None,
+            kept_rank: None,
+            troubles: 0,
         };
         Self {
             name,
@@ -97,6 +107,17 @@ impl SharedTopic {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, TopicState> {
         self.state.lock()
+    }
+}
+
+impl TopicState {
+    /// Returns the troubles that are new since the last call.
+    pub(crate) fn new_troubles(&mut self) -> impl Iterator<Item = Trouble> {
+        self.topic.troubles().filter(|trouble| {
+            let known = self.troubles;
+            self.troubles |= 1 << *trouble as u8;
+            self.troubles != known
+        })
     }
 }
 

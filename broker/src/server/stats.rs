@@ -7,7 +7,7 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
 };
 
-use crate::{CutReason, TopicName, TopicStats};
+use crate::{CutReason, Discarded, TopicName, TopicStats, wire::RefusedWhy};
 
 /// Counters of a broker that belong to no topic.
 #[derive(Default)]
@@ -18,6 +18,8 @@ pub(crate) struct BrokerCounters {
     pub(crate) refused: Counter,
     pub(crate) dead_letters_lost: Counter,
     pub(crate) late_confirmations: Counter,
+    pub(crate) evicted: Counter,
+    pub(crate) without_subscribers: Counter,
     locked: Mutex<LockedCounters>,
 }
 
@@ -25,6 +27,7 @@ pub(crate) struct BrokerCounters {
 struct LockedCounters {
     cut: BTreeMap<CutReason, u64>,
     routing: Histogram,
+    without_topic: BTreeMap<RefusedWhy, u64>,
     /// What no current topic has counted, by the pattern of the configuration that covers its name.
     of_patterns: BTreeMap<TopicName, TopicStats>,
 }
@@ -36,6 +39,19 @@ impl BrokerCounters {
 
     pub(crate) fn cuts(&self) -> BTreeMap<CutReason, u64> {
         self.locked().cut.clone()
+    }
+
+    /// Counts messages that were refused before they reached a topic.
+    pub(crate) fn refuse_without_topic(&self, why: RefusedWhy, messages: u32) {
+        *self.locked().without_topic.entry(why).or_default() += u64::from(messages);
+    }
+
+    pub(crate) fn discarded(&self) -> Discarded {
+        Discarded {
+            without_topic: self.locked().without_topic.clone(),
+            without_subscribers: self.without_subscribers.get(),
+            evicted: self.evicted.get(),
+        }
     }
 
     pub(crate) fn routed(&self, elapsed: Duration) {

@@ -10,7 +10,10 @@ use super::{
     deferred::Deferred,
     shared_topic::{SharedTopic, TopicState},
 };
-use crate::{topic::Output, wire::RefusedWhy};
+use crate::{
+    topic::Output,
+    wire::{Block, RefusedWhy},
+};
 
 /// Finds the topics that a conn names, and creates those that a pattern of the configuration covers.
 pub(crate) struct TopicLookup {
@@ -52,6 +55,27 @@ impl TopicLookup {
                 return Err(RefusedWhy::Stopping);
             }
         }
+    }
+
+    /// Does the same to publish a block, which kept messages give way to. It is counted here if there
+    /// is no such topic.
+    pub(crate) fn with_block<T>(
+        &mut self,
+        name: &str,
+        block: Block,
+        deferred: &mut Deferred,
+        work: impl FnOnce(
+            &Arc<SharedTopic>,
+            &mut TopicState,
+            Instant,
+            Block,
+            &mut Vec<Output>,
+        ) -> Result<T, RefusedWhy>,
+    ) -> Result<T, RefusedWhy> {
+        let messages = block.count();
+        deferred.make_room(&block);
+        self.with(name, deferred, |topic, state, now, out| Ok(work(topic, state, now, block, out)))
+            .inspect_err(|why| self.inner.counters.refuse_without_topic(*why, messages))?
     }
 
     /// Returns the topic of this name, and adds it to the known topics of the conn.

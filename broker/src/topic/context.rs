@@ -32,6 +32,8 @@ pub(super) struct TopicContext {
     /// The sequence number of the next message.
     pub(super) next: u64,
     pub(super) stats: TopicStats,
+    /// Messages that had no subscriber and were not kept, and that the driver has not counted yet.
+    pub(super) unrouted: u64,
 }
 
 impl TopicContext {

@@ -1,10 +1,13 @@
 //! Fanout routing: each message goes to all subscribers.
 
+mod kept;
+
 use std::collections::VecDeque;
 
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
+use self::kept::Start;
 use super::{
     Capacity, ConnId, FetchRemaining, Output, TopicContext,
     context::Frame,
@@ -15,9 +18,9 @@ use super::{
     subscriber::Subscriber,
 };
 use crate::{
-    OverflowPolicy, Retention, TopicConfig,
+    OverflowPolicy, TopicConfig,
     stats::{TopicStats, Traffic, UndeliveredRange, UndeliveredState},
-    wire::{EndReason, GapReason, RefusedWhy, Resume, StartAt},
+    wire::{EndReason, GapReason, RefusedWhy, Resume},
 };
 
 /// The subscribers, and the messages that are queued for any of them.
@@ -59,31 +62,6 @@ impl Fanout {
         self.subscribers.len() != 0 || self.retained.is_some()
     }
 
-    pub(super) fn has_retained(&self) -> bool {
-        self.retained.as_ref().is_some_and(|retained| !retained.is_empty(&self.log))
-    }
-
-    pub(super) fn retain(&mut self, now: Instant) {
-        if let Some(retained) = &mut self.retained {
-            retained.update(now, &mut self.log);
-        }
-    }
-
-    pub(super) fn set_retention(
-        &mut self,
-        context: &TopicContext,
-        now: Instant,
-        retention: Retention,
-    ) {
-        let max = context.limits();
-        match &mut self.retained {
-            Some(retained) => retained.configure(retention, max),
-            None => self.retained = Retained::new(retention, max, &self.log),
-        }
-        self.retain(now);
-        self.retained.take_if(|retained| retained.is_off());
-    }
-
     /// Returns the number of subscribers that are no subscriptions to patterns or of groups.
     pub(super) fn conns(&self) -> usize {
         self.subscribers.iter().filter(|subscriber| !subscriber.conn.is_subscription()).count()
@@ -122,6 +100,12 @@ impl Fanout {
         context.next += u64::from(count);
         self.log.skip(count, payload);
         self.subscribers.iter_mut().for_each(|subscriber| subscriber.skip_to(self.log.end()));
+    }
+
+    /// Numbers and counts messages for which there is no subscriber.
+    pub(super) fn discard(&mut self, context: &mut TopicContext, count: u32, payload: usize) {
+        context.unrouted += u64::from(count);
+        self.skip(context, count, payload);
     }
 
     /// Notifies the subscribers that had everything.
@@ -236,37 +220,6 @@ impl Fanout {
             out.push(Output::Ready(conn));
         }
         Ok(())
-    }
-
-    /// Returns where a new subscriber starts.
-    fn start(&self, context: &TopicContext, now: Instant, resume: Option<Resume>) -> Start {
-        let end = self.log.end();
-        let Some(Resume { epoch, after }) = resume else {
-            return Start { at: end, next: end.seq, missed: None };
-        };
-        let kept = self.retained.as_ref().map_or(end.seq, |retained| retained.start().seq);
-        let (from, reason) = if epoch == context.epoch {
-            (after.saturating_add(1), GapReason::Away)
-        } else if epoch != StartAt::EPOCH {
-            (TopicContext::FIRST_SEQ, GapReason::Restarted)
-        } else {
-            match StartAt::of(after) {
-                StartAt::Last => (kept.max(end.seq.saturating_sub(1)), GapReason::Away),
-                StartAt::Message(seq) => (seq.max(TopicContext::FIRST_SEQ), GapReason::Away),
-                StartAt::Ago(age) => {
-                    let since = self.retained.as_ref().map(|retained| retained.since(now, age));
-                    (since.unwrap_or(end.seq), GapReason::Away)
-                }
-            }
-        };
-        let at = self.log.position(from.clamp(kept, end.seq));
-        // A client that resumes knows which number comes next. Another one learns it here.
-        let next = match epoch {
-            _ if epoch == context.epoch => end.seq,
-            StartAt::EPOCH => from.min(at.seq),
-            _ => at.seq,
-        };
-        Start { at, next, missed: (from < at.seq).then_some((from, reason)) }
     }
 
     /// Adds a subscriber that has everything to the idle ones.
@@ -558,13 +511,4 @@ impl Fanout {
 
 fn lacks_room(queued: Position, limits: Capacity, parked_len: u64) -> bool {
     limits.messages <= queued.seq || limits.bytes < queued.bytes + parked_len
-}
-
-/// Where a new subscriber starts.
-struct Start {
-    at: Position,
-    /// The number that it is told.
-    next: u64,
-    /// The first message before `at` that it misses, and why.
-    missed: Option<(u64, GapReason)>,
 }

@@ -9,7 +9,7 @@ use super::{
     log::{Log, Position},
     subscriber::Subscriber,
 };
-use crate::Retention;
+use crate::{Retention, wire::LENGTH_PREFIX_LEN};
 
 /// The messages that a topic keeps. They are in the log because of a subscriber that takes none, and
 /// whose queue has limits of its own.
@@ -105,6 +105,25 @@ impl Retained {
             self.arrivals.pop_front();
         }
         log.prune();
+    }
+
+    /// Drops the older half of the messages, and the last one if it is alone. Returns how many.
+    pub(super) fn drop_half(&mut self, log: &mut Log) -> u64 {
+        let messages = self.subscriber.queued(log.end()).seq / 2;
+        let dropped = self.subscriber.drop_oldest(log, Capacity { messages, bytes: u64::MAX });
+        log.prune();
+        dropped
+    }
+
+    /// Returns the bytes of the messages in blocks.
+    pub(super) fn len(&self, log: &Log) -> u64 {
+        let kept = self.subscriber.queued(log.end());
+        kept.bytes + kept.seq * LENGTH_PREFIX_LEN as u64
+    }
+
+    /// Returns when the last message came.
+    pub(super) fn last_arrival(&self) -> Option<Instant> {
+        Some(self.arrivals.back()?.last)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

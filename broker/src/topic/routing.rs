@@ -44,6 +44,14 @@ impl Router {
         }
     }
 
+    /// Returns whether messages wait for subscribers that come later.
+    pub(super) fn holds_messages(&self) -> bool {
+        match self {
+            Self::Fanout(fanout) => fanout.keeps_messages(),
+            Self::Queue(_) => true,
+        }
+    }
+
     /// Returns the number of the last message that was sent to a subscriber of a fanout topic.
     pub(super) fn last_sent(&self, conn: ConnId) -> Option<u64> {
         match self {
@@ -106,7 +114,7 @@ impl Router {
     ) -> Result<(), RefusedWhy> {
         let (count, payload) = (block.count(), block.payload());
         match self {
-            Self::Fanout(fanout) if !fanout.needs_log() => fanout.skip(context, count, payload),
+            Self::Fanout(fanout) if !fanout.needs_log() => fanout.discard(context, count, payload),
             Self::Fanout(fanout) => {
                 let len = context.stored_len(block);
                 let permit = context.memory.try_acquire_buffer(len).ok_or(RefusedWhy::Memory)?;
@@ -161,7 +169,7 @@ impl Router {
     ) {
         let (count, payload) = (block.count(), block.payload());
         match self {
-            Self::Fanout(fanout) if !fanout.needs_log() => fanout.skip(context, count, payload),
+            Self::Fanout(fanout) if !fanout.needs_log() => fanout.discard(context, count, payload),
             Self::Fanout(fanout) => {
                 let frame = match block.annotation() {
                     Some(_) => {

@@ -36,6 +36,12 @@ pub(crate) struct Original {
 }
 
 impl Annotation {
+    /// Returns whether the message has a topic for replies.
+    pub(crate) fn is_request(&self) -> bool {
+        !self.reply_to.is_empty()
+            || self.original.as_ref().is_some_and(|it| !it.reply_to.is_empty())
+    }
+
     /// Returns the bytes that the headers take in a block.
     pub(crate) fn cost(&self) -> usize {
         encoded_len(self.headers.len())
@@ -155,6 +161,16 @@ impl Block {
         self.count -= count;
         // `self.largest` stays as an upper bound, which is enough to check limits.
         Self { bytes, count, largest, annotation: None }
+    }
+
+    /// Removes and returns the messages before the first one that is longer than `max_len`. `None` if
+    /// no message is as long, or the first one is.
+    pub(crate) fn split_before_longer(&mut self, max_len: usize) -> Option<Self> {
+        if self.largest as usize <= max_len {
+            return None;
+        }
+        let count = lengths(&self.bytes).position(|len| len > max_len)?;
+        (count != 0).then(|| self.split_front(count as u32))
     }
 
     /// Returns how many messages from the front fit into `messages` and `payload` bytes.

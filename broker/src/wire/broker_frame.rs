@@ -30,7 +30,7 @@ pub enum BrokerFrame<'a> {
         /// The number of messages.
         count: u32,
         /// The number of subscribers that they were queued for. In a queue, the number of
-        /// consumers.
+        /// consumers. At least 1 for a request that a later subscriber may get.
         subscribers: u32,
     },
     /// The broker has refused a request.

@@ -55,7 +55,7 @@ impl<N: NodeApi> AdminTarget for N {
         let page = NodeApi::metrics(self).prometheus();
         #[cfg(feature = "broker")]
         let page = match NodeApi::broker(self) {
-            Some(broker) => page + &crate::node::broker_page(&broker.stats()),
+            Some(broker) => page + &crate::node::broker_page(&broker),
             None => page,
         };
         page

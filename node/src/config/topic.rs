@@ -57,6 +57,7 @@ fn topic_differences(
     to: &mut Draft,
 ) -> Vec<(ReloadEffect, Difference)> {
     (from.buffer_bytes, to.buffer_bytes) = (Some(from.max_bytes()), Some(to.max_bytes()));
+    (from.policy, to.policy) = (Some(from.policy()), Some(to.policy()));
     let mut differences = Vec::new();
     for key in KEYS {
         let (from, to) = (key.field.show(from), key.field.show(to));

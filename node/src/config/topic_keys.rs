@@ -21,6 +21,8 @@ pub(super) struct Draft {
     pub(super) topic: TopicConfig,
     /// The bytes that may be queued, if they are configured.
     pub(super) buffer_bytes: Option<usize>,
+    /// The policy, if it is configured.
+    pub(super) policy: Option<OverflowPolicy>,
     /// The messages that are kept for later subscribers, and for how long.
     pub(super) keep_messages: usize,
     pub(super) keep_time: Option<Duration>,
@@ -38,8 +40,8 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
         "The bytes of these messages; at least max_message_size. Unless set: 16MiB, or max_message_size if that is more.";
     "max_message_size", Live SizeRange { min: 1, max: 1 << 30 }, |c| c.topic.max_message_size,
         "The longest message. A longer one is refused.";
-    "policy", Live OneOf(POLICY), |c| c.topic.policy,
-        "What happens when the buffer is full: \"drop-oldest\" and \"drop-newest\" drop messages, and the subscriber gets a gap event; \"disconnect\" closes the conn of the subscriber; \"block\" makes publishers wait. A queue refuses new messages for \"drop-newest\" and \"disconnect\".";
+    "policy", Live NoDefault(OneOf(POLICY)), |c| c.policy,
+        "What happens when the buffer is full: \"drop-oldest\" and \"drop-newest\" drop messages, and the subscriber gets a gap event; \"disconnect\" closes the conn of the subscriber; \"block\" makes publishers wait. A queue refuses new messages for \"drop-newest\" and \"disconnect\". Unless set: \"block\" for a queue, \"drop-oldest\" for other topics.";
     "block_timeout", Live DurationRange { min: MS, max: DAY }, |c| c.topic.block_timeout,
         "How long one subscriber may make publishers wait before its conn is closed; for policy = \"block\".";
     "ack_timeout", Live DurationRange { min: MS, max: DAY }, |c| c.topic.ack_timeout,
@@ -90,9 +92,18 @@ impl Draft {
             name: Some(name.clone()),
             topic: topic.clone(),
             buffer_bytes: Some(topic.max_bytes),
+            policy: Some(topic.policy),
             keep_messages: retention.messages,
             keep_time: retention.max_age,
         }
+    }
+
+    /// Returns the policy: the configured one, or the default for the routing.
+    pub(super) fn policy(&self) -> OverflowPolicy {
+        self.policy.unwrap_or_else(|| match self.topic.routing {
+            Routing::Fanout => OverflowPolicy::default(),
+            Routing::Queue => TopicConfig::queue().policy,
+        })
     }
 
     /// Returns the bytes that may be queued: the configured ones, or the default.
@@ -131,8 +142,8 @@ pub(super) fn retention(drafts: &[Draft]) -> BTreeMap<TopicName, Retention> {
 /// problem.
 pub(super) fn config(config: Config, drafts: Vec<Draft>, publish_window: Option<usize>) -> Config {
     let finish = |draft: Draft| {
-        let max_bytes = draft.max_bytes();
-        Some((draft.name?, TopicConfig { max_bytes, ..draft.topic }))
+        let (max_bytes, policy) = (draft.max_bytes(), draft.policy());
+        Some((draft.name?, TopicConfig { max_bytes, policy, ..draft.topic }))
     };
     let topics: BTreeMap<_, _> = drafts.into_iter().filter_map(finish).collect();
     let publish_window = publish_window.unwrap_or_else(|| min_publish_window(&topics));

@@ -74,7 +74,7 @@ struct Series<'a> {
 pub fn metrics_reference() -> String {
     let page = format!("{HEAD}{}{PROCESS_HEAD}{}{TAIL}", rows(FAMILIES), rows(PROCESS));
     #[cfg(feature = "broker")]
-    let page = page + BROKER_HEAD + &rows(broker::BROKER);
+    let page = page + BROKER_HEAD + &rows(broker::BROKER) + &rows(broker::DISCARDED);
     page
 }
 
@@ -155,7 +155,8 @@ impl Series<'_> {
     ) {
         let named = self.labels.iter().copied().zip(labels.iter().copied());
         let pairs = named.chain(bound.map(|bound| ("le", bound)));
-        let pairs: Vec<_> = pairs.map(|(name, value)| format!("{name}=\"{value}\"")).collect();
+        let pairs: Vec<_> =
+            pairs.map(|(name, value)| format!("{name}=\"{}\"", escape_label(value))).collect();
         self.text.push_str(self.name);
         self.text.push_str(suffix);
         if !pairs.is_empty() {
@@ -163,6 +164,11 @@ impl Series<'_> {
         }
         self.text.push_str(&format!(" {value}\n"));
     }
+}
+
+/// Escapes the value of a label, as the text format of Prometheus needs it.
+fn escape_label(value: &str) -> String {
+    value.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n")
 }
 
 fn count_by_status(members: &[MemberInfo]) -> [(MemberStatus, usize); 4] {

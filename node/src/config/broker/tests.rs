@@ -65,8 +65,7 @@ fn specified_example_file_loads_as_documented() {
         max_message_size: 65_536,
         ..TopicConfig::default()
     };
-    let tasks =
-        TopicConfig { routing: Routing::Queue, max_messages: 1_000, ..TopicConfig::default() };
+    let tasks = TopicConfig { max_messages: 1_000, ..TopicConfig::queue() };
     let topics = [(name("events"), events), (name("tasks"), tasks)];
     assert_eq!(config.broker.topics, topics.into());
 }
@@ -80,6 +79,18 @@ fn buffer_and_window_default_to_the_largest_message() {
     let Loaded { config, .. } = loaded(&text("buffer_bytes = '1GiB'"));
     assert_eq!(config.broker.topics[&name("a")].max_bytes, 1 << 30);
     assert_eq!(config.addresses().unwrap(), [DEFAULT_ADDRESS.parse().unwrap()]);
+}
+
+#[test]
+fn a_queue_drops_messages_only_if_its_policy_says_so() {
+    for (keys, expected) in [
+        ("", OverflowPolicy::DropOldest),
+        ("routing = 'queue'", OverflowPolicy::Block),
+        ("routing = 'queue'\npolicy = 'drop-oldest'", OverflowPolicy::DropOldest),
+    ] {
+        let Loaded { config, .. } = loaded(&format!("[[topics]]\nname = 'a'\n{keys}"));
+        assert_eq!(config.broker.topics[&name("a")].policy, expected, "{keys}");
+    }
 }
 
 #[test]

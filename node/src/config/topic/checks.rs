@@ -203,7 +203,7 @@ impl<K: ConfigKind> Checks<'_, K> {
             let problem = "but this topic keeps no messages; set keep_messages, or leave it out";
             self.reject_if_set(&path(index, "keep_time"), &mut draft, problem);
         }
-        if topic.topic.policy != OverflowPolicy::Block
+        if topic.policy() != OverflowPolicy::Block
             && !self.invalid_keys.contains(&path(index, "policy"))
         {
             let problem = "but this topic does not block; set policy = \"block\", or leave it out";

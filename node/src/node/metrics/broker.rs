@@ -1,6 +1,6 @@
 //! The metrics of a broker: a page of its own, or the end of the page of the node that hosts it.
 
-use rumormill_broker::{Stats, TopicStats};
+use rumormill_broker::{Broker, Discarded, Stats, TopicStats};
 
 use super::{
     Family,
@@ -11,8 +11,8 @@ use super::{
 };
 
 /// Returns the metrics in the text format of Prometheus.
-pub(crate) fn broker_page(stats: &Stats) -> String {
-    page(BROKER, stats)
+pub(crate) fn broker_page(broker: &Broker) -> String {
+    page(BROKER, &broker.stats()) + &page(DISCARDED, &broker.discarded())
 }
 
 macro_rules! topic_family {
@@ -203,6 +203,31 @@ pub(super) const BROKER: &[Family<Stats>] = &[
         help: "Time to route a block of messages, measured for one block in 16.",
         fill: |stats, series| series.put_histogram_in(&[], &stats.routing, ROUTING_BUCKETS),
     },
+];
+
+pub(super) const DISCARDED: &[Family<Discarded>] = &[
+    Family {
+        name: "rumormill_broker_without_topic_total",
+        kind: Counter,
+        labels: &["reason"],
+        help: "Published messages that were refused before they reached a topic.",
+        fill: |discarded, series| {
+            let refused = discarded.without_topic.iter();
+            refused.for_each(|(reason, count)| series.put(&[&snake(reason)], count));
+        },
+    },
+    broker_family!(
+        "rumormill_broker_without_subscribers_total",
+        Counter,
+        "Messages that a fanout topic accepted while it had no subscribers and kept nothing.",
+        |discarded: &Discarded| discarded.without_subscribers
+    ),
+    broker_family!(
+        "rumormill_broker_evicted_total",
+        Counter,
+        "Messages that were kept for later subscribers, and gave way to new messages or topics.",
+        |discarded: &Discarded| discarded.evicted
+    ),
 ];
 
 fn each_topic(stats: &Stats, series: &mut Series<'_>, number: fn(&TopicStats) -> u64) {

@@ -1,0 +1,44 @@
+//! Messages of NATS clients are not lost by the way, and those that end are counted.
+
+use rumormill_broker::{TopicConfig, wire::RefusedWhy};
+
+use super::raw_client::{RawClient, config, publish, request, start};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_is_too_long_takes_no_earlier_ones_along() {
+    let small = TopicConfig { max_message_size: 10, ..TopicConfig::default() };
+    let (test, addr) = start(config([("small", small), (">", TopicConfig::default())]), "").await;
+    let mut subscriber = RawClient::with(&addr, "SUB small 1\r\n").await;
+    let mut publisher = RawClient::with(&addr, "").await;
+    publisher
+        .send(&(publish("small", "valid").repeat(10) + &publish("small", "far too long")))
+        .await;
+    assert!(publisher.rest().await.contains("Maximum Payload"));
+    assert_eq!(subscriber.exchange("").await.matches("MSG small").count(), 10);
+    assert_eq!(test.broker.stats().topics["small"].refused[&RefusedWhy::TooLarge], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_in_a_queue_gets_no_status() {
+    let topics = config([("jobs", TopicConfig::queue()), (">", TopicConfig::default())]);
+    let (_test, addr) = start(topics, "").await;
+    let mut client =
+        RawClient::with(&addr, &format!("SUB back 1\r\n{}", request("jobs", "x"))).await;
+    assert!(client.exchange(&request("gone", "x")).await.contains("NATS/1.0 503"));
+    client.send("SUB jobs 2\r\n").await;
+    assert_eq!(client.line().await, "MSG jobs 2 back 1\r\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_without_a_topic_or_a_subscriber_are_counted() {
+    let (test, addr) = start(config([("a.>", TopicConfig::default())]), "").await;
+    let mut client = RawClient::with(&addr, "").await;
+    let messages =
+        [publish("a.*", "x"), publish("b", "x").repeat(2), publish("a.b", "x").repeat(3)];
+    client
+        .exchange(&(messages.concat() + &publish("a.c", "x") + &request("a.d", "x").repeat(2)))
+        .await;
+    let discarded = test.broker.discarded();
+    let refused = [(RefusedWhy::BadName, 1), (RefusedWhy::UnknownTopic, 2)];
+    assert_eq!((discarded.without_topic, discarded.without_subscribers), (refused.into(), 6));
+}
