@@ -12,6 +12,8 @@ pub struct Config {
     /// The topics. If a name is a pattern, such as `orders.>`, the topics that it covers begin when a
     /// client publishes or subscribes to them, and may end when they are not used any more. If there
     /// are several entries for a topic, that with its name counts, or the most specific pattern.
+    /// Where two patterns overlap and neither is a part of the other, only clients that both list have
+    /// access.
     pub topics: BTreeMap<TopicName, TopicConfig>,
     /// The limits of the whole broker.
     pub limits: Limits,
@@ -80,7 +82,8 @@ pub struct TopicConfig {
     pub dead_letter: Option<TopicName>,
     /// Who may publish.
     pub publish: Access,
-    /// Who may subscribe.
+    /// Who may subscribe. A dead-letter topic without a list admits only the clients that all its
+    /// queues list.
     pub subscribe: Access,
 }
 

@@ -30,6 +30,7 @@ mod read_loop;
 mod ready_topic;
 mod rejections;
 mod reload;
+mod restrictions;
 mod session;
 mod shared_topic;
 mod sink;

@@ -11,6 +11,7 @@ mod conservation;
 mod end_to_end;
 mod eviction;
 mod patterns;
+mod permissions;
 mod random_patterns;
 mod requests;
 mod retention;

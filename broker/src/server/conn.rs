@@ -31,7 +31,7 @@ pub(crate) struct ClientConn {
     /// When the last frame came, in milliseconds since the conn was opened.
     received_at: AtomicU64,
     /// What the handshake has proven. Empty until then.
-    identities: OnceLock<Box<[PeerIdentity]>>,
+    identities: OnceLock<Arc<[PeerIdentity]>>,
     pub(crate) outbox: Outbox,
     pub(crate) backlog: Backlog,
     topics: Mutex<Topics>,
@@ -118,11 +118,15 @@ impl ClientConn {
 
     /// Stores what the handshake has proven. Only the first call has an effect.
     pub(crate) fn set_identities(&self, identities: Box<[PeerIdentity]>) {
-        self.identities.get_or_init(|| identities);
+        self.identities.get_or_init(|| identities.into());
     }
 
     pub(crate) fn identities(&self) -> &[PeerIdentity] {
         self.identities.get().map_or(&[], |identities| identities)
+    }
+
+    pub(crate) fn shared_identities(&self) -> Arc<[PeerIdentity]> {
+        self.identities.get().cloned().unwrap_or_default()
     }
 
     /// Returns the remote address and the proven identities, as text for people.

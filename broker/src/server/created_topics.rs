@@ -155,13 +155,13 @@ impl BrokerInner {
         let (epoch, window) = (rand::random::<u64>().max(1), config.get().limits.initial_credit());
         let (retention, (_, config)) = (config.retention(name), config.entry(name)?);
         let mut topic =
-            Topic::new(name.clone(), config.clone(), epoch, self.memory.clone(), window);
+            Topic::new(name.clone(), (*config).clone(), epoch, self.memory.clone(), window);
         let now = Instant::now();
         topic.set_retention(now, retention);
         let covering = topics.subscriptions.find(name.as_str()).into_iter();
-        let admitted = covering.filter(|it| self.admits_members(&config.subscribe, it));
+        let admitted = covering.filter(|it| it.is_admitted(&config.subscribe));
         admitted.for_each(|subscription| topic.add_subscription(now, subscription.id));
-        let topic = SharedTopic::new(self.next_id(), name.clone(), topic, config, permit);
+        let topic = SharedTopic::new(self.next_id(), name.clone(), topic, &config, permit);
         let topic = Arc::new(topic);
         topics.by_name.insert(name.clone(), topic.clone());
         Some(topic)

@@ -1,7 +1,12 @@
 //! The current configuration, and which of its entries a topic has.
 
-use std::{collections::BTreeMap, mem};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
+use super::restrictions;
 use crate::{Config, Retention, TopicConfig, TopicName};
 
 /// The current configuration.
@@ -12,6 +17,10 @@ pub(crate) struct CurrentConfig {
     pub(crate) patterns: Vec<TopicName>,
     /// What the topics of an entry keep, if it is anything.
     pub(crate) retention: BTreeMap<TopicName, Retention>,
+    /// The patterns of which some topics have the restrictions of other patterns, too.
+    pub(crate) crossed: BTreeSet<TopicName>,
+    /// Dead-letter topics with the restrictions of their queues.
+    pub(crate) dead_letters: BTreeMap<TopicName, TopicConfig>,
 }
 
 impl CurrentConfig {
@@ -26,26 +35,37 @@ impl CurrentConfig {
     }
 
     /// Returns the entry of a topic: that with its name, else the most specific pattern that covers
-    /// it.
-    pub(crate) fn entry(&self, name: &TopicName) -> Option<(&TopicName, &TopicConfig)> {
+    /// it. It has the [`restrictions`] of other entries, too.
+    pub(crate) fn entry(&self, name: &TopicName) -> Option<(&TopicName, Cow<'_, TopicConfig>)> {
         self.entry_of_text(name.as_str())
     }
 
-    pub(crate) fn entry_of_text(&self, name: &str) -> Option<(&TopicName, &TopicConfig)> {
-        let topics = &self.config.topics;
-        topics.get_key_value(name).or_else(|| {
-            let pattern = self.patterns.iter().find(|pattern| pattern.covers_text(name))?;
-            topics.get_key_value(pattern)
-        })
+    pub(crate) fn entry_of_text(&self, name: &str) -> Option<(&TopicName, Cow<'_, TopicConfig>)> {
+        if let Some((name, config)) = self.own_entry(name) {
+            return Some((name, Cow::Borrowed(config)));
+        }
+        let pattern = self.patterns.iter().find(|pattern| pattern.covers_text(name))?;
+        let mut config = Cow::Borrowed(self.config.topics.get(pattern)?);
+        if self.crossed.contains(pattern) {
+            config = Cow::Owned(restrictions::restricted(&self.config.topics, name, &config));
+        }
+        Some((pattern, config))
+    }
+
+    fn own_entry(&self, name: &str) -> Option<(&TopicName, &TopicConfig)> {
+        self.dead_letters.get_key_value(name).or_else(|| self.config.topics.get_key_value(name))
     }
 
     /// Returns the entries of all topics that a pattern covers, or that of a single topic.
-    pub(crate) fn entries(&self, pattern: &TopicName) -> Vec<&TopicConfig> {
-        let topics = &self.config.topics;
-        let names = topics.keys().filter(|name| !name.is_pattern()).chain(&self.patterns);
+    pub(crate) fn entries(&self, pattern: &TopicName) -> Vec<Cow<'_, TopicConfig>> {
+        if !pattern.is_pattern() {
+            return self.entry(pattern).map(|(_, config)| config).into_iter().collect();
+        }
+        let names =
+            self.config.topics.keys().filter(|name| !name.is_pattern()).chain(&self.patterns);
         let mut entries = Vec::new();
         for name in names.filter(|name| pattern.overlaps(name)) {
-            entries.extend(topics.get(name));
+            entries.extend(self.own_entry(name.as_str()).map(|(_, config)| Cow::Borrowed(config)));
             // Less specific entries count for none of the topics.
             if name.contains(pattern) {
                 break;
@@ -69,7 +89,11 @@ impl From<Config> for CurrentConfig {
         // Patterns that cover the same name have the same levels where both are exact.
         let ranks = |pattern: &TopicName| pattern.levels().map(|it| it.rank()).collect::<Vec<_>>();
         patterns.sort_by_cached_key(ranks);
-        Self { config, patterns, retention: BTreeMap::new() }
+        let is_crossed =
+            |it: &&TopicName| restrictions::crossing(&config.topics, it).next().is_some();
+        let crossed = patterns.iter().filter(is_crossed).cloned().collect();
+        let dead_letters = restrictions::of_dead_letters(&config.topics);
+        Self { config, patterns, retention: BTreeMap::new(), crossed, dead_letters }
     }
 }
 

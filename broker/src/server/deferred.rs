@@ -20,7 +20,7 @@ use super::{
     sink::Pushed,
 };
 use crate::{
-    ConnId, TopicName,
+    Access, ConnId, TopicName,
     topic::{Output, Trouble},
     wire::{Block, BrokerFrame},
 };
@@ -71,7 +71,7 @@ impl Deferred {
         let now = Instant::now();
         let result = work(&mut state, now, &mut self.outputs);
         while !self.outputs.is_empty() {
-            self.dispatch(topic);
+            self.dispatch(topic, &state.subscribe);
             self.serve_ready(&mut LockedTopic { shared: topic, state: &mut state, now });
         }
         self.inner.after_topic_change(topic, &mut state);
@@ -165,7 +165,7 @@ impl Deferred {
     }
 
     /// Puts the outputs of a topic into the conns' outboxes. The caller holds the topic's lock.
-    fn dispatch(&mut self, topic: &Arc<SharedTopic>) {
+    fn dispatch(&mut self, topic: &Arc<SharedTopic>, access: &Access) {
         let Self { inner, outputs, sleeping, dead_letters, ready, .. } = self;
         let table = inner.conns.view();
         for output in outputs.drain(..) {
@@ -176,7 +176,7 @@ impl Deferred {
                 }
                 Output::Send(id, _) | Output::Cut(id) if id.is_subscription() => {
                     if let Some(subscription) = inner.patterns.get(*id) {
-                        dispatch_to_member(&subscription, &output, &table, sleeping);
+                        dispatch_to_member(&subscription, access, &output, &table, sleeping);
                     }
                     continue;
                 }
@@ -209,10 +209,11 @@ impl Drop for Deferred {
     }
 }
 
-/// Puts an output of a topic for a subscription to a pattern into the outbox of a member. Adds the
+/// Puts an output of a topic for a subscription to a pattern into the outbox of an admitted member. Adds the
 /// conn to `sleeping` if its write loop has to be woken.
 fn dispatch_to_member(
     subscription: &Arc<PatternSubscription>,
+    access: &Access,
     output: &Output,
     conns: &ConnTableView<'_>,
     sleeping: &mut Vec<Arc<ClientConn>>,
@@ -220,11 +221,11 @@ fn dispatch_to_member(
     let (members, push): (Vec<_>, &dyn Fn(&ClientConn) -> WriterState) = match output {
         // Subscriptions to patterns do not get the other frames: they may have many topics.
         Output::Send(_, frame) if BrokerFrame::is_gap(frame) => {
-            (subscription.members().first_with_window().into_iter().collect(), &|conn| {
+            (subscription.members().first_with_window(access).into_iter().collect(), &|conn| {
                 conn.outbox.push_control([&*subscription.head(), frame].concat().into())
             })
         }
-        Output::Cut(_) => (subscription.members().conns().collect(), &|conn| {
+        Output::Cut(_) => (subscription.members().admitted(access).collect(), &|conn| {
             conn.outbox.close(CloseReason::LAGGING)
         }),
         _ => return,

@@ -90,14 +90,13 @@ impl BrokerInner {
             return None;
         }
         let covering = covering.into_iter().map(|subscription| &**subscription);
-        let mut admitted: Vec<_> =
-            covering.filter(|it| self.admits_members(rules.subscribe, it)).collect();
+        let mut admitted: Vec<_> = covering.filter(|it| it.is_admitted(rules.subscribe)).collect();
         let _members = self.patterns.hold();
         if admitted.iter().any(|subscription| subscription.members().has_window()) {
             return None;
         }
         for same in by_group(&mut admitted) {
-            let count = push_to_one_of(same, conn, messages, rules.counted_in, deferred);
+            let count = push_to_one_of(same, conn, messages, rules, deferred);
             receivers.iter_mut().take(count).for_each(|receivers| *receivers += 1);
         }
         if let unwanted @ 1.. = receivers.iter().filter(|count| **count == 0).count() {
@@ -113,7 +112,7 @@ fn push_to_one_of(
     same: &[&PatternSubscription],
     publisher: &ClientConn,
     messages: &[DirectMessage<'_>],
-    counted_in: &TopicName,
+    rules: &Rules<'_>,
     deferred: &mut Deferred,
 ) -> usize {
     let is_group = same.iter().any(|subscription| subscription.group.is_some());
@@ -123,9 +122,11 @@ fn push_to_one_of(
             let wanted = if is_group || rest.len() == 1 { 1 } else { sink.wanted(publisher.id) };
             let front;
             (front, rest) = rest.split_at(wanted.clamp(1, rest.len() as u64) as usize);
-            deferred.on_pushed(member, sink.push_direct(counted_in, front));
+            deferred.on_pushed(member, sink.push_direct(rules.counted_in, front));
         };
-        if !in_random_turn(same).any(|it| it.with_sink(publisher.id, &mut push).is_some()) {
+        if !in_random_turn(same)
+            .any(|it| it.with_sink(publisher.id, rules.subscribe, &mut push).is_some())
+        {
             break;
         }
     }

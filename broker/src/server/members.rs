@@ -1,8 +1,10 @@
 //! The members of a subscription, which share its messages, and what is in flight to each.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
-use crate::ConnId;
+use rumormill_transport_api::PeerIdentity;
+
+use crate::{Access, ConnId};
 
 /// The members of a subscription to a pattern or of a group. `T` is a handle of a topic, and `S` one
 /// of a sink.
@@ -53,6 +55,8 @@ pub(crate) enum Assigned<'a, S> {
 #[derive(Debug)]
 struct Member<T, S> {
     conn: ConnId,
+    /// What its conn has proven. It gets messages only of the topics that admit this.
+    identities: Arc<[PeerIdentity]>,
     intake: Intake<S>,
     /// Bytes of all frames that were sent, and of those that were acked.
     sent: u64,
@@ -97,9 +101,15 @@ impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
         self.members.iter().map(|member| member.conn)
     }
 
-    /// Returns the first member with a window.
-    pub(crate) fn first_with_window(&self) -> Option<ConnId> {
-        self.members.iter().find(|member| !member.is_sink()).map(|member| member.conn)
+    /// Returns the members that a topic admits.
+    pub(crate) fn admitted(&self, access: &Access) -> impl Iterator<Item = ConnId> {
+        self.members.iter().filter(|it| access.admits(&it.identities)).map(|member| member.conn)
+    }
+
+    /// Returns the first of those that has a window.
+    pub(crate) fn first_with_window(&self, access: &Access) -> Option<ConnId> {
+        let mut with_window = self.members.iter().filter(|member| !member.is_sink());
+        with_window.find(|member| access.admits(&member.identities)).map(|member| member.conn)
     }
 
     pub(crate) fn has_sink(&self) -> bool {
@@ -107,14 +117,26 @@ impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
     }
 
     pub(crate) fn has_window(&self) -> bool {
-        self.first_with_window().is_some()
+        !self.members.iter().all(Member::is_sink)
     }
 
     /// Adds a member. Returns the topics that have waited for one with room.
-    pub(crate) fn join(&mut self, conn: ConnId, intake: Intake<S>) -> Vec<T> {
+    pub(crate) fn join(
+        &mut self,
+        conn: ConnId,
+        identities: Arc<[PeerIdentity]>,
+        intake: Intake<S>,
+    ) -> Vec<T> {
         // Most subscriptions have one member, and a vector would begin with room for four.
         self.members.reserve_exact(usize::from(self.members.is_empty()));
-        self.members.push(Member { conn, intake, sent: 0, acked: 0, in_flight: VecDeque::new() });
+        self.members.push(Member {
+            conn,
+            identities,
+            intake,
+            sent: 0,
+            acked: 0,
+            in_flight: VecDeque::new(),
+        });
         std::mem::take(&mut self.waiting)
     }
 
@@ -129,9 +151,10 @@ impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
     pub(crate) fn assign(
         &mut self,
         topic: &T,
+        access: &Access,
         wants: impl Fn(&Intake<S>) -> bool,
     ) -> Assigned<'_, S> {
-        let assigned = choose(&self.members, &mut self.cursor, wants);
+        let assigned = choose(&self.members, &mut self.cursor, access, wants);
         if matches!(assigned, Assigned::Waiting) {
             self.waiting.push(topic.clone());
         }
@@ -139,8 +162,12 @@ impl<T: Clone + PartialEq, S: Waiting> Members<T, S> {
     }
 
     /// Returns the member that gets a message which cannot wait.
-    pub(crate) fn choose(&mut self, wants: impl Fn(&Intake<S>) -> bool) -> Assigned<'_, S> {
-        choose(&self.members, &mut self.cursor, wants)
+    pub(crate) fn choose(
+        &mut self,
+        access: &Access,
+        wants: impl Fn(&Intake<S>) -> bool,
+    ) -> Assigned<'_, S> {
+        choose(&self.members, &mut self.cursor, access, wants)
     }
 
     /// Returns how many bytes a member may get now. `None` if it has no room, or is no member.
@@ -218,17 +245,18 @@ impl<T, S: Waiting> Member<T, S> {
     }
 }
 
-/// Chooses among the members that want the next messages and have room the one with the least in
+/// Chooses among the admitted members that want the next messages and have room the one with the least in
 /// flight. A sink empties sooner than a client acks, so the two kinds are not compared, but take turns.
 fn choose<'a, T, S: Waiting>(
     members: &'a [Member<T, S>],
     cursor: &mut Cursor,
+    access: &Access,
     wants: impl Fn(&Intake<S>) -> bool,
 ) -> Assigned<'a, S> {
     let (count, mut is_wanted) = (members.len(), false);
     let first = if cursor.index < count { cursor.index } else { 0 };
     let in_turn = (first..count).chain(0..first).map(|index| (index, &members[index]));
-    let wanting = in_turn.filter(|(_, member)| wants(&member.intake));
+    let wanting = in_turn.filter(|(_, it)| access.admits(&it.identities) && wants(&it.intake));
     let mut free = wanting.inspect(|_| is_wanted = true).filter(|(_, it)| it.room().is_some());
     let Some((index, mut best)) = free.next() else {
         return if is_wanted || count == 0 { Assigned::Waiting } else { Assigned::Unwanted };
@@ -271,13 +299,13 @@ mod tests {
     #[test]
     fn a_sink_in_which_more_waits_gets_nothing() {
         let mut members = Members::new();
-        members.join(A, Intake::Sink(100));
-        members.join(B, Intake::Sink(7));
+        members.join(A, Arc::default(), Intake::Sink(100));
+        members.join(B, Arc::default(), Intake::Sink(7));
         assert_eq!([(); 3].map(|()| assign(&mut members, "t")), [Some(B); 3]);
     }
 
     fn assign(members: &mut Members<&'static str, usize>, topic: &'static str) -> Option<ConnId> {
-        match members.assign(&topic, |_| true) {
+        match members.assign(&topic, &Access::Anybody, |_| true) {
             Assigned::Member(conn, _) => Some(conn),
             Assigned::Waiting | Assigned::Unwanted => None,
         }
@@ -287,8 +315,8 @@ mod tests {
     fn a_larger_window_or_a_sink_does_not_get_everything() {
         for other in [Intake::Window(1 << 20), Intake::Sink(0)] {
             let mut members = Members::new();
-            members.join(A, Intake::Window(1_000));
-            members.join(B, other);
+            members.join(A, Arc::default(), Intake::Window(1_000));
+            members.join(B, Arc::default(), other);
             let mut counts = [0, 0];
             for round in 0..10 {
                 let conn = assign(&mut members, "t").expect("room");
@@ -302,16 +330,16 @@ mod tests {
     #[test]
     fn messages_that_no_member_wants_do_not_wait() {
         let mut members = Members::new();
-        members.join(A, Intake::Sink(0));
-        assert!(matches!(members.assign(&"t", |_| false), Assigned::Unwanted));
-        assert_eq!(members.join(B, Intake::Sink(0)), [""; 0]);
+        members.join(A, Arc::default(), Intake::Sink(0));
+        assert!(matches!(members.assign(&"t", &Access::Anybody, |_| false), Assigned::Unwanted));
+        assert_eq!(members.join(B, Arc::default(), Intake::Sink(0)), [""; 0]);
     }
 
     #[test]
     fn members_get_topics_in_turn_and_a_slow_one_gets_less() {
         let mut members = Members::new();
-        members.join(A, Intake::Window(100));
-        members.join(B, Intake::Window(100));
+        members.join(A, Arc::default(), Intake::Window(100));
+        members.join(B, Arc::default(), Intake::Window(100));
         let mut counts = [0, 0];
         for round in 0..100_u64 {
             let Some(conn) = assign(&mut members, "t") else { panic!("no room in round {round}") };
@@ -329,7 +357,7 @@ mod tests {
     fn a_topic_waits_until_a_member_has_room() {
         let mut members = Members::new();
         assert_eq!(assign(&mut members, "t"), None);
-        assert_eq!(members.join(A, Intake::Window(10)), ["t"]);
+        assert_eq!(members.join(A, Arc::default(), Intake::Window(10)), ["t"]);
         assert!(members.on_sent(A, &"t", (1, 2), 10) && members.on_sent(A, &"t", (3, 5), 20));
         assert!(members.on_sent(A, &"u", (1, 1), 10));
         assert!(members.on_sent(A, &"u", (3, 3), 10) && members.on_sent(A, &"u", (4, 4), 10));

@@ -7,7 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
+use rumormill_transport_api::{
+    PeerIdentity,
+    sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard},
+};
 
 use super::{
     by_name::Named,
@@ -16,7 +19,7 @@ use super::{
     sink::Sink,
 };
 use crate::{
-    ConnId, TopicName,
+    Access, ConnId, TopicName,
     memory::MemoryPermit,
     wire::{Matched, SubscriptionName},
 };
@@ -46,15 +49,23 @@ impl PatternSubscription {
         self.members.lock()
     }
 
-    /// Calls `push` with a sink that wants the messages of a publisher, while no member can change
+    /// Returns whether a topic admits any of its members.
+    pub(crate) fn is_admitted(&self, access: &Access) -> bool {
+        *access == Access::Anybody || self.members().admitted(access).next().is_some()
+    }
+
+    /// Calls `push` with an admitted sink that wants the messages of a publisher, while no member can change
     /// what it wants. `None` if there is none.
     pub(crate) fn with_sink<T>(
         &self,
         publisher: ConnId,
+        access: &Access,
         push: impl FnOnce(ConnId, &dyn Sink) -> T,
     ) -> Option<T> {
         let mut members = self.members();
-        match members.choose(|it| matches!(it, Intake::Sink(sink) if 0 < sink.wanted(publisher))) {
+        match members
+            .choose(access, |it| matches!(it, Intake::Sink(sink) if 0 < sink.wanted(publisher)))
+        {
             Assigned::Member(conn, Intake::Sink(sink)) => Some(push(conn, &**sink)),
             _ => None,
         }
@@ -166,11 +177,12 @@ impl PatternSubscriptions {
         &self,
         subscription: &PatternSubscription,
         conn: ConnId,
+        identities: Arc<[PeerIdentity]>,
         intake: Intake<Arc<dyn Sink>>,
     ) -> Option<Vec<Arc<SharedTopic>>> {
         let subscriptions = self.0.read();
         let is_open = subscriptions.by_id.contains_key(&subscription.id);
-        is_open.then(|| subscription.members().join(conn, intake))
+        is_open.then(|| subscription.members().join(conn, identities, intake))
     }
 
     /// Removes a member. Returns what it has not acked: topics, with the first and last number. `None`

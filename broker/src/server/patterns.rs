@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::{
     BrokerInner, conn::ClientConn, created_topics::SUBSCRIBER_LEN, deferred::Deferred,
-    limit_log::Limit, members::Intake, pattern_subscription::PatternSubscription, sink::Sink,
+    limit_log::Limit, members::Intake, pattern_subscription::PatternSubscription,
+    shared_topic::SharedTopic, sink::Sink,
 };
 use crate::{
     Access, ConnId, Routing, TopicName,
@@ -118,7 +119,12 @@ impl BrokerInner {
     ) -> Result<usize, RefusedWhy> {
         let woken = loop {
             conn.add_pattern(&subscription);
-            match self.patterns.join(&subscription, conn.id, intake.clone()) {
+            match self.patterns.join(
+                &subscription,
+                conn.id,
+                conn.shared_identities(),
+                intake.clone(),
+            ) {
                 Some(woken) => break woken,
                 // The last member of the group has just left.
                 None => {
@@ -132,11 +138,13 @@ impl BrokerInner {
         // Further members wait here, so that no message after their subscription is missed.
         subscription.added.call_once(|| {
             topics = self.topics.subscribe(&subscription);
-            for topic in &topics {
-                let id = subscription.id;
-                deferred.with(topic, |state, now, _| state.topic.add_subscription(now, id));
-            }
+            topics.iter().for_each(|topic| update_access(&subscription, topic, deferred));
         });
+        if topics.is_empty() && subscription.group.is_some() && self.has_restrictions() {
+            // This member may be the first one that some topic admits.
+            topics = self.topics.covered_by(&name.pattern);
+            topics.iter().for_each(|topic| update_access(&subscription, topic, deferred));
+        }
         // A reload in the meantime has not seen the new member, or has removed it too early.
         if conn.pattern(name.text).is_none() {
             self.leave(&subscription, conn.id, deferred);
@@ -146,33 +154,21 @@ impl BrokerInner {
         Ok(topics.len())
     }
 
-    /// Checks whether a conn may subscribe to all topics of a pattern. Returns the length of their
-    /// longest message.
+    /// Checks whether a conn may subscribe to any topic of a pattern. Returns the length of the longest
+    /// message of all of them.
     fn check_pattern(&self, pattern: &TopicName, conn: &ClientConn) -> Result<usize, RefusedWhy> {
         let config = self.current_config();
-        let entries = config.entries(pattern).into_iter();
-        let mut longest = None;
-        for config in entries.filter(|config| config.routing == Routing::Fanout) {
-            if !config.subscribe.admits(conn.identities()) {
-                return Err(RefusedWhy::NotAllowed);
-            }
-            longest = longest.max(Some(config.max_message_size));
-        }
-        longest.ok_or(RefusedWhy::UnknownTopic)
+        let mut entries = config.entries(pattern);
+        entries.retain(|entry| entry.routing == Routing::Fanout);
+        let longest = entries.iter().map(|entry| entry.max_message_size).max();
+        let longest = longest.ok_or(RefusedWhy::UnknownTopic)?;
+        let is_admitted = entries.iter().any(|entry| entry.subscribe.admits(conn.identities()));
+        if is_admitted { Ok(longest) } else { Err(RefusedWhy::NotAllowed) }
     }
 
-    /// Returns whether all members of a subscription are admitted.
-    pub(crate) fn admits_members(
-        &self,
-        access: &Access,
-        subscription: &PatternSubscription,
-    ) -> bool {
-        let members: Vec<_> = match access {
-            Access::Anybody => return true,
-            Access::Only(_) => subscription.members().conns().collect(),
-        };
-        let conns = self.conns.view();
-        members.iter().all(|id| conns.get(*id).is_some_and(|it| access.admits(it.identities())))
+    /// Returns whether any topic does not admit all subscribers.
+    fn has_restrictions(&self) -> bool {
+        self.current_config().get().topics.values().any(|entry| entry.subscribe != Access::Anybody)
     }
 
     pub(crate) fn unsubscribe_pattern(
@@ -208,7 +204,11 @@ impl BrokerInner {
         }
         // Topics whose messages the member was about to get are assigned to another one.
         let topics = self.topics.covered_by(&subscription.pattern);
+        let has_restrictions = self.has_restrictions();
         for topic in topics {
+            if has_restrictions {
+                update_access(subscription, &topic, deferred);
+            }
             let is_ready =
                 deferred.with(&topic, |state, _, _| state.topic.is_ready(subscription.id));
             if is_ready == Some(true) {
@@ -237,7 +237,7 @@ impl BrokerInner {
         Ok(())
     }
 
-    /// Ends the subscriptions to patterns whose members have lost access to one of their topics.
+    /// Ends the subscriptions to patterns whose members have lost access to all of their topics.
     pub(crate) fn end_disallowed_patterns(&self, deferred: &mut Deferred) {
         for subscription in self.patterns.all() {
             let conns: Vec<_> = subscription.members().conns().collect();
@@ -263,6 +263,22 @@ impl BrokerInner {
             }
         }
     }
+}
+
+/// Makes a subscription a subscriber of a topic if that admits any of its members, and else removes it.
+pub(super) fn update_access(
+    subscription: &PatternSubscription,
+    topic: &Arc<SharedTopic>,
+    deferred: &mut Deferred,
+) {
+    deferred.with(topic, |state, now, out| {
+        let is_admitted = subscription.members().admitted(&state.subscribe).next().is_some();
+        if is_admitted {
+            state.topic.add_subscription(now, subscription.id);
+        } else {
+            state.topic.remove_conn(now, subscription.id, out);
+        }
+    });
 }
 
 /// So many subscriptions of a conn may use the last of the memory.

@@ -6,6 +6,7 @@ use super::{
     BrokerInner,
     current_config::CurrentConfig,
     deferred::Deferred,
+    patterns::update_access,
     shared_topic::{SharedTopic, TopicState},
     validate,
 };
@@ -39,7 +40,7 @@ impl BrokerInner {
             match (old.entry(&topic.name), new.entry(&topic.name)) {
                 (Some((_, old)), Some((_, new))) if old.routing == new.routing => {
                     if old != new {
-                        self.reconfigure(&topic, new, &mut deferred);
+                        self.reconfigure(&topic, &new, &mut deferred);
                     }
                 }
                 _ => {
@@ -93,6 +94,11 @@ impl BrokerInner {
             state.version = state.version.wrapping_add(1);
             self.end_disallowed_subscriptions(topic, state, now, out);
         });
+        let topics = self.topics.read();
+        let covering: Vec<_> =
+            topics.subscriptions.find(topic.name.as_str()).into_iter().cloned().collect();
+        drop(topics);
+        covering.iter().for_each(|subscription| update_access(subscription, topic, deferred));
     }
 
     /// Ends the subscriptions of clients that have lost access.

@@ -150,7 +150,9 @@ impl WriteLoop {
         let taken = deferred.with(topic, |state, now, out| {
             conn.outbox.take_control(batch);
             let before = state.topic.last_sent(id).unwrap_or(0);
-            let has_more = state.topic.take(now, id, limit, &mut frames, out);
+            // After a reload, the messages may be for another member.
+            let has_more = !state.subscribe.admits(conn.identities())
+                || state.topic.take(now, id, limit, &mut frames, out);
             (has_more, (before + 1, state.topic.last_sent(id).unwrap_or(before)))
         });
         let Some((has_more, messages)) = taken else { return };

@@ -218,22 +218,6 @@ async fn messages_of_a_member_that_leaves_go_to_the_others() {
 }
 
 #[tokio::test]
-async fn a_pattern_needs_access_to_all_its_topics() {
-    let secret = TopicConfig { subscribe: Access::Only(vec![]), ..TopicConfig::default() };
-    let open = || [("a.open", TopicConfig::default()), ("a.queue", queue())];
-    let server = TestBroker::with("mem", config(open())).await;
-    let client = server.client().await;
-    let mut all = subscribe(&client, "a.*").await.expect("access");
-    let changed = config(open().into_iter().chain([("a.secret", secret)]));
-    server.broker.reload(changed).expect("a valid change");
-    assert_eq!(within(all.next()).await, None);
-    assert_eq!(all.ended(), Some(EndReason::NotAllowed.into()));
-    let refused = subscribe(&client, "a.>").await.map(drop);
-    assert_eq!(refused, Err(SubscribeError::Refused(RefusedWhy::NotAllowed)));
-    subscribe(&client, "a.open").await.expect("access to this one");
-}
-
-#[tokio::test]
 async fn entries_that_count_for_no_covered_topic_refuse_and_admit_no_client() {
     let secret = TopicConfig { subscribe: Access::Only(vec![]), ..TopicConfig::default() };
     let open = TopicConfig::default();
@@ -247,7 +231,7 @@ async fn entries_that_count_for_no_covered_topic_refuse_and_admit_no_client() {
     let options = SubscribeOptions::default();
     let refused = client.subscribe_group(name("tasks"), name("g"), options).await.map(drop);
     assert_eq!(refused, Err(SubscribeError::Refused(RefusedWhy::UnknownTopic)));
-    let refused = subscribe(&client, "*").await.map(drop);
+    let refused = subscribe(&client, "c.*").await.map(drop);
     assert_eq!(refused, Err(SubscribeError::Refused(RefusedWhy::NotAllowed)));
 }
 

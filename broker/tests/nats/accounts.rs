@@ -138,3 +138,26 @@ fn an_address_that_cannot_be_used_names_the_cause() {
     check("?tls_min=1.1", "neither 1.2 nor 1.3");
     check("?token=secret", "auth");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wildcard_over_a_closed_subject_gets_the_open_ones() {
+    let folder = TempDir::new().expect("a folder");
+    let options = write(folder.path(), "user alice one\nuser bob two\n", 0o600);
+    let subscribe = Access::Only(vec![Principal::Name("alice".into())]);
+    let secret = TopicConfig { subscribe, ..TopicConfig::default() };
+    let topics = config([("ev.>", TopicConfig::default()), ("*.secret", secret)]);
+    let (_test, addr) = start(topics, &options).await;
+    let (mut alice, mut bob) = (RawClient::open(&addr).await, RawClient::open(&addr).await);
+    assert_eq!(bob.exchange(&(login("bob", "two") + "SUB ev.* 1\r\nSUB ev.* g 2\r\n")).await, "");
+    assert_eq!(alice.exchange(&(login("alice", "one") + "SUB ev.* g 1\r\n")).await, "");
+    // Single short messages go directly, and the others through their topic.
+    for (payload, count) in
+        [("x".into(), 1), ("x".into(), 1), ("x".into(), 8), ("x".repeat(3_000), 2)]
+    {
+        let got = alice.exchange(&publish("ev.secret", &payload).repeat(count)).await;
+        assert_eq!(got.matches("MSG ev.secret").count(), count);
+    }
+    alice.exchange(&format!("UNSUB 1\r\n{}", publish("ev.open", "x"))).await;
+    let got = bob.exchange("").await;
+    assert_eq!((got.matches("MSG ").count(), got.matches("MSG ev.open").count()), (2, 2), "{got}");
+}

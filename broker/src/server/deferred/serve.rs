@@ -54,8 +54,9 @@ impl Deferred {
     ) -> Option<ConnId> {
         let (id, is_foreign) = (subscription.id, topic.shared.name.is_foreign());
         let mut members = subscription.members();
-        if !members.has_sink() && !is_foreign {
-            let Assigned::Member(conn, _) = members.assign(topic.shared, |_| true) else {
+        let access = &topic.state.subscribe;
+        if !members.has_sink() && !is_foreign && members.admitted(access).next().is_some() {
+            let Assigned::Member(conn, _) = members.assign(topic.shared, access, |_| true) else {
                 return None;
             };
             return Some(conn);
@@ -68,7 +69,7 @@ impl Deferred {
                 Intake::Sink(sink) => 0 < sink.wanted(next.publisher),
             };
             let share = share(next, size);
-            match members.assign(topic.shared, wants) {
+            match members.assign(topic.shared, &topic.state.subscribe, wants) {
                 Assigned::Member(conn, Intake::Sink(sink)) => {
                     self.fill(id, (conn, &**sink), share, topic)?;
                 }
@@ -95,6 +96,7 @@ impl Deferred {
         groups.sort_unstable_by_key(|group| group.id);
         groups.dedup_by_key(|group| group.id);
         let size = groups.iter().map(|group| group.members().weight()).sum::<usize>().max(1);
+        let access = topic.state.subscribe.clone();
         loop {
             let mut all = groups.iter().map(|it| topic.state.topic.peek(it.id, &mut self.outputs));
             let next = all.next()??;
@@ -105,7 +107,7 @@ impl Deferred {
                 let fill = |conn, sink: &dyn Sink| {
                     self.fill(group.id, (conn, sink), share(next, size), topic)
                 };
-                Some((group.id, group.with_sink(next.publisher, fill)??))
+                Some((group.id, group.with_sink(next.publisher, &access, fill)??))
             })?;
             for other in groups.iter().filter(|it| it.id != chosen) {
                 topic.state.topic.skip_block(topic.now, other.id, count, &mut self.outputs);

@@ -1,0 +1,80 @@
+//! Restrictions of access that hold beyond the entry of the configuration that has them.
+//!
+//! An entry may make an exception for a part of a wider pattern, as `orders.public` does within
+//! `orders.>`. Nothing else lifts a restriction: not a pattern that merely overlaps, and not the way
+//! into a dead-letter topic.
+
+use std::collections::BTreeMap;
+
+use crate::{Access, Principal, Routing, TopicConfig, TopicName};
+
+type Entries = BTreeMap<TopicName, TopicConfig>;
+
+/// Returns the restricted patterns that cover some topics of a pattern, while neither is a part of the
+/// other.
+pub(super) fn crossing<'a>(
+    entries: &'a Entries,
+    pattern: &TopicName,
+) -> impl Iterator<Item = &'a TopicConfig> {
+    let crosses = move |(other, config): (&TopicName, &'a TopicConfig)| {
+        let is_restricted =
+            config.publish != Access::Anybody || config.subscribe != Access::Anybody;
+        let crosses = is_restricted && other.overlaps(pattern);
+        (crosses && !other.contains(pattern) && !pattern.contains(other)).then_some(config)
+    };
+    entries.iter().filter_map(crosses)
+}
+
+/// Returns the configuration of a topic with the restrictions of all patterns that cover it, except for
+/// those that another of them is an exception to.
+pub(super) fn restricted(entries: &Entries, name: &str, config: &TopicConfig) -> TopicConfig {
+    let covering: Vec<_> =
+        entries.iter().filter(|(pattern, _)| pattern.covers_text(name)).collect();
+    let mut config = config.clone();
+    for (pattern, other) in &covering {
+        if !covering.iter().any(|(part, _)| part != pattern && pattern.contains(part)) {
+            config.publish = both(&config.publish, &other.publish);
+            config.subscribe = both(&config.subscribe, &other.subscribe);
+        }
+    }
+    config
+}
+
+/// Returns the dead-letter topics that list no subscribers and get the messages of restricted queues.
+/// They admit those that all these queues admit.
+pub(super) fn of_dead_letters(entries: &Entries) -> Entries {
+    let mut restricted = Entries::new();
+    for (name, queue) in entries {
+        let crossing = crossing(entries, name).map(|other| &other.subscribe);
+        let access = crossing.fold(queue.subscribe.clone(), |all, other| both(&all, other));
+        if access == Access::Anybody {
+            continue;
+        }
+        let next = |from: &TopicConfig| {
+            let name = from.dead_letter.as_ref().filter(|_| from.routing == Routing::Queue)?;
+            entries.get_key_value(name).filter(|(_, topic)| topic.subscribe == Access::Anybody)
+        };
+        // A valid configuration has no cycles.
+        for (name, topic) in std::iter::successors(next(queue), |(_, topic)| next(topic)) {
+            let topic = restricted.entry(name.clone()).or_insert_with(|| topic.clone());
+            topic.subscribe = both(&topic.subscribe, &access);
+        }
+    }
+    restricted
+}
+
+/// Returns the access of the identities that both admit.
+fn both(one: &Access, other: &Access) -> Access {
+    let (Access::Only(ours), Access::Only(theirs)) = (one, other) else {
+        return if *one == Access::Anybody { other.clone() } else { one.clone() };
+    };
+    let is_in_both = |ours: &&Principal| theirs.iter().any(|theirs| is_same(ours, theirs));
+    Access::Only(ours.iter().filter(is_in_both).cloned().collect())
+}
+
+fn is_same(one: &Principal, other: &Principal) -> bool {
+    match (one, other) {
+        (Principal::Name(one), Principal::Name(other)) => one.eq_ignore_ascii_case(other),
+        _ => one == other,
+    }
+}

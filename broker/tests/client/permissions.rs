@@ -1,0 +1,165 @@
+//! Tests of access where entries of the configuration overlap, and of patterns over closed topics.
+
+use rumormill_broker::{
+    Access, AckPolicy, Client, ClientConfig, ClientError, Config, Principal, PublishError,
+    SubscribeError, Subscription, TopicConfig,
+    wire::{EndReason, RefusedWhy},
+};
+use rumormill_identity::SecretKey;
+
+use crate::client::{
+    scripted_broker::{message, wait_until, within},
+    test_broker::{TestBroker, name},
+};
+
+fn key(user: u8) -> SecretKey {
+    SecretKey::from_bytes(&[user; 32])
+}
+
+fn only(users: &[u8]) -> Access {
+    Access::Only(users.iter().map(|user| Principal::Node(key(*user).node())).collect())
+}
+
+fn read_by(users: &[u8]) -> TopicConfig {
+    TopicConfig { subscribe: only(users), ..open() }
+}
+
+fn open() -> TopicConfig {
+    TopicConfig::default()
+}
+
+fn config<const N: usize>(topics: [(&str, TopicConfig); N]) -> Config {
+    Config { topics: topics.map(|(text, topic)| (name(text), topic)).into(), ..Config::default() }
+}
+
+async fn user(server: &TestBroker, user: u8) -> Client {
+    server.client_with(ClientConfig { key: Some(key(user)), ..ClientConfig::default() }).await
+}
+
+/// Returns which of the users 1 to 3 may subscribe to a topic.
+async fn readers(server: &TestBroker, topic: &str) -> Vec<u8> {
+    let mut readers = Vec::new();
+    for number in 1..=3 {
+        match user(server, number).await.subscribe_to(topic).await {
+            Ok(_) => readers.push(number),
+            Err(ClientError::Subscribe(SubscribeError::Refused(RefusedWhy::NotAllowed))) => (),
+            Err(error) => panic!("{topic}: {error}"),
+        }
+    }
+    readers
+}
+
+/// Publishes to each topic. Returns the numbers of subscribers.
+async fn publish(client: &Client, topics: &[&str]) -> Vec<u32> {
+    let mut subscribers = Vec::new();
+    for topic in topics {
+        subscribers.push(client.publish_to(topic, "x").await.expect("accepted").subscribers);
+    }
+    subscribers
+}
+
+async fn next_topic(subscription: &mut Subscription) -> String {
+    message(subscription).await;
+    subscription.last_topic().to_string()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_part_of_a_pattern_is_an_exception_to_its_restriction() {
+    let topics = config([
+        ("acme.>", open()),
+        ("*.billing.*", TopicConfig { publish: only(&[1]), ..read_by(&[1, 2]) }),
+        ("*.billing.prices", open()),
+        ("beta.>", read_by(&[2, 3])),
+        ("beta.news.*", open()),
+        ("beta.billing.total", read_by(&[3])),
+    ]);
+    let server = TestBroker::with("mem", topics).await;
+    for (topic, expected) in [
+        ("acme.news", &[1, 2, 3][..]),
+        ("acme.billing.secret", &[1, 2]),
+        ("acme.billing.prices", &[1, 2, 3]),
+        ("beta.billing.secret", &[2]),
+        ("beta.billing.prices", &[2, 3]),
+        ("beta.billing.total", &[3]),
+        ("beta.news.today", &[1, 2, 3]),
+    ] {
+        assert_eq!(readers(&server, topic).await, expected, "{topic}");
+    }
+    let stranger = user(&server, 3).await;
+    let refused = stranger.publish_to("acme.billing.new", "x").await;
+    let not_allowed = PublishError::Refused(RefusedWhy::NotAllowed);
+    assert!(matches!(refused, Err(ClientError::Publish(why)) if why == not_allowed));
+    let _all = stranger.subscribe_to("acme.>").await.expect("some topics are open");
+    let topics = ["acme.billing.secret", "acme.billing.new", "acme.news"];
+    assert_eq!(publish(&user(&server, 1).await, &topics).await, [0, 0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_are_as_restricted_as_their_queues() {
+    let queue = |subscribe, to: &str| TopicConfig {
+        subscribe,
+        dead_letter: Some(name(to)),
+        max_deliveries: 1,
+        ..TopicConfig::queue()
+    };
+    let topics = config([
+        ("bills", queue(only(&[1, 2]), "dead")),
+        ("dead", queue(Access::Anybody, "last")),
+        ("last", open()),
+        ("wages", queue(only(&[2, 3]), "last")),
+        ("taxes", queue(only(&[1]), "audit")),
+        ("audit", read_by(&[3])),
+        ("news", open()),
+    ]);
+    let server = TestBroker::with("mem", topics).await;
+    for (topic, expected) in [("dead", &[1, 2][..]), ("last", &[2]), ("audit", &[3])] {
+        assert_eq!(readers(&server, topic).await, expected, "{topic}");
+    }
+    let (stranger, worker) = (user(&server, 1).await, user(&server, 2).await);
+    let mut all = stranger.subscribe_to(">").await.expect("some topics are open");
+    let mut last = worker.subscribe_to("last").await.expect("listed by all queues");
+    let mut wages =
+        worker.subscribe_to("wages").ack_policy(AckPolicy::Manual).await.expect("listed");
+    publish(&worker, &["wages"]).await;
+    let job = message(&mut wages).await;
+    wages.nack(&job);
+    message(&mut last).await;
+    publish(&worker, &["news"]).await;
+    assert_eq!(next_topic(&mut all).await, "news");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pattern_gets_the_topics_that_are_open_at_the_time() {
+    let with = |secret| config([("a.open", open()), ("a.secret", secret)]);
+    let server = TestBroker::with("mem", with(read_by(&[]))).await;
+    let client = user(&server, 1).await;
+    let mut all = client.subscribe_to("a.*").await.expect("some topics are open");
+    for (readers, is_open) in [(&[2][..], false), (&[1], true), (&[], false)] {
+        server.broker.reload(with(read_by(readers))).expect("a valid change");
+        assert_eq!(publish(&client, &["a.secret", "a.open"]).await, [u32::from(is_open), 1]);
+        if is_open {
+            assert_eq!(next_topic(&mut all).await, "a.secret");
+        }
+        assert_eq!(next_topic(&mut all).await, "a.open");
+    }
+    server.broker.reload(config([("a.secret", read_by(&[]))])).expect("a valid change");
+    assert_eq!(within(all.next()).await, None);
+    assert_eq!(all.ended(), Some(EndReason::NotAllowed.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_a_group_a_closed_topic_goes_to_the_members_that_it_admits() {
+    let server = TestBroker::with("mem", config([(">", open()), ("secret", read_by(&[1]))])).await;
+    let (trusted, stranger) = (user(&server, 1).await, user(&server, 2).await);
+    let mut others = stranger.subscribe_to(">").group("g").await.expect("some topics are open");
+    assert_eq!(publish(&stranger, &["secret"]).await, [0]);
+    let mut own = trusted.subscribe_to(">").group("g").await.expect("all topics are open");
+    for _ in 0..10 {
+        assert_eq!(publish(&stranger, &["secret"]).await, [1]);
+        assert_eq!(next_topic(&mut own).await, "secret");
+    }
+    drop(own);
+    wait_until(|| server.broker.stats().topics["secret"].subscribers == 0).await;
+    assert_eq!(publish(&stranger, &["secret", "news"]).await, [0, 1]);
+    assert_eq!(next_topic(&mut others).await, "news");
+}
