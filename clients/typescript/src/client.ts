@@ -3,21 +3,39 @@
 import { type BrokerAddress, urlsOf } from "./address.js";
 import type { Dial } from "./conn.js";
 import { Connection } from "./connection.js";
-import { SubscribeError } from "./errors.js";
+import { RequestError, SubscribeError } from "./errors.js";
 import type { ClientEvent, PublishReceipt } from "./events.js";
 import { connectAny, type Established } from "./handshake.js";
+import { encodeHeaders, type HeadersInit } from "./headers.js";
 import { Inbox } from "./inbox.js";
+import type { Message } from "./message.js";
 import { atLeast, type ConnectOptions, type Settings, settingsOf } from "./options.js";
 import { Outbox, receiptOf } from "./outbox.js";
 import { reconnect } from "./reconnect.js";
+import { Replies } from "./replies.js";
 import { type SubscribeOptions, Subscription } from "./subscription.js";
 import { Subscriptions } from "./subscriptions.js";
-import { checkTopicName } from "./topic-name.js";
+import { checkName, checkTopicName, isPattern, joinNames } from "./topic-name.js";
+import type { Outgoing, Report } from "./topic-queue.js";
 import type { BrokerFrame, Refused } from "./wire/broker-frame.js";
+import { resumeAt } from "./wire/client-frame.js";
 
 /** The options of a message. */
 export interface PublishOptions {
+  /** They count for the longest message that a topic accepts. */
+  readonly headers?: HeadersInit;
+  /** The topic to which subscribers may reply. */
+  readonly replyTo?: string;
   /** Ends the wait for room in the buffer. A message that was accepted is sent anyway. */
+  readonly signal?: AbortSignal;
+}
+
+/** The options of a request. */
+export interface RequestOptions {
+  readonly headers?: HeadersInit;
+  /** How long replies may take, in milliseconds; 10 s by default. */
+  readonly timeout?: number;
+  /** Ends the wait. The request may be published anyway. */
   readonly signal?: AbortSignal;
 }
 
@@ -35,6 +53,7 @@ export class Client {
   readonly #settings: Settings;
   readonly #outbox: Outbox;
   readonly #subscriptions: Subscriptions;
+  readonly #replies = new Replies((pattern) => this.subscribe(pattern));
   readonly #ended = new AbortController();
   #established: Established | undefined;
   #connection: Connection | undefined;
@@ -76,9 +95,7 @@ export class Client {
    * Rejects with a `PublishError`. An unknown topic shows with the next message, and as an event.
    */
   async publish(topic: string, message: string | Uint8Array, options: PublishOptions = {}): Promise<void> {
-    checkTopicName(topic);
-    options.signal?.throwIfAborted();
-    await this.#outbox.publish(topic, bytesOf(message), undefined, options.signal);
+    await this.#outbox.publish(topic, outgoing(topic, message, options, undefined), options.signal);
   }
 
   /**
@@ -91,34 +108,58 @@ export class Client {
     message: string | Uint8Array,
     options: PublishOptions = {},
   ): Promise<PublishReceipt> {
-    checkTopicName(topic);
-    options.signal?.throwIfAborted();
     const { receipt, report } = receiptOf();
-    await this.#outbox.publish(topic, bytesOf(message), report, options.signal);
+    await this.#outbox.publish(topic, outgoing(topic, message, options, report), options.signal);
     return receipt;
   }
 
   /**
-   * Subscribes to a topic. The subscription is an async iterator of messages, and begins when the broker has
-   * accepted it: see its `ready`.
+   * Publishes a request, and waits for the first reply. Any number of requests may wait at once. The broker needs a
+   * topic that covers `_INBOX.>`.
+   *
+   * Rejects with a `RequestError`, at once if no subscriber can get the request, or with a `PublishError`.
+   */
+  async request(topic: string, message: string | Uint8Array, options: RequestOptions = {}): Promise<Message> {
+    for await (const reply of this.requestMany(topic, message, options)) {
+      return reply;
+    }
+    throw new RequestError("timeout");
+  }
+
+  /** Publishes a request when the loop begins, and yields all replies until the timeout. Throws as `request` does. */
+  requestMany(topic: string, message: string | Uint8Array, options: RequestOptions = {}): AsyncIterable<Message> {
+    checkTopicName(topic);
+    if (this.#isClosed) {
+      throw new RequestError("closed");
+    }
+    const [data, timeout] = [bytesOf(message), atLeast("timeout", options.timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, 1)];
+    const publish = async (replyTo: string, signal: AbortSignal) =>
+      (await this.publishAcknowledged(topic, data, { ...options, replyTo, signal })).subscribers;
+    return this.#replies.request(publish, timeout, options.signal);
+  }
+
+  /**
+   * Subscribes to a topic, or to the fanout topics that a pattern such as `orders.*.new` or `orders.>` covers. The
+   * subscription is an async iterator of messages, and begins when the broker has accepted it: see its `ready`.
    *
    * Throws a `SubscribeError` if this client is closed, or subscribed to the topic already. Other errors are thrown by
    * the loop.
    */
   subscribe(topic: string, options: SubscribeOptions = {}): Subscription {
-    checkTopicName(topic);
+    const name = subscriptionName(topic, options);
+    const start = options.start === undefined ? undefined : resumeAt(options.start);
     options.signal?.throwIfAborted();
     const window = atLeast("window", options.window ?? DEFAULT_WINDOW, 1);
-    if (this.#report || this.#ended.signal.aborted) {
+    if (this.#isClosed) {
       throw new SubscribeError(topic, "closed", "the client is closed");
     }
-    if (this.#subscriptions.has(topic)) {
+    if (this.#subscriptions.has(name)) {
       const text = "this client has a subscription already; share it, or use another client";
       throw new SubscribeError(topic, "already", text);
     }
-    const inbox = new Inbox(topic, window, (frame) => this.#established?.conn.send(frame));
-    const leave = () => this.#subscriptions.remove(subscription);
-    const subscription: Subscription = new Subscription(topic, inbox, options, leave);
+    const inbox = new Inbox(name, window, (frame) => this.#established?.conn.send(frame), start);
+    const leave = () => this.#subscriptions.remove(inbox);
+    const subscription = new Subscription(topic, inbox, options, leave);
     this.#subscriptions.add({ subscription, inbox });
     return subscription;
   }
@@ -140,6 +181,10 @@ export class Client {
   /** Closes the client at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  get #isClosed(): boolean {
+    return this.#report !== undefined || this.#ended.signal.aborted;
   }
 
   async #close(timeout: number): Promise<CloseReport> {
@@ -233,6 +278,9 @@ export class Client {
       case "deliver":
         this.#subscriptions.onDeliver(frame);
         break;
+      case "matched":
+        this.#subscriptions.onMatched(frame);
+        break;
       case "gap":
         this.#subscriptions.onGap(frame);
         break;
@@ -274,6 +322,35 @@ export class Client {
   }
 }
 
+/** Checks a message and its options. Throws a `TypeError`, or the reason of the signal. */
+function outgoing(topic: string, message: unknown, options: PublishOptions, report: Report | undefined): Outgoing {
+  const { headers, replyTo, signal } = options;
+  checkTopicName(topic);
+  if (replyTo !== undefined) {
+    checkTopicName(replyTo);
+  }
+  signal?.throwIfAborted();
+  const lines = headers && encodeHeaders(headers);
+  const hasEnvelope = replyTo !== undefined || (lines !== undefined && lines.length !== 0);
+  const envelope = hasEnvelope
+    ? { name: joinNames(topic, replyTo ?? ""), headers: lines ?? new Uint8Array() }
+    : undefined;
+  return { data: bytesOf(message), report, envelope };
+}
+
+/** Returns what frames call a subscription. Throws a `TypeError`. */
+function subscriptionName(topic: string, { group, start }: SubscribeOptions): string {
+  checkName(topic);
+  if (start !== undefined && (group !== undefined || isPattern(topic))) {
+    throw new TypeError("patterns and groups begin with new messages; a start needs one topic and no group");
+  }
+  if (group === undefined) {
+    return topic;
+  }
+  checkName(group);
+  return joinNames(topic, group);
+}
+
 /** Returns bytes that the caller cannot change any more. Throws a `TypeError` for other values. */
 function bytesOf(message: unknown): Uint8Array {
   if (typeof message === "string") {
@@ -288,5 +365,6 @@ function bytesOf(message: unknown): Uint8Array {
 
 const DEFAULT_WINDOW = 1 << 20;
 const DEFAULT_CLOSE_TIMEOUT_MS = 5000;
+const DEFAULT_REQUEST_TIMEOUT_MS = 10_000;
 /** A shorter conn counts as a failed attempt to connect. */
 const MIN_CONN_LIFETIME_MS = 1000;

@@ -73,6 +73,25 @@ export class SubscribeError extends Error {
   }
 }
 
+const REQUEST_TEXTS = {
+  closed: "the client is closed",
+  missed: "replies were missed, since more came than were taken",
+  "no-inbox": "cannot subscribe to replies; the broker needs a topic that covers _INBOX.>",
+  "no-responders": "no client is subscribed to the topic",
+  timeout: "no reply came in time",
+} as const;
+
+/** Why a request has no reply. */
+export class RequestError extends Error {
+  override readonly name = "RequestError";
+  readonly code: keyof typeof REQUEST_TEXTS;
+
+  constructor(code: keyof typeof REQUEST_TEXTS, details = "") {
+    super(details ? `${REQUEST_TEXTS[code]}: ${details}` : REQUEST_TEXTS[code]);
+    this.code = code;
+  }
+}
+
 /** Returns what was thrown as an `Error`. */
 export function asError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown), { cause: thrown });

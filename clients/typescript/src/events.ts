@@ -38,6 +38,6 @@ export interface Gap {
 export interface PublishReceipt {
   /** The sequence number of the message in its topic. */
   readonly seq: number;
-  /** For how many subscribers it is queued. In a queue, the number of consumers. */
+  /** For how many subscribers it is queued. In a queue, the number of consumers. At least 1 for a request that waits. */
   readonly subscribers: number;
 }

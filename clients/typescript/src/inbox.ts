@@ -1,8 +1,9 @@
 // What has arrived for a subscription, and what its consumer has acked.
 
-import { Backlog, type Item, type Waiting, windowBytes } from "./backlog.js";
+import { Backlog, type Item, NOTHING, type Waiting } from "./backlog.js";
 import type { Gap } from "./events.js";
-import type { Deliver, Routing, Subscribed } from "./wire/broker-frame.js";
+import { isPattern } from "./topic-name.js";
+import type { Deliver, Matched, Routing, Subscribed } from "./wire/broker-frame.js";
 import * as frames from "./wire/client-frame.js";
 
 /** The broker has sent more than the window. */
@@ -15,12 +16,17 @@ export class OverrunError extends Error {
  * filled by the conn and emptied by the consumer, and survives the loss of the conn.
  */
 export class Inbox {
+  /** What frames name: the topic or the pattern, and the group after a space. */
+  readonly name: string;
+  /** Whether it covers several topics, or is shared with other clients. Then its frames come in a Matched. */
+  readonly isMatched: boolean;
   readonly #topic: string;
+  readonly #start: frames.Resume | undefined;
   readonly #window: number;
   readonly #send: (frame: Uint8Array<ArrayBuffer>) => void;
   #backlog = new Backlog();
   /** The gap after everything in the backlog. */
-  #lastGap: Gap | undefined;
+  #lastGap: { readonly gap: Gap; readonly topic: string } | undefined;
   #conn = 0;
   #epoch: bigint | undefined;
   #routing: Routing = "fanout";
@@ -32,12 +38,17 @@ export class Inbox {
   /** Bytes that the consumer has acked, and that were not reported to the broker yet. */
   #unreportedBytes = 0;
   #seen: number | undefined;
+  /** The bytes that the consumer has acked over this conn in all, which a matched subscription reports. */
+  #seenBytes = 0;
   #acked: frames.Run[] = [];
   #nacked: frames.Run[] = [];
   #ackTimer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(topic: string, window: number, send: (frame: Uint8Array<ArrayBuffer>) => void) {
-    this.#topic = topic;
+  constructor(name: string, window: number, send: (frame: Uint8Array<ArrayBuffer>) => void, start?: frames.Resume) {
+    this.name = name;
+    this.#topic = name.split(" ")[0] ?? name;
+    this.isMatched = this.#topic !== name || isPattern(name);
+    this.#start = start;
     this.#window = window;
     this.#send = send;
   }
@@ -56,13 +67,13 @@ export class Inbox {
     this.lose();
     this.#conn = conn;
     // A queue still has all unacked messages, so there is nothing to resume.
-    const epoch = this.#routing === "fanout" ? this.#epoch : undefined;
+    const epoch = this.#routing === "fanout" && !this.isMatched ? this.#epoch : undefined;
     const resume = epoch === undefined ? undefined : { epoch, after: this.#expected - 1 };
     // The broker does not know of unacked messages of earlier conns. The window is valid as long as the conn, even
     // after the consumer has caught up, so it must not be too small.
     const least = Math.max(1, Math.floor(this.#window / MAX_WINDOW_DIVISOR));
     this.#connWindow = Math.max(this.#window - this.#unackedBytes, least);
-    return frames.subscribe(this.#topic, this.#connWindow, resume);
+    return frames.subscribe(this.name, this.#connWindow, this.isNew ? this.#start : resume);
   }
 
   /** Forgets what is only valid for one conn. */
@@ -72,6 +83,7 @@ export class Inbox {
     this.#conn = 0;
     this.#unreportedBytes = 0;
     this.#seen = undefined;
+    this.#seenBytes = 0;
     this.#acked = [];
     this.#nacked = [];
     if (this.#routing === "queue") {
@@ -82,7 +94,9 @@ export class Inbox {
 
   onSubscribed({ epoch, next, routing }: Subscribed): void {
     const isAgain = this.#epoch === epoch;
-    if (!this.isNew && !isAgain && routing === "fanout") {
+    if (!this.isNew && this.isMatched) {
+      this.#addGap(UNKNOWN_GAP);
+    } else if (!this.isNew && !isAgain && routing === "fanout") {
       this.#addGap({ from: Math.min(1, next - 1), to: next - 1, reason: "restarted" });
     }
     if (!isAgain) {
@@ -93,13 +107,11 @@ export class Inbox {
   }
 
   /** Takes a Deliver in. Throws an {@link OverrunError}. */
-  onDeliver({ first, redelivered, block }: Deliver): void {
-    const maxBytes = 2 * this.#window + MAX_EXCESS_BYTES;
+  onDeliver(deliver: Deliver): void {
+    const { first, block } = deliver;
     const isQueue = this.#routing === "queue";
-    if (!isQueue && this.#unackedBytes > maxBytes) {
-      throw new OverrunError("the broker sent more than the window of a subscription");
-    }
-    while (isQueue && this.#backlog.bytes > maxBytes) {
+    this.#checkWindow();
+    while (isQueue && this.#backlog.bytes > this.#maxBytes) {
       // The oldest messages have been here for longer than the broker waits for acks. Others get them.
       this.#backlog.shift();
     }
@@ -110,11 +122,27 @@ export class Inbox {
     for (let data = block.take(); data; data = block.take()) {
       // After a reconnect, the first ones may be known already.
       if (isQueue || seq >= this.#expected) {
-        this.#addMessage(seq, redelivered, data);
+        this.#addMessage(deliver, seq, data, deliver.headers ? frames.LENGTH_PREFIX + deliver.headers.length : 0);
       }
       seq += 1;
     }
     this.#expected = Math.max(this.#expected, seq);
+  }
+
+  /** Takes a frame of one of the topics in. The broker reports all gaps. Throws an {@link OverrunError}. */
+  onMatched({ frame, length }: Matched): void {
+    if (frame.kind === "gap") {
+      this.#addGap({ from: frame.from, to: frame.to, reason: frame.reason }, frame.topic);
+      return;
+    }
+    this.#checkWindow();
+    const { block, headers } = frame;
+    // All bytes of the frame count for the window.
+    let extra = length - block.length + (headers ? frames.LENGTH_PREFIX + headers.length : 0);
+    for (let seq = frame.first, data = block.take(); data; seq += 1, data = block.take()) {
+      this.#addMessage(frame, seq, data, extra);
+      extra = 0;
+    }
   }
 
   /** Takes a Gap in. It begins at the expected number, whatever the broker says. */
@@ -134,20 +162,21 @@ export class Inbox {
     }
     const gap = this.#lastGap;
     this.#lastGap = undefined;
-    return gap && { gap };
+    return gap;
   }
 
   /** Notes that the consumer is done with a message of a fanout topic. */
-  seen({ seq, conn, data }: Waiting): void {
-    this.#unackedBytes -= windowBytes(data);
+  seen({ seq, conn, cost }: Waiting): void {
+    this.#unackedBytes -= cost;
     if (conn === this.#conn) {
-      this.#seen = seq;
-      this.#report(data);
+      this.#seenBytes += cost;
+      this.#seen = this.isMatched ? this.#seenBytes : seq;
+      this.#report(cost);
     }
   }
 
   /** Acks or nacks a message of a queue. */
-  settle({ seq, conn, data }: Waiting, verdict: "ack" | "nack"): void {
+  settle({ seq, conn, cost }: Waiting, verdict: "ack" | "nack"): void {
     if (conn === this.#conn) {
       const runs = verdict === "ack" ? this.#acked : this.#nacked;
       const last = runs.at(-1);
@@ -156,7 +185,7 @@ export class Inbox {
       } else {
         runs.push([seq, 1]);
       }
-      this.#report(data);
+      this.#report(cost);
     }
   }
 
@@ -180,41 +209,67 @@ export class Inbox {
     this.#ackTimer = undefined;
     this.#unreportedBytes = 0;
     if (this.#seen !== undefined) {
-      this.#send(frames.seen(this.#topic, this.#seen));
+      this.#send(frames.seen(this.name, this.#seen));
       this.#seen = undefined;
     }
     if (this.#acked.length !== 0) {
-      this.#send(frames.settle(this.#topic, "ack", this.#acked));
+      this.#send(frames.settle(this.name, "ack", this.#acked));
       this.#acked = [];
     }
     if (this.#nacked.length !== 0) {
-      this.#send(frames.settle(this.#topic, "nack", this.#nacked));
+      this.#send(frames.settle(this.name, "nack", this.#nacked));
       this.#nacked = [];
     }
   }
 
-  #addMessage(seq: number, redelivered: number, data: Uint8Array): void {
-    if (this.#lastGap) {
-      this.#backlog.pushGap(this.#lastGap);
-      this.#lastGap = undefined;
-    }
-    const [routing, conn] = [this.#routing, this.#conn];
-    this.#backlog.push({ seq, redelivered, routing, conn, data });
-    if (routing === "fanout") {
-      this.#unackedBytes += windowBytes(data);
+  get #maxBytes(): number {
+    return 2 * this.#window + MAX_EXCESS_BYTES;
+  }
+
+  #checkWindow(): void {
+    if (this.#routing === "fanout" && this.#unackedBytes > this.#maxBytes) {
+      throw new OverrunError("the broker sent more than the window of a subscription");
     }
   }
 
-  /** Adjacent gaps are merged: they do not count for the window, so their number would be unbounded otherwise. */
-  #addGap(gap: Gap): void {
-    const last = this.#lastGap;
+  /** Appends a message, which takes `extra` bytes of the window beside its own. */
+  #addMessage(deliver: Deliver, seq: number, data: Uint8Array, extra: number): void {
+    this.#pushLastGap();
+    const { redelivered, replyTo, headers = NOTHING } = deliver;
+    const topic = this.isMatched ? deliver.topic : this.#topic;
+    const names = replyTo ? `${topic} ${replyTo}` : topic;
+    const [routing, conn, cost] = [this.#routing, this.#conn, frames.LENGTH_PREFIX + data.length + extra];
+    this.#backlog.push({ seq, redelivered, routing, conn, names, headers, data, cost });
+    if (routing === "fanout") {
+      this.#unackedBytes += cost;
+    }
+  }
+
+  /** Gaps do not count for the window, so they are merged: adjacent ones of a topic, and all if there are many. */
+  #addGap(gap: Gap, topic = this.#topic): void {
+    if (this.isMatched && this.#backlog.gaps >= MAX_GAPS) {
+      this.#lastGap = { gap: UNKNOWN_GAP, topic: this.#topic };
+      return;
+    }
+    if (this.isMatched) {
+      this.#pushLastGap();
+    }
+    const last = this.#lastGap?.gap;
     // How many old messages are missing is not known, so an earlier gap adds nothing to a restart.
-    this.#lastGap = !last || gap.reason === "restarted" ? gap : { ...last, from: last.from || gap.from, to: gap.to };
+    const isMerged = last && gap.reason !== "restarted";
+    this.#lastGap = { gap: isMerged ? { ...last, from: last.from || gap.from, to: gap.to } : gap, topic };
+  }
+
+  #pushLastGap(): void {
+    if (this.#lastGap) {
+      this.#backlog.pushGap(this.#lastGap.gap, this.#lastGap.topic);
+      this.#lastGap = undefined;
+    }
   }
 
   /** Acks wait a little for others, unless the broker may wait for them. */
-  #report(data: Uint8Array): void {
-    this.#unreportedBytes += windowBytes(data);
+  #report(cost: number): void {
+    this.#unreportedBytes += cost;
     const runs = Math.max(this.#acked.length, this.#nacked.length);
     if (this.#unreportedBytes * 4 > this.#connWindow || runs === frames.MAX_RUNS) {
       this.flush();
@@ -229,3 +284,6 @@ const MAX_EXCESS_BYTES = 1 << 20;
 /** The window of a new conn is at least the whole one divided by this, however much is unacked. */
 const MAX_WINDOW_DIVISOR = 16;
 const MAX_ACK_DELAY_MS = 20;
+/** The gap of a pattern or a group after its conn was lost. The broker does not know what it has missed. */
+const UNKNOWN_GAP: Gap = Object.freeze({ from: 0, to: 0, reason: "restarted" });
+const MAX_GAPS = 1024;

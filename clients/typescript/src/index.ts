@@ -21,13 +21,15 @@ export function connect(address: BrokerAddress, options?: ConnectOptions): Promi
 const dial: Dial = (url, options) => (url.startsWith("wt:") ? dialWebTransport : dialWebSocket)(url, options);
 
 export type { BrokerAddress } from "./address.js";
-export type { Client, CloseReport, PublishOptions } from "./client.js";
+export type { Client, CloseReport, PublishOptions, RequestOptions } from "./client.js";
 export { DatagramConn } from "./datagrams.js";
-export { ConnectError, PublishError, RefusedError, SubscribeError } from "./errors.js";
+export { ConnectError, PublishError, RefusedError, RequestError, SubscribeError } from "./errors.js";
 export type { ClientEvent, Gap, PublishReceipt } from "./events.js";
+export type { HeadersInit, MessageHeaders } from "./headers.js";
 export type { Message } from "./message.js";
 export type { ConnectOptions } from "./options.js";
 export { keyFromPem, nodeId } from "./proof.js";
 export type { SubscribeOptions, Subscription } from "./subscription.js";
 export type { Routing } from "./wire/broker-frame.js";
+export type { Start } from "./wire/client-frame.js";
 export type { EndReason, GapReason, RefusalReason } from "./wire/reasons.js";

@@ -1,9 +1,12 @@
 import type { Waiting } from "./backlog.js";
+import { MessageHeaders } from "./headers.js";
 import type { Inbox } from "./inbox.js";
 
 /** A message of a topic. */
 export class Message {
   readonly topic: string;
+  /** The topic to which the publisher wants replies. */
+  readonly replyTo: string | undefined;
   /** The sequence number of the message in its topic. In a fanout topic it grows by 1, except after a gap. */
   readonly seq: number;
   /**
@@ -17,13 +20,19 @@ export class Message {
   #isSettled = false;
 
   /** @internal */
-  constructor(topic: string, waiting: Waiting, inbox: Inbox) {
+  constructor(waiting: Waiting, inbox: Inbox) {
+    const [topic = "", replyTo] = waiting.names.split(" ");
     this.topic = topic;
+    this.replyTo = replyTo;
     this.seq = waiting.seq;
     this.redelivered = waiting.redelivered;
     this.data = waiting.data;
     this.#waiting = waiting;
     this.#inbox = inbox;
+  }
+
+  get headers(): MessageHeaders {
+    return new MessageHeaders(this.#waiting.headers);
   }
 
   /** The message as text. Bytes that are not UTF-8 become replacement characters. */

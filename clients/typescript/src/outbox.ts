@@ -4,7 +4,7 @@ import type { Conn } from "./conn.js";
 import { PublishError } from "./errors.js";
 import type { PublishReceipt } from "./events.js";
 import { Fifo } from "./fifo.js";
-import { maxMessage, type Outgoing, type PublishLimits, type Report, TopicQueue } from "./topic-queue.js";
+import { lengthOf, maxMessage, type Outgoing, type PublishLimits, type Report, TopicQueue } from "./topic-queue.js";
 import type { Credit, Receipt, Refused } from "./wire/broker-frame.js";
 
 /** A publisher that waits for room. */
@@ -31,6 +31,10 @@ export class Outbox {
   #limits: PublishLimits | undefined;
   #isOpen = true;
   #isScheduled = false;
+  /** With so many queues, the idle ones are forgotten. */
+  #maxQueues = MIN_QUEUES;
+  /** The uncertain messages of those. */
+  #forgottenUncertain = 0;
   /** Messages that were never sent. */
   unsent = 0;
 
@@ -40,7 +44,7 @@ export class Outbox {
 
   /** Messages that were sent and may be lost. */
   get uncertain(): number {
-    return sum([...this.#queues.values()].map((queue) => queue.uncertain));
+    return this.#forgottenUncertain + sum([...this.#queues.values()].map((queue) => queue.uncertain));
   }
 
   /** Whether no message waits. */
@@ -54,14 +58,13 @@ export class Outbox {
   }
 
   /** Accepts a message as soon as there is room. Rejects with a {@link PublishError}. */
-  publish(topic: string, data: Uint8Array, report: Report | undefined, signal: AbortSignal | undefined): Promise<void> {
+  publish(topic: string, message: Outgoing, signal: AbortSignal | undefined): Promise<void> {
     const queue = this.#queue(topic);
-    const error = this.#refusal(queue, data);
+    const error = this.#refusal(queue, lengthOf(message));
     if (error) {
       return Promise.reject(error);
     }
-    const message = { data, report };
-    if (this.#publishers.length === 0 && this.#hasRoom(data)) {
+    if (this.#publishers.length === 0 && this.#hasRoom(message)) {
       this.#accept(queue, message);
       return Promise.resolve();
     }
@@ -151,29 +154,44 @@ export class Outbox {
     }
   }
 
+  /** Each reply has a topic of its own, so their queues must not stay. The broker grants credit to a new one, too. */
+  #forgetIdleQueues(): void {
+    for (const [topic, queue] of this.#queues) {
+      if (queue.isIdle) {
+        this.#forgottenUncertain += queue.uncertain;
+        this.#queues.delete(topic);
+      }
+    }
+    this.#maxQueues = Math.max(2 * this.#queues.size, MIN_QUEUES);
+  }
+
   #queue(topic: string): TopicQueue {
+    // A publisher that waits for room has its queue already.
+    if (this.#queues.size >= this.#maxQueues && this.#publishers.length === 0) {
+      this.#forgetIdleQueues();
+    }
     const queue = this.#queues.get(topic) ?? new TopicQueue(topic, this.#conn && this.#limits);
     this.#queues.set(topic, queue);
     return queue;
   }
 
-  #refusal(queue: TopicQueue, data: Uint8Array): PublishError | undefined {
-    const max = Math.min(this.#maxBytes - MESSAGE_OVERHEAD, this.#limits ? maxMessage(this.#limits) : data.length);
+  #refusal(queue: TopicQueue, length: number): PublishError | undefined {
+    const max = Math.min(this.#maxBytes - MESSAGE_OVERHEAD, this.#limits ? maxMessage(this.#limits) : length);
     if (!this.#isOpen) {
       return new PublishError("closed");
     }
-    if (data.length > max) {
-      return new PublishError("too-large", `it has ${data.length} bytes, and the limit is ${max}`);
+    if (length > max) {
+      return new PublishError("too-large", `it has ${length} bytes, and the limit is ${max}`);
     }
     return queue.refusal(performance.now());
   }
 
-  #hasRoom(data: Uint8Array): boolean {
-    return this.#bytes + bufferBytes(data) <= this.#maxBytes;
+  #hasRoom(message: Outgoing): boolean {
+    return this.#bytes + bufferBytes(message) <= this.#maxBytes;
   }
 
   #accept(queue: TopicQueue, message: Outgoing): void {
-    this.#bytes += bufferBytes(message.data);
+    this.#bytes += bufferBytes(message);
     queue.push(message);
     if (queue.waitsForCredit) {
       return;
@@ -187,7 +205,7 @@ export class Outbox {
   }
 
   #waitForRoom(queue: TopicQueue, message: Outgoing, signal: AbortSignal | undefined): Promise<void> {
-    const bytes = bufferBytes(message.data);
+    const bytes = bufferBytes(message);
     if (this.#publisherBytes + bytes > this.#maxBytes) {
       return Promise.reject(new PublishError("full"));
     }
@@ -219,7 +237,7 @@ export class Outbox {
 
   /** Accepts the messages of waiting publishers, as far as there is room. */
   #admit(): void {
-    for (let next = this.#publishers.at(0); next && this.#hasRoom(next.message.data); next = this.#publishers.at(0)) {
+    for (let next = this.#publishers.at(0); next && this.#hasRoom(next.message); next = this.#publishers.at(0)) {
       this.#publishers.shift();
       this.#accept(next.queue, next.message);
       next.accepted();
@@ -229,7 +247,7 @@ export class Outbox {
   /** Sends the next block of a topic. Returns false if there is none, or no credit for it. */
   #sendBlock(queue: TopicQueue, conn: Conn): boolean {
     for (let message = queue.takeTooLong(); message; message = queue.takeTooLong()) {
-      this.#bytes -= bufferBytes(message.data);
+      this.#bytes -= bufferBytes(message);
       this.unsent += 1;
       message.report?.(PublishError.refused("too-large"));
     }
@@ -237,7 +255,7 @@ export class Outbox {
     if (block.length !== 0) {
       const receipt = queue.wantsReceipt(block) ? this.#nextReceipt(queue) : undefined;
       conn.send(queue.send(block, receipt, performance.now()));
-      this.#bytes -= sum(block.map(({ data }) => bufferBytes(data)));
+      this.#bytes -= sum(block.map(bufferBytes));
     }
     this.#admit();
     return block.length !== 0;
@@ -268,7 +286,8 @@ export function receiptOf(): { readonly receipt: Promise<PublishReceipt>; readon
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, number) => total + number, 0);
 
 /** What a message takes of the buffer: its objects need memory, too. */
-const bufferBytes = (data: Uint8Array): number => MESSAGE_OVERHEAD + data.length;
+const bufferBytes = (message: Outgoing): number => MESSAGE_OVERHEAD + lengthOf(message);
 
 /** So many bytes count for a message beside its length. */
 const MESSAGE_OVERHEAD = 256;
+const MIN_QUEUES = 1024;

@@ -4,9 +4,17 @@ import { Fifo } from "./fifo.js";
 import type { Inbox } from "./inbox.js";
 import { Message } from "./message.js";
 import type { Routing } from "./wire/broker-frame.js";
+import type { Start } from "./wire/client-frame.js";
 
 /** The options of a subscription. */
 export interface SubscribeOptions {
+  /** Shares the messages with all subscribers that name the same group: each goes to one of them. Not for queues. */
+  readonly group?: string;
+  /**
+   * Begins with messages that a fanout topic keeps. Those that it does not have any more show as a gap. Not for
+   * patterns and groups, which begin with new messages.
+   */
+  readonly start?: Start;
   /**
    * Bytes that may be in flight or unacked, 1 MiB by default. With 1, each message is sent after the one before is
    * acked.
@@ -17,8 +25,11 @@ export interface SubscribeOptions {
    * unless it was acked or nacked before. With `manual`, only `message.ack()` does it.
    */
   readonly ack?: "auto" | "manual";
-  /** Called when the consumer comes to a gap, before the message behind it. */
-  readonly onGap?: (gap: Gap) => void;
+  /**
+   * Called when the consumer comes to a gap, before the message behind it. After a lost conn, a pattern or a group has
+   * one gap with the reason `restarted` for all of its topics.
+   */
+  readonly onGap?: (gap: Gap, topic: string) => void;
   /** Ends the subscription: the loop throws the reason. */
   readonly signal?: AbortSignal;
 }
@@ -38,6 +49,7 @@ interface Consumer {
  * queue.
  */
 export class Subscription implements AsyncIterableIterator<Message> {
+  /** The topic, or the pattern. */
   readonly topic: string;
   /** Resolves when the broker has accepted the subscription: what is published from then on arrives. */
   readonly ready: Promise<void>;
@@ -118,12 +130,12 @@ export class Subscription implements AsyncIterableIterator<Message> {
     while (this.#consumers.length !== 0) {
       const item = this.#inbox.take();
       if (item?.gap) {
-        const { gap } = item;
+        const { gap, topic } = item;
         // It runs before the loop gets the next message, and its errors are not ours.
-        queueMicrotask(() => this.#options.onGap?.(gap));
+        queueMicrotask(() => this.#options.onGap?.(gap, topic));
       } else if (item?.message) {
         this.#finishCurrent();
-        this.#current = new Message(this.topic, item.message, this.#inbox);
+        this.#current = new Message(item.message, this.#inbox);
         this.#consumers.shift()?.resolve({ done: false, value: this.#current });
       } else if (this.#end?.error) {
         this.#consumers.shift()?.reject(this.#end.error);

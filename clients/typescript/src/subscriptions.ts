@@ -1,9 +1,10 @@
-// The subscriptions of a client, by topic.
+// The subscriptions of a client, by the names in frames.
 
 import { SubscribeError } from "./errors.js";
 import type { Inbox } from "./inbox.js";
 import type { Subscription } from "./subscription.js";
-import type { Deliver, Ended, GapFrame, Refused, Subscribed } from "./wire/broker-frame.js";
+import { MAX_TOPIC_LENGTH } from "./topic-name.js";
+import type { Deliver, Ended, GapFrame, Matched, Refused, Subscribed } from "./wire/broker-frame.js";
 import { unsubscribe } from "./wire/client-frame.js";
 import type { RefusalReason } from "./wire/reasons.js";
 
@@ -40,7 +41,7 @@ export class Subscriptions {
   }
 
   add(entry: Entry): void {
-    const name = entry.subscription.topic;
+    const name = entry.inbox.name;
     const topic = this.#topics.get(name) ?? { entry: undefined, unsubscribing: 0 };
     topic.entry = entry;
     this.#topics.set(name, topic);
@@ -50,18 +51,18 @@ export class Subscriptions {
   }
 
   /** Takes a subscription out, and tells the broker if it knows of it. */
-  remove(subscription: Subscription): void {
-    const topic = this.#topics.get(subscription.topic);
-    if (topic?.entry?.subscription !== subscription) {
+  remove(inbox: Inbox): void {
+    const topic = this.#topics.get(inbox.name);
+    if (topic?.entry?.inbox !== inbox) {
       return;
     }
     topic.entry.inbox.flush();
     topic.entry = undefined;
     if (this.#conn !== 0) {
       topic.unsubscribing += 1;
-      this.#send(unsubscribe(subscription.topic));
+      this.#send(unsubscribe(inbox.name));
     } else {
-      this.#topics.delete(subscription.topic);
+      this.#topics.delete(inbox.name);
     }
   }
 
@@ -103,10 +104,11 @@ export class Subscriptions {
   onSubscribed(frame: Subscribed): void {
     const { topic, maxMessage } = frame;
     const entry = this.#current(topic);
-    const needed = maxMessage + DELIVER_HEADER_LENGTH + topic.length;
+    const names = new TextEncoder().encode(topic).length + (entry?.inbox.isMatched ? 2 + MAX_TOPIC_LENGTH : 0);
+    const needed = maxMessage + DELIVER_HEADER_LENGTH + names;
     if (entry && needed > this.#maxFrame) {
       // The first such message would end the conn.
-      this.remove(entry.subscription);
+      this.remove(entry.inbox);
       const text = `its messages have up to ${maxMessage} bytes; connect with a maxFrame of at least ${needed}`;
       entry.subscription.end(new SubscribeError(topic, "too-large", text));
       return;
@@ -119,6 +121,12 @@ export class Subscriptions {
   onDeliver(frame: Deliver): void {
     const entry = this.#current(frame.topic);
     entry?.inbox.onDeliver(frame);
+    entry?.subscription.notify();
+  }
+
+  onMatched(frame: Matched): void {
+    const entry = this.#current(frame.subscription);
+    entry?.inbox.onMatched(frame);
     entry?.subscription.notify();
   }
 
@@ -156,7 +164,7 @@ export class Subscriptions {
 
   #finish({ subscription, inbox }: Entry, error: SubscribeError): void {
     inbox.lose();
-    this.#topics.delete(subscription.topic);
+    this.#topics.delete(inbox.name);
     subscription.end(error);
   }
 

@@ -14,7 +14,13 @@ export type Report = (outcome: PublishReceipt | PublishError) => void;
 export interface Outgoing {
   readonly data: Uint8Array;
   readonly report: Report | undefined;
+  /** With headers or a topic for replies, a message has a frame of its own, with this name. */
+  readonly envelope: { readonly name: string; readonly headers: Uint8Array } | undefined;
 }
+
+/** Returns the bytes of a message, with its headers. */
+export const lengthOf = ({ data, envelope }: Outgoing): number =>
+  data.length + (envelope ? LENGTH_PREFIX + envelope.headers.length : 0);
 
 /** The limits for publishing over a conn. */
 export interface PublishLimits {
@@ -74,6 +80,11 @@ export class TopicQueue {
     return this.waiting === 0 && this.#unconfirmed.size === 0;
   }
 
+  /** Whether nothing more will be reported of any message. */
+  get isIdle(): boolean {
+    return this.isSettled && this.#unread.length === 0;
+  }
+
   /** Returns why the topic accepts no messages, if the broker has said so recently. */
   refusal(now: number): PublishError | undefined {
     return this.#refusal && now < this.#refusal.until ? this.#refusal.error : undefined;
@@ -86,7 +97,7 @@ export class TopicQueue {
   /** Returns the first message if it is too long for this conn, and takes it out. */
   takeTooLong(): Outgoing | undefined {
     const first = this.#waiting.at(0);
-    const isTooLong = first && first.data.length > maxMessage(this.#limits);
+    const isTooLong = first && lengthOf(first) > maxMessage(this.#limits);
     return isTooLong ? this.#waiting.shift() : undefined;
   }
 
@@ -126,11 +137,10 @@ export class TopicQueue {
     } else {
       this.#unconfirmed.set(receipt, sent);
     }
-    return publish(
-      this.#topic,
-      receipt,
-      block.map(({ data }) => data),
-    );
+    const [envelope, messages] = [block[0]?.envelope, block.map(({ data }) => data)];
+    return envelope
+      ? publish(envelope.name, receipt, [envelope.headers, ...messages])
+      : publish(this.#topic, receipt, messages);
   }
 
   /** Handles a Credit. The broker has accepted all but one window of it. */
@@ -224,8 +234,8 @@ export class TopicQueue {
     const maxLength = Math.min(MAX_BLOCK_LENGTH, maxMessage(this.#limits) + LENGTH_PREFIX);
     let [count, length] = [0, 0];
     for (let next = this.#waiting.at(0); next; next = this.#waiting.at(count)) {
-      const isAlone = next.data.length > this.#longestAccepted;
-      const longer = length + LENGTH_PREFIX + next.data.length;
+      const isAlone = next.envelope !== undefined || next.data.length > this.#longestAccepted;
+      const longer = length + LENGTH_PREFIX + lengthOf(next);
       if (count > 0 && (isAlone || longer > maxLength)) {
         break;
       }

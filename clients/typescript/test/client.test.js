@@ -5,24 +5,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../dist/node.js";
 import { Broker, noBroker } from "./support/broker.js";
+import { client, take } from "./support/client.js";
 
 const MIB = 1 << 20;
-
-/** Connects a client, and closes it at the end of the test. */
-async function client(t, url, options) {
-  const connected = await connect(url, options);
-  t.after(() => connected.close({ timeout: 0 }));
-  return connected;
-}
-
-/** Takes so many messages. */
-async function take(subscription, count) {
-  const messages = [];
-  while (messages.length < count) {
-    messages.push((await subscription.next()).value);
-  }
-  return messages;
-}
 
 for (const listen of ["tcp://127.0.0.1:0", "unix://FOLDER/broker.sock", "ws://127.0.0.1:0"]) {
   const scheme = listen.split(":")[0];

@@ -25,6 +25,8 @@ test("frames of a client are encoded as documented", async () => {
   const encoded = {
     Hello: frames.hello(fill(32, 3), undefined),
     "Hello of a node": frames.hello(fill(32, 3), client),
+    "Hello for headers": frames.hello(frames.withHeaders(fill(32, 3)), undefined),
+    "Subscribe in a group": frames.subscribe("t.* g", 1 << 20, undefined),
     Publish: frames.publish("t", undefined, rumor),
     "Publish for a receipt": frames.publish("t", 8, rumor),
     Subscribe: frames.subscribe("t", 1 << 20, undefined),
@@ -54,6 +56,12 @@ test("frames of a broker are decoded as documented", () => {
     "Subscribed to a queue": { ...subscribed, routing: "queue" },
     Ended: { kind: "ended", topic: "t", reason: "stopping" },
     Credit: { kind: "credit", topic: "t", through: 1 << 21 },
+    Matched: {
+      kind: "matched",
+      subscription: "t.* g",
+      frame: { kind: "gap", topic: "t.a", from: 7, to: 9, reason: "dropped" },
+      length: 22,
+    },
     Pong: { kind: "pong", token: 11 },
   };
   for (const [name, frame] of Object.entries(expected)) {

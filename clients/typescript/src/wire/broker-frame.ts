@@ -23,6 +23,18 @@ export interface Deliver {
   readonly first: number;
   readonly redelivered: number;
   readonly block: Block;
+  /** Only a single message has these. The topic for replies may be empty. */
+  readonly replyTo?: string;
+  readonly headers?: Uint8Array;
+}
+
+/** A frame of a topic for a subscription to a pattern or of a group. */
+export interface Matched {
+  readonly kind: "matched";
+  readonly subscription: string;
+  readonly frame: Deliver | GapFrame;
+  /** The bytes of that frame. Those of a Deliver count for the window. */
+  readonly length: number;
 }
 
 export interface Receipt {
@@ -76,7 +88,8 @@ export interface Pong {
   readonly token: number;
 }
 
-export type BrokerFrame = Welcome | Deliver | Receipt | Refused | GapFrame | Subscribed | Ended | Credit | Pong;
+export type BrokerFrame =
+  Welcome | Deliver | Receipt | Refused | GapFrame | Subscribed | Ended | Credit | Pong | Matched;
 
 /** Decodes a frame. Messages are views of its bytes. Throws a {@link MalformedFrameError}. */
 export function decode(bytes: Uint8Array): BrokerFrame {
@@ -99,13 +112,7 @@ const READERS: readonly ((reader: FrameReader) => BrokerFrame)[] = [
     subscribers: reader.u32(),
   }),
   readRefused,
-  (reader) => ({
-    kind: "gap",
-    topic: reader.name(),
-    from: reader.u64("the start of a gap"),
-    to: reader.u64("the end of a gap"),
-    reason: reader.known("the reason of a gap", gapOf),
-  }),
+  readGap,
   (reader) => ({
     kind: "subscribed",
     routing: reader.known("the routing", (code) => (["fanout", "queue"] as const)[code]),
@@ -121,6 +128,7 @@ const READERS: readonly ((reader: FrameReader) => BrokerFrame)[] = [
   }),
   (reader) => ({ kind: "credit", topic: reader.name(), through: reader.u64("a credit") }),
   (reader) => ({ kind: "pong", token: reader.u64("the token of a Pong") }),
+  readMatched,
 ];
 
 function readWelcome(reader: FrameReader): Welcome {
@@ -137,13 +145,39 @@ function readWelcome(reader: FrameReader): Welcome {
 
 function readDeliver(reader: FrameReader): Deliver {
   const redelivered = reader.u8();
-  const topic = reader.name();
+  const [topic = "", replyTo] = reader.name().split(" ");
   const first = reader.u64("a sequence number");
   const block = new Block(reader.bytes(reader.left));
   if (!Number.isSafeInteger(first + block.count)) {
     throw new MalformedFrameError(`a sequence number is ${first}`);
   }
-  return { kind: "deliver", topic, first, redelivered, block };
+  if (replyTo === undefined) {
+    return { kind: "deliver", topic, first, redelivered, block };
+  }
+  const headers = block.take();
+  if (!headers || block.count !== 1) {
+    throw new MalformedFrameError("a message with headers is not alone in its block");
+  }
+  return { kind: "deliver", topic, first, redelivered, block, replyTo, headers };
+}
+
+function readGap(reader: FrameReader): GapFrame {
+  return {
+    kind: "gap",
+    topic: reader.name(),
+    from: reader.u64("the start of a gap"),
+    to: reader.u64("the end of a gap"),
+    reason: reader.known("the reason of a gap", gapOf),
+  };
+}
+
+function readMatched(reader: FrameReader): Matched {
+  const subscription = reader.name();
+  const length = reader.left;
+  const read = reader.known("the kind of a frame in a Matched", (kind) =>
+    [readDeliver, readGap].find((inner) => inner === READERS[kind - 0x81]),
+  );
+  return { kind: "matched", subscription, frame: read(reader), length };
 }
 
 function readRefused(reader: FrameReader): Refused {

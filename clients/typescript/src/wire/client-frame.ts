@@ -1,6 +1,6 @@
 // The frames of a client, as docs/reference/wire.md has them.
 
-import { FrameWriter } from "./frame-writer.js";
+import { FrameWriter, nameCapacity } from "./frame-writer.js";
 
 /** The bytes of a nonce. */
 export const NONCE_LENGTH = 32;
@@ -17,7 +17,28 @@ export type Run = readonly [first: number, count: number];
 /** Where a subscription goes on after a reconnect. */
 export interface Resume {
   readonly epoch: bigint;
-  readonly after: number;
+  readonly after: bigint | number;
+}
+
+/** Where a new subscription begins: with the last message, with a number, or so many milliseconds `ago`. */
+export type Start = "last" | number | { readonly ago: number };
+
+/** Returns a start in the place of an earlier subscription. Throws a `RangeError`. */
+export function resumeAt(start: Start): Resume {
+  if (start === "last") {
+    return { epoch: 0n, after: 2n ** 64n - 1n };
+  }
+  const number = typeof start === "object" ? start.ago : start;
+  if (!Number.isSafeInteger(number) || number < 0) {
+    throw new RangeError('start is "last", the number of a message, or { ago } with whole milliseconds');
+  }
+  return { epoch: 0n, after: typeof start === "object" ? 2n ** 63n + BigInt(number) : Math.max(number - 1, 0) };
+}
+
+/** Makes a random nonce ask for headers in all subscriptions. */
+export function withHeaders<T extends Uint8Array>(nonce: T): T {
+  nonce.set(FEATURES);
+  return nonce;
 }
 
 export function hello(nonce: Uint8Array, node: Uint8Array | undefined): Uint8Array<ArrayBuffer> {
@@ -40,7 +61,7 @@ export function publish(
   messages: readonly Uint8Array[],
 ): Uint8Array<ArrayBuffer> {
   const block = messages.reduce((length, message) => length + LENGTH_PREFIX + message.length, 0);
-  const frame = new FrameWriter(PUBLISH_HEADER_LENGTH + topic.length + block);
+  const frame = new FrameWriter(PUBLISH_HEADER_LENGTH + nameCapacity(topic) + block);
   frame
     .u8(0x03)
     .u8(receipt === undefined ? 0 : 1)
@@ -81,6 +102,7 @@ export function ping(token: number): Uint8Array<ArrayBuffer> {
 }
 
 const MAGIC = new TextEncoder().encode("rmb1");
+const FEATURES = new TextEncoder().encode("rmbfeat\x01");
 
 /** Begins a frame: its kind, what `before` adds, and its topic. */
 function named(
@@ -89,5 +111,5 @@ function named(
   rest: number,
   before: (head: FrameWriter) => FrameWriter = (head) => head,
 ): FrameWriter {
-  return before(new FrameWriter(3 + topic.length + rest).u8(kind)).name(topic);
+  return before(new FrameWriter(3 + nameCapacity(topic) + rest).u8(kind)).name(topic);
 }

@@ -34,12 +34,11 @@ export class FrameWriter {
     return this;
   }
 
-  /** Writes the name of a topic, which is ASCII. */
-  name(topic: string): this {
-    this.u8(topic.length);
-    for (let index = 0; index < topic.length; index += 1) {
-      this.u8(topic.charCodeAt(index));
-    }
+  /** Writes a name, which needs a capacity of {@link nameCapacity}. */
+  name(name: string): this {
+    const { written } = ENCODER.encodeInto(name, this.#bytes.subarray(this.#length + 1));
+    this.u8(written);
+    this.#length += written;
     return this;
   }
 
@@ -48,3 +47,8 @@ export class FrameWriter {
     return this.#bytes.subarray(0, this.#length);
   }
 }
+
+/** Returns at least the bytes of a name. */
+export const nameCapacity = (name: string): number => 3 * name.length;
+
+const ENCODER = new TextEncoder();
