@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use rumormill_broker::{Client, ClientConfig, Delivery, SubscriptionEvent, TopicName};
-use rumormill_transport_api::with_causes;
+use rumormill_transport_api::{excerpt, with_causes};
 use tokio::task::block_in_place;
 
 use crate::{
@@ -95,6 +95,7 @@ async fn reply(client: &Client, args: &Args, request: &Delivery) -> bool {
     }
     let replied = reply.await;
     if let Err(error) = &replied {
+        let topic = excerpt(topic.as_str());
         output::error(format_args!("no reply to {topic}: {}", with_causes(error)));
     }
     replied.is_ok()

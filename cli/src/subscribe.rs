@@ -222,7 +222,7 @@ fn write(lines: &[u8]) -> io::Result<()> {
 }
 
 pub(crate) fn print_gap(topic: &TopicName, gap: &Gap) {
-    let Gap { from, to, reason } = gap;
+    let (topic, Gap { from, to, reason }) = (escape(topic.as_str()), gap);
     match gap.missing() {
         Some(count) => {
             let count = counted(count, "message");
@@ -261,7 +261,9 @@ impl MessagePrinter {
             }
             lines.extend(json_line(&object).bytes());
         } else {
-            if self.has_topics {
+            if self.has_topics && self.is_escaped {
+                lines.extend(format!("{}: ", escape(topic.as_str())).bytes());
+            } else if self.has_topics {
                 lines.extend(format!("{topic}: ").bytes());
             }
             if self.is_escaped {

@@ -4,7 +4,7 @@ use rumormill_broker::{StopReport, Undelivered, UndeliveredState};
 use rumormill_node::json;
 use serde_json::{Value, json};
 
-use crate::{output, quantity::counted};
+use crate::{columns::escape, output, quantity::counted};
 
 /// Prints each range of messages that were not delivered, or perhaps not.
 pub(crate) fn print(report: &StopReport) {
@@ -18,7 +18,7 @@ pub(crate) fn print(report: &StopReport) {
 }
 
 fn line(Undelivered { conn, left }: &Undelivered) -> String {
-    let (topic, messages) = (&left.topic, counted(left.messages, "message"));
+    let (topic, messages) = (escape(left.topic.as_str()), counted(left.messages, "message"));
     let range = match (left.from, left.to) {
         (0, 0) => "not numbered yet".into(),
         (from, to) => format!("numbers {from} to {to}"),

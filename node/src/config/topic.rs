@@ -159,7 +159,7 @@ impl<K: ConfigKind> Merger<'_, K> {
         };
         for (item, raw_value) in names.iter().enumerate() {
             let text = raw_value.text().unwrap_or_default();
-            let (name, routing) = text.split_once(':').map_or((text, None), |(a, b)| (a, Some(b)));
+            let (name, routing) = text.rsplit_once(':').map_or((text, None), |(a, b)| (a, Some(b)));
             let index = self.draft.topics().len();
             let location = entry.items.get(item).unwrap_or(&entry.location).clone();
             let entry = |key: &str, text: &str| Entry {

@@ -6,6 +6,7 @@ mod hosted;
 #[cfg(feature = "nats")]
 mod nats;
 mod shutdown;
+mod topics;
 
 use std::{fs, path::Path};
 
