@@ -46,9 +46,7 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::sync::Arc;
 //!
-//! use rumormill::broker::{
-//!     Broker, Client, ClientConfig, Config, SubscribeOptions, SubscriptionEvent, TopicConfig,
-//! };
+//! use rumormill::broker::{Broker, Config, SubscriptionEvent, TopicConfig};
 //!
 //! let registry = Arc::new(rumormill::registry()?);
 //! # if !registry.contains("tcp") { return Ok(()) }
@@ -56,9 +54,9 @@
 //! let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
 //! let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
 //!
-//! let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-//! let mut news = client.subscribe("news".parse()?, SubscribeOptions::default()).await?;
-//! client.publisher("news".parse()?).publish_acknowledged("a headline").await?;
+//! let client = rumormill::broker::connect(addr.to_string()).await?;
+//! let mut news = client.subscribe_to("news").await?;
+//! client.publish_to("news", "a headline").await?;
 //! match news.next().await {
 //!     Some(SubscriptionEvent::Message(message)) => assert_eq!(&*message.payload, b"a headline"),
 //!     other => panic!("not a message: {other:?}"),

@@ -35,7 +35,14 @@ pub(crate) fn check(programs: &Programs, version: Version) -> Outcome {
         }
         for message in ["first", "second"] {
             let publish = ["pub", "news", message, "--to", &addr, "--ack"];
-            Process::start(client, &publish)?.finish()?;
+            if message == "second" && matches!(version, Version::Current) {
+                // A released subscriber gets the payload of a message with headers.
+                let publish =
+                    [&publish[..], &["--header", "Trace: 7", "--reply-to", "back"]].concat();
+                Process::start(programs.path(version), &publish)?.finish()?;
+            } else {
+                Process::start(client, &publish)?.finish()?;
+            }
         }
         for subscriber in subscribers {
             let lines = subscriber.finish()?;
