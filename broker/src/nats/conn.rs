@@ -79,9 +79,11 @@ impl NatsConn {
     /// Tells the client that it may not do something. It stays connected after this error alone.
     /// Clients find a subscription by the subject and the group in it.
     pub(super) fn deny(&self, operation: &str, subject: &str, group: Option<&str>) {
-        let queue = group.map(|group| format!(" using queue \"{group}\"")).unwrap_or_default();
-        let error =
-            format!("-ERR 'Permissions Violation for {operation} to \"{subject}\"{queue}'\r\n");
+        let quoted = |name: &str| format!("\"{}\"", name.replace('\\', r"\\").replace('"', "\\\""));
+        let queue =
+            group.map(|group| format!(" using queue {}", quoted(group))).unwrap_or_default();
+        let subject = quoted(subject);
+        let error = format!("-ERR 'Permissions Violation for {operation} to {subject}{queue}'\r\n");
         self.outbox.push_line(error);
     }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::Batch;
+use rumormill_transport_api::{Batch, excerpt};
 use tokio::{io::AsyncWriteExt, time::timeout};
 
 use super::{
@@ -97,7 +97,7 @@ impl WriteLoop {
                     is_ended |= matches!(reason, EndReason::NotAllowed | EndReason::Removed);
                 }
                 Ok(BrokerFrame::Refused { why, topic, .. }) => {
-                    self.conn.warn_of_drop(format_args!("'{topic}': {why}"));
+                    self.conn.warn_of_drop(format_args!("'{}': {why}", excerpt(topic)));
                 }
                 _ => (),
             }

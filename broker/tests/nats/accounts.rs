@@ -161,3 +161,10 @@ async fn a_wildcard_over_a_closed_subject_gets_the_open_ones() {
     let got = bob.exchange("").await;
     assert_eq!((got.matches("MSG ").count(), got.matches("MSG ev.open").count()), (2, 2), "{got}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quote_in_a_denied_subject_is_escaped() {
+    let (_test, addr) = start(only_for(Principal::Uid(7)), "").await;
+    let error = RawClient::with(&addr, "").await.exchange(&publish(r#"a"b\"#, "x")).await;
+    assert_eq!(error.trim_end(), r#"-ERR 'Permissions Violation for Publish to "a\"b\\"'"#);
+}
