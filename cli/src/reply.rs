@@ -9,6 +9,7 @@ use tokio::task::block_in_place;
 use crate::{
     Error, Result,
     broker_conn::{ConnectArgs, EventPrinter},
+    columns::escape,
     output,
     publish::message_args::header,
     signals::Signals,
@@ -17,7 +18,7 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints each request, and publishes the reply to its topic for replies. A message without one is only printed. If the
+Prints a line for each request, and publishes the reply to its topic for replies. A message without one is only printed. If the
 connection to the broker is lost, the command connects again. It ends on a signal, after --count replies, or with exit
 code 1 when the topic has ended.
 
@@ -69,7 +70,8 @@ async fn reply_to_all(client: &Client, args: &Args) -> Result<ExitCode> {
     while remaining > 0 {
         match requests.next().await {
             Some(SubscriptionEvent::Message(request)) => {
-                block_in_place(|| output::payload(&request.payload))?;
+                let text = escape(&String::from_utf8_lossy(&request.payload));
+                block_in_place(|| output::line(text))?;
                 remaining -= u64::from(reply(client, args, &request).await);
                 requests.ack(&request);
             }
