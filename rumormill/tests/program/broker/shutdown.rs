@@ -51,6 +51,8 @@ async fn every_acked_message_is_delivered_or_reported_at_shutdown() {
     }
     let client = connect(&addr).await;
     let publisher = client.publisher(topic);
+    // On a busy machine, the signal may come before the broker has read any of the others.
+    let first = publisher.publish_acknowledged("first").await.expect("a receipt");
     let mut acks = Vec::new();
     for number in 0..MESSAGES {
         match publisher.submit_when_room(format!("{number:0100}")).await {
@@ -61,13 +63,12 @@ async fn every_acked_message_is_delivered_or_reported_at_shutdown() {
             broker.signal(Signal::TERM);
         }
     }
-    let mut acked = Vec::new();
+    let mut acked = vec![first.seq];
     let closing = client.close(Duration::from_secs(2));
     let _ = timeout(DEADLINE, closing).await.expect("the client closes");
     for ack in acks {
         acked.extend(ack.await.ok().map(|ack| ack.seq));
     }
-    assert!(!acked.is_empty());
     let stopped = broker.finish();
     let left: Vec<RangeInclusive<u64>> = stopped
         .stderr
