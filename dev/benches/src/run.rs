@@ -62,9 +62,11 @@ fn check(case: Case, sent: Measurement, received: Measurement) -> Result<(), Str
     if sent.count != received.count && !(may_lose && received.count < sent.count) {
         return Err(format!("{} were sent, {} arrived", sent.count, received.count));
     }
+    // An unoptimised run only shows that the case works, however slowly.
+    if cfg!(debug_assertions) {
+        return Ok(());
+    }
     let min_rate = match case.work {
-        // An unoptimised run only shows that the case works.
-        _ if cfg!(debug_assertions) => f64::MIN_POSITIVE,
         Work::Stream(size) => (1e7 / size as f64).min(1000.0),
         _ => 5.0,
     };

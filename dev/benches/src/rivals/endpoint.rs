@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::select_ok;
 use rumormill_endpoint::{
-    Admission, Class, Config, Endpoint, Inboxes, PeerSender, QueueLimits, RequestError, SendError,
-    Signing,
+    Admission, Class, Config, Endpoint, Inboxes, PeerSender, QueueLimits, SendError, Signing,
 };
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
@@ -185,16 +185,18 @@ async fn yield_to_endpoint(sent: u64) {
     }
 }
 
-/// Marks the end with an empty request, again if the request or its reply may be lost.
+/// Marks the end with an empty request, and repeats it in case it is lost. The peer replies only to
+/// the first one that it reads, so all of them stay open.
+#[expect(clippy::disallowed_methods, reason = "the requests are spread over time")]
 async fn end(endpoint: &Endpoint, peer: NodeId) -> Outcome<()> {
-    for _ in 0..ENDS {
-        match endpoint.request(peer, Bytes::new(), REQUEST_TIMEOUT / ENDS as u32).await {
-            Ok(_) => return Ok(()),
-            Err(RequestError::Uncertain) => (),
-            Err(error) => return Err(error.into()),
-        }
+    let request = |number: u32| async move {
+        sleep(REQUEST_TIMEOUT / ENDS as u32 * number).await;
+        endpoint.request(peer, Bytes::new(), END_TIMEOUT).await
+    };
+    match select_ok((0..ENDS as u32).map(|number| Box::pin(request(number)))).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(format!("the peer does not confirm the end: {error}").into()),
     }
-    Err("the peer does not say that it has got everything".into())
 }
 
 /// The length up to which messages are sent in a batch.
@@ -203,3 +205,5 @@ const MAX_GATHERED: usize = 16 << 10;
 const QUEUE: usize = 16 << 10;
 const CLOSED: &str = "the endpoint was closed";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A slow peer reads a full queue before the request that marks the end.
+const END_TIMEOUT: Duration = Duration::from_secs(30);
