@@ -38,7 +38,8 @@ for cipher, prefix in ((1, "AES "), (2, "")):
     print(Half(cipher, secret, b"dialer").open(frame).hex())
 
 hello, answer, confirm, *frames = (
-    bytes.fromhex(vectors["offering " + row]) for row in ("Hello", "KeyAnswer", "Confirm", "first frame", "second frame")
+    bytes.fromhex(vectors["offering " + row])
+    for row in ("Hello", "KeyAnswer", "Confirm", "first frame", "second frame")
 )
 offer = b"\5" + (10 << 20).to_bytes(4, "big") + b"\3"
 assert hello[62:70] == b"offrrmk1" and answer[-6:] == confirm[36:42] == offer
