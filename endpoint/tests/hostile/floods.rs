@@ -136,14 +136,8 @@ async fn a_peer_cannot_hold_unlimited_conns() {
     for _ in 0..40 {
         conns.push(RawPeer::connect(&victim.registry, STREAM, 3, 1).await);
     }
-    until(
-        || {
-            let links = victim.endpoint.snapshot().links;
-            links.accepted - links.ended <= 16
-        },
-        || victim.endpoint.snapshot(),
-    )
-    .await;
+    // No time has passed, so no conn has ended by a timeout.
+    victim.expect_rejected(Rejected::Crowded, 40 - 16).await;
     victim.serve_honest_peer(STREAM).await;
 }
 

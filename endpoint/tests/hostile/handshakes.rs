@@ -3,19 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::{
-    Class, Config, Endpoint, Error, Rejected,
+    Class, Config, Endpoint, Error, Rejected, Snapshot,
     frame::{Frame, Lane},
     handshake::message::{HandshakeMessage, StatelessReset},
     seal::NodeSession,
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::NodeId;
-use rumormill_transport_mem::Network;
+use rumormill_transport_mem::{Link, Network};
 
 use crate::hostile::{
     DATAGRAM, STREAM, Victim, addr, config, key,
     raw_peer::{RawConn, RawPeer, flip_bit},
-    registry, until,
+    registry, timeout, until,
 };
 
 #[tokio::test(start_paused = true)]
@@ -172,26 +172,36 @@ async fn a_peer_restarted_at_the_same_address_is_accepted() {
 }
 
 /// Two endpoints dial each other at the same time, and both have a message to send.
-async fn handshake_from_both_sides(addrs: [&str; 2]) {
+async fn handshake_from_both_sides(addrs: [&str; 2]) -> [Snapshot; 2] {
     let network = Network::new(7);
+    // With a delay both exchanges overlap, and each side ends with another newest key.
+    network.set_default_link(Link { latency: Duration::from_millis(10), ..Link::default() });
     let start = |seed| Endpoint::start(registry(&network), key(seed), config()).expect("fine");
     let ((a, mut ia), (b, mut ib)) = (start(4), start(5));
     let at_a = a.listen(&addr(addrs[0])).await.expect("listening");
     let at_b = b.listen(&addr(addrs[1])).await.expect("listening");
     a.set_peer_addrs(b.node(), vec![at_b]).expect("room");
     b.set_peer_addrs(a.node(), vec![at_a]).expect("room");
-    a.send(b.node(), Class::Gossip, "from a").expect("room");
-    b.send(a.node(), Class::Gossip, "from b").expect("room");
-    let received = async { (ia.gossip.recv().await, ib.gossip.recv().await) };
-    let received = tokio::time::timeout(Duration::from_secs(2), received).await;
-    let Ok((from_b, from_a)) = received else { panic!("{:?} {:?}", a.snapshot(), b.snapshot()) };
-    assert_eq!(from_b.map(|message| message.from), Some(b.node()));
-    assert_eq!(from_a.map(|message| message.from), Some(a.node()));
+    // The first messages leave before either side has both keys.
+    for _ in 0..2 {
+        a.send(b.node(), Class::Gossip, "from a").expect("room");
+        b.send(a.node(), Class::Gossip, "from b").expect("room");
+        let received = timeout(async { (ia.gossip.recv().await, ib.gossip.recv().await) }).await;
+        let Some((from_b, from_a)) = received else {
+            panic!("{:?} {:?}", a.snapshot(), b.snapshot())
+        };
+        assert_eq!(from_b.map(|message| message.from), Some(b.node()));
+        assert_eq!(from_a.map(|message| message.from), Some(a.node()));
+    }
+    [a.snapshot(), b.snapshot()]
 }
 
 #[tokio::test(start_paused = true)]
 async fn simultaneous_handshakes_over_datagrams_succeed() {
-    handshake_from_both_sides(["mem://a?delivery=datagram", DATAGRAM]).await;
+    for snapshot in handshake_from_both_sides(["mem://a?delivery=datagram", DATAGRAM]).await {
+        assert_eq!(snapshot.links.verified, 2, "there were two exchanges");
+        assert_eq!(snapshot.rejected(Rejected::Elsewhere), 0, "both keys open frames");
+    }
 }
 
 /// Both nodes dial from the socket on which they listen, so there is only one conn.

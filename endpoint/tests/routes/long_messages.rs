@@ -98,6 +98,23 @@ async fn long_messages_cross_a_slow_link_in_both_directions_and_all_classes() {
     close_and_check(a, b).await;
 }
 
+/// Pieces cost their receiver a copy, and an ack each.
+#[tokio::test(start_paused = true)]
+async fn a_fast_link_carries_messages_of_a_megabyte_whole_and_all_in_order() {
+    let (a, b) = two_in(&Network::new(7), &["tcp"]).await;
+    let frames = || a.endpoint.snapshot().transport("tcp").expect("it is linked").frames_out;
+    for (round, max_frames) in [("first", 40), ("second", 5)] {
+        let before = frames();
+        for index in 0..4 {
+            a.send_long(&b, Class::Bulk, &format!("{round} {index}"), MB);
+        }
+        a.request(&b, round).await;
+        assert!(b.find_message(&a, &format!("{round} 3")).is_some(), "the request has passed it");
+        assert!(frames() - before <= max_frames, "{round}: {} frames", frames() - before);
+    }
+    close_and_check(a, b).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn many_short_messages_do_not_make_a_slow_conn_look_dead() {
     let (a, b) = two_in(&slow_network(256), &["tcp"]).await;
