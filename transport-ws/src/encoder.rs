@@ -30,8 +30,8 @@ pub(crate) struct Encoder {
     accepted: usize,
     /// The unsent payloads that are written between pieces of `gathered`.
     large: VecDeque<Large>,
-    /// The payload of the latest ping that has no reply yet.
-    ping: Option<Bytes>,
+    /// The payloads of the pings that have no reply yet.
+    pongs: VecDeque<Bytes>,
     /// Whether this side has to send a ping.
     is_ping_due: bool,
     close: Close,
@@ -73,7 +73,7 @@ impl Encoder {
             gathered: Vec::new(),
             accepted: 0,
             large: VecDeque::new(),
-            ping: None,
+            pongs: VecDeque::new(),
             is_ping_due: false,
             close: Close::None,
         }
@@ -84,10 +84,13 @@ impl Encoder {
         self.messages.append(batch);
     }
 
-    /// Queues the reply to a ping. It replaces the reply to an earlier ping that is still queued, as
-    /// RFC 6455 permits, so pings cannot fill the memory.
+    /// Queues the reply to a ping. If many wait, the oldest is dropped, as RFC 6455 permits, so pings
+    /// cannot fill the memory.
     pub(crate) fn push_pong(&mut self, ping: Bytes) {
-        self.ping = Some(ping);
+        if self.pongs.len() == MAX_PONGS {
+            self.pongs.pop_front();
+        }
+        self.pongs.push_back(ping);
     }
 
     /// Queues a ping, unless one is queued.
@@ -163,7 +166,7 @@ impl Encoder {
     }
 
     fn has_control(&self) -> bool {
-        self.ping.is_some()
+        !self.pongs.is_empty()
             || self.is_ping_due
             || matches!(self.close, Close::Last(_) | Close::Next(_))
     }
@@ -173,7 +176,7 @@ impl Encoder {
         if self.is_closed() {
             return;
         }
-        if let Some(payload) = self.ping.take() {
+        for payload in mem::take(&mut self.pongs) {
             encode_control(Kind::Pong, &payload, self.role, &mut self.gathered);
         }
         if mem::take(&mut self.is_ping_due) {
@@ -269,6 +272,8 @@ impl Encoder {
 const MAX_COPIED_MESSAGE: usize = 16 << 10;
 /// The maximum number of slices in one vectored write.
 pub(crate) const MAX_IO_SLICES: usize = 16;
+/// How many replies to pings may wait.
+const MAX_PONGS: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -333,13 +338,14 @@ mod tests {
         let mut encoder = Encoder::new(Role::Client, 1024);
         encoder.push(&mut [vec![7; 50_000], vec![8; 9]].into_iter().collect());
         assert!(encoder.gather());
-        encoder.push_pong("first".into());
+        (0..1000).for_each(|_| encoder.push_pong("earlier".into()));
         encoder.push_pong("latest".into());
         encoder.close_next(CloseCode::Protocol);
         let frames = written(&mut encoder, Role::Client, 1 << 20);
         let kinds: Vec<Kind> = frames.iter().map(|(kind, _)| *kind).collect();
-        assert_eq!(kinds, [Kind::Binary, Kind::Pong, Kind::Close], "the second message is dropped");
-        assert_eq!(frames[1].1, b"latest");
+        let expected = [&[Kind::Binary][..], &[Kind::Pong; MAX_PONGS], &[Kind::Close]].concat();
+        assert_eq!(kinds, expected, "the second message is dropped");
+        assert_eq!(frames[MAX_PONGS].1, b"latest");
         encoder.push_pong("late".into());
         assert!(!encoder.gather(), "nothing follows the close frame");
     }

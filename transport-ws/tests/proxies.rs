@@ -1,10 +1,13 @@
 //! Dialers behind a proxy, and listeners behind one that sends the PROXY protocol.
 
-use rumormill_transport_api::{Addr, Error, Listener, Target, Transport, with_causes};
+use std::time::Duration;
+
+use rumormill_transport_api::{Addr, Error, Listener, Target, Transport, Writer, with_causes};
 use rumormill_transport_ws::Ws;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::{TcpListener, TcpStream},
+    time::timeout,
 };
 
 use crate::support::{accept, listen, recv, send, soon};
@@ -93,4 +96,19 @@ async fn only_listed_addresses_name_their_client() {
         };
         assert_eq!(remote, is_accepted.then(|| "ws://192.0.2.1:7".parse().unwrap()), "{listed}");
     }
+}
+
+#[tokio::test]
+async fn pings_that_a_sender_has_not_read_lose_no_message() {
+    // With this buffer, most of the message is still in the sender's kernel when it leaves.
+    let mut listener = listen("?ping=500ms&recv_buffer=4KiB").await;
+    let (ws, target) = (Ws::default(), Target::new(listener.addr().clone()));
+    let (dialled, mut accepted) = tokio::join!(soon(ws.dial(&target)), accept(&mut listener));
+    let mut dialled = dialled.unwrap();
+    timeout(Duration::from_millis(600), recv(&mut accepted.reader)).await.unwrap_err();
+    let message = vec![7; 30_000];
+    send(&mut dialled.writer, message.clone()).await;
+    soon(dialled.writer.close()).await.unwrap();
+    drop(dialled);
+    assert!(recv(&mut accepted.reader).await.unwrap() == [message]);
 }
