@@ -45,7 +45,7 @@ impl ClusterNode<'_> {
         let (endpoint, mut inboxes) = self.start(configure)?;
         for addr in addrs {
             let bound = endpoint.listen(addr).await?;
-            output::line(format_args!("listening on {bound}"))?;
+            output::announce(format_args!("listening on {bound}"))?;
         }
         let mut replies = 0;
         tokio::select! {

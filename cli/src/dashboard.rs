@@ -53,7 +53,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     if args.admin.json {
         print_json(&json!({ "url": dashboard.url() }))?;
     } else {
-        output::line(dashboard.url())?;
+        output::announce(dashboard.url())?;
         output::note(format_args!("shows {addr}; the address opens it once; Ctrl-C ends it"));
     }
     let is_for_human = std::io::stdout().is_terminal() && !args.no_browser;

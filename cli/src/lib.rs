@@ -278,7 +278,9 @@ fn parse_and_run() -> ExitCode {
     let cli = Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit());
     let Cli { command, log } = cli;
     log::init(log.unwrap_or(LevelFilter::WARN));
-    run(command, log).unwrap_or_else(|error| error.report())
+    let code = run(command, log).unwrap_or_else(|error| error.report());
+    output::flush();
+    code
 }
 
 /// Returns the definition of the command line, with help texts for any width.

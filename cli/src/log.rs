@@ -30,6 +30,11 @@ pub(crate) fn init(max: LevelFilter) {
     let result = set_global_default(tracing_subscriber::registry().with(filter).with(log));
     result.expect("invariant: this is called once, and nothing else sets a subscriber");
     LEVEL.set(handle).unwrap_or_default();
+    #[cfg(feature = "node")]
+    rumormill_node::node::count_dropped_lines([
+        ("stdout", &output::DROPPED_FROM_STDOUT),
+        ("stderr", &output::DROPPED_FROM_STDERR),
+    ]);
 }
 
 /// Prints events up to `max` from now on.
@@ -104,13 +109,22 @@ fn print(event: &Event<'_>, spans: &[SpanFields], limiter: &Mutex<EventLimiter>)
         match limiter.admit(Instant::now()) {
             None => return,
             Some(0) => (),
-            Some(dropped) => output::note(format_args!("{dropped} reports were left out")),
+            Some(dropped) => print_text(&format!("{dropped} reports were left out")),
         }
     }
     if output::is_json() {
         output::object(object_of(event, spans))
     } else {
         output::stderr_line(&line_of(event, spans))
+    }
+}
+
+/// Prints a message as [`output::note`] does, but never waits.
+fn print_text(text: &str) {
+    if output::is_json() {
+        output::object(output::message_object("info", text))
+    } else {
+        output::stderr_line(text)
     }
 }
 

@@ -1,13 +1,24 @@
 //! Prints data to standard output, and messages to standard error.
+//!
+//! Standard error is written by a thread of its own, so a reader that stalls stops no command. The same
+//! holds for standard output of the commands that serve others ([`announce`]). The data of all other
+//! commands wait for their reader.
+
+pub(crate) mod line_queue;
 
 use std::{
     fmt::Display,
     io::{self, IsTerminal, Write},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use serde_json::{Value, json};
 
+use self::line_queue::{AfterError, LineQueue, Stream};
 use crate::{
     Error, Result,
     columns::{Style, wrap},
@@ -21,6 +32,22 @@ use rumormill_transport_api::json_line;
 /// [`Error::Output`], also where `println!` would panic, as it does if a pipe is closed.
 pub(crate) fn line(text: impl Display) -> Result<()> {
     writeln!(io::stdout().lock(), "{text}").map_err(|source| Error::Output { source })
+}
+
+/// Prints a line of a command that serves others, and goes on if the reader stalls.
+///
+/// # Errors
+/// As for [`line`].
+pub(crate) fn announce(text: impl Display) -> Result<()> {
+    let spawn = || {
+        let gap_line = Box::new(|count| format!("missed {count} lines\n"));
+        let on_error = |_: &io::Error, _| AfterError::Stop;
+        let stream = Stream { name: "stdout", dropped: &DROPPED_FROM_STDOUT, gap_line, on_error };
+        LineQueue::spawn(stream, io::stdout()).ok()
+    };
+    let Some(stdout) = STDOUT.get_or_init(spawn) else { return line(text) };
+    stdout.push(format!("{text}\n"));
+    stdout.wait(FLUSH_TIMEOUT).map_err(|source| Error::Output { source })
 }
 
 /// Prints a payload as it is. On a terminal, control characters are escaped.
@@ -57,21 +84,56 @@ pub(crate) fn error(text: impl Display) {
 }
 
 fn message(level: &str, mark: &str, text: impl Display) {
+    let text = text.to_string();
     if is_json() {
-        return object(message_object(level, &text.to_string()));
-    }
-    let text = format!("{mark}{text}");
-    match Style::of_stderr() {
-        Style::Pipe => stderr_line(&text),
-        Style::Terminal(width) => {
-            text.lines().flat_map(|line| wrap("", line, width)).for_each(|line| stderr_line(&line))
+        object(message_object(level, &text));
+    } else {
+        let text = format!("{mark}{text}");
+        match Style::of_stderr() {
+            Style::Pipe => stderr_line(&text),
+            Style::Terminal(width) => {
+                let lines = text.lines().flat_map(|line| wrap("", line, width));
+                lines.for_each(|line| stderr_line(&line));
+            }
         }
+    }
+    wait_for_stderr();
+}
+
+/// Prints a line to standard error as it is. Never waits.
+pub(crate) fn stderr_line(line: &str) {
+    to_stderr(format!("{line}\n"));
+}
+
+fn to_stderr(text: String) {
+    let spawn = || {
+        let gap_line = Box::new(|count| {
+            let text = format!("{count} lines were dropped, since standard error was not read");
+            (if is_json() { json_line(&message_object("warn", &text)) } else { text }) + "\n"
+        });
+        let on_error = |error: &io::Error, _| AfterError::of(error);
+        let stream = Stream { name: "stderr", dropped: &DROPPED_FROM_STDERR, gap_line, on_error };
+        LineQueue::spawn(stream, io::stderr()).ok()
+    };
+    match STDERR.get_or_init(spawn) {
+        Some(stderr) => stderr.push(text),
+        // The system has no thread to spare, which the operator has to learn.
+        None => io::stderr().write_all(text.as_bytes()).unwrap_or_default(),
     }
 }
 
-/// Prints a line to standard error as it is.
-pub(crate) fn stderr_line(line: &str) {
-    writeln!(io::stderr().lock(), "{line}").unwrap_or_default();
+/// Waits briefly for standard error, so that its lines stay in order with those of standard output.
+fn wait_for_stderr() {
+    if let Some(Some(stderr)) = STDERR.get() {
+        stderr.wait(MESSAGE_TIMEOUT).unwrap_or_default();
+    }
+}
+
+/// Writes the queued lines before the program ends, as far as their readers take them in time.
+pub(crate) fn flush() {
+    for queue in [&STDOUT, &STDERR].into_iter().filter_map(OnceLock::get).flatten() {
+        queue.flush(FLUSH_TIMEOUT).unwrap_or_default();
+    }
 }
 
 /// Prints messages as JSON objects from now on, one in a line, or as text.
@@ -98,19 +160,26 @@ pub(crate) fn object(object: Value) {
 
 /// Prints a message that the next one overwrites, if standard error is a terminal.
 pub(crate) fn progress(text: impl Display) {
-    let mut stderr = io::stderr().lock();
-    if stderr.is_terminal() {
-        write!(stderr, "\r{text:<60}").unwrap_or_default();
+    if io::stderr().is_terminal() {
+        to_stderr(format!("\r{text:<60}"));
     }
 }
 
 /// Removes what [`progress`] wrote.
 pub(crate) fn end_progress() {
-    progress("");
-    let mut stderr = io::stderr().lock();
-    if stderr.is_terminal() {
-        write!(stderr, "\r").unwrap_or_default();
-    }
+    progress(format_args!("{:60}\r", ""));
+    wait_for_stderr();
 }
 
+/// The lines that were dropped because their reader had stalled.
+pub(crate) static DROPPED_FROM_STDOUT: AtomicU64 = AtomicU64::new(0);
+pub(crate) static DROPPED_FROM_STDERR: AtomicU64 = AtomicU64::new(0);
+/// How long the last lines may take to be written.
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a message waits until it is written. Events of the log do not wait at all.
+const MESSAGE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The queues of both streams, from their first use; `None` if no thread could be started.
+static STDOUT: OnceLock<Option<LineQueue>> = OnceLock::new();
+static STDERR: OnceLock<Option<LineQueue>> = OnceLock::new();
 static JSON: AtomicBool = AtomicBool::new(false);

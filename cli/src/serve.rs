@@ -112,7 +112,7 @@ impl EchoServer {
         for listener in listeners {
             // A listener at standard output has no address to dial, and its messages there.
             if !listener.addr().rest().is_empty() {
-                output::line(format_args!("listening on {}", listener.addr()))?;
+                output::announce(format_args!("listening on {}", listener.addr()))?;
             }
             // Counted here, since a server does not count the messages of conns that it has cut
             // off.

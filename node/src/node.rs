@@ -65,6 +65,8 @@ pub use deprecated::*;
 pub use error::NoAdmin;
 pub use error::{ReloadError, StartError};
 pub use join_status::JoinAttempt;
+#[doc(hidden)]
+pub use metrics::count_dropped_lines;
 pub use metrics::{Metrics, metrics_reference};
 #[cfg(feature = "admin")]
 pub(crate) use metrics::{Process, snake};

@@ -52,7 +52,7 @@ impl BrokerLoop {
     /// Prints an event. A failure is ignored, since the broker runs on without a reader.
     fn print(&self, object: &Value, text: &str) {
         let line = if self.is_json { json_line(object) } else { text.into() };
-        output::line(line).unwrap_or_default();
+        output::announce(line).unwrap_or_default();
     }
 
     async fn run_until_stopped(&mut self) {

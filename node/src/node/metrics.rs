@@ -18,6 +18,7 @@ pub(crate) use self::broker::broker_page;
 pub(crate) use self::families::snake;
 #[cfg(feature = "admin")]
 pub(crate) use self::process::Process;
+pub use self::process::count_dropped_lines;
 use self::{
     families::FAMILIES,
     process::{PROCESS, process_page},

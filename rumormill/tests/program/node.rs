@@ -8,6 +8,7 @@ mod crash_restart;
 mod invalid_config;
 mod reload;
 mod sd_notify;
+mod stalled_output;
 
 use std::thread;
 

@@ -1,7 +1,13 @@
 //! The metrics of the process, by the names that Prometheus' own client libraries use, and of its
 //! last reload.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use super::{
     Family,
@@ -16,6 +22,14 @@ use crate::node::LastReload;
 pub(crate) fn process_page() -> String {
     page(PROCESS, &Process::current())
 }
+
+/// Adds the lines that the program has dropped from each of its streams to the metrics.
+#[doc(hidden)]
+pub fn count_dropped_lines(streams: [(&'static str, &'static AtomicU64); 2]) {
+    DROPPED_LINES.set(streams).unwrap_or_default();
+}
+
+static DROPPED_LINES: OnceLock<[(&str, &AtomicU64); 2]> = OnceLock::new();
 
 /// The process at one moment.
 #[derive(Debug, Default)]
@@ -102,6 +116,17 @@ pub(super) const PROCESS: &[Family<Process>] = &[
         "When that reload ended, in seconds since 1970.",
         |process: &Process| process.last_reload.map(|last| unix_seconds(last.at))
     ),
+    Family {
+        name: "rumormill_output_lines_dropped_total",
+        kind: Counter,
+        labels: &["stream"],
+        help: "Lines that the program has dropped because stdout or stderr was not read. A node in a program of your own has no such series.",
+        fill: |_, series| {
+            for (stream, count) in DROPPED_LINES.get().into_iter().flatten() {
+                series.put(&[stream], count.load(Relaxed));
+            }
+        },
+    },
 ];
 
 fn unix_seconds(at: SystemTime) -> f64 {
