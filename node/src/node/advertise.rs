@@ -82,11 +82,11 @@ pub(super) fn unspecified(addr: &Addr) -> Option<SocketAddr> {
 /// Replaces an unspecified IP by those of `ips` that have its family, since a socket accepts no
 /// other. Returns any other address as it is.
 fn expand(addr: &Addr, ips: &[IpAddr]) -> Vec<Addr> {
-    let Some(socket) = unspecified(addr) else { return vec![addr.clone()] };
+    let Some(socket) = unspecified(addr) else { return vec![addr.for_peers()] };
     ips.iter()
         .filter(|ip| ip.is_ipv4() == socket.is_ipv4())
         .filter_map(|ip| {
-            Addr::new(addr.scheme(), &SocketAddr::new(*ip, socket.port()).to_string()).ok()
+            addr.for_peers().with_host(&SocketAddr::new(*ip, socket.port()).to_string()).ok()
         })
         .collect()
 }
@@ -176,6 +176,14 @@ mod tests {
         check("2 10.0.0.7", "tcp://[::]:1 tcp://0.0.0.0:1", "tcp://10.0.0.7:1");
         check("2 10.0.0.7", "tcp://[::]:1", "tcp://[::1]:1");
         check(both, "tcp://192.0.2.1:1 mem://a", "tcp://192.0.2.1:1 mem://a");
+    }
+
+    #[test]
+    fn paths_are_advertised_and_other_options_are_not() {
+        let check = |bound, expected| check("2 10.0.0.7 default", bound, expected);
+        check("ws://0.0.0.0:1?path=/gossip&origins=*", "ws://10.0.0.7:1/gossip");
+        check("wss://0.0.0.0:1/gossip", "wss://10.0.0.7:1/gossip");
+        check("ws://10.0.0.8:1?path=/gossip", "ws://10.0.0.8:1/gossip");
     }
 
     #[test]

@@ -5,21 +5,23 @@
 //! separately merge. It ignores the node's own addresses, so the first of many nodes behind one DNS
 //! name is ready although no other replies.
 
-use std::{collections::BTreeMap, future::pending, net::SocketAddr, sync::Arc, time::Duration};
+mod dial_order;
+mod lookups;
+mod round;
+
+use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use rand::{RngExt, rng, seq::IndexedRandom};
 use rumormill_endpoint::{Denied, Endpoint, Jitter, Retry};
 use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
-use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, HostPort, NodeId, with_causes};
+use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tokio::{
-    net::lookup_host,
     sync::watch,
-    task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at},
 };
 use tracing::debug;
 
+pub(super) use self::lookups::Lookups;
 use super::{
     join_status::JoinStatus,
     own_addresses::{OwnAddressReader, OwnAddresses},
@@ -29,11 +31,9 @@ use super::{
 pub(super) struct JoinLoop {
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) gossip: Arc<Gossip>,
-    pub(super) registry: Arc<Registry>,
+    pub(super) lookups: Lookups,
     /// The addresses of this node, which are not joined.
     pub(super) own_addrs: OwnAddressReader,
-    /// The timeout for resolving one host name.
-    pub(super) resolve_timeout: Duration,
     pub(super) join_addrs: watch::Receiver<Vec<Addr>>,
     /// Set to true once a member was joined, or there is none to join.
     pub(super) ready_sender: watch::Sender<bool>,
@@ -65,12 +65,18 @@ impl JoinLoop {
             }
             let addrs = self.join_addrs.borrow_and_update().clone();
             let is_done = addrs.is_empty() || !is_alone(&self.gossip.members());
-            let outcome = if is_done { JoinOutcome::Joined } else { self.join_round(&addrs).await };
-            match outcome {
-                JoinOutcome::Joined | JoinOutcome::OnlyOwnAddrs => {
-                    self.status.set_cut_off(false);
-                    self.ready_sender.send_replace(true);
+            self.lookups.clear();
+            let mut join_addrs = self.join_addrs.clone();
+            let outcome = if is_done {
+                JoinOutcome::Joined
+            } else {
+                tokio::select! {
+                    outcome = self.join_round(&addrs) => outcome,
+                    Ok(()) = join_addrs.changed() => continue,
                 }
+            };
+            match outcome {
+                JoinOutcome::Joined | JoinOutcome::OnlyOwnAddrs => self.set_joined(),
                 // It was a member before.
                 JoinOutcome::Refused if *self.ready_sender.borrow() => {
                     self.status.set_cut_off(true);
@@ -92,61 +98,29 @@ impl JoinLoop {
         }
     }
 
-    /// Tries all addresses. One member is enough to join; trying them all also merges parts of the
-    /// cluster that do not know each other.
-    async fn join_round(&mut self, addrs: &[Addr]) -> JoinOutcome {
-        let mut resolved = Vec::new();
-        for addr in addrs {
-            match self.resolve(addr).await {
-                Ok(found) => resolved.extend(found),
-                Err(problem) => self.status.failed(addr, &problem),
-            }
-        }
-        resolved.sort();
-        resolved.dedup();
-        let count = resolved.len();
-        let own_addresses = self.own_addrs.read();
-        resolved.retain(|addr| !own_addresses.contains(addr));
-        if resolved.is_empty() && 0 < count {
-            return JoinOutcome::OnlyOwnAddrs;
-        }
-        resolved.truncate(MAX_ADDRS);
-        self.join_all(resolved).await
+    fn set_joined(&self) {
+        self.status.set_cut_off(false);
+        self.ready_sender.send_replace(true);
     }
 
-    /// Joins the members at `addrs`, a few at a time.
-    async fn join_all(&mut self, addrs: Vec<Addr>) -> JoinOutcome {
-        let (mut outcomes, mut joining) = (Vec::with_capacity(addrs.len()), JoinSet::new());
-        let mut addrs = addrs.into_iter();
-        loop {
-            while joining.len() < MAX_CONCURRENT_JOINS
-                && let Some(addr) = addrs.next()
-            {
-                let gossip = self.gossip.clone();
-                joining.spawn(async move { (gossip.join(&addr).await, addr) });
+    /// Notes what came of an attempt to join at a single address.
+    fn record(&mut self, addr: &Addr, joined: Result<NodeId, JoinError>) -> JoinOutcome {
+        let outcome = outcome_of(&joined);
+        match joined {
+            Ok(node) => {
+                self.status.joined(addr, node);
+                self.last_reached.insert(addr.clone(), node);
+                // Now, since addresses that do not answer may take long.
+                self.set_joined();
             }
-            let Some(joined) = joining.join_next().await else { break };
-            // An error here is a panic, or the end of the runtime.
-            let Ok((joined, addr)) = joined else { continue };
-            let outcome = outcome_of(&joined);
-            match joined {
-                Ok(node) => {
-                    self.status.joined(&addr, node);
-                    self.last_reached.insert(addr, node);
-                    // Now, since addresses that do not answer may take long.
-                    self.status.set_cut_off(false);
-                    self.ready_sender.send_replace(true);
-                }
-                // Behind a name or a translated address, and not tried again while it is so.
-                Err(error) if outcome == JoinOutcome::OnlyOwnAddrs => {
-                    self.status.leads_to_itself(&addr, &error.to_string());
-                    self.last_reached.insert(addr, self.endpoint.node());
-                }
-                Err(error) => self.status.failed(&addr, &with_causes(&error)),
+            // Behind a name or a translated address, and not tried again while it is so.
+            Err(error) if outcome == JoinOutcome::OnlyOwnAddrs => {
+                self.status.leads_to_itself(addr, &error.to_string());
+                self.last_reached.insert(addr.clone(), self.endpoint.node());
             }
-            outcomes.push(outcome);
+            Err(error) => self.status.failed(addr, &with_causes(&error)),
         }
-        JoinOutcome::of_all(&outcomes)
+        outcome
     }
 
     /// Now and then dials one of the addresses to join, unless the node that was reached there is a live
@@ -156,6 +130,7 @@ impl JoinLoop {
         let mut ticks = interval(LOOK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
+        let mut found = BTreeMap::new();
         loop {
             ticks.tick().await;
             let members = self.gossip.members();
@@ -163,21 +138,31 @@ impl JoinLoop {
             if !rng().random_bool((LOOKERS / live as f64).min(1.0)) {
                 continue;
             }
-            let mut candidates = Vec::new();
-            for addr in addrs {
-                // A name may resolve to another node now.
-                match self.resolve(addr).await {
-                    Ok(found) => candidates.extend(found),
-                    Err(problem) => self.status.failed(addr, &problem),
-                }
-            }
+            // A name may resolve to another node now.
+            self.refresh(addrs, &mut found).await;
+            let mut candidates: Vec<Addr> = found.values().flatten().cloned().collect();
             self.last_reached.retain(|addr, _| candidates.contains(addr));
             let own_addresses = self.own_addrs.read();
             candidates.retain(|addr| self.may_lead_elsewhere(addr, &members, &own_addresses));
             let addr = candidates.choose(&mut rng()).cloned();
             if let Some(addr) = addr {
-                self.join_all(vec![addr]).await;
+                let joined = self.gossip.join(&addr).await;
+                self.record(&addr, joined);
             }
+        }
+    }
+
+    /// Updates what each address stands for. A name keeps its last result while its look-up is slow or
+    /// fails.
+    async fn refresh(&mut self, addrs: &[Addr], found: &mut BTreeMap<Addr, Vec<Addr>>) {
+        for addr in addrs.iter().filter(|addr| !self.lookups.start(addr)) {
+            found.insert(addr.clone(), vec![addr.clone()]);
+        }
+        let deadline = Instant::now() + REFRESH_TIMEOUT;
+        while !self.lookups.is_idle()
+            && let Ok((addr, addrs)) = timeout_at(deadline, self.lookups.next()).await
+        {
+            found.extend(addrs.map(|addrs| (addr, addrs)));
         }
     }
 
@@ -192,29 +177,9 @@ impl JoinLoop {
             *node == self.endpoint.node()
                 || members.iter().any(|member| member.node == *node && member.standing.is_live())
         };
-        !self.last_reached.get(addr).is_some_and(is_live) && !own_addresses.contains(addr)
-    }
-
-    /// Resolves the host name of an address. Returns the address itself if it has none.
-    async fn resolve(&self, addr: &Addr) -> Result<Vec<Addr>, String> {
-        let mut factories = self.registry.factories();
-        let is_local = factories
-            .find(|factory| factory.scheme == addr.scheme())
-            .is_none_or(|factory| factory.caps.local_only);
-        let name = match HostPort::parse(addr) {
-            // The name of a network interface is resolved by the transport.
-            Ok(HostPort::Name { host, port }) if !is_local && !host.contains('%') => (host, port),
-            _ => return Ok(vec![addr.clone()]),
-        };
-        let (host, port) = (&*name.0, name.1);
-        let found = timeout(self.resolve_timeout, lookup_host((host, port))).await;
-        match found {
-            Ok(Ok(sockets)) => {
-                Ok(sockets.filter_map(|socket| with_socket_addr(addr, socket)).collect())
-            }
-            Ok(Err(error)) => Err(format!("the name cannot be resolved: {error}")),
-            Err(_) => Err("the name was not resolved in time".into()),
-        }
+        let is_known =
+            self.last_reached.get(addr).is_some_and(is_live) || is_advertised(addr, members);
+        !is_known && !own_addresses.contains(addr)
     }
 
     /// Waits until no live member is left, unless there is no address to join, or until the
@@ -291,24 +256,19 @@ fn is_alone(members: &[MemberInfo]) -> bool {
     !members.iter().any(|member| member.standing.is_live())
 }
 
-/// Replaces the host name of `addr` by `socket`, and keeps the options.
-fn with_socket_addr(addr: &Addr, socket: SocketAddr) -> Option<Addr> {
-    let text = addr.to_string();
-    // Any other question mark is percent-encoded.
-    let options = text.find('?').and_then(|at| text.get(at..)).unwrap_or_default();
-    // The `%` before the number of a network interface.
-    let socket = socket.to_string().replace('%', "%25");
-    format!("{}://{socket}{options}", addr.scheme()).parse().ok()
+/// Whether a live member advertises `addr`.
+fn is_advertised(addr: &Addr, members: &[MemberInfo]) -> bool {
+    let live = members.iter().filter(|member| member.status().is_live());
+    let mut advertised = live.flat_map(|member| &member.addresses);
+    advertised.any(|other| other.scheme() == addr.scheme() && other.rest() == addr.rest())
 }
 
 /// How often one of the addresses to join is dialled while the node has live members, and by how many nodes
 /// of the cluster on average: an address where no node answers costs a large cluster no more than a small one.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const LOOKERS: f64 = 8.0;
-/// Joins at the same time.
-const MAX_CONCURRENT_JOINS: usize = 8;
-/// Addresses that are tried in a round. A name may resolve to many.
-const MAX_ADDRS: usize = 256;
+/// How long that waits for look-ups. Slower ones count for the next time.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delays between rounds. Their number is not limited.
 const RETRY: Retry = Retry {
     attempts: u32::MAX,
@@ -318,27 +278,4 @@ const RETRY: Retry = Retry {
 };
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn resolved_address_keeps_its_options() {
-        let addr = "tcp://nodes.example:7946?keepalive=10s".parse().unwrap();
-        let resolved = with_socket_addr(&addr, "[2001:db8::1]:7946".parse().unwrap()).unwrap();
-        assert_eq!(resolved.to_string(), "tcp://[2001:db8::1]:7946?keepalive=10s");
-    }
-
-    #[test]
-    fn one_member_is_enough_and_a_refusal_outweighs_silence() {
-        use JoinOutcome::{Joined, NoMember, OnlyOwnAddrs, Refused};
-        for (outcomes, expected) in [
-            (&[Refused, NoMember, Joined][..], Joined),
-            (&[NoMember, Refused, OnlyOwnAddrs], Refused),
-            (&[OnlyOwnAddrs, NoMember], NoMember),
-            (&[OnlyOwnAddrs], OnlyOwnAddrs),
-            (&[], NoMember),
-        ] {
-            assert_eq!(JoinOutcome::of_all(outcomes), expected, "{outcomes:?}");
-        }
-    }
-}
+mod tests;

@@ -91,6 +91,11 @@ impl JoinStatus {
         }
     }
 
+    /// Forgets why the name in `address` was not resolved before. Its addresses have attempts of their own.
+    pub(super) fn resolved(&self, address: &Addr) {
+        self.attempts().by_address.remove(address);
+    }
+
     /// Notes that `address` leads to this node itself, which is no fault.
     pub(super) fn leads_to_itself(&self, address: &Addr, reason: &str) {
         debug!(addr = %address, "the address leads to this node itself");

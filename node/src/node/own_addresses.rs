@@ -43,7 +43,8 @@ impl OwnAddressReader {
 impl OwnAddresses {
     /// Whether `addr` leads to this node.
     pub(super) fn contains(&self, addr: &Addr) -> bool {
-        let is_same = |own: &Addr| own.scheme() == addr.scheme() && own.rest() == addr.rest();
+        let plain = addr.for_peers();
+        let is_same = |own: &Addr| own.for_peers() == plain;
         let mut all = self.bound.iter().chain(&self.advertised);
         all.any(|own| is_same(own) || self.is_accepted(own, addr))
     }

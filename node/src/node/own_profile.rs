@@ -1,6 +1,6 @@
 //! What a node advertises of itself.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 use rumormill_endpoint::Features;
@@ -101,7 +101,10 @@ pub(super) fn packed_addresses(
         [] => {
             (advertised(bound.node, usable_ips).iter().filter_map(pack).collect(), bound.node.len())
         }
-        configured => (configured.iter().filter_map(pack).collect(), configured.len()),
+        configured => (
+            configured.iter().filter_map(|addr| pack(&addr.for_peers())).collect(),
+            configured.len(),
+        ),
     };
     let announced =
         bound.broker.iter().filter_map(|addr| announced(addr, &config.advertise, usable_ips));
@@ -115,7 +118,8 @@ pub(super) fn packed_addresses(
     while needed.max(MIN_OWN_ADDRESSES) < own.len() && !fits(&own, &entries) {
         own.pop();
     }
-    for entry in entries {
+    let without_paths: Vec<_> = own.iter().filter_map(|it| without_path(config, it)).collect();
+    for entry in entries.into_iter().chain(without_paths) {
         if fits(&own, std::slice::from_ref(&entry)) {
             own.push(entry);
         }
@@ -123,15 +127,27 @@ pub(super) fn packed_addresses(
     own
 }
 
+/// Returns an address without its path, if that is configured for its transport. Nodes of 0.1 and 0.2
+/// dial no address with a path, but add the one of their own configuration.
+fn without_path(config: &Config, packed: &Bytes) -> Option<Bytes> {
+    let addr = unpack(packed).ok()?;
+    config.transports.get(addr.scheme())?.get("path")?;
+    pack(&Addr::new(addr.scheme(), addr.rest().strip_suffix(addr.path()?)?).ok()?)
+}
+
 /// Returns where clients reach a broker that listens at `bound`, unless that has no host and port. An
 /// unspecified IP stands for the host that the node advertises first.
 fn announced(bound: &Addr, advertise: &[Addr], usable_ips: &[IpAddr]) -> Option<Addr> {
     // No client finds the listeners for WebSocket and for monitoring through gossip.
     let port = HostPort::parse(bound).ok().filter(|_| !bound.scheme().starts_with("nats+"))?.port();
-    let configured = advertise.iter().find(|addr| HostPort::parse(addr).is_ok());
-    match configured.and_then(|addr| addr.rest().rsplit_once(':')) {
-        Some((host, _)) if unspecified(bound).is_some() => {
-            Addr::new(bound.scheme(), &format!("{host}:{port}")).ok()
+    let host_port = |host_port| match host_port {
+        HostPort::Name { host, .. } if host.contains(':') => format!("[{host}]:{port}"),
+        HostPort::Name { host, .. } => format!("{host}:{port}"),
+        HostPort::Socket(socket) => SocketAddr::new(socket.ip(), port).to_string(),
+    };
+    match advertise.iter().find_map(|addr| HostPort::parse(addr).ok()).map(host_port) {
+        Some(host_port) if unspecified(bound).is_some() => {
+            bound.for_peers().with_host(&host_port).ok()
         }
         _ => advertised(std::slice::from_ref(bound), usable_ips).into_iter().next(),
     }
@@ -184,6 +200,7 @@ mod tests {
         let wanted = "tcp://10.0.0.1:2 nats://10.0.0.9:3";
         assert_eq!(record("", "tcp://0.0.0.0:1", broker), (5, wanted.into()));
         let wanted = "tcp://a.example:2 nats://10.0.0.9:3";
+        assert_eq!(record("wss://a.example/x:y", "ws://0.0.0.0:1", broker), (1, wanted.into()));
         assert_eq!(record("tcp://a.example:7", "tcp://0.0.0.0:1", broker), (1, wanted.into()));
     }
 
@@ -191,5 +208,16 @@ mod tests {
     fn configured_addresses_do_not_make_way_for_a_broker() {
         let advertise: String = (1..=8).map(|port| format!("tcp://10.0.0.1:{port} ")).collect();
         assert_eq!(record(&advertise, "tcp://0.0.0.0:1", "tcp://0.0.0.0:2"), (8, String::new()));
+    }
+
+    #[test]
+    fn a_path_of_the_transport_is_also_left_out_for_released_nodes() {
+        let mut config = Config::preset("c", Admission::Open, Preset::Lan);
+        config.transports.entry("ws".into()).or_default().insert("path", "/gossip");
+        let node = ["ws://10.0.0.1:1?path=/gossip".parse().unwrap()];
+        let own =
+            OwnProfile::new(&config, Bound { node: &node, broker: &[] }, vec![], Bytes::new());
+        let texts: Vec<_> = own.unwrap().addresses().iter().map(Addr::to_string).collect();
+        assert_eq!(texts, ["ws://10.0.0.1:1/gossip", "ws://10.0.0.1:1"]);
     }
 }

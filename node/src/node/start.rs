@@ -29,7 +29,7 @@ use super::{
     Inner, Node, StartError,
     advertise::{self, is_loopback},
     interfaces::{self, InterfaceAddress},
-    join_loop::JoinLoop,
+    join_loop::{JoinLoop, Lookups},
     join_status::JoinStatus,
     own_addresses::OwnAddressReader,
     own_profile::{Bound, OwnProfile},
@@ -95,9 +95,12 @@ impl Node {
         let join_loop = JoinLoop {
             endpoint: endpoint.clone(),
             gossip: gossip.clone(),
-            registry: registry.clone(),
+            lookups: Lookups::new(
+                registry.clone(),
+                join_status.clone(),
+                config.endpoint.timeouts.dial,
+            ),
             own_addrs,
-            resolve_timeout: config.endpoint.timeouts.dial,
             join_addrs: join_addrs_receiver,
             ready_sender,
             status: join_status.clone(),

@@ -66,6 +66,11 @@ impl Addr {
         self.resolved_host()?.split(':').next()
     }
 
+    /// Whether the scheme is one of the web: `ws`, `wss` or `wt`.
+    pub fn is_url(&self) -> bool {
+        self.default_port().is_some()
+    }
+
     /// Whether this is a URL that leaves out its port, or was [resolved](Self::resolved_to) from one.
     pub fn has_default_port(&self) -> bool {
         let host = self.resolved_host().unwrap_or_else(|| self.split_path().0);

@@ -171,12 +171,21 @@ impl HostPort {
     /// # Errors
     /// The [reason](Self::lookup_error) why the name was not resolved.
     pub async fn resolve(&self) -> io::Result<VecDeque<SocketAddr>> {
+        Ok(race::order(self.resolve_all().await?))
+    }
+
+    /// Like [`resolve`](Self::resolve), but returns all addresses, in the order of the system. Use it for
+    /// a name that stands for many peers.
+    ///
+    /// # Errors
+    /// As [`resolve`](Self::resolve).
+    pub async fn resolve_all(&self) -> io::Result<Vec<SocketAddr>> {
         let name = match self {
             Self::Name { host, port } => (host.to_string(), *port),
-            Self::Socket(socket) => return Ok([canonical(*socket)].into()),
+            Self::Socket(socket) => return Ok(vec![canonical(*socket)]),
         };
         match spawn_blocking(move || name.to_socket_addrs()).await? {
-            Ok(found) => Ok(race::order(found.map(canonical))),
+            Ok(found) => Ok(found.map(canonical).collect()),
             Err(source) => Err(self.lookup_error(source)),
         }
     }

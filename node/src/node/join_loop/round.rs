@@ -1,0 +1,113 @@
+//! One round of joining: looks up all names, and dials several addresses at once as they become known.
+
+use rand::rng;
+use rumormill_gossip::{JoinError, MemberInfo};
+use rumormill_transport_api::{Addr, NodeId};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+
+use super::{JoinLoop, JoinOutcome, RETRY, dial_order::DialOrder, is_advertised, is_alone};
+
+/// The state of a round.
+#[derive(Default)]
+struct Round {
+    order: DialOrder,
+    joining: JoinSet<(Addr, Result<NodeId, JoinError>)>,
+    outcomes: Vec<JoinOutcome>,
+    /// The addresses at which no member was joined. They are dialled again while a look-up goes on.
+    failed: Vec<Addr>,
+    retries: u32,
+}
+
+/// Joins at the same time.
+const MAX_CONCURRENT_JOINS: usize = 8;
+
+impl JoinLoop {
+    /// Tries the addresses. One member is enough to join; trying the others merges parts of the cluster
+    /// that do not know each other. No address waits for the look-up of another.
+    pub(super) async fn join_round(&mut self, addrs: &[Addr]) -> JoinOutcome {
+        let mut round = Round::default();
+        for addr in addrs {
+            if !self.lookups.start(addr) {
+                let others = self.without_own(&mut round, vec![addr.clone()]);
+                others.into_iter().for_each(|addr| round.order.add_written(addr));
+            }
+        }
+        loop {
+            self.start_joins(&mut round);
+            if round.joining.is_empty() && self.lookups.is_idle() {
+                return JoinOutcome::of_all(&round.outcomes);
+            }
+            let retry_at = Instant::now() + RETRY.wait(round.retries + 1, &mut rng());
+            tokio::select! {
+                (addr, found) = self.lookups.next() => self.on_lookup(&mut round, addr, found),
+                // An error here is a panic, or the end of the runtime.
+                Some(ended) = round.joining.join_next() => if let Ok((addr, joined)) = ended {
+                    let outcome = self.record(&addr, joined);
+                    round.record(addr, outcome);
+                },
+                () = sleep_until(retry_at), if round.joining.is_empty() => self.retry(&mut round),
+            }
+        }
+    }
+
+    fn on_lookup(&self, round: &mut Round, addr: Addr, found: Option<Vec<Addr>>) {
+        match found {
+            Some(found) => {
+                let others = self.without_own(round, found);
+                round.order.add_resolved(others, &mut rng());
+            }
+            // The name of a URL may be known to a proxy.
+            None if addr.is_url() => round.order.add_written(addr),
+            None => (),
+        }
+    }
+
+    /// Returns the addresses that do not lead to this node, and notes the others.
+    fn without_own(&self, round: &mut Round, mut addrs: Vec<Addr>) -> Vec<Addr> {
+        let (own, count) = (self.own_addrs.read(), addrs.len());
+        addrs.retain(|addr| !own.contains(addr));
+        round.outcomes.extend((addrs.len() < count).then_some(JoinOutcome::OnlyOwnAddrs));
+        addrs
+    }
+
+    fn start_joins(&self, round: &mut Round) {
+        let mut members: Option<Vec<MemberInfo>> = None;
+        let mut is_known =
+            |addr: &Addr| is_advertised(addr, members.get_or_insert_with(|| self.gossip.members()));
+        while round.joining.len() < MAX_CONCURRENT_JOINS
+            && let Some(addr) = round.order.next(&mut is_known)
+        {
+            let gossip = self.gossip.clone();
+            round.joining.spawn(async move {
+                let joined = gossip.join(&addr).await;
+                (addr, joined)
+            });
+        }
+    }
+
+    /// Dials the addresses again that have failed, since a look-up keeps the round from ending.
+    fn retry(&self, round: &mut Round) {
+        round.retries += 1;
+        if is_alone(&self.gossip.members()) {
+            round.failed.drain(..).for_each(|addr| round.order.repeat(addr));
+        } else {
+            // Another node may have joined this one.
+            round.outcomes.push(JoinOutcome::Joined);
+            self.set_joined();
+        }
+    }
+}
+
+impl Round {
+    fn record(&mut self, addr: Addr, outcome: JoinOutcome) {
+        self.outcomes.push(outcome);
+        match outcome {
+            JoinOutcome::Joined => self.order.count_join(),
+            JoinOutcome::NoMember | JoinOutcome::Refused => self.failed.push(addr),
+            JoinOutcome::OnlyOwnAddrs => (),
+        }
+    }
+}
