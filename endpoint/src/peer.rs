@@ -209,6 +209,10 @@ impl Peer {
         let state = self.lock();
         let links: Vec<Arc<Link>> = state.conns.links().cloned().collect();
         let is_refused = state.routes.is_refused();
+        let lacks_streams = [ConnRole::UrgentStream, ConnRole::Bulk].into_iter().all(|role| {
+            let (routes, delivery) = (&state.routes, role.delivery());
+            state.conns.link(role).is_none() && routes.has(delivery) && !routes.may_work(delivery)
+        });
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
         let earlier = state.last_heard;
         drop(state);
@@ -223,6 +227,7 @@ impl Peer {
             failures,
             is_refused,
             is_stalled: links.iter().any(|link| link.is_stalled()),
+            lacks_streams,
         }
     }
 

@@ -38,7 +38,7 @@ pub struct Config {
     /// ones do it less often. `None` for never, not even if digests differ.
     pub exchange_interval: Option<Duration>,
     /// How often state is exchanged with a random failed member, to heal a partition; `None` for
-    /// never.
+    /// never. In a large cluster only some nodes do so: about eight for each failed member.
     pub heal_interval: Option<Duration>,
     /// Whether a member counts as failed only after this node has suspected it itself for the
     /// shortest timeout, even if another member has declared it failed. So the member can refute an
@@ -159,7 +159,8 @@ pub struct Lifeguard {
     /// A suspected member is probed next by some others, so that the confirmations that shorten a
     /// suspicion, or the refutation, come at once. This is not in the paper, where they come when
     /// it is the member's turn: of a hundred crashes in a cluster of ten, one took more than ten
-    /// seconds to detect.
+    /// seconds to detect. Together with [`probe`](Self::probe), a node also probes many members at
+    /// once if most of them seem to have failed.
     pub haste: bool,
 }
 

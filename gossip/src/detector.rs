@@ -3,3 +3,4 @@
 pub(crate) mod awareness;
 pub(crate) mod probe;
 pub(crate) mod suspicion;
+pub(crate) mod sweep;

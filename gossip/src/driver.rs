@@ -3,6 +3,8 @@
 mod broadcast_request;
 #[cfg(feature = "stream")]
 mod event_stream;
+mod former_members;
+mod member_list;
 mod outputs;
 mod peers;
 mod reachability;
@@ -38,6 +40,8 @@ use crate::{
     Version,
     driver::{
         broadcast_request::BroadcastRequest,
+        former_members::FormerMembers,
+        member_list::MemberList,
         reachability::Reachability,
         relay::{Relay, RelayHandle},
         rumor_channel::{RumorChannel, RumorSender},
@@ -83,7 +87,8 @@ pub struct MemberInfo {
     pub addresses: Vec<Addr>,
     /// Its [`status`](Self::status).
     pub standing: MemberStatus,
-    /// Its metadata; `None` until they are known here.
+    /// Its metadata; `None` until the first ones have arrived. After a change, these are the former
+    /// ones until [`Event::Described`] reports the new ones.
     pub metadata: Option<Bytes>,
     /// The version of its record.
     pub version: Version,
@@ -192,9 +197,9 @@ impl Gossip {
         let swim =
             Swim::new(config, EndpointSigner(endpoint.clone()), start, now(&clock), &mut rng)?;
         let (commands, command_receiver) = mpsc::channel(MAX_COMMANDS);
-        let (members_sender, members) = watch::channel(Vec::new());
-        let (status_times_sender, status_times) = watch::channel(Vec::new());
-        let (brokers_sender, brokers) = watch::channel(Vec::new());
+        let member_list = MemberList::default();
+        let (members, brokers) = (member_list.members.subscribe(), member_list.brokers.subscribe());
+        let status_times = member_list.status_times.subscribe();
         let (events, unsent) = (broadcast::Sender::new(MAX_EVENTS), Arc::default());
         let (rumor_channel, (counters_sender, counters)) =
             (Arc::<RumorChannel>::default(), watch::channel(swim.counters()));
@@ -207,9 +212,8 @@ impl Gossip {
             clock_offset: clock_offset(&clock),
             clock,
             swim,
-            members_sender,
-            status_times_sender,
-            brokers_sender,
+            member_list,
+            former_members: FormerMembers::default(),
             events: events.clone(),
             rumor_sender: RumorSender(Arc::clone(&rumor_channel)),
             counters_sender,
@@ -419,9 +423,8 @@ struct Driver {
     /// The seconds by which the system clock was ahead of the monotonic one.
     clock_offset: i64,
     swim: Swim<EndpointSigner>,
-    members_sender: watch::Sender<Vec<MemberInfo>>,
-    status_times_sender: watch::Sender<Vec<(NodeId, Time)>>,
-    brokers_sender: watch::Sender<Vec<(NodeId, Addr)>>,
+    member_list: MemberList,
+    former_members: FormerMembers,
     events: broadcast::Sender<Event>,
     rumor_sender: RumorSender,
     counters_sender: watch::Sender<Counters>,
@@ -450,6 +453,7 @@ impl Driver {
                     Some(command) => self.handle_command(command),
                     None => return,
                 },
+                node = self.former_members.next_reached() => Some(Input::Contact(node)),
                 message = control.recv() => match message {
                     Some(message) => {
                         Some(Input::Received { from: message.from, bytes: message.bytes })

@@ -103,9 +103,11 @@ pub enum Event {
         /// The member that declared it failed.
         by: NodeId,
     },
-    /// A member that had failed or left is back.
+    /// A member is back after it had failed or left, or was restarted before that was noticed. After
+    /// a restart it has lost what it held in memory.
     Returned(NodeId),
-    /// A member has changed its record.
+    /// A member has changed its name, addresses or metadata. Its former metadata stay listed until
+    /// [`Described`](Self::Described) reports the new ones.
     Updated(NodeId),
     /// The metadata that a member's record refers to have arrived.
     Described(NodeId),
@@ -130,4 +132,22 @@ pub enum Event {
         /// Its session.
         session: u64,
     },
+}
+
+impl Event {
+    /// Returns the member whose status, record or metadata have changed; `None` for conflicts.
+    #[must_use]
+    pub fn member(&self) -> Option<NodeId> {
+        match *self {
+            Self::Cleared(node)
+            | Self::Described(node)
+            | Self::Failed { node, .. }
+            | Self::Joined(node)
+            | Self::Left(node)
+            | Self::Returned(node)
+            | Self::Suspected { node, .. }
+            | Self::Updated(node) => Some(node),
+            Self::IdentityConflict { .. } | Self::NameConflict { .. } => None,
+        }
+    }
 }

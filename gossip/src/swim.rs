@@ -7,6 +7,7 @@ mod receive;
 mod rumor_repair;
 mod send;
 mod suspect;
+mod sweep;
 mod timers;
 mod update;
 
@@ -23,7 +24,7 @@ use crate::{
     broadcast_queue::{BroadcastQueue, UpdateKey},
     config::Config,
     counters::Counters,
-    detector::{awareness::Awareness, probe::Prober},
+    detector::{awareness::Awareness, probe::Prober, sweep::Sweeper},
     members::{
         forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
         metadata::MetadataStore, table::MemberTable,
@@ -54,6 +55,7 @@ pub struct Swim<S> {
     metadata: MetadataStore,
     table: MemberTable,
     prober: Prober,
+    sweeper: Sweeper,
     awareness: Awareness,
     member_queue: BroadcastQueue<UpdateKey>,
     /// Members that were forgotten on request, for those that do not know it yet.
@@ -144,6 +146,7 @@ impl<S: Signer> Swim<S> {
             forget_queue: BroadcastQueue::new(config.members_max.max(64)),
             timers: Timers::new(&config, now, rng),
             prober: Prober::default(),
+            sweeper: Sweeper::default(),
             awareness: Awareness::default(),
             rumors: RumorState::new(
                 &config.rumors,
@@ -209,6 +212,7 @@ impl<S: Signer> Swim<S> {
         let regular = [
             (!self.prober.order().is_empty()).then_some(self.timers.probe),
             probe,
+            self.sweeper.current.as_ref().map(|sweep| sweep.round_end),
             gossip.map(|_| self.timers.gossip),
             self.timers.exchange.filter(|_| 0 < self.table.live_count()),
             self.timers.heal.filter(|_| self.has_absent()),
@@ -249,10 +253,11 @@ impl<S: Signer> Swim<S> {
         self.table.get(node)
     }
 
-    /// The metadata of a member; `None` if they are not known yet.
+    /// The metadata of a member; `None` until the first ones have arrived. After a change, the former
+    /// ones are returned until [`Event::Described`] reports the new ones.
     pub fn metadata(&self, node: NodeId) -> Option<Bytes> {
         let record = &self.table.get(node)?.record;
-        self.metadata.get(node, &record.metadata)
+        self.metadata.latest(node, &record.metadata)
     }
 
     /// The number of other members that are alive or suspected.
@@ -287,7 +292,7 @@ impl<S: Signer> Swim<S> {
     /// date on this node's record, and after a long sleep the other members have forgotten it.
     pub fn clock_changed(&mut self, now: Time) {
         // An ack from before the sleep does not come any more.
-        self.prober.current = None;
+        (self.prober.current, self.sweeper.current) = (None, None);
         if !self.is_over && self.own.state == RecordState::Alive {
             self.reissue(RecordState::Alive, now);
         }

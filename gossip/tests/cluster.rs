@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rumormill_endpoint::{
-    Admission, Config as EndpointConfig, DialPolicy, Endpoint, Inboxes, Ticket, Tickets,
+    Admission, Config as EndpointConfig, DialPolicy, Dropped, Endpoint, Inboxes, Ticket, Tickets,
     seal::Cluster,
 };
 use rumormill_gossip::{
@@ -386,4 +386,58 @@ async fn joining_a_node_that_has_left_is_an_error() {
     let joined = node.gossip.join(&left.addrs[0]).await;
     let silent = left.endpoint.node();
     assert!(matches!(joined, Err(JoinError::Silent(node)) if node == silent), "{joined:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn looking_for_former_members_drops_no_messages_and_finds_them() {
+    let (network, addrs) = (Network::new(7), |number| vec![format!("mem://former{number}")]);
+    let mut nodes = cluster(&network, "stream", addrs, 3).await;
+    let (crashed, left) = (nodes.remove(2), nodes.remove(1));
+    let (first, failed) = (&nodes[0], crashed.endpoint.node());
+    let dropped = || {
+        let classes = first.endpoint.snapshot().classes;
+        classes.iter().map(|class| class.dropped(Dropped::Unreachable)).sum::<u64>()
+    };
+    let pass = |seconds| timeout(Duration::from_secs(seconds), std::future::pending::<()>());
+    left.gossip.leave(TEST_TIMEOUT).await.expect("it was a member");
+    left.endpoint.close(TEST_TIMEOUT).await;
+    pass(120).await.unwrap_err();
+    assert_eq!(dropped(), 0, "after a leave");
+
+    crashed.endpoint.close(Duration::ZERO).await;
+    first.sees_status(failed, MemberStatus::Failed).await;
+    pass(10).await.unwrap_err();
+    let probes = dropped();
+    pass(120).await.unwrap_err();
+    assert_eq!(dropped(), probes, "after a failure");
+
+    // Neither joins any address.
+    let _back = [
+        Node::start(&network, "stream", 2, &addrs(2)).await,
+        Node::start(&network, "stream", 3, &addrs(3)).await,
+    ];
+    first.sees_live_count(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_restarts_before_it_is_suspected_has_returned() {
+    let (network, addrs) = (Network::new(7), |number| vec![format!("mem://restart{number}")]);
+    let mut nodes = cluster(&network, "stream", addrs, 2).await;
+    let mut events = nodes[0].gossip.events();
+    nodes.remove(1).endpoint.close(Duration::ZERO).await;
+    let again = Node::start(&network, "stream", 2, &addrs(2)).await;
+    again.gossip.join(&nodes[0].addrs[0]).await.expect("a member replies");
+    let event = timeout(TEST_TIMEOUT, events.recv()).await.expect("an event");
+    assert_eq!(event, Ok(Event::Returned(again.endpoint.node())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn changed_metadata_never_pass_through_none() {
+    let nodes =
+        cluster(&Network::new(7), "stream", |number| vec![format!("mem://{number}")], 2).await;
+    for text in ["old", "new", "", "last"] {
+        nodes[1].gossip.set_metadata(text).await.expect("short enough");
+        let is_new = |member: &MemberInfo| member.metadata.as_ref().expect("metadata") == text;
+        nodes[0].sees_member(text, is_new).await;
+    }
 }

@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program.
 
 mod cluster;
+mod key_conflicts;
 mod reachability;
 mod relay;

@@ -12,7 +12,7 @@ use rumormill_endpoint::{
 use rumormill_gossip::{Config, Gossip, MemberInfo, Profile, pack};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Context, NodeId};
+use rumormill_transport_api::{Addr, Context, Factory, NodeId};
 use rumormill_transport_mem::Network;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{
@@ -33,9 +33,17 @@ struct Node {
 impl Node {
     /// Starts a node that dials others only where it was told to, if `is_strict`.
     async fn start(network: &Network, name: &str, is_strict: bool) -> Self {
-        let registry = Registry::of([rumormill_transport_mem::FACTORY]).expect("one scheme");
+        Self::start_as(network, name, is_strict, "stream").await
+    }
+
+    /// Starts a node whose `mem` has this delivery. The scheme `blocked` has streams that lead nowhere.
+    async fn start_as(network: &Network, name: &str, is_strict: bool, delivery: &str) -> Self {
+        let mem = rumormill_transport_mem::FACTORY;
+        let registry =
+            Registry::of([mem, Factory { scheme: "blocked", ..mem }]).expect("two schemes");
         let mut context = Context::default();
         context.extensions.insert(network.clone());
+        context.options.insert("delivery", delivery);
         registry.configure("mem", context).expect("it is linked");
         let reach = DialPolicy { local: !is_strict, ..DialPolicy::default() };
         let config = EndpointConfig { reach, ..EndpointConfig::new("cluster", Admission::Open) };
@@ -108,6 +116,25 @@ async fn a_live_member_out_of_reach_is_told_once_with_the_setting_and_again_when
     pass(Duration::from_secs(60)).await;
     assert!(!bob.gossip.members().iter().any(|info| info.node == dead && info.standing.is_live()));
     assert_eq!(log.find(&[lost]).len(), count, "it has failed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_only_datagrams_reach_is_reported_once() {
+    let (network, log) = (Network::new(7), Warnings::default());
+    let _guard = tracing::subscriber::set_default(log.clone());
+    let alice = Node::start_as(&network, "alice", false, "datagram").await;
+    let bob = Node::start_as(&network, "bob", false, "datagram").await;
+    bob.gossip.join(&alice.addr).await.expect("alice is a member");
+    pass(Duration::from_secs(60)).await;
+    assert_eq!(log.find(&[]), [""; 0], "it advertises no address for streams");
+
+    let addrs = [&bob.addr, &"blocked://bob".parse().expect("an address")];
+    let profile =
+        Profile { addresses: addrs.into_iter().filter_map(pack).collect(), ..Profile::default() };
+    bob.gossip.change(profile).await.expect("a valid profile");
+    pass(Duration::from_secs(120)).await;
+    let lines = log.find(&["only datagrams reach a member", &format!("node={}", bob.node())]);
+    assert!(matches!(&lines[..], [line] if line.contains("blocked://bob")), "{:?}", log.find(&[]));
 }
 
 /// A subscriber that keeps warnings as text.

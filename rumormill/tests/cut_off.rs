@@ -73,7 +73,8 @@ async fn a_node_that_is_cut_off_is_not_ready_until_it_is_admitted_again() {
     close_cluster(&seed).await;
     wait_until("it is still ready", async || !member.is_ready()).await;
     assert!(client.get("/readyz").await.is_err());
-    assert!(reason(&member).contains("not on the list of nodes"), "{}", reason(&member));
+    // It may learn of the refusal from a probe, before it tries to join again.
+    wait_until("no reason", async || reason(&member).contains("not on the list of nodes")).await;
     assert!(seed.is_ready(), "the cluster itself goes on");
 
     set_admission(&seed, Admission::Open).await;

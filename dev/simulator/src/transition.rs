@@ -14,7 +14,9 @@ pub(crate) fn transition(
         Event::Suspected { node, .. } => (node, &[Some(Alive)], Suspected),
         Event::Cleared(node) => (node, &[Some(Suspected)], Alive),
         Event::Failed { node, .. } => (node, &[Some(Suspected), Some(Alive)], Failed),
-        Event::Returned(node) => (node, &[Some(Failed), Some(Left)], Alive),
+        Event::Returned(node) => {
+            (node, &[Some(Alive), Some(Suspected), Some(Failed), Some(Left)], Alive)
+        }
         Event::Updated(node) => (node, &[Some(Alive)], Alive),
         Event::Left(node) => (node, &[Some(Alive), Some(Suspected), Some(Failed)], Left),
         Event::Described(_) | Event::NameConflict { .. } | Event::IdentityConflict { .. } => {

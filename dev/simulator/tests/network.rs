@@ -6,6 +6,7 @@ mod faults;
 mod forgery;
 mod joins;
 mod leaves;
+mod outages;
 mod partitions;
 mod random_faults;
 mod swim;

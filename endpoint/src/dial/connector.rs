@@ -283,7 +283,12 @@ impl EndpointInner {
     }
 
     /// Runs a conn that was dialled for `role`.
-    async fn run_dialled(self: &Arc<Self>, established: Established, addr: Addr, role: ConnRole) {
+    pub(super) async fn run_dialled(
+        self: &Arc<Self>,
+        established: Established,
+        addr: Addr,
+        role: ConnRole,
+    ) {
         let (peer, link) = (established.peer.clone(), established.link(Some(addr)));
         // A transport may have conns of both kinds.
         if ConnRole::of_conn(established.info.caps.delivery, role.handshake_lane()) != role {

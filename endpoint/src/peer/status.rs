@@ -26,6 +26,9 @@ pub struct PeerStatus {
     pub is_refused: bool,
     /// Whether an ack is overdue, and the peer answers on none of its conns.
     pub is_stalled: bool,
+    /// Whether the last dials of all its addresses for streams have failed, and no stream is open.
+    /// Datagrams may reach it all the same, but longer messages do not.
+    pub lacks_streams: bool,
 }
 
 /// Returns the reason why a dial has failed, without the address.

@@ -67,7 +67,8 @@ pub(crate) enum AckMatch {
     Nothing,
 }
 
-/// Probes on behalf of others at a time, at most; beyond it, requests are dropped.
+/// Probes on behalf of others at a time, at most. Beyond it, one that got a nack already gives way;
+/// if there is none, requests are dropped.
 const MAX_RELAYS: usize = 256;
 
 impl Prober {
@@ -189,7 +190,10 @@ impl Prober {
         (nack_at, end): (Option<Duration>, Duration),
     ) -> Option<u32> {
         if MAX_RELAYS <= self.relays.len() {
-            return None;
+            // Without nacks, nothing shows which targets are silent.
+            let is_nacked = |relay: &Relay| nack_at.is_some() && relay.nack_at.is_none();
+            let (&nacked, _) = self.relays.iter().find(|(_, relay)| is_nacked(relay))?;
+            self.relays.remove(&nacked);
         }
         let own = self.new_number();
         let (nack_at, end) = (nack_at.map(|after| now + after), now + end);
@@ -212,7 +216,8 @@ impl Prober {
         self.relays.values().map(|relay| relay.nack_at.unwrap_or(relay.end)).min()
     }
 
-    fn new_number(&mut self) -> u32 {
+    /// Returns a number that no recent probe has.
+    pub(crate) fn new_number(&mut self) -> u32 {
         self.number = self.number.wrapping_add(1);
         self.number
     }
@@ -333,6 +338,9 @@ mod tests {
         assert_eq!(prober.on_ack(node(1), own), relayed, "late, and still good");
         let relays = (0..300).filter_map(|_| prober.relay((node(0), 7), node(1), at(0), times));
         assert_eq!(relays.count(), MAX_RELAYS);
+        prober.take_due_nack(at(400));
+        let mut relay = || prober.relay((node(2), 8), node(0), at(0), times).is_some();
+        assert_eq!([relay(), relay()], [true, false], "the one that got a nack gives way");
         prober.take_due_nack(at(1000));
         assert_eq!(prober.next_relay(), None);
     }

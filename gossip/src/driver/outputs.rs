@@ -1,41 +1,41 @@
 //! Carries out the outputs of the state machine.
 
-use std::{mem, sync::atomic::Ordering::Relaxed};
+use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
 use rumormill_endpoint::Class;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
 
 use crate::{
-    Event, Member, Output, Via,
-    driver::{Driver, KeyConflict, MemberInfo, RumorEvent},
-    unpack, unpack_broker,
+    Event, Member, MemberStatus, Output, Via,
+    driver::{Driver, KeyConflict, RumorEvent, member_list::unpack_all},
 };
 
 impl Driver {
     pub(super) fn handle_outputs(&mut self) {
-        let (mut has_changed, mut events) = (false, Vec::new());
+        let (mut changed, mut events) = (BTreeSet::new(), Vec::new());
         while let Some(output) = self.swim.poll() {
             match output {
                 Output::Send { to, via, bytes } => self.send(to, via, bytes),
                 Output::Learn { node, addresses, .. } => {
                     self.set_advertised_addrs(node, &addresses);
                     self.update_peer(node);
-                    has_changed = true;
+                    changed.insert(node);
                 }
                 Output::Forget(node) => {
                     self.endpoint.remove_peer(node);
-                    has_changed = true;
+                    changed.insert(node);
                 }
                 Output::Noted(node) => {
                     self.update_peer(node);
-                    has_changed = true;
+                    changed.insert(node);
                 }
                 Output::Event(event) => {
                     if let Event::Failed { node, .. } | Event::Left(node) = event {
                         self.update_peer(node);
                     }
+                    changed.extend(event.member());
                     events.push(event);
                 }
                 Output::Rumor(rumor) => self.rumor_sender.send(RumorEvent::Rumor(rumor)),
@@ -47,13 +47,7 @@ impl Driver {
                 }
             }
         }
-        if has_changed || !events.is_empty() {
-            let times = self.swim.members().map(|member| (member.record().node, member.since()));
-            self.status_times_sender.send_replace(times.collect());
-            self.members_sender
-                .send_replace(self.swim.members().map(|member| self.info(member)).collect());
-            self.publish_brokers();
-        }
+        self.member_list.update(&self.swim, &changed);
         if let Some(record) = self.swim.successor() {
             let (addresses, session) = (unpack_all(&record.addresses), record.session);
             self.key_conflict_sender.send_replace(Some(KeyConflict { addresses, session }));
@@ -67,8 +61,16 @@ impl Driver {
         });
     }
 
-    fn send(&self, to: NodeId, via: Via, bytes: Bytes) {
+    pub(super) fn send(&mut self, to: NodeId, via: Via, bytes: Bytes) {
         self.restore_peer(to);
+        let former = self.swim.member(to).map(Member::status).filter(|status| !status.is_live());
+        // A message over a stream answers the member, or follows the dial that has reached it.
+        if former.is_some() && via != Via::Stream && self.endpoint.live_session(to).is_none() {
+            if via == Via::Anew || former == Some(MemberStatus::Failed) {
+                self.former_members.dial(&self.endpoint, to);
+            }
+            return;
+        }
         if via == Via::Anew {
             self.endpoint.reset_backoff(to);
         }
@@ -88,32 +90,4 @@ impl Driver {
             Err(error) => warn!(%node, %error, "a member cannot be reached"),
         }
     }
-
-    fn publish_brokers(&self) {
-        let live = self.swim.members().filter(|member| member.status().is_live());
-        let brokers = live.map(Member::record).flat_map(|record| {
-            record.addresses.iter().filter_map(|it| Some((record.node, unpack_broker(it).ok()?)))
-        });
-        let brokers: Vec<_> = brokers.collect();
-        if *self.brokers_sender.borrow() != brokers {
-            self.brokers_sender.send_replace(brokers);
-        }
-    }
-
-    fn info(&self, member: &Member) -> MemberInfo {
-        let record = member.record();
-        MemberInfo {
-            node: record.node,
-            name: record.name.clone(),
-            addresses: unpack_all(&record.addresses),
-            standing: member.status(),
-            metadata: self.swim.metadata(record.node),
-            version: record.version,
-        }
-    }
-}
-
-/// Returns the addresses that this version can read.
-fn unpack_all(addresses: &[Bytes]) -> Vec<Addr> {
-    addresses.iter().filter_map(|bytes| unpack(bytes).ok()).collect()
 }

@@ -1,4 +1,5 @@
-//! Warns of live members that this node cannot reach, and of addresses that it does not dial.
+//! Warns of live members that this node cannot reach, or only by datagrams, and of addresses that it does
+//! not dial.
 //!
 //! Each is told once. Members choose their addresses, so the number of lines is bounded, and the rest
 //! is summed up.
@@ -11,8 +12,9 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::{
-    Member, MemberStatus, Time,
+    Member, MemberStatus, Time, Via,
     driver::{Driver, now},
+    message::{Body, encode_body},
 };
 
 /// What was reported about members that are not reached.
@@ -20,8 +22,8 @@ use crate::{
 pub(super) struct Reachability {
     /// The addresses of each member that are not dialled.
     excluded: BTreeMap<NodeId, Vec<Addr>>,
-    /// The live members to which no address leads.
-    unreached: BTreeMap<NodeId, Unreached>,
+    /// The live members to which no address leads, or none for streams.
+    unreached: BTreeMap<(NodeId, Loss), Unreached>,
     excluded_lines: EventLimiter,
     unreached_lines: EventLimiter,
     next_check: Time,
@@ -31,6 +33,17 @@ pub(super) struct Reachability {
 struct Unreached {
     since: Time,
     is_told: bool,
+}
+
+/// The addresses that do not lead to a member, each with the reason.
+type Failures = Vec<(Addr, Box<str>)>;
+
+/// What does not reach a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Loss {
+    All,
+    /// Probes pass as datagrams, so the member looks healthy, but long messages do not.
+    Streams,
 }
 
 /// A change that a member's warnings are about.
@@ -72,27 +85,45 @@ impl Driver {
         }
         self.reachability.next_check = now + CHECK_INTERVAL;
         self.reachability.sum_up();
+        let Self { reachability, swim, .. } = self;
+        reachability.unreached.retain(|(node, _), _| swim.member(*node).is_some());
+        reachability.excluded.retain(|node, _| swim.member(*node).is_some());
         if self.swim.live() == 0 && self.reachability.unreached.is_empty() {
             return;
         }
         for peer in self.endpoint.peers() {
-            let status = self.swim.member(peer.node).map(Member::status);
             let failures = self.failures(&peer);
             let is_lost = failures.is_some();
-            if let Some(change) = self.reachability.update(peer.node, status, is_lost, now)
-                && let Some(dropped) = self.reachability.unreached_lines.admit(Instant::now())
-            {
-                self.report_change(peer.node, change, &failures.unwrap_or_default(), dropped);
+            self.check_loss((peer.node, Loss::All), failures, now);
+            if !is_lost {
+                self.check_streams(peer.node, now);
             }
         }
-        let Self { reachability, swim, .. } = self;
-        reachability.unreached.retain(|node, _| swim.member(*node).is_some());
-        reachability.excluded.retain(|node, _| swim.member(*node).is_some());
+    }
+
+    fn check_streams(&mut self, node: NodeId, now: Time) {
+        let is_live = self.swim.member(node).is_some_and(|member| member.status().is_live());
+        let status = is_live.then(|| self.endpoint.peer_status(node)).flatten();
+        let failures = status.filter(|status| status.lacks_streams).map(|status| status.failures);
+        if failures.is_some() && !self.reachability.unreached.contains_key(&(node, Loss::Streams)) {
+            // The last dials may be from a time when the member was down. This message causes new ones.
+            self.send(node, Via::Anew, encode_body(&Body::Gossip).freeze());
+        }
+        self.check_loss((node, Loss::Streams), failures, now);
+    }
+
+    fn check_loss(&mut self, key: (NodeId, Loss), failures: Option<Failures>, now: Time) {
+        let status = self.swim.member(key.0).map(Member::status);
+        if let Some(change) = self.reachability.update(key, status, failures.is_some(), now)
+            && let Some(dropped) = self.reachability.unreached_lines.admit(Instant::now())
+        {
+            self.report_change(key, change, &failures.unwrap_or_default(), dropped);
+        }
     }
 
     /// Returns why no address leads to a peer; `None` if it is connected, or an address may lead to
     /// it.
-    fn failures(&self, peer: &PeerInfo) -> Option<Vec<(Addr, Box<str>)>> {
+    fn failures(&self, peer: &PeerInfo) -> Option<Failures> {
         if peer.is_connected {
             return None;
         }
@@ -103,7 +134,7 @@ impl Driver {
 
     fn report_change(
         &self,
-        node: NodeId,
+        (node, loss): (NodeId, Loss),
         change: Change,
         failures: &[(Addr, Box<str>)],
         dropped: u64,
@@ -111,19 +142,26 @@ impl Driver {
         let unreported = non_zero(dropped);
         let name = self.swim.member(node).map(|member| excerpt(&member.record().name));
         let name = name.unwrap_or_default();
-        match change {
-            Change::Lost => {
-                let why = |(addr, why): &(Addr, Box<str>)| format!("{addr}: {why}");
-                let why = match failures {
-                    [] => "it advertises no address".into(),
-                    _ => failures.iter().map(why).collect::<Vec<_>>().join("; "),
-                };
-                warn!(
-                    %node, name, why, unreported,
-                    "a member is alive, but this node cannot reach it"
-                );
+        let why = |(addr, why): &(Addr, Box<str>)| format!("{addr}: {why}");
+        let why = match failures {
+            [] => "it advertises no address".into(),
+            _ => failures.iter().map(why).collect::<Vec<_>>().join("; "),
+        };
+        match (change, loss) {
+            (Change::Lost, Loss::All) => warn!(
+                %node, name, why, unreported,
+                "a member is alive, but this node cannot reach it"
+            ),
+            (Change::Lost, Loss::Streams) => warn!(
+                %node, name, why, unreported,
+                "only datagrams reach a member, so long messages and broadcasts do not; check the firewall for its other addresses"
+            ),
+            (Change::Found, Loss::All) => {
+                warn!(%node, name, unreported, "this node can reach the member again");
             }
-            Change::Found => warn!(%node, name, unreported, "this node can reach the member again"),
+            (Change::Found, Loss::Streams) => {
+                warn!(%node, name, unreported, "streams reach the member again");
+            }
         }
     }
 }
@@ -142,17 +180,17 @@ impl Reachability {
     /// Notes whether no address leads to a peer with this status. Returns a change that is to be reported.
     fn update(
         &mut self,
-        node: NodeId,
+        key: (NodeId, Loss),
         status: Option<MemberStatus>,
         is_lost: bool,
         now: Time,
     ) -> Option<Change> {
         let is_live = status.is_some_and(MemberStatus::is_live);
         if !is_live || !is_lost {
-            let known = self.unreached.remove(&node);
+            let known = self.unreached.remove(&key);
             return known.filter(|known| is_live && known.is_told).map(|_| Change::Found);
         }
-        let known = self.unreached.entry(node).or_insert(Unreached { since: now, is_told: false });
+        let known = self.unreached.entry(key).or_insert(Unreached { since: now, is_told: false });
         // A suspected member may have failed; that is no matter of routes.
         let is_due = status == Some(MemberStatus::Alive)
             && !known.is_told
@@ -221,13 +259,17 @@ mod tests {
         let changes: Vec<_> = (0..60)
             .step_by(5)
             .filter_map(|second| {
-                let change = state.update(NODE, alive, second < 40, at(second))?;
+                let change = state.update((NODE, Loss::All), alive, second < 40, at(second))?;
                 Some((second, change))
             })
             .collect();
         assert_eq!(changes, [(10, Change::Lost), (40, Change::Found)]);
-        assert_eq!(state.update(NODE, alive, true, at(60)), None);
-        assert_eq!(state.update(NODE, alive, false, at(65)), None, "a short loss is not reported");
+        assert_eq!(state.update((NODE, Loss::All), alive, true, at(60)), None);
+        assert_eq!(
+            state.update((NODE, Loss::All), alive, false, at(65)),
+            None,
+            "a short loss is not reported"
+        );
         assert!(state.unreached.is_empty());
     }
 
@@ -235,7 +277,8 @@ mod tests {
     fn members_that_fail_or_leave_are_not_told() {
         for end in [Some(MemberStatus::Failed), Some(MemberStatus::Left), None] {
             let mut state = Reachability::default();
-            let mut update = |second, status| state.update(NODE, status, true, at(second));
+            let mut update =
+                |second, status| state.update((NODE, Loss::All), status, true, at(second));
             assert_eq!(update(0, Some(MemberStatus::Alive)), None);
             assert_eq!(update(20, Some(MemberStatus::Suspected)), None);
             assert_eq!(update(40, end), None);

@@ -13,20 +13,15 @@
 //! been members for about as long, the one with the higher session. The other one ends when the
 //! rival's record says that the conflict is proven, so all members have learned of it by then.
 
+mod rank;
+
 use std::{collections::VecDeque, time::Duration};
 
+use self::rank::Rank;
 use crate::{
     signed::record::{Record, Version},
     time::Time,
 };
-
-/// The rank of a process among those with its key. Of two, the higher one continues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
-    /// The logarithm of the time since the process became a member.
-    age: u32,
-    session: u64,
-}
 
 /// What a process knows of itself and of others with its key.
 #[derive(Debug, Default)]
@@ -54,11 +49,9 @@ pub(crate) enum Resolution {
     Replace { version: Version, is_conflict: bool },
 }
 
-/// The number of an answer has 15 bits of the hash, 4 of the age, one for a conflict, and 12 that
-/// count the records after it.
+/// The number of an answer has 15 bits of the hash, one for a conflict, and the [`Rank`]. Its lowest
+/// bits count the records after it.
 const HASH_SHIFT: u32 = 17;
-const AGE_SHIFT: u32 = 13;
-const MAX_AGE: u32 = 15;
 const CONFLICT: u32 = 1 << 12;
 /// The epoch of an answer ends with 10 more bits of the hash, and so is up to a second ahead.
 const EPOCH_BITS: u32 = 10;
@@ -104,6 +97,11 @@ impl Process {
                 && self.replaced.contains(&other.session))
     }
 
+    /// Whether a conflict is going on. A process that was only restarted replaces one record.
+    pub(crate) fn is_contested(&self, now: Time) -> bool {
+        self.is_unsettled(now) && (self.former.len() > 1 || !self.rivals.is_empty())
+    }
+
     /// Whether a rival may still have to answer.
     pub(crate) fn is_unsettled(&self, now: Time) -> bool {
         self.last_replaced.is_some_and(|last| now.since(last) < ANSWER_TIMEOUT)
@@ -120,16 +118,15 @@ impl Resolution {
         now: Time,
         unix_millis: u64,
     ) -> Self {
-        let age = process.member_since.map_or(0, |since| age(now.since(since)));
+        let member_for = process.member_since.map_or(Duration::ZERO, |since| now.since(since));
         let is_conflict = process.is_rival(own, other);
-        let ours = Rank { age, session: own.session };
-        let theirs = Rank { age: other.version.n >> AGE_SHIFT & MAX_AGE, session: other.session };
-        if is_conflict && other.version.n & CONFLICT != 0 && ours < theirs {
+        let (ours, theirs) = (Rank::new(member_for, own.session), Rank::of(other));
+        if is_conflict && other.version.n & CONFLICT != 0 && ours.yields_to(theirs) {
             return Self::Yield;
         }
         let conflict = if is_conflict { CONFLICT } else { 0 };
         let hash = hash(other);
-        let n = hash >> EPOCH_BITS << HASH_SHIFT | age << AGE_SHIFT | conflict | 1;
+        let n = hash >> EPOCH_BITS << HASH_SHIFT | ours.bits() | conflict | 1;
         let earliest = other.version.epoch.saturating_add(1).max(unix_millis);
         let epoch = next_ending_with(earliest, u64::from(hash) & EPOCH_MASK);
         Self::Replace { version: Version { epoch, n }, is_conflict }
@@ -166,15 +163,6 @@ fn hash(record: &Record) -> u32 {
 fn next_ending_with(earliest: u64, bits: u64) -> u64 {
     let epoch = earliest & !EPOCH_MASK | bits;
     if epoch < earliest { epoch.saturating_add(EPOCH_MASK + 1) } else { epoch }
-}
-
-/// 0 at the moment in which a process becomes a member, then 1, and one more with each doubling
-/// from 128 ms to 17 minutes.
-fn age(member_for: Duration) -> u32 {
-    if member_for.is_zero() {
-        return 0;
-    }
-    (1 + u128::BITS - (member_for.as_millis() >> 7).leading_zeros()).min(MAX_AGE)
 }
 
 #[cfg(test)]
@@ -301,12 +289,5 @@ mod tests {
                 }
             }
         }
-    }
-
-    #[test]
-    fn age_grows_with_each_doubling() {
-        let ages = [0, 1, 127, 128, 256, 1_000_000, 2_000_000, u64::MAX];
-        let ages = ages.map(|millis| age(Duration::from_millis(millis)));
-        assert_eq!(ages, [0, 1, 1, 2, 3, 14, 15, 15]);
     }
 }

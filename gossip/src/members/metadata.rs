@@ -19,7 +19,8 @@ use crate::{signed::record::metadata_hash, time::Time};
 /// The metadata of other members, and the requests for those that are missing.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataStore {
-    kept: BTreeMap<NodeId, Bytes>,
+    /// The metadata that were received last of each member, with their hash.
+    kept: BTreeMap<NodeId, ([u8; 16], Bytes)>,
     pending: BTreeMap<NodeId, PendingRequest>,
     /// When each request is due.
     due: BTreeSet<(Time, NodeId)>,
@@ -44,20 +45,29 @@ pub(crate) struct MetadataRequest {
 
 /// The longest time between two requests: this many doublings of the shortest.
 const DOUBLINGS: u32 = 5;
+/// The hash of empty metadata, which need not be requested.
+const EMPTY: [u8; 16] = [0; 16];
 
 impl MetadataStore {
     /// Returns the metadata of a member, if they have this hash.
     pub(crate) fn get(&self, node: NodeId, hash: &[u8; 16]) -> Option<Bytes> {
-        if *hash == [0; 16] {
+        if *hash == EMPTY {
             return Some(Bytes::new());
         }
-        self.kept.get(&node).filter(|bytes| metadata_hash(bytes) == *hash).cloned()
+        self.kept.get(&node).filter(|(kept, _)| kept == hash).map(|(_, bytes)| bytes.clone())
+    }
+
+    /// Returns the metadata of a member that have this hash or, until those arrive, the ones before.
+    pub(crate) fn latest(&self, node: NodeId, hash: &[u8; 16]) -> Option<Bytes> {
+        self.get(node, hash).or_else(|| self.kept.get(&node).map(|(_, bytes)| bytes.clone()))
     }
 
     /// Starts requesting the metadata of a record from its sender, unless they are known.
     pub(crate) fn request(&mut self, node: NodeId, hash: [u8; 16], sender: NodeId, now: Time) {
         self.stop(node);
-        if self.get(node, &hash).is_none() {
+        if hash == EMPTY {
+            self.kept.insert(node, (hash, Bytes::new()));
+        } else if self.get(node, &hash).is_none() {
             self.due.insert((now, node));
             self.pending.insert(node, PendingRequest { hash, source: sender, tries: 0, next: now });
         }
@@ -65,11 +75,11 @@ impl MetadataStore {
 
     /// Stores received metadata, if they were requested. Returns whether they were.
     pub(crate) fn take(&mut self, node: NodeId, bytes: Bytes) -> bool {
-        let is_wanted =
-            self.pending.get(&node).is_some_and(|pending| pending.hash == metadata_hash(&bytes));
+        let hash = metadata_hash(&bytes);
+        let is_wanted = self.pending.get(&node).is_some_and(|pending| pending.hash == hash);
         if is_wanted {
             self.stop(node);
-            self.kept.insert(node, bytes);
+            self.kept.insert(node, (hash, bytes));
         }
         is_wanted
     }
@@ -154,5 +164,21 @@ mod tests {
         assert_eq!(metadata.get(SUBJECT, &metadata_hash(b"red")), None, "the old is not the new");
         metadata.forget(SUBJECT);
         assert_eq!((metadata.get(SUBJECT, &blue), metadata.next_due()), (None, None));
+    }
+
+    #[test]
+    fn former_metadata_stay_until_the_new_ones_arrive() {
+        let mut metadata = MetadataStore::default();
+        let mut before = None;
+        for text in ["blue", "red", "", "blue"] {
+            let hash = metadata_hash(text.as_bytes());
+            metadata.request(SUBJECT, hash, SENDER, at(0));
+            if !text.is_empty() {
+                assert_eq!(metadata.latest(SUBJECT, &hash), before);
+                assert!(metadata.take(SUBJECT, text.into()));
+            }
+            before = Some(Bytes::from(text));
+            assert_eq!(metadata.latest(SUBJECT, &hash), before);
+        }
     }
 }

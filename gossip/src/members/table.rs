@@ -75,7 +75,7 @@ pub(crate) enum MemberChange {
     Joined,
     /// It was suspected and has refuted that.
     Cleared,
-    /// It had failed or left, and is alive again.
+    /// It had failed or left and is alive again, or it was restarted.
     Returned,
     /// Its record has new content.
     Updated,
@@ -119,6 +119,11 @@ impl MemberTable {
     /// The number of members that are alive or suspected.
     pub(crate) fn live_count(&self) -> usize {
         self.live_count
+    }
+
+    /// The number of members that are suspected.
+    pub(crate) fn suspected_count(&self) -> usize {
+        self.suspicion_deadlines.len()
     }
 
     pub(crate) fn digest(&self) -> u64 {
@@ -206,9 +211,11 @@ impl MemberTable {
         self.tombstones.remove(record.node);
         let mut member = Member::new(record, grant, now);
         let was_announced = previous.as_ref().is_some_and(|previous| previous.is_announced);
+        let is_same_start = previous
+            .as_ref()
+            .is_some_and(|previous| previous.record.session == member.record.session);
         // A member that signs its record again has the same status as before.
         let alive_since = previous.as_ref().and_then(|previous| {
-            let is_same_start = previous.record.session == member.record.session;
             (is_same_start && previous.standing == MemberStatus::Alive).then_some(previous.since)
         });
         let is_same = previous
@@ -219,8 +226,8 @@ impl MemberTable {
             (Some(_), MemberStatus::Left) if was_announced => MemberChange::Left,
             (Some(_), MemberStatus::Left) => MemberChange::Noted,
             (Some(MemberStatus::Alive), _) if is_same => MemberChange::Noted,
-            (Some(MemberStatus::Alive), _) => MemberChange::Updated,
-            (Some(MemberStatus::Suspected), _) => MemberChange::Cleared,
+            (Some(MemberStatus::Alive), _) if is_same_start => MemberChange::Updated,
+            (Some(MemberStatus::Suspected), _) if is_same_start => MemberChange::Cleared,
             (Some(_), _) if was_announced => MemberChange::Returned,
             _ => MemberChange::Joined,
         };
@@ -346,9 +353,11 @@ impl MemberTable {
         surplus
     }
 
-    /// Keeps the version of a member that is not in the table.
+    /// Keeps the version of a node that is not in the table, if there is room: a node that was never a
+    /// member here does not displace the tombstone of one that was.
     pub(crate) fn add_tombstone(&mut self, record: &Record, now: Time) {
-        if self.tombstones.get(record.node, record.version).is_none() {
+        let is_new = self.tombstones.get(record.node, record.version).is_none();
+        if is_new && self.tombstones.has_room_for(record.node) {
             self.tombstones.insert(record, Removal::Expired, now);
         }
     }

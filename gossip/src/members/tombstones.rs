@@ -58,6 +58,11 @@ impl Tombstones {
         self.oldest.insert((now, node));
     }
 
+    /// Whether a tombstone of this node would displace no other.
+    pub(crate) fn has_room_for(&self, node: NodeId) -> bool {
+        self.tombstones.len() < self.capacity || self.tombstones.contains_key(&node)
+    }
+
     /// The tombstone of a member, if this version is not newer.
     pub(crate) fn get(&self, node: NodeId, version: Version) -> Option<&Tombstone> {
         self.tombstones.get(&node).filter(|tombstone| version <= tombstone.version)

@@ -94,12 +94,12 @@ impl<S: Signer> Swim<S> {
 
     fn handle_ack(&mut self, now: Time, from: NodeId, number: u32, digest: u64) {
         match self.prober.on_ack(from, number) {
-            AckMatch::Own => (),
+            AckMatch::Own => self.sweeper.last_acked = Some(from),
             AckMatch::Relayed { requester, number } => {
                 let digest = self.digest();
                 self.send(requester, Via::Packet, &Body::Ack { number, digest });
             }
-            AckMatch::Nothing => return,
+            AckMatch::Nothing => return self.on_sweep_ack(from, number),
         }
         self.compare_member_digest(now, from, digest);
     }

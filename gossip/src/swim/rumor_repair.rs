@@ -9,7 +9,7 @@ use crate::{
     output::Via,
     rumors::wire::{DigestEntry, ListItem, WantedNumbers, Watermark},
     signed::{accusation::short_id, rumor::RumorId, signer::Signer},
-    swim::{Swim, timers::next_tick},
+    swim::{EXPIRE_EVERY, Swim, timers::next_tick},
     time::Time,
 };
 
@@ -196,7 +196,13 @@ impl<S: Signer> Swim<S> {
         if self.rumors.watermarks.is_requesting() || !self.may_serve(to, now) {
             return;
         }
-        let watermarks = self.rumors.all_watermarks();
+        let mut watermarks = self.rumors.all_watermarks();
+        // Otherwise those of forgotten members would pass from joiner to joiner for good, and displace
+        // those of live ones. A new node may not know all members yet.
+        if self.process.member_since.is_some_and(|since| now.since(since) >= EXPIRE_EVERY) {
+            let own = short_id(self.node());
+            watermarks.retain(|it| it.by == own || self.table.matching(it.by).next().is_some());
+        }
         let mut pages: Vec<&[Watermark]> = watermarks.chunks(Watermark::MAX_COUNT).collect();
         if pages.is_empty() {
             pages.push(&[]);

@@ -29,6 +29,11 @@ impl<S: Signer> Swim<S> {
             (false, true) => self.awareness.probe_failed(asked, silent),
             (_, false) => (),
         }
+        if !probe.is_acked && silent == asked {
+            self.sweeper.probe_unanswered(asked);
+        } else {
+            self.sweeper.probe_answered();
+        }
         if !probe.is_acked {
             let (node, number, health) = (probe.target, probe.number, self.awareness.score());
             debug!(%node, number, helpers = asked, silent, health, "a probe got no ack");

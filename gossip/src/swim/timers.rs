@@ -1,6 +1,6 @@
 //! Everything that is due by time: probes, ends of suspicions and periodic tasks.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
@@ -20,10 +20,15 @@ const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long members that left are dialled now and then. The first node of a cluster may be restarted
 /// without an address to join.
 const LEFT_SEEK_TIMEOUT: Duration = Duration::from_secs(600);
-/// The average number of nodes that dial one of them in each heal interval.
-const LEFT_SEEKERS: f64 = 8.0;
+/// The average number of nodes that dial a failed member in each heal interval, at most, and of those
+/// that dial any of the members that left.
+const SEEKERS: f64 = 8.0;
+/// How many of the failed members count as the latest.
+const LATEST_FAILED: usize = 8;
 /// How long after its own join a node exchanges state again whenever others join.
 const START_PHASE: Duration = Duration::from_secs(10);
+/// The shortest mean time between the exchanges of a process whose key another one uses.
+const MIN_CONFLICT_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest interval, whatever is configured.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -36,6 +41,7 @@ impl<S: Signer> Swim<S> {
         }
         self.handle_pause(now);
         self.on_probe_timer(now, rng);
+        self.on_sweep_timer(now, rng);
         while let Some((requester, number)) = self.prober.take_due_nack(now) {
             self.send(requester, Via::Packet, &Body::Nack { number });
         }
@@ -58,7 +64,7 @@ impl<S: Signer> Swim<S> {
         let Some(late) = late.filter(|late| self.config.probe_timeout < *late) else { return };
         debug!(?late, "this node was paused; its current probe is void");
         if self.config.lifeguard.pause {
-            self.prober.current = None;
+            (self.prober.current, self.sweeper.current) = (None, None);
             self.table.postpone(late);
         }
         if self.config.lifeguard.pause && self.config.lifeguard.probe {
@@ -137,15 +143,35 @@ impl<S: Signer> Swim<S> {
         if self.timers.heal.is_some_and(|at| at <= now) {
             let timer = self.timers.heal.zip(self.config.heal_interval);
             self.timers.heal = timer.map(|(at, interval)| next_tick(at, interval, now));
-            self.table.forget_left(now, LEFT_SEEK_TIMEOUT);
-            // Most members that left do not return, so the number of dials does not grow with the cluster.
-            let is_my_turn = rng.random_bool((LEFT_SEEKERS / self.size() as f64).min(1.0));
-            let left = random(self.table.left(), rng).filter(|_| is_my_turn);
-            for node in random(self.table.failed(), rng).into_iter().chain(left) {
-                trace!(%node, "looking for a member that has failed or left");
-                self.request_state(node, Via::Anew);
-            }
+            self.seek_former_members(now, rng);
         }
+    }
+
+    /// Contacts a member that has failed and one that has left, each by chance. Most of them do not
+    /// return, so the number of dials does not grow with the cluster.
+    fn seek_former_members(&mut self, now: Time, rng: &mut impl Rng) {
+        self.table.forget_left(now, LEFT_SEEK_TIMEOUT);
+        let chance = |count: usize| (SEEKERS * count as f64 / self.size() as f64).min(1.0);
+        let failed = rng.random_bool(chance(self.table.failed().len()));
+        let failed = failed.then(|| self.random_failed(rng));
+        let left = rng.random_bool(chance(1)).then(|| random(self.table.left(), rng));
+        for node in [failed, left].into_iter().flatten().flatten() {
+            trace!(%node, "looking for a member that has failed or left");
+            self.request_state(node, Via::Anew);
+        }
+    }
+
+    /// Returns a random failed member, and half of the time one of those that have failed last. So
+    /// the members that are long gone do not keep a partition from healing.
+    fn random_failed(&self, rng: &mut impl Rng) -> Option<NodeId> {
+        let failed = self.table.failed();
+        if failed.len() <= LATEST_FAILED || rng.random() {
+            return random(failed, rng);
+        }
+        let since = |node: &NodeId| Some((Reverse(self.table.get(*node)?.since), *node));
+        let mut by_age: Vec<_> = failed.iter().filter_map(since).collect();
+        let (_, (_, node), _) = by_age.select_nth_unstable(rng.random_range(0..LATEST_FAILED));
+        Some(*node)
     }
 
     fn on_metadata_timer(&mut self, now: Time, rng: &mut impl Rng) {
@@ -170,7 +196,15 @@ impl<S: Signer> Swim<S> {
     pub(super) fn schedule_follow_up_exchange(&mut self, now: Time) {
         let round = self.config.gossip_interval.unwrap_or(self.config.probe_interval);
         let is_allowed = self.config.exchange_interval.is_some();
-        self.timers.follow_up_exchange = is_allowed.then(|| now + round.saturating_mul(2));
+        let delay = if self.process.is_contested(now) {
+            // A member is connected with one process of a key at a time. Processes that take turns in a
+            // fixed order never see the answers to their own records.
+            let jitter = (self.own.session ^ self.own.version.epoch) % 1024;
+            (round / 2).max(MIN_CONFLICT_INTERVAL).mul_f64(0.5 + jitter as f64 / 1024.0)
+        } else {
+            round.saturating_mul(2)
+        };
+        self.timers.follow_up_exchange = is_allowed.then(|| now + delay);
     }
 
     /// Schedules another exchange after other members have joined, if this node has joined lately

@@ -266,7 +266,7 @@ fn an_event_out_of_order_is_detected() {
 #[test]
 fn a_lost_event_is_detected() {
     check(InvariantViolation::IllegalTransition, |observation| match observation {
-        Observation::Event { event: Event::Failed { .. }, .. } => None,
+        Observation::Event { event: Event::Joined(_), .. } => None,
         observation => Some(observation),
     });
 }

@@ -88,7 +88,7 @@ fn two_steps_that_do_not_follow() {
         log.insert(at, log[at].clone());
     });
     check_detects("legal steps", &CALM, |log| {
-        let event = Event::Returned(node(log, process(1)));
+        let event = Event::Cleared(node(log, process(1)));
         add(log, LogEvent::MemberEvent { process: process(0), event });
     });
     check_detects("legal steps", &CALM, |log| {

@@ -61,7 +61,7 @@ fn only_higher_versions_count() {
     assert_eq!(offer(&mut table, record(1, 1, 4)), Err(RecordRejection::Stale));
     assert_eq!(offer(&mut table, record(1, 1, 6)), Ok(MemberChange::Noted));
     assert_eq!(offer(&mut table, record(1, 0, 9)), Err(RecordRejection::Stale));
-    assert_eq!(offer(&mut table, record(1, 2, 0)), Ok(MemberChange::Updated));
+    assert_eq!(offer(&mut table, record(1, 2, 0)), Ok(MemberChange::Returned));
     assert_eq!(table.live_count(), 1);
 }
 
@@ -226,4 +226,24 @@ fn all_members_behind_a_partition_are_kept() {
     }
     (1..=200).for_each(|byte| table.fail(accusation(AccusationKind::Failed, byte, 1, 0), NOW));
     assert_eq!((table.trim_former(NOW), table.failed().len()), (vec![], 200));
+}
+
+#[test]
+fn a_restarted_member_has_returned_although_it_was_only_suspected() {
+    let mut table = table();
+    offer(&mut table, record(1, 1, 1)).unwrap();
+    assert!(accuse(&mut table, accusation(AccusationKind::Suspect, 1, 1, 2)));
+    assert_eq!(offer(&mut table, record(1, 2, 1)), Ok(MemberChange::Returned));
+    assert_eq!((standing(&table, 1), table.suspected_count()), (MemberStatus::Alive, 0));
+}
+
+#[test]
+fn strangers_do_not_displace_the_tombstones_of_members() {
+    let mut table = MemberTable::new(&Config { tombstones_max: 2, ..Config::lan() });
+    offer(&mut table, record(1, 1, 1)).unwrap();
+    table.forget_on_request(node(1), NOW);
+    for stranger in 2..9 {
+        table.add_tombstone(&leaving(stranger, 1, 1), NOW + Duration::from_secs(1));
+    }
+    assert_eq!(offer(&mut table, record(1, 1, 1)), Err(RecordRejection::Stale));
 }

@@ -88,7 +88,9 @@ impl Check for SuspectedFirst {
         let LogEvent::MemberEvent { process, event } = &entry.event else { return Ok(()) };
         match event {
             Event::Suspected { node, .. } => _ = self.0.insert((*process, *node), entry.at),
-            Event::Cleared(node) | Event::Left(node) => _ = self.0.remove(&(*process, *node)),
+            Event::Cleared(node) | Event::Left(node) | Event::Returned(node) => {
+                _ = self.0.remove(&(*process, *node))
+            }
             Event::Failed { node, .. } => {
                 let Some(since) = self.0.remove(&(*process, *node)) else {
                     return Err(format!("{process:?} tells {event:?} and never suspected it"));

@@ -1,0 +1,122 @@
+//! The list of members that users see. Only the entries of members that have changed are replaced.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use rumormill_transport_api::{Addr, NodeId};
+use tokio::sync::watch;
+
+use crate::{Member, Signer, Swim, Time, driver::MemberInfo, unpack, unpack_broker};
+
+/// What is published about the members. Each list is sorted by id.
+#[derive(Debug, Default)]
+pub(super) struct MemberList {
+    pub(super) members: watch::Sender<Vec<MemberInfo>>,
+    /// Since when each member has its status.
+    pub(super) status_times: watch::Sender<Vec<(NodeId, Time)>>,
+    /// The addresses of the brokers of live members.
+    pub(super) brokers: watch::Sender<Vec<(NodeId, Addr)>>,
+}
+
+impl MemberList {
+    /// Adds, replaces or removes the entries of these nodes.
+    pub(super) fn update(&self, swim: &Swim<impl Signer>, changed: &BTreeSet<NodeId>) {
+        if changed.is_empty() {
+            return;
+        }
+        let members = || changed.iter().map(|node| (*node, swim.member(*node)));
+        self.status_times.send_modify(|times| {
+            for (node, member) in members() {
+                replace(
+                    times,
+                    |time| time.0,
+                    node,
+                    member.map(|it| (node, it.since())).into_iter(),
+                );
+            }
+        });
+        self.members.send_modify(|infos| {
+            for (node, member) in members() {
+                replace(infos, |info| info.node, node, member.map(|it| info(swim, it)).into_iter());
+            }
+        });
+        self.brokers.send_if_modified(|brokers| {
+            let mut is_modified = false;
+            for (node, member) in members() {
+                let new = member.map(broker_addrs).unwrap_or_default();
+                let old = replace(brokers, |broker| broker.0, node, new.iter().cloned());
+                is_modified |= old != new;
+            }
+            is_modified
+        });
+    }
+}
+
+/// Replaces the entries of `node` in a list that is sorted by `id`. Returns the former ones.
+fn replace<T>(
+    list: &mut Vec<T>,
+    id: impl Fn(&T) -> NodeId,
+    node: NodeId,
+    entries: impl ExactSizeIterator<Item = T>,
+) -> Vec<T> {
+    let start = list.partition_point(|entry| id(entry) < node);
+    let end = list.partition_point(|entry| id(entry) <= node);
+    list.splice(start..end, entries).collect()
+}
+
+fn info(swim: &Swim<impl Signer>, member: &Member) -> MemberInfo {
+    let record = member.record();
+    MemberInfo {
+        node: record.node,
+        name: record.name.clone(),
+        addresses: unpack_all(&record.addresses),
+        standing: member.status(),
+        metadata: swim.metadata(record.node),
+        version: record.version,
+    }
+}
+
+fn broker_addrs(member: &Member) -> Vec<(NodeId, Addr)> {
+    let record = member.record();
+    let addresses = record.addresses.iter().filter(|_| member.status().is_live());
+    addresses.filter_map(|bytes| Some((record.node, unpack_broker(bytes).ok()?))).collect()
+}
+
+/// Returns the addresses that this version can read.
+pub(super) fn unpack_all(addresses: &[Bytes]) -> Vec<Addr> {
+    addresses.iter().filter_map(|bytes| unpack(bytes).ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rand::{SeedableRng, rngs::StdRng};
+
+    use super::*;
+    use crate::{
+        Config, Input, Profile, Start, TestSigner,
+        message::{Body, encode_body, encode_record},
+        signed::record::tests::record,
+    };
+
+    #[test]
+    fn only_the_entries_of_changed_members_are_replaced() {
+        let (mut rng, now) = (StdRng::seed_from_u64(7), Time(Duration::from_secs(1_000_000)));
+        let start =
+            Start { cluster: "test".into(), session: 1, epoch: 1, profile: Profile::default() };
+        let node = |byte| NodeId([byte; 32]);
+        let mut swim = Swim::new(Config::lan(), TestSigner(node(0)), start, now, &mut rng).unwrap();
+        let list = MemberList::default();
+        let mut learn = |records: &[(u8, u32)], changed: &[u8]| {
+            let mut bytes = encode_body(&Body::Gossip);
+            records.iter().for_each(|(byte, n)| bytes.extend(encode_record(&record(*byte, 1, *n))));
+            swim.handle(now, Input::Received { from: node(1), bytes: bytes.freeze() }, &mut rng);
+            list.update(&swim, &changed.iter().copied().map(node).collect());
+            let members = list.members.borrow();
+            members.iter().map(|info| (info.node.0[0], info.version.n)).collect::<Vec<_>>()
+        };
+        assert_eq!(learn(&[(3, 1), (1, 1)], &[1, 3, 9]), [(1, 1), (3, 1)]);
+        assert_eq!(learn(&[(1, 2), (2, 1), (3, 2)], &[2, 3]), [(1, 1), (2, 1), (3, 2)]);
+    }
+}
