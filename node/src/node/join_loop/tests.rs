@@ -5,10 +5,8 @@ use std::io;
 use rumormill_registry::Registry;
 use tokio::time::timeout;
 
-use super::{
-    lookups::{Lookup, Resolver},
-    *,
-};
+use super::lookups::{Lookup, Resolver};
+use super::*;
 use crate::{
     Node,
     config::{Admission, Config, Loaded, Preset},
