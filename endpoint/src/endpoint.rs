@@ -207,8 +207,8 @@ impl Endpoint {
     }
 
     /// Replaces the admission rules, for example after a change of the node list or a revocation of
-    /// tickets. Closes the conns of the peers that are not admitted any more, drops their messages,
-    /// and returns their ids. They are removed, unless they are [members](Self::set_member).
+    /// tickets. Removes the peers that are not admitted any more, and returns their ids. A peer is
+    /// judged by its newest ticket, from a handshake or its [record](Self::set_member).
     pub fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
         self.inner.set_admission(admission)
     }

@@ -95,7 +95,7 @@ struct PeerState {
     advertised_features: Option<(u64, Features)>,
     /// All its conns, including those that are closing.
     open: Vec<Arc<Link>>,
-    /// Its newest ticket, from a handshake or a record; `None` until it is authenticated and admitted.
+    /// Its newest ticket, from a handshake or a record; `None` until it is authenticated.
     ticket: Option<Bytes>,
     /// What gossip has reported; `None` if the peer is no member.
     membership: Option<Membership>,
@@ -120,11 +120,6 @@ impl PeerState {
         }
         self.candidate = None;
         session
-    }
-
-    fn abort_conns(&mut self) {
-        self.conns.clear().for_each(drop);
-        self.open.iter().for_each(|link| link.abort());
     }
 }
 
@@ -334,7 +329,7 @@ impl Peer {
         self.lock().ticket = Some(ticket);
     }
 
-    /// Returns the newest ticket of the peer; `None` until it is authenticated and admitted.
+    /// Returns the newest ticket of the peer; `None` until it is authenticated.
     pub(crate) fn ticket(&self) -> Option<Bytes> {
         self.lock().ticket.clone()
     }
@@ -361,13 +356,6 @@ impl Peer {
     /// Returns since when the peer is a member that has failed or left.
     pub(crate) fn gone_since(&self) -> Option<Instant> {
         self.lock().membership.as_ref()?.gone_since()
-    }
-
-    /// Aborts the conns of a peer that is not admitted any more.
-    pub(crate) fn expel(&self) {
-        let mut state = self.lock();
-        state.ticket = None;
-        state.abort_conns();
     }
 
     /// Whether there is a conn on which the peer was authenticated.
@@ -511,7 +499,8 @@ impl Peer {
         self.outbox.close();
         let mut state = self.lock();
         state.is_forgotten = true;
-        state.abort_conns();
+        state.conns.clear().for_each(drop);
+        state.open.iter().for_each(|link| link.abort());
         state.candidate = None;
         (state.session.take(), std::mem::take(&mut state.former))
     }

@@ -42,27 +42,18 @@ impl EndpointInner {
         RulesVersion(self.rules_version.load(SeqCst))
     }
 
-    /// Replaces the admission rules. Disconnects the peers that are not admitted any more, and returns
-    /// their ids.
+    /// Replaces the admission rules. Removes the peers that are not admitted any more, and returns their
+    /// ids.
     pub(crate) fn set_admission(&self, admission: Admission) -> Vec<NodeId> {
         *self.admission.write() = admission;
         self.rules_version.fetch_add(1, SeqCst);
-        self.expel_denied(self.peers())
+        self.remove_denied(self.peers())
     }
 
-    /// Disconnects those of `peers` that are not admitted now, and returns their ids. A member keeps
-    /// its addresses: gossip reports them only when they change, and it may be admitted again.
-    pub(super) fn expel_denied(&self, mut peers: Vec<Arc<Peer>>) -> Vec<NodeId> {
+    /// Removes those of `peers` that are not admitted now, and returns their ids.
+    pub(super) fn remove_denied(&self, mut peers: Vec<Arc<Peer>>) -> Vec<NodeId> {
         peers.retain(|peer| peer.ticket().is_some_and(|it| self.admit(peer.node, &it).is_err()));
-        for peer in &peers {
-            if peer.presence().is_some() {
-                peer.expel();
-                self.drop_work(peer);
-            } else {
-                self.remove_peer(peer.node);
-            }
-        }
-        peers.iter().map(|peer| peer.node).collect()
+        peers.iter().map(|peer| peer.node).filter(|node| self.remove_peer(*node)).collect()
     }
 
     /// Waits until the peer of a conn is not admitted any more because of the time, or because the

@@ -156,7 +156,7 @@ impl EndpointInner {
         nonce
     }
 
-    /// Deletes the session keys that are over, and disconnects the peers whose tickets are, again and
+    /// Deletes the session keys that are over, and removes the peers whose tickets are, again and
     /// again until the endpoint is closed. The system clock may have been set since their handshakes.
     pub(crate) async fn expire_keys_and_tickets(&self) {
         while timeout(EXPIRY_INTERVAL, self.closed()).await.is_err() {
@@ -165,7 +165,7 @@ impl EndpointInner {
             peers.iter().for_each(|peer| peer.expire_keys(now));
             self.retired.lock().iter().for_each(|(_, session)| session.keys.expire(now));
             peers.retain(|peer| peer.is_connected());
-            self.expel_denied(peers);
+            self.remove_denied(peers);
         }
     }
 

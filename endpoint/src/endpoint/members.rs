@@ -28,8 +28,7 @@ impl Endpoint {
     /// Reports that a peer is a member of the cluster, with the session and the ticket of its latest
     /// record. Gossip calls this. Does nothing if the peer is not known.
     ///
-    /// - A new ticket replaces that of the last handshake. A member keeps its addresses even while it
-    ///   is not admitted.
+    /// - A new ticket replaces that of the last handshake.
     /// - Requests end if the member has failed, has restarted, or has left and closed its conns.
     /// - A member that has failed or left is removed when the table of peers needs room.
     pub fn set_member(&self, node: NodeId, presence: Presence, session: u64, ticket: Bytes) {

@@ -74,8 +74,8 @@ impl EndpointInner {
         removed.is_some()
     }
 
-    /// Ends the requests to a peer that is removed or not admitted, and drops its messages.
-    pub(super) fn drop_work(&self, peer: &Peer) {
+    /// Ends the requests to a peer that is removed, and drops its messages.
+    fn drop_work(&self, peer: &Peer) {
         peer.requests.end_all(RequestFailure::PeerRemoved);
         self.pool.evict(peer.node);
         for lane in Lane::ALL {

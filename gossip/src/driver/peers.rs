@@ -1,5 +1,5 @@
 //! Keeps the peers of the endpoint in step with the members. Gossip owns what is known of a member,
-//! and the endpoint may drop its copy when it needs room.
+//! and the endpoint may drop its copy when it needs room or does not admit the member.
 
 use rumormill_endpoint::Presence;
 use rumormill_transport_api::NodeId;
@@ -22,10 +22,20 @@ impl Driver {
         self.endpoint.set_member(node, presence, record.session, record.ticket.clone());
     }
 
-    /// Adds a member to the endpoint again if that has removed it, unless it has left.
+    /// Adds the live members again that the endpoint has removed, and admits now.
+    pub(super) fn restore_live_peers(&self) {
+        let live = self.swim.members().filter(|member| member.status().is_live());
+        live.for_each(|member| self.restore_peer(member.record().node));
+    }
+
+    /// Adds a member to the endpoint again if that has removed it, unless it has left or is not
+    /// admitted.
     pub(super) fn restore_peer(&self, node: NodeId) {
         let member = self.swim.member(node).filter(|it| it.status() != MemberStatus::Left);
         let Some(member) = member.filter(|_| !self.endpoint.has_addrs(node)) else { return };
+        if self.endpoint.admits(node, &member.record().ticket).is_err() {
+            return;
+        }
         let addrs = member.record().addresses.iter().filter_map(|it| unpack(it).ok()).collect();
         // The error was logged when the member was learned.
         if self.endpoint.set_advertised_addrs(node, addrs).is_ok() {

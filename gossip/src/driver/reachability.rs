@@ -84,6 +84,7 @@ impl Driver {
             return;
         }
         self.reachability.next_check = now + CHECK_INTERVAL;
+        self.restore_live_peers();
         self.reachability.sum_up();
         let Self { reachability, swim, .. } = self;
         reachability.unreached.retain(|(node, _), _| swim.member(*node).is_some());

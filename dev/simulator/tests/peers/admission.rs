@@ -57,9 +57,11 @@ async fn a_member_that_is_admitted_again_has_its_addresses() {
     let hosts = lan.cluster(2, open).await;
     let (a, b) = (&hosts[0], &hosts[1]);
     assert_eq!(a.endpoint.set_admission(only(&[a])), [b.id()]);
-    assert_eq!(a.endpoint.live_session(b.id()), None);
-    assert_eq!(a.endpoint.peers()[0].routes, b.addrs);
+    pass(2 * SECOND).await;
+    assert_eq!(a.endpoint.peers(), []);
     a.endpoint.set_admission(Admission::Open);
+    pass(6 * SECOND).await;
+    assert_eq!(a.endpoint.peers()[0].routes, b.addrs);
     assert!(a.request(b.id(), "?").await.is_ok());
 }
 
