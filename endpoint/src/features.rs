@@ -18,7 +18,7 @@ use rumormill_transport_api::NodeId;
 /// use rumormill_endpoint::Features;
 ///
 /// assert!(Features::SUPPORTED.contains(Features::PIECES));
-/// assert_eq!(Features::SUPPORTED.to_string(), "pieces, sequence");
+/// assert_eq!(Features::SUPPORTED.to_string(), "pieces, sequence, protocols");
 /// ```
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Features(u64);
@@ -41,6 +41,8 @@ impl Features {
     pub const PIECES: Self = Self(1 << 0);
     /// The encrypted frames of a stream are a sequence, and each key numbers its nonces itself.
     pub const SEQUENCE: Self = Self(1 << 1);
+    /// Named protocols: calls and streams.
+    pub const PROTOCOLS: Self = Self(1 << 2);
     /// All features of this version.
     pub const SUPPORTED: Self = {
         let (mut all, mut index) = (Self::NONE, 0);
@@ -98,8 +100,11 @@ impl fmt::Debug for Features {
 
 /// The features of this version. A new one needs a constant with the next bit, a row here, and a row
 /// in docs/reference/wire.md. Handshakes and records then carry it. A bit is never used again.
-const NAMES: &[(Features, &str)] =
-    &[(Features::PIECES, "pieces"), (Features::SEQUENCE, "sequence")];
+const NAMES: &[(Features, &str)] = &[
+    (Features::PIECES, "pieces"),
+    (Features::SEQUENCE, "sequence"),
+    (Features::PROTOCOLS, "protocols"),
+];
 
 #[cfg(test)]
 mod tests {
@@ -108,7 +113,7 @@ mod tests {
     #[test]
     fn a_set_is_as_short_as_possible_and_unknown_bits_are_ignored() {
         assert_eq!(Features::NONE.to_bytes(), [0; 0]);
-        assert_eq!(Features::SUPPORTED.to_bytes(), [3]);
+        assert_eq!(Features::SUPPORTED.to_bytes(), [7]);
         assert_eq!(Features(1 << 8).to_bytes(), [0, 1]);
         assert_eq!(Features::from_bytes(&[]), Features::NONE);
         assert_eq!(Features::from_bytes(&[0x81, 0xff]), Features::PIECES);

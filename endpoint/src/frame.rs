@@ -95,9 +95,13 @@ impl Payload {
 }
 
 impl Kind {
-    /// Returns the id of a request; `None` for other kinds.
-    pub(crate) fn request_id(self) -> Option<u64> {
-        if let Self::Request(id) = self { Some(id) } else { None }
+    /// Returns the id of a request with these contents; `None` for other kinds.
+    pub(crate) fn request_id(self, contents: &[u8]) -> Option<u64> {
+        match self {
+            Self::Request(id) => Some(id),
+            Self::Reply(NAMED_REQUEST) => contents.first_chunk().copied().map(u64::from_be_bytes),
+            _ => None,
+        }
     }
 
     /// Whether such a payload is a message, and not for the endpoint itself.
@@ -139,6 +143,10 @@ pub(crate) const MAX_ACK_BYTES: usize = Lane::ALL.len() * (PAYLOAD_HEAD + ACK_LE
 /// The maximum number of payloads in a frame. Empty payloads cost a receiver more than their
 /// sender.
 pub const MAX_PAYLOADS: usize = 4096;
+
+/// The ids of replies that carry the requests and the messages of named protocols.
+pub(crate) const NAMED_REQUEST: u64 = u64::MAX;
+pub(crate) const NAMED_MESSAGE: u64 = u64::MAX - 1;
 
 const SEALED: u8 = 0x10;
 const PLAIN: u8 = 0x11;

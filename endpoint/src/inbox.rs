@@ -1,6 +1,7 @@
 //! The inboxes: queues of received messages that the application has not taken yet.
 
 pub(crate) mod message_batch;
+pub(crate) mod named_receiver;
 pub(crate) mod reassembly;
 
 #[cfg(feature = "stream")]

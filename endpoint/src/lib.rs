@@ -65,6 +65,8 @@ mod dial;
 pub mod handshake;
 
 mod inbox;
+#[doc(hidden)]
+pub mod named;
 pub mod pool;
 mod stats;
 

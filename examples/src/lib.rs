@@ -138,3 +138,13 @@ struct LibraryPage;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/broker.md")]
 struct BrokerPage;
+
+/// Compiles and runs the code in docs/guide/protocols.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/protocols.md")]
+struct ProtocolsPage;
+
+/// Compiles and runs the code in docs/guide/testing.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/testing.md")]
+struct TestingPage;

@@ -6,13 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rumormill_endpoint::Inbox;
+use rumormill_endpoint::{Clock, Inbox};
+use rumormill_protocol::Protocol;
 use rumormill_registry::Registry;
 
 use crate::{
     admission::Admission,
     config::{Identity, Loaded, Preset, ProgramValues, Settings, Sources},
-    node::{Node, StartError},
+    node::{Node, StartError, StartOptions},
 };
 
 /// Configures and starts a [`Node`]. [`Node::builder`] returns one.
@@ -44,6 +45,7 @@ pub struct NodeBuilder {
     identity: Option<Identity>,
     registry: Option<Registry>,
     edits: Vec<Box<Edit>>,
+    options: StartOptions,
 }
 
 type Edit = dyn Fn(&mut Settings) + Send + Sync;
@@ -159,8 +161,21 @@ impl NodeBuilder {
         self
     }
 
+    /// Adds a protocol that the node serves from its start.
+    pub fn serve(mut self, protocol: Protocol) -> Self {
+        self.options.protocols.push(protocol);
+        self
+    }
+
+    /// Sets the seed of the node's random choices, and its clock. Such a node is not secure.
+    #[doc(hidden)]
+    pub fn simulated(mut self, seed: u64, clock: Clock) -> Self {
+        self.options.simulation = Some((seed, clock));
+        self
+    }
+
     /// Starts a node that receives no direct messages: those that others send it are dropped and
-    /// counted, and never make their sender wait. Membership and broadcasts need no inbox.
+    /// counted, and never make their sender wait. Protocols, membership and broadcasts need no inbox.
     ///
     /// Returns once the node listens; [`Node::ready`] waits until it has joined. Must be called inside
     /// a tokio runtime.
@@ -186,7 +201,7 @@ impl NodeBuilder {
     pub async fn start_with_inbox(mut self) -> Result<(Node, Inbox), StartError> {
         let registry = self.registry.take().map_or_else(Registry::linked, Ok)?;
         let loaded = self.load_for(&registry)?;
-        Node::start_with(registry, &loaded).await
+        Node::start_with_options(registry, &loaded, self.options).await
     }
 
     /// Reads and checks the configuration and the files that it names, and starts nothing.
@@ -218,7 +233,14 @@ impl NodeBuilder {
 
     fn empty() -> Self {
         let (sources, values) = (Sources::default(), ProgramValues::default());
-        Self { sources, values, identity: None, registry: None, edits: Vec::new() }
+        Self {
+            sources,
+            values,
+            identity: None,
+            registry: None,
+            edits: Vec::new(),
+            options: StartOptions::default(),
+        }
     }
 }
 

@@ -91,7 +91,7 @@ use std::{
 use rumormill_endpoint::{self as endpoint, DialPolicy, QueueLimits, Retry, Signing, pool};
 use rumormill_gossip as gossip;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Context, NodeId, Options, Timeouts};
+use rumormill_transport_api::{Addr, NodeId, Options, Timeouts};
 
 pub use change::{Change, NeedsRestart};
 pub use difference::Difference;
@@ -360,7 +360,10 @@ impl Config {
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
         let transports = self.transports.iter().filter(|(scheme, _)| is_transport(scheme));
         transports.into_iter().try_for_each(|(scheme, options)| {
-            registry.configure(scheme, Context { options: options.clone(), ..Context::default() })
+            // What the program has set stays, such as the network of `mem`.
+            let mut context = registry.context(scheme)?;
+            options.iter().for_each(|(name, value)| _ = context.options.insert(name, value));
+            registry.configure(scheme, context)
         })
     }
 }

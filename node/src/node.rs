@@ -16,6 +16,7 @@ mod lost_addresses;
 mod metrics;
 mod own_addresses;
 mod own_profile;
+mod protocols;
 mod reload;
 mod reload_status;
 mod start;
@@ -43,6 +44,7 @@ use rumormill_gossip::{
     BroadcastError, Event, Gossip, JoinError, KeyConflict, LeaveReport, MemberInfo, ProfileError,
     RumorId, RumorReceiver,
 };
+use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, NodeId,
@@ -73,6 +75,7 @@ pub(crate) use metrics::{Process, snake};
 #[cfg(feature = "broker")]
 pub(crate) use metrics::{broker_page, build_page};
 pub use reload_status::LastReload;
+pub(crate) use start::StartOptions;
 
 /// A cluster node: its endpoint, its membership, and the task that keeps it joined.
 ///
@@ -129,6 +132,7 @@ struct HostedBroker {
 struct Inner {
     endpoint: Arc<Endpoint>,
     gossip: Arc<Gossip>,
+    protocols: Protocols,
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
     addresses: Vec<Addr>,
@@ -369,6 +373,21 @@ impl Node {
         Metrics::of(&self.0.endpoint, &self.0.gossip)
     }
 
+    /// Returns the [`metrics`](Self::metrics) and those of the protocols in the text format of Prometheus.
+    pub fn prometheus(&self) -> String {
+        self.metrics().prometheus() + &metrics::protocols_page(&self.0.protocols.stats())
+    }
+
+    /// Ends the node as dropping all of its handles would.
+    #[doc(hidden)]
+    pub async fn crash(&self) {
+        self.0.is_leaving.store(true, Relaxed);
+        self.0.join_task.abort();
+        self.stop_watching_addresses();
+        self.0.endpoint.close(Duration::ZERO).await;
+        self.0.protocols.close();
+    }
+
     /// Leaves the cluster: stops the hosted broker, tells the members, sends queued messages, and
     /// closes all conns, within the configured `leave.deadline`. Further calls return the same
     /// report.
@@ -392,6 +411,7 @@ impl Node {
             let is_idle = self.metrics().endpoint.class(Class::Bulk).in_flight() == 0;
             let timeout = if is_idle { remaining().min(IDLE_CLOSE_TIMEOUT) } else { remaining() };
             let report = self.0.endpoint.close(timeout).await;
+            self.0.protocols.close();
             #[cfg(feature = "admin")]
             self.0.admin.stop(self.0.has_left.clone());
             #[cfg(not(feature = "admin"))]
@@ -468,6 +488,7 @@ impl Inner {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.join_task.abort();
+        self.protocols.close();
     }
 }
 

@@ -10,7 +10,7 @@ use crate::node::NoAdmin;
 use crate::{
     Node,
     config::{self, Config, Identity, Loaded},
-    node::StartError,
+    node::{StartError, StartOptions},
 };
 
 impl Node {
@@ -60,13 +60,21 @@ impl Node {
         registry: Registry,
         loaded: &Loaded,
     ) -> Result<(Self, Inbox), StartError> {
+        Self::start_with_options(registry, loaded, StartOptions::default()).await
+    }
+
+    pub(crate) async fn start_with_options(
+        registry: Registry,
+        loaded: &Loaded,
+        options: StartOptions,
+    ) -> Result<(Self, Inbox), StartError> {
         #[cfg(not(feature = "admin"))]
         refuse_admin(&loaded.config.admin)?;
         // Before the node, which would otherwise meet other members although it cannot stay.
         #[cfg(feature = "admin")]
         let admin = listen(&loaded.config.admin).await?;
         // Boxed, since it holds all settings, and would make the futures of callers large.
-        let started = Box::pin(Self::start_without_admin(registry, loaded)).await;
+        let started = Box::pin(Self::start_without_admin(registry, loaded, options)).await;
         #[cfg(feature = "admin")]
         match (admin, &started) {
             (Some(admin), Ok((node, _))) => {

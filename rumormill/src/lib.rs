@@ -29,6 +29,9 @@
 //! # fn main() {}
 //! ```
 //!
+//! A node also serves named protocols: calls with handlers, streams and queries, which the module
+//! `protocol` describes. The feature `testing` has a cluster in virtual time for the tests of a program.
+//!
 //! The feature `stream` makes `Stream`s of messages, rumors, events and subscriptions, and `serde`
 //! serializes [`NodeId`] and [`Addr`] as strings.
 //!
@@ -217,6 +220,8 @@
 #![cfg_attr(not(feature = "node"), doc = "[`Node`]: #nodes")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[cfg(feature = "testing")]
+pub mod testing;
 mod transports;
 
 #[cfg(feature = "broker")]
@@ -249,6 +254,15 @@ pub use rumormill_node::{
     Admission, Event, Inbox, MemberInfo, MemberStatus, Message, Node, NodeBuilder, Preset, Rumor,
     RumorEvent, Settings, StartError, config, node,
 };
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use rumormill_protocol as protocol;
+#[cfg(feature = "typed")]
+#[doc(no_inline)]
+pub use rumormill_protocol::{Call, Never};
+#[cfg(feature = "node")]
+#[doc(no_inline)]
+pub use rumormill_protocol::{CallError, Caller, Protocol, Stream};
 pub use rumormill_registry::{Error as RegistryError, Registry};
 #[doc(inline)]
 pub use rumormill_transport_api as transport;

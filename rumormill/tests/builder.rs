@@ -19,7 +19,7 @@ async fn two_nodes_meet_and_exchange_a_request() {
     timeout(TIMEOUT, second.ready()).await.unwrap();
     let serve = async {
         let request = inbox.recv().await.unwrap();
-        assert!(request.question.is_some());
+        assert!(request.is_request());
         first.reply(&request, "pong").unwrap();
     };
     let (reply, ()) = tokio::join!(second.request(first.id(), "ping", TIMEOUT), serve);

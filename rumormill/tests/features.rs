@@ -61,5 +61,5 @@ const OTHER_SYSTEM: &str = if cfg!(unix) { "pipe" } else { "unix" };
 /// Every other feature of this crate.
 const LAYERS: &[&str] = &[
     "default", "admin", "broker", "cli", "demo", "endpoint", "gossip", "identity", "keys", "nats",
-    "nats-tls", "node", "serde", "stream",
+    "nats-tls", "node", "serde", "stream", "testing", "tower", "typed",
 ];

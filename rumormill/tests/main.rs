@@ -15,4 +15,5 @@ mod relay;
 mod reverse_proxies;
 mod started_programs;
 mod streams;
+mod testing;
 mod transport_options;

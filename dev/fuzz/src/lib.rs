@@ -16,6 +16,7 @@ mod gossip;
 mod handshakes;
 mod key_files;
 mod nats_ops;
+mod protocols;
 mod proxy_headers;
 mod relay;
 mod tickets;
@@ -35,6 +36,7 @@ pub use gossip::gossip;
 pub use handshakes::handshakes;
 pub use key_files::key_files;
 pub use nats_ops::nats_ops;
+pub use protocols::protocols;
 pub use proxy_headers::proxy_headers;
 pub use relay::relay;
 pub use tickets::tickets;
@@ -62,6 +64,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "handshakes", run: handshakes },
     Target { name: "key_files", run: key_files },
     Target { name: "nats_ops", run: nats_ops },
+    Target { name: "protocols", run: protocols },
     Target { name: "proxy_headers", run: proxy_headers },
     Target { name: "relay", run: relay },
     Target { name: "tickets", run: tickets },

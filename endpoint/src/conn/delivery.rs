@@ -3,14 +3,18 @@
 use std::{
     future::{Future, poll_fn},
     pin::pin,
+    sync::Weak,
     task::Poll,
 };
 
+use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::context::ConnContext,
-    frame::{Class, Kind, Lane, opened_frame::OpenedFrame, piece::Piece},
+    frame::{
+        Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, opened_frame::OpenedFrame, piece::Piece,
+    },
     inbox::{message_batch::MessageBatch, reassembly::Reassembled},
     peer::RequestOutcome,
     stats::{Rejected, transport::Latency},
@@ -41,12 +45,24 @@ impl ConnContext<'_> {
             }
         }
         for (id, reply) in frame.replies() {
-            if let Some(sent_at) = self.peer.complete_request(id, RequestOutcome::Reply(reply)) {
-                self.counters.record_latency(Latency::RoundTrip, sent_at.elapsed());
-            }
+            self.deliver_reply(id, reply);
         }
         for (class, messages) in frame.batches(self.peer.node, &self.via) {
             self.deliver_messages(class, messages).await;
+        }
+    }
+
+    /// Completes a request, or passes on what a reserved id carries.
+    fn deliver_reply(&self, id: u64, bytes: Bytes) {
+        if id >= NAMED_MESSAGE {
+            let receiver = self.endpoint.named_receiver.read().as_ref().and_then(Weak::upgrade);
+            match receiver {
+                Some(receiver) if id == NAMED_REQUEST => receiver.on_request(self.peer.node, bytes),
+                Some(receiver) => receiver.on_message(self.peer.node, bytes),
+                None => self.endpoint.counters.overflowed(Class::Bulk, 1),
+            }
+        } else if let Some(sent_at) = self.peer.complete_request(id, RequestOutcome::Reply(bytes)) {
+            self.counters.record_latency(Latency::RoundTrip, sent_at.elapsed());
         }
     }
 

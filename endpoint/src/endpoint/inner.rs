@@ -5,7 +5,7 @@ use std::{
     future::Future,
     pin::pin,
     sync::{
-        Arc, OnceLock,
+        Arc, OnceLock, Weak,
         atomic::{
             AtomicBool, AtomicU64,
             Ordering::{Relaxed, SeqCst},
@@ -41,7 +41,7 @@ use crate::{
     endpoint::error::{Error, RequestFailure},
     frame::{Class, Lane},
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
-    inbox::{self, reassembly::StalledMessages},
+    inbox::{self, named_receiver::NamedReceiver, reassembly::StalledMessages},
     peer::{Peer, conns::ConnRole, route::Route, session::Session, status::dial_problem},
     pool::Pool,
     seal::{Cluster, NodeSession},
@@ -73,6 +73,7 @@ pub(crate) struct EndpointInner {
     pub(super) retired: Mutex<VecDeque<(NodeId, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
     request_ids: AtomicU64,
+    pub(crate) named_receiver: RwLock<Option<Weak<dyn NamedReceiver>>>,
     listeners: Mutex<Vec<Addr>>,
     /// `None` once the endpoint is aborted.
     tasks: Mutex<Option<JoinSet<()>>>,
@@ -126,7 +127,9 @@ impl EndpointInner {
             peers: RwLock::default(),
             retired: Mutex::default(),
             counter_floor: AtomicU64::new(0),
-            request_ids: AtomicU64::new(rng.next_u64()),
+            // The highest ids are reserved.
+            request_ids: AtomicU64::new(rng.next_u64() >> 1),
+            named_receiver: RwLock::default(),
             listeners: Mutex::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
             cookies: CookieKey::new(rng.random()),

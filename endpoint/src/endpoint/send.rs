@@ -87,10 +87,15 @@ impl EndpointInner {
     /// Checks whether a message of `len` bytes can be queued at all.
     pub(crate) fn check(&self, peer: &Peer, len: usize) -> Result<(), SendError> {
         self.check_open()?;
+        let max = self.max_message_to(peer, len);
+        if max < len { Err(SendError::TooLarge { len, max }) } else { Ok(()) }
+    }
+
+    /// Returns the limit that applies to a message of `len` bytes. That of a short one needs no lock.
+    pub(crate) fn max_message_to(&self, peer: &Peer, len: usize) -> usize {
         let is_short = len <= MAX_SHORT_MESSAGE.min(peer.max_message());
         let of_peer = if is_short { usize::MAX } else { peer.max_long_message() };
-        let max = of_peer.min(self.config.max_message).min(peer.outbox.max_message());
-        if max < len { Err(SendError::TooLarge { len, max }) } else { Ok(()) }
+        of_peer.min(self.config.max_message).min(peer.outbox.max_message())
     }
 
     fn check_open(&self) -> Result<(), SendError> {

@@ -134,12 +134,12 @@ impl EncodedPayloads {
     /// Returns the ids of the requests among the payloads.
     pub(crate) fn request_ids(&self) -> impl Iterator<Item = u64> {
         let mut rest = &self.buffer[self.start..self.end];
-        let kinds = std::iter::from_fn(move || {
+        let ids = std::iter::from_fn(move || {
             let head = PayloadHead::read(&mut rest).ok()?;
-            rest = rest.get(head.len..)?;
-            Some(head.kind)
+            let contents = rest.split_off(..head.len)?;
+            Some(head.kind.request_id(contents))
         });
-        kinds.filter_map(Kind::request_id)
+        ids.flatten()
     }
 
     /// Removes and returns the first payload.

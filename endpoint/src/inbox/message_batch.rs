@@ -20,6 +20,13 @@ pub struct Message {
     pub question: Option<u64>,
 }
 
+impl Message {
+    /// Whether the sender waits for a reply.
+    pub fn is_request(&self) -> bool {
+        self.question.is_some()
+    }
+}
+
 /// Messages that one node has sent together, in order.
 ///
 /// They are slices of one buffer, and [`iter`](Self::iter) neither copies nor counts them. As an

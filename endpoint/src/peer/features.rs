@@ -40,7 +40,7 @@ impl Endpoint {
 impl Peer {
     /// Returns the features of the last handshake, unless its conns have ended and the peer advertises
     /// another session.
-    fn features(&self) -> Option<Features> {
+    pub(crate) fn features(&self) -> Option<Features> {
         let is_connected = self.is_connected();
         let state = self.lock();
         let stated = state.session.as_ref().and_then(|session| {

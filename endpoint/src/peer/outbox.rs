@@ -228,6 +228,31 @@ impl Outbox {
         }
     }
 
+    /// Returns the position behind the last bulk message.
+    pub(crate) fn bulk_position(&self) -> u64 {
+        let queue = &self.lock()[Class::Bulk as usize];
+        queue.taken + queue.len as u64
+    }
+
+    /// Waits until the bulk messages before `position` were taken, and there is room. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`SendError::UnknownPeer`] after [`close`](Self::close).
+    pub(crate) async fn wait_until_taken(&self, position: u64) -> Result<(), SendError> {
+        loop {
+            let mut taken = pin!(self.room.notified());
+            taken.as_mut().enable();
+            {
+                let queue = &self.lock()[Class::Bulk as usize];
+                if queue.taken >= position || queue.len == 0 || self.is_closed.load(Relaxed) {
+                    break;
+                }
+            }
+            taken.await;
+        }
+        self.wait_for_room(MAX_SHORT_MESSAGE).await
+    }
+
     /// Puts payloads that were taken before back to the front, even if there is no room.
     pub(crate) fn put_back(&self, payloads: Vec<Payload>) {
         let mut queues = self.lock();

@@ -92,7 +92,10 @@ impl Retransmits {
     /// Returns the ids of the requests that the peer is known not to have opened.
     pub(crate) fn unopened_requests(&self) -> Vec<u64> {
         let unopened = self.waiting.iter().filter(|retransmit| retransmit.is_unopened());
-        unopened.flat_map(Retransmit::messages).filter_map(|it| it.kind.request_id()).collect()
+        unopened
+            .flat_map(Retransmit::messages)
+            .filter_map(|it| it.kind.request_id(&it.bytes))
+            .collect()
     }
 
     /// Returns the length of the oldest frame of a lane; 0 if there is none or it was not kept.

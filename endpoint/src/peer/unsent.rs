@@ -3,7 +3,7 @@
 
 use crate::{
     conn::sent_frames::SentFrame,
-    frame::{Kind, Lane, Payload},
+    frame::{Lane, Payload},
     peer::{Peer, RequestOutcome, outbox::long::GivenUp, retransmits::Retransmit},
     stats::Dropped,
 };
@@ -22,7 +22,7 @@ impl Peer {
 
     pub(crate) fn drop_payload(&self, payload: &Payload, why: Dropped) {
         self.counters.dropped(payload.class, why, 1);
-        if let Kind::Request(id) = payload.kind {
+        if let Some(id) = payload.kind.request_id(&payload.bytes) {
             self.complete_request(id, RequestOutcome::Unreachable);
         }
     }
@@ -32,7 +32,7 @@ impl Peer {
         self.drop_all(&given_up.dropped, why);
         for payload in &given_up.uncertain {
             self.counters.uncertain(payload.class.one_message());
-            if let Kind::Request(id) = payload.kind {
+            if let Some(id) = payload.kind.request_id(&payload.bytes) {
                 self.complete_request(id, RequestOutcome::Lost);
             }
         }
@@ -60,7 +60,7 @@ impl Peer {
             self.counters.uncertain(frame.messages)
         }
         for payload in frame.payloads() {
-            if let Kind::Request(id) = payload.kind {
+            if let Some(id) = payload.kind.request_id(&payload.bytes) {
                 self.complete_request(id, RequestOutcome::Lost);
             }
         }

@@ -22,6 +22,9 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     fn members(&self) -> Vec<MemberInfo>;
     fn reach(&self, member: NodeId) -> MemberReach;
     fn metrics(&self) -> Metrics;
+    fn prometheus(&self) -> String {
+        self.metrics().prometheus()
+    }
     fn last_reload(&self) -> Option<LastReload>;
     fn join_attempts(&self) -> Vec<JoinAttempt>;
     fn refusals(&self) -> Vec<RecentRefusal>;
@@ -121,6 +124,10 @@ impl NodeApi for Node {
     #[cfg(feature = "broker")]
     fn brokers(&self) -> Vec<(NodeId, Addr)> {
         self.brokers()
+    }
+
+    fn prometheus(&self) -> String {
+        self.prometheus()
     }
 
     fn metrics(&self) -> Metrics {

@@ -52,7 +52,7 @@ impl<N: NodeApi> AdminTarget for N {
     }
 
     fn page(&self) -> String {
-        let page = NodeApi::metrics(self).prometheus();
+        let page = NodeApi::prometheus(self);
         #[cfg(feature = "broker")]
         let page = match NodeApi::broker(self) {
             Some(broker) => page + &crate::node::broker_page(&broker),

@@ -55,6 +55,9 @@ pub enum StartError {
     /// A record cannot hold the name, addresses or metadata of the node.
     #[error(transparent)]
     Profile(#[from] ProfileError),
+    /// A protocol of the builder has an invalid name, or the name of another one.
+    #[error(transparent)]
+    Protocol(#[from] rumormill_protocol::ServeError),
     /// A transport refused its configuration, or two transports have the same scheme.
     #[error(transparent)]
     Registry(Box<RegistryError>),

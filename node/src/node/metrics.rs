@@ -5,6 +5,7 @@ mod broker;
 mod families;
 mod histogram;
 mod process;
+mod protocols;
 
 use std::fmt::Display;
 
@@ -22,6 +23,7 @@ pub use self::process::count_dropped_lines;
 use self::{
     families::FAMILIES,
     process::{PROCESS, process_page},
+    protocols::PROTOCOLS,
 };
 
 /// The metrics of a node at one moment.
@@ -73,7 +75,8 @@ struct Series<'a> {
 
 /// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
 pub fn metrics_reference() -> String {
-    let page = format!("{HEAD}{}{PROCESS_HEAD}{}{TAIL}", rows(FAMILIES), rows(PROCESS));
+    let page =
+        format!("{HEAD}{}{}{PROCESS_HEAD}{}{TAIL}", rows(FAMILIES), rows(PROTOCOLS), rows(PROCESS));
     #[cfg(feature = "broker")]
     let page = page + BROKER_HEAD + &rows(broker::BROKER) + &rows(broker::DISCARDED);
     page
@@ -109,6 +112,10 @@ pub(crate) fn build_page() -> String {
         fill: |(), series| families::build_info(series),
     }];
     page(BUILD, &()) + &process_page()
+}
+
+pub(super) fn protocols_page(stats: &rumormill_protocol::Stats) -> String {
+    page(PROTOCOLS, stats)
 }
 
 impl Metrics {
@@ -183,7 +190,7 @@ const PAGE_CAPACITY: usize = 32 << 10;
 const HEAD: &str = r#"# Metrics of a node
 
 What `GET /metrics` of a node's administration answers, in the text format of Prometheus, and `rumormill
-status --metrics` prints; in a program of one's own, `Node::metrics().prometheus()`. `rumormill status
+status --metrics` prints; in a program of one's own, `Node::prometheus()`. `rumormill status
 --reference` prints this page.
 
 All begin at zero when the node starts. No label holds the name or id of a peer, so the number of series does not

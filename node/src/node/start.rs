@@ -13,8 +13,9 @@ use std::{
 use bytes::Bytes;
 #[cfg(feature = "broker")]
 use rumormill_broker::Broker;
-use rumormill_endpoint::{Endpoint, Inbox, Inboxes};
+use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
+use rumormill_protocol::{Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr,
@@ -37,20 +38,35 @@ use super::{
 };
 use crate::config::{Config, Loaded, Settings};
 
+/// What a builder passes to the start beside the settings.
+#[derive(Default)]
+pub(crate) struct StartOptions {
+    /// The protocols that are served before the node listens.
+    pub(crate) protocols: Vec<Protocol>,
+    /// The seed of all random choices and the clock, in a simulation.
+    pub(crate) simulation: Option<(u64, Clock)>,
+}
+
 impl Node {
     /// Starts a node as [`start_with`](Self::start_with) does, but without its admin API.
     pub(crate) async fn start_without_admin(
         registry: Registry,
         loaded: &Loaded,
+        options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
         let (Settings { config, .. }, files) = (loaded.to_settings(), &loaded.files);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         config.configure(&registry)?;
         let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
+        let mut of_endpoint = config.endpoint(files);
+        if let Some((seed, clock)) = options.simulation {
+            (of_endpoint.seed, of_endpoint.clock) = (Some(seed), clock);
+        }
         let (endpoint, inboxes) =
-            Endpoint::start(registry.clone(), files.key.clone(), config.endpoint(files))?;
+            Endpoint::start(registry.clone(), files.key.clone(), of_endpoint)?;
         let endpoint = Arc::new(endpoint);
-        let started = Self::start_on_endpoint(endpoint.clone(), inboxes, registry, loaded).await;
+        let started =
+            Self::start_on_endpoint(endpoint.clone(), inboxes, registry, loaded, options).await;
         if started.is_err() {
             // Frees the addresses, so that the caller can try again at once.
             endpoint.close(Duration::ZERO).await;
@@ -64,7 +80,11 @@ impl Node {
         inboxes: Inboxes,
         registry: Arc<Registry>,
         loaded: &Loaded,
+        options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
+        let (seed, protocols) =
+            (options.simulation.map(|(seed, _)| seed), Protocols::start(&endpoint));
+        options.protocols.into_iter().try_for_each(|protocol| protocols.serve(protocol))?;
         let settings = loaded.to_settings();
         let (config, files) = (&settings.config, &loaded.files);
         let addresses = listen(&endpoint, &config.listen).await?;
@@ -75,15 +95,10 @@ impl Node {
         let bound = Bound { node: &addresses, broker: &broker_addresses };
         let (own, interfaces) = first_profile(config, bound)?;
         let Inboxes { control, gossip, bulk } = inboxes;
-        let gossip = Gossip::start(
-            endpoint.clone(),
-            [control, gossip],
-            config.gossip.clone(),
-            own.profile.clone(),
-            None,
-        )?;
+        let (of_gossip, profile) = (config.gossip.clone(), own.profile.clone());
+        let gossip = Gossip::start(endpoint.clone(), [control, gossip], of_gossip, profile, seed);
+        let gossip = Arc::new(gossip?);
         gossip.set_relaying(settings.relay);
-        let gossip = Arc::new(gossip);
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
         let (ready_sender, is_ready) = watch::channel(false);
         let join_status = Arc::new(JoinStatus::default());
@@ -109,6 +124,7 @@ impl Node {
         let inner = Inner {
             endpoint,
             gossip,
+            protocols,
             #[cfg(feature = "broker")]
             broker,
             addresses,

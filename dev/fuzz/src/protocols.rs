@@ -1,0 +1,17 @@
+//! The requests, replies and messages of named protocols.
+
+use bytes::Bytes;
+use rumormill_protocol::recode;
+
+/// Decodes the input as each of them, and encodes it again.
+///
+/// # Panics
+/// If that is longer than the input, or does not decode to the same.
+pub fn protocols(input: &[u8]) {
+    for (decoder, again) in recode(&Bytes::copy_from_slice(input)).into_iter().enumerate() {
+        if let Some(again) = again {
+            assert!(again.len() <= input.len(), "{input:?} became {again:?}");
+            assert_eq!(recode(&again)[decoder].as_ref(), Some(&again));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Named protocols between nodes: calls with handlers, streams and queries.
+//!
+//! A node serves any number of [`Protocol`]s. Each has a name, a handler, and a bounded queue of its
+//! own, so none can stall another. [`Protocols`] adds and removes them, and calls those of other nodes
+//! or of this one. A `rumormill::Node` has the same methods.
+//!
+//! ```
+//! use bytes::Bytes;
+//! use rumormill_protocol::{Protocol, Protocols};
+//! # use rumormill_transport_api::NodeId;
+//!
+//! # async fn example(protocols: Protocols, member: NodeId) -> Result<(), Box<dyn std::error::Error>> {
+//! protocols.serve(Protocol::bytes("echo/1", (), async |(), _caller, bytes: Bytes| Ok(bytes)))?;
+//! assert_eq!(protocols.call_bytes(member, "echo/1", "hello").await?, "hello");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A call runs at most once, and [`Error::may_have_run`] says whether it is safe to repeat it. A
+//! [`Stream`] delivers all bytes in order, or ends with an error.
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+mod protocol;
+mod protocols;
+
+mod call;
+mod query;
+mod stream;
+#[cfg(feature = "tower")]
+mod tower;
+#[cfg(feature = "typed")]
+mod typed;
+
+mod error;
+mod stats;
+
+mod dispatcher;
+mod link;
+mod service;
+mod wire;
+
+pub use call::PendingCall;
+pub use error::{CallError, Error, ErrorKind, ServeError};
+pub use protocol::{Caller, Protocol};
+pub use protocols::{PendingOpen, Protocols};
+pub use query::{Query, QuorumError};
+pub use stats::{ProtocolStats, Stats};
+pub use stream::Stream;
+#[cfg(feature = "tower")]
+pub use tower::Client;
+#[cfg(feature = "typed")]
+pub use typed::{Call, Never};
+pub use wire::MAX_NAME;
+#[doc(hidden)]
+pub use wire::recode;

@@ -1,0 +1,86 @@
+//! The way to one node: through the endpoint, or directly if it is this node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rumormill_endpoint::{
+    SendError,
+    named::{NamedKind, NamedReceiver, NamedSender},
+};
+use rumormill_transport_api::NodeId;
+use tokio::sync::oneshot;
+
+use crate::error::ErrorKind;
+
+/// The way to one node.
+#[derive(Clone)]
+pub(crate) enum Link {
+    /// This node, with its own id. It receives what is sent before `send` returns, so the sender must
+    /// hold no lock.
+    Local(NodeId, Arc<dyn NamedReceiver>),
+    Remote(NamedSender),
+}
+
+/// Where the reply to a request goes.
+pub(crate) enum ReplyTo {
+    Local(oneshot::Sender<Bytes>),
+    Remote(NamedSender, u64),
+}
+
+impl Link {
+    /// Queues a message, and never waits.
+    pub(crate) fn send(&self, message: Bytes) -> Result<(), SendError> {
+        match self {
+            Self::Local(node, receiver) => {
+                receiver.on_message(*node, message);
+                Ok(())
+            }
+            Self::Remote(sender) => sender.try_send(NamedKind::Message, message),
+        }
+    }
+
+    /// The length of the longest message.
+    pub(crate) fn max_message(&self) -> usize {
+        match self {
+            Self::Local(..) => usize::MAX,
+            Self::Remote(sender) => sender.max_message(),
+        }
+    }
+
+    /// Waits until the other node restarts, fails or leaves, or the endpoint is closed.
+    pub(crate) async fn ended(&self) -> ErrorKind {
+        match self {
+            Self::Local(..) => std::future::pending().await,
+            Self::Remote(sender) => ErrorKind::of_request(sender.session_ended().await),
+        }
+    }
+}
+
+impl ReplyTo {
+    /// Sends a short reply without waiting. If the queue to the peer is full, its call times out.
+    pub(crate) fn send_now(self, reply: Bytes) {
+        match self {
+            Self::Local(sender) => sender.send(reply).unwrap_or_default(),
+            Self::Remote(sender, id) => {
+                sender.try_send(NamedKind::Reply(id), reply).unwrap_or_default();
+            }
+        }
+    }
+
+    /// Whether a reply of this length can be sent at all.
+    pub(crate) fn carries(&self, len: usize) -> bool {
+        match self {
+            Self::Local(_) => true,
+            Self::Remote(sender, _) => len <= sender.max_message(),
+        }
+    }
+
+    /// Sends a reply once there is room. It is dropped if the peer was removed.
+    pub(crate) async fn send(self, reply: Bytes) {
+        let Self::Remote(sender, id) = self else { return self.send_now(reply) };
+        while sender.wait_for_room(reply.len()).await.is_ok()
+            && sender.try_send(NamedKind::Reply(id), reply.clone()) == Err(SendError::Full)
+        {
+        }
+    }
+}

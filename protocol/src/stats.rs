@@ -1,0 +1,62 @@
+//! What became of calls and streams.
+
+use std::collections::BTreeMap;
+
+use rumormill_transport_api::Histogram;
+
+use crate::{error::ErrorKind, wire::Status};
+
+/// The counters of the protocols of a node, since its start.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Stats {
+    /// The protocols that this node serves now, by name.
+    pub served: BTreeMap<Box<str>, ProtocolStats>,
+    /// Requests of other nodes for names that this node does not serve.
+    pub unknown: u64,
+    /// Messages of other nodes that could not be decoded.
+    pub malformed: u64,
+    /// Calls and opens of this node that have ended with an error, by reason.
+    pub errors: BTreeMap<ErrorKind, u64>,
+}
+
+/// The counters of a protocol that this node serves.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ProtocolStats {
+    /// Calls whose handler has returned a reply, or streams that were accepted.
+    pub ok: u64,
+    /// Calls whose handler has returned an error.
+    pub failed: u64,
+    /// Handlers that have panicked.
+    pub panicked: u64,
+    /// Requests that were refused for overload.
+    pub busy: u64,
+    /// Requests of nodes that the protocol does not allow.
+    pub denied: u64,
+    /// Requests that did not decode, and replies that did not encode or were too long.
+    pub invalid: u64,
+    /// Calls whose deadline passed in the queue, in the handler, or while the reply waited for room.
+    pub expired: u64,
+    /// Calls that their caller gave up while they were queued.
+    pub cancelled: u64,
+    /// Calls that are queued now.
+    pub queued: usize,
+    /// Handlers that run now, or streams that are open.
+    pub running: usize,
+    /// The time from the arrival of a call to the end of its handler.
+    pub latency: Histogram,
+}
+
+impl ProtocolStats {
+    pub(crate) fn count(&mut self, status: Status) {
+        *match status {
+            Status::Ok => &mut self.ok,
+            Status::Failed => &mut self.failed,
+            Status::Panicked => &mut self.panicked,
+            Status::Busy | Status::UnknownProtocol => &mut self.busy,
+            Status::Denied => &mut self.denied,
+            Status::InvalidRequest | Status::InvalidReply => &mut self.invalid,
+        } += 1;
+    }
+}

@@ -1,0 +1,162 @@
+//! Streams of bytes between two nodes.
+
+mod driver;
+pub(crate) mod slots;
+pub(crate) mod table;
+
+mod recv_buffer;
+mod send_buffer;
+
+use std::{
+    fmt, io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use rumormill_transport_api::NodeId;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use self::{driver::Driver, slots::Slot, table::StreamTable};
+use crate::error::{Error, ErrorKind};
+
+/// A stream of bytes in both directions between two nodes, like a TCP connection.
+///
+/// It works over every transport and through relays, and goes on when the route changes. The writer
+/// waits while the reader is a window behind: 256 KiB at first, and up to 8 MiB.
+///
+/// `shutdown` ends the writing direction, and returns once the other node has all bytes. A stream that
+/// is dropped before is reset, so a reader gets the end of the stream only if it is complete. Errors
+/// are [`io::Error`]s that wrap an [`Error`].
+pub struct Stream {
+    driver: Arc<Driver>,
+    peer: NodeId,
+    protocol: Box<str>,
+    _slot: Option<Arc<Slot>>,
+}
+
+impl Stream {
+    /// Wraps a stream that is in `table`, and starts its task. The task ends with the stream, and at
+    /// the latest when the table fails all streams.
+    pub(crate) fn start(
+        table: Arc<StreamTable>,
+        (peer, id, driver): (NodeId, u64, Arc<Driver>),
+        protocol: &str,
+        slot: Option<Arc<Slot>>,
+    ) -> Self {
+        let (running, held) = (driver.clone(), slot.clone());
+        tokio::spawn(async move {
+            running.run().await;
+            drop(held);
+            table.remove(peer, id);
+        });
+        Self { driver, peer, protocol: protocol.into(), _slot: slot }
+    }
+
+    /// The node at the other end.
+    pub fn peer(&self) -> NodeId {
+        self.peer
+    }
+
+    /// The name of the protocol.
+    pub fn protocol(&self) -> &str {
+        &self.protocol
+    }
+
+    fn error(&self, kind: ErrorKind) -> io::Error {
+        let io_kind = match kind {
+            ErrorKind::Reset => io::ErrorKind::ConnectionReset,
+            ErrorKind::Timeout => io::ErrorKind::TimedOut,
+            _ => io::ErrorKind::ConnectionAborted,
+        };
+        io::Error::new(io_kind, Error::new(kind, self.peer, &self.protocol))
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (mut state, before) = (self.driver.state.lock(), into.remaining());
+        loop {
+            let bytes = state.recv.read(into.remaining());
+            if bytes.is_empty() {
+                break;
+            }
+            into.put_slice(&bytes);
+        }
+        self.driver.grow(&mut state);
+        if state.recv.is_ack_due() {
+            self.driver.control.notify_one();
+        }
+        if into.remaining() < before || before == 0 || state.recv.is_complete() {
+            return Poll::Ready(Ok(()));
+        }
+        if let Some(kind) = state.error {
+            return Poll::Ready(Err(self.error(kind)));
+        }
+        state.reader = Some(cx.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let mut state = self.driver.state.lock();
+        if let Some(kind) = state.error {
+            return Poll::Ready(Err(self.error(kind)));
+        }
+        if state.send.is_shut_down() {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        let len = state.send.write(bytes);
+        if len == 0 && !bytes.is_empty() {
+            state.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        drop(state);
+        self.driver.data.notify_one();
+        Poll::Ready(Ok(len))
+    }
+
+    /// Does nothing, since written bytes are sent without it.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.driver.state.lock();
+        if state.send.is_done() {
+            return Poll::Ready(Ok(()));
+        }
+        if let Some(kind) = state.error {
+            return Poll::Ready(Err(self.error(kind)));
+        }
+        state.send.shut_down();
+        state.writer = Some(cx.waker().clone());
+        self.driver.data.notify_one();
+        Poll::Pending
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.driver.state.lock().is_dropped = true;
+        self.driver.control.notify_one();
+    }
+}
+
+impl fmt::Debug for Stream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream")
+            .field("peer", &self.peer)
+            .field("protocol", &self.protocol)
+            .finish()
+    }
+}

@@ -1,0 +1,105 @@
+//! The open streams of a node, and the last messages of those that have ended.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use rumormill_transport_api::{NodeId, sync::Mutex};
+use tokio::sync::Semaphore;
+
+use super::driver::{Driver, PeerStreams};
+use crate::{error::ErrorKind, link::Link, wire::Message};
+
+/// The streams of a node, by peer and id.
+///
+/// The opener of a stream chooses an even id, and the acceptor has the next odd one. Messages carry
+/// the id of their receiver.
+pub(crate) struct StreamTable {
+    growth: Arc<Semaphore>,
+    state: Mutex<State>,
+}
+
+type StreamsById = BTreeMap<u64, Arc<Driver>>;
+
+#[derive(Default)]
+struct State {
+    peers: BTreeMap<NodeId, (Arc<PeerStreams>, StreamsById)>,
+    /// The last messages of the streams that ended last. They are repeated, since they can be lost.
+    ended: VecDeque<(NodeId, u64, Message)>,
+}
+
+impl StreamTable {
+    pub(crate) fn new() -> Self {
+        Self { growth: Arc::new(Semaphore::new(MAX_NODE_GROWTH)), state: Mutex::default() }
+    }
+
+    /// Adds a stream. Returns `None` if it is known: its open was repeated.
+    pub(crate) fn add(&self, peer: NodeId, id: u64, link: Link) -> Option<Arc<Driver>> {
+        let mut state = self.state.lock();
+        if state.get(peer, id).is_some() || state.last_message(peer, id).is_some() {
+            return None;
+        }
+        let new = || (Arc::new(PeerStreams::new(self.growth.clone())), BTreeMap::new());
+        let (shared, streams) = state.peers.entry(peer).or_insert_with(new);
+        let driver = Arc::new(Driver::new(link, id ^ 1, shared.clone()));
+        streams.insert(id, driver.clone());
+        Some(driver)
+    }
+
+    pub(crate) fn is_known(&self, peer: NodeId, id: u64) -> bool {
+        let state = self.state.lock();
+        state.get(peer, id).is_some() || state.last_message(peer, id).is_some()
+    }
+
+    pub(crate) fn get(&self, peer: NodeId, id: u64) -> Option<Arc<Driver>> {
+        self.state.lock().get(peer, id).cloned()
+    }
+
+    /// Removes a stream, and sends its last message.
+    pub(crate) fn remove(&self, peer: NodeId, id: u64) {
+        let mut state = self.state.lock();
+        let Some((_, streams)) = state.peers.get_mut(&peer) else { return };
+        let Some(driver) = streams.remove(&id) else { return };
+        if streams.is_empty() {
+            state.peers.remove(&peer);
+        }
+        if state.ended.len() == MAX_ENDED {
+            state.ended.pop_front();
+        }
+        let last = driver.last_message();
+        state.ended.push_back((peer, id, last.clone()));
+        drop(state);
+        driver.send(&last);
+    }
+
+    /// Returns the reply to a piece of a stream that is not open.
+    pub(crate) fn reply_for_ended(&self, peer: NodeId, id: u64) -> Message {
+        let last = self.state.lock().last_message(peer, id).cloned();
+        last.unwrap_or(Message::Reset { stream: id ^ 1, received: 0 })
+    }
+
+    pub(crate) fn fail_all(&self, kind: ErrorKind) {
+        let state = self.state.lock();
+        let all = state.peers.values().flat_map(|(_, streams)| streams.values().cloned());
+        let all: Vec<_> = all.collect();
+        drop(state);
+        all.iter().for_each(|driver| driver.fail(kind));
+    }
+}
+
+impl State {
+    fn get(&self, peer: NodeId, id: u64) -> Option<&Arc<Driver>> {
+        self.peers.get(&peer)?.1.get(&id)
+    }
+
+    fn last_message(&self, peer: NodeId, id: u64) -> Option<&Message> {
+        let ended = self.ended.iter().rev().find(|ended| ended.1 == id && ended.0 == peer);
+        ended.map(|(_, _, message)| message)
+    }
+}
+
+/// The bytes by which the windows of all streams grow. Beyond it, they keep their size.
+const MAX_NODE_GROWTH: usize = 256 << 20;
+/// The peer of an older one gets a reset if it has missed the last ack.
+const MAX_ENDED: usize = 1024;

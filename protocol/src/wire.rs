@@ -1,0 +1,266 @@
+//! The messages of named protocols. docs/reference/wire.md specifies them, with test vectors.
+//!
+//! All numbers are big-endian, and bodies are slices of the received message.
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+/// The longest name of a protocol, in bytes.
+pub const MAX_NAME: usize = 64;
+
+/// A message that expects a [`Status`] as its reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Request {
+    pub(crate) id: u64,
+    pub(crate) kind: RequestKind,
+    /// How much longer the caller waits. Clocks of nodes may differ, so this is no time of day.
+    pub(crate) timeout: Duration,
+    pub(crate) name: Bytes,
+    /// The body of a call, or the id of a stream.
+    pub(crate) body: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestKind {
+    Call = 0,
+    Open = 1,
+}
+
+/// The first byte of a reply. A body follows it after `Ok` and `Failed`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    Ok = 0,
+    Failed = 1,
+    UnknownProtocol = 2,
+    Busy = 3,
+    Denied = 4,
+    InvalidRequest = 5,
+    Panicked = 6,
+    InvalidReply = 7,
+}
+
+/// A message that expects no reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Message {
+    /// The caller has stopped waiting for this call.
+    Cancel {
+        id: u64,
+    },
+    Data {
+        stream: u64,
+        data: Data,
+    },
+    Ack {
+        stream: u64,
+        ack: Ack,
+    },
+    /// The sender has given up the stream, after receiving up to this position.
+    Reset {
+        stream: u64,
+        received: u64,
+    },
+}
+
+/// A piece of a stream. One without bytes and without `is_end` only asks for an [`Ack`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Data {
+    pub(crate) offset: u64,
+    /// Whether the stream ends behind these bytes. The end takes one position, so that it is acked.
+    pub(crate) is_end: bool,
+    /// Whether the sender has used all of its window.
+    pub(crate) is_blocked: bool,
+    pub(crate) bytes: Bytes,
+}
+
+/// What has arrived of one direction of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ack {
+    /// Everything before this position has arrived.
+    pub(crate) received: u64,
+    /// From `received` to this position, everything was sent and is missing.
+    pub(crate) gap_end: u64,
+    /// The sender may send up to this position.
+    pub(crate) limit: u64,
+}
+
+impl Request {
+    /// Returns the head of a request, to which the body is appended. [`stamp`](Self::stamp) completes it.
+    pub(crate) fn head(kind: RequestKind, name: &[u8], body_len: usize) -> Vec<u8> {
+        let mut head = Vec::with_capacity(REQUEST_HEAD + name.len() + body_len);
+        head.put_u64(0);
+        head.put_u8(kind as u8);
+        head.put_u32(0);
+        head.put_u8(u8::try_from(name.len()).unwrap_or(u8::MAX));
+        head.put_slice(name);
+        head
+    }
+
+    /// Writes the id and the time that is left, which are known only when the request is queued.
+    pub(crate) fn stamp(encoded: &mut [u8], id: u64, timeout: Duration) {
+        let millis = u32::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(u32::MAX);
+        encoded[..8].copy_from_slice(&id.to_be_bytes());
+        encoded[9..13].copy_from_slice(&millis.to_be_bytes());
+    }
+
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
+        let id = bytes.try_get_u64().ok()?;
+        let kind = match bytes.try_get_u8().ok()? {
+            0 => RequestKind::Call,
+            1 => RequestKind::Open,
+            _ => return None,
+        };
+        let timeout = Duration::from_millis(bytes.try_get_u32().ok()?.into());
+        let len = usize::from(bytes.try_get_u8().ok()?);
+        let name = (len <= MAX_NAME.min(bytes.len())).then(|| bytes.split_to(len))?;
+        Some(Self { id, kind, timeout, name, body: bytes })
+    }
+}
+
+impl Status {
+    /// Returns a reply without a body.
+    pub(crate) fn encode(self) -> Bytes {
+        Bytes::from_static(&[0, 1, 2, 3, 4, 5, 6, 7][self as usize..=self as usize])
+    }
+
+    pub(crate) fn with_body(self, body: &[u8]) -> Bytes {
+        [&[self as u8], body].concat().into()
+    }
+
+    /// Splits a reply into its status and its body.
+    pub(crate) fn decode(mut reply: Bytes) -> Option<(Self, Bytes)> {
+        let byte = reply.try_get_u8().ok()?;
+        Some((STATUSES.into_iter().find(|status| *status as u8 == byte)?, reply))
+    }
+}
+
+impl Message {
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut into = BytesMut::with_capacity(DATA_HEAD + 16);
+        let (kind, numbers) = match *self {
+            Self::Cancel { id } => (CANCEL, &[id][..]),
+            Self::Ack { stream, ack } => (ACK, &[stream, ack.received, ack.gap_end, ack.limit][..]),
+            Self::Reset { stream, received } => (RESET, &[stream, received][..]),
+            Self::Data { stream, ref data } => {
+                into.put_slice(&data.head(stream));
+                into.put_slice(&data.bytes);
+                return into.freeze();
+            }
+        };
+        into.put_u8(kind);
+        numbers.iter().for_each(|number| into.put_u64(*number));
+        into.freeze()
+    }
+
+    /// Ignores unknown flags and bytes behind the known fields, which later versions may add.
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
+        let kind = bytes.try_get_u8().ok()?;
+        let mut number = || bytes.try_get_u64().ok();
+        let stream = number()?;
+        Some(match kind {
+            CANCEL => Self::Cancel { id: stream },
+            ACK => {
+                let ack = Ack { received: number()?, gap_end: number()?, limit: number()? };
+                Self::Ack { stream, ack }
+            }
+            RESET => Self::Reset { stream, received: number()? },
+            DATA => {
+                let (offset, flags) = (number()?, bytes.try_get_u8().ok()?);
+                let (is_end, is_blocked) = (flags & END != 0, flags & BLOCKED != 0);
+                Self::Data { stream, data: Data { offset, is_end, is_blocked, bytes } }
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl Data {
+    /// Returns a piece without bytes.
+    pub(crate) fn empty(offset: u64) -> Self {
+        Self { offset, is_end: false, is_blocked: false, bytes: Bytes::new() }
+    }
+
+    /// Returns what is sent before the bytes.
+    pub(crate) fn head(&self, stream: u64) -> [u8; DATA_HEAD] {
+        let mut head = [DATA; DATA_HEAD];
+        head[1..9].copy_from_slice(&stream.to_be_bytes());
+        head[9..17].copy_from_slice(&self.offset.to_be_bytes());
+        head[17] = (u8::from(self.is_end) * END) | (u8::from(self.is_blocked) * BLOCKED);
+        head
+    }
+}
+
+/// Decodes `bytes` as a request, a reply and a message, and encodes each that is valid again.
+pub fn recode(bytes: &Bytes) -> [Option<Bytes>; 3] {
+    let request = Request::decode(bytes.clone()).map(|request| {
+        let mut encoded = Request::head(request.kind, &request.name, request.body.len());
+        encoded.extend_from_slice(&request.body);
+        Request::stamp(&mut encoded, request.id, request.timeout);
+        encoded.into()
+    });
+    let reply = Status::decode(bytes.clone()).map(|(status, body)| status.with_body(&body));
+    [request, reply, Message::decode(bytes.clone()).map(|message| message.encode())]
+}
+
+/// The length of a [`Message::Data`] without its bytes.
+pub(crate) const DATA_HEAD: usize = 18;
+const REQUEST_HEAD: usize = 14;
+
+const CANCEL: u8 = 0;
+const DATA: u8 = 1;
+const ACK: u8 = 2;
+const RESET: u8 = 3;
+
+const END: u8 = 1;
+const BLOCKED: u8 = 2;
+
+const STATUSES: [Status; 8] = [
+    Status::Ok,
+    Status::Failed,
+    Status::UnknownProtocol,
+    Status::Busy,
+    Status::Denied,
+    Status::InvalidRequest,
+    Status::Panicked,
+    Status::InvalidReply,
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_has_a_vector_of_each_message() {
+        let request = |kind, body: &[u8]| {
+            let mut encoded = [&Request::head(kind, b"kv/1", 0), body].concat();
+            Request::stamp(&mut encoded, 7, Duration::from_secs(2));
+            Bytes::from(encoded)
+        };
+        let data = Data { is_end: true, bytes: "hi".into(), ..Data::empty(256) };
+        let ack = Ack { received: 256, gap_end: 258, limit: 1 << 18 };
+        let vectors = [
+            (0, request(RequestKind::Call, b"hi")),
+            (0, request(RequestKind::Open, &9_u64.to_be_bytes())),
+            (1, Status::Ok.with_body(b"hi")),
+            (2, Message::Cancel { id: 7 }.encode()),
+            (2, Message::Data { stream: 9, data }.encode()),
+            (2, Message::Ack { stream: 8, ack }.encode()),
+            (2, Message::Reset { stream: 8, received: 256 }.encode()),
+        ];
+        let page = include_str!("../../docs/reference/wire.md").replace(' ', "");
+        for (decoder, vector) in vectors {
+            let hex: String = vector.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert!(page.contains(&hex), "{hex}");
+            assert_eq!(recode(&vector)[decoder].as_ref(), Some(&vector));
+        }
+    }
+
+    #[test]
+    fn a_name_longer_than_its_request_is_refused() {
+        let head = Request::head(RequestKind::Call, b"name", 0);
+        assert!(Request::decode(head.clone().into()).is_some());
+        for len in 0..head.len() {
+            assert_eq!(Request::decode(Bytes::copy_from_slice(&head[..len])), None);
+        }
+    }
+}

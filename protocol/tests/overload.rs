@@ -1,0 +1,114 @@
+//! Protocols under more load than they manage.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rumormill_protocol::{CallError, ErrorKind, Protocol};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
+
+use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
+
+/// Makes `rate` calls a second, each with a timeout of a second.
+async fn load(
+    from: &Peer,
+    to: &Peer,
+    rate: u32,
+    seconds: u32,
+) -> JoinSet<Result<Bytes, CallError>> {
+    let mut calls = JoinSet::new();
+    for _ in 0..seconds * 100 {
+        for _ in 0..rate / 100 {
+            calls.spawn(
+                from.protocols.call_bytes(to.id, "work/1", "").timeout(SECOND).into_future(),
+            );
+        }
+        pause(10 * MS).await;
+    }
+    calls
+}
+
+#[tokio::test(start_paused = true)]
+async fn twice_the_capacity_is_half_served_and_half_refused_at_once() {
+    let (a, b) = pair(&network(), "stream").await;
+    // 200 calls a second.
+    b.serve(echo("work/1", 10 * MS).concurrency(2));
+    let overloaded = load(&a, &b, 400, 10).await;
+    let recovering = load(&a, &b, 100, 1).await;
+    let later = load(&a, &b, 100, 1).await.join_all().await;
+    let results = overloaded.join_all().await;
+    let served = results.iter().filter(|result| result.is_ok()).count();
+    assert!(served >= 1_900, "{served} of 2,000");
+    let is_busy = |error: &CallError| error.kind() == Some(ErrorKind::Busy);
+    assert!(results.iter().filter_map(|result| result.as_ref().err()).all(is_busy));
+    assert!(later.iter().chain(&recovering.join_all().await[10..]).all(Result::is_ok));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stuck_protocol_holds_up_no_other() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(echo("stuck/1", 1000 * SECOND).concurrency(1).queue(100));
+    b.serve(echo("quick/1", Duration::ZERO));
+    let mut calls = JoinSet::new();
+    for _ in 0..6000 {
+        calls.spawn(a.protocols.call_bytes(b.id, "stuck/1", [0; 100]).into_future());
+    }
+    pause(SECOND).await;
+    a.protocols.call_bytes(b.id, "quick/1", "").timeout(10 * MS).await.unwrap();
+    let stuck = &b.protocols.stats().served["stuck/1"];
+    assert_eq!((stuck.running, stuck.queued, stuck.busy), (1, 100, 5899));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_peer_does_not_delay_the_others() {
+    let network = network();
+    let ((a, b), c) = (pair(&network, "stream").await, Peer::start(&network, 3, "stream").await);
+    c.add(&b);
+    b.serve(echo("work/1", 10 * MS).concurrency(1).queue(400));
+    let mut calls = JoinSet::new();
+    for _ in 0..1000 {
+        calls.spawn(a.protocols.call_bytes(b.id, "work/1", "").into_future());
+    }
+    pause(20 * MS).await;
+    c.protocols.call_bytes(b.id, "work/1", "").timeout(100 * MS).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_and_cancelled_calls_are_not_handled() {
+    let network = network();
+    let (a, b) = pair(&network, "stream").await;
+    b.serve(echo("slow/1", 2 * SECOND).concurrency(1));
+    let call = || a.protocols.call_bytes(b.id, "slow/1", "");
+    let (first, _, _) = tokio::join!(
+        biased;
+        call().into_future(),
+        timeout(100 * MS, call().into_future()),
+        async {
+            // Its cancel does not arrive in time.
+            let expiring = call().timeout(SECOND).into_future();
+            let cut = async {
+                pause(500 * MS).await;
+                network.partition("h1", "h2");
+            };
+            tokio::join!(expiring, cut)
+        }
+    );
+    first.unwrap();
+    let slow = &b.protocols.stats().served["slow/1"];
+    assert_eq!((slow.ok, slow.cancelled, slow.expired, slow.running), (1, 1, 1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_replies_wait_for_room() {
+    let (a, b) = pair(&network(), "stream").await;
+    let reply = Bytes::from(vec![0; 1_000_000]);
+    b.serve(Protocol::bytes("long/1", reply, async |reply, _, _| Ok(reply)));
+    let (mut calls, start) = (JoinSet::new(), Instant::now());
+    for _ in 0..64 {
+        calls.spawn(a.protocols.call_bytes(b.id, "long/1", "").timeout(30 * SECOND).into_future());
+    }
+    assert!(calls.join_all().await.into_iter().all(|reply| reply.unwrap().len() == 1_000_000));
+    assert!(start.elapsed() < 10 * SECOND);
+}

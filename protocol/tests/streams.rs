@@ -1,0 +1,177 @@
+//! Streams of bytes.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::{io, num::NonZeroU64, time::Duration};
+
+use rumormill_protocol::{Error, ErrorKind, Protocol, Stream};
+use rumormill_transport_mem::Link;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, copy, sink, split},
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+
+use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
+
+/// Opens a stream, and returns both of its ends.
+async fn open(from: &Peer, to: &Peer) -> (Stream, Stream) {
+    let (sender, mut accepted) = mpsc::channel(1);
+    let accept = async |sender: mpsc::Sender<Stream>, stream| sender.send(stream).await.unwrap();
+    to.serve(Protocol::streams("ends/1", sender, accept));
+    let opened = from.protocols.open(to.id, "ends/1").timeout(60 * SECOND).await.unwrap();
+    to.protocols.stop_serving("ends/1");
+    (opened, accepted.recv().await.unwrap())
+}
+
+/// Sends bytes in which no block repeats at a piece's length, and checks what arrives.
+async fn transfer(mut from: Stream, mut to: Stream, len: usize) {
+    let sent = &(0..=250).collect::<Vec<u8>>().repeat(len / 251 + 1)[..len];
+    let write = async {
+        from.write_all(sent).await.unwrap();
+        from.shutdown().await.unwrap();
+    };
+    let read = async move {
+        let mut received = Vec::new();
+        to.read_to_end(&mut received).await.unwrap();
+        assert!(received == sent, "{} of {len} bytes", received.len());
+    };
+    timeout(3600 * SECOND, async { tokio::join!(write, read) }).await.unwrap();
+}
+
+fn kind(error: &io::Error) -> ErrorKind {
+    error.get_ref().unwrap().downcast_ref::<Error>().unwrap().kind()
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_directions_work_at_once_also_to_the_own_node() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::streams("echo/1", (), async |(), stream| {
+        let (mut reader, mut writer) = split(stream);
+        copy(&mut reader, &mut writer).await.unwrap();
+        writer.shutdown().await.unwrap();
+    }));
+    for (from, len) in [(&a, 0), (&a, 1), (&a, 256 << 10), (&a, 3_000_000), (&b, 3_000_000)] {
+        let (mut reader, mut writer) = split(from.protocols.open(b.id, "echo/1").await.unwrap());
+        let write = async {
+            writer.write_all(&vec![7; len]).await.unwrap();
+            writer.shutdown().await.unwrap();
+        };
+        let mut received = Vec::new();
+        tokio::join!(write, reader.read_to_end(&mut received)).1.unwrap();
+        assert!(received == vec![7; len]);
+    }
+    pause(SECOND).await;
+    let stats = &b.protocols.stats().served["echo/1"];
+    assert_eq!((stats.ok, stats.panicked, stats.running), (5, 0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_bytes_arrive_over_datagrams_that_are_lost_repeated_and_reordered() {
+    let network = network();
+    let link = Link { loss: 0.1, duplicate: 0.05, reorder: 0.1, ..network.link("h1", "h2") };
+    network.set_default_link(link);
+    let (a, b) = pair(&network, "datagram").await;
+    for len in [0, 1, 100_000, 5_000_000] {
+        let (from, to) = open(&a, &b).await;
+        transfer(from, to, len).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_goes_on_over_another_route() {
+    let network = network();
+    let bandwidth = NonZeroU64::new(1_000_000);
+    network.set_default_link(Link { latency: 2 * MS, bandwidth, ..Link::default() });
+    let (a, b) = pair(&network, "stream").await;
+    let (from, to) = open(&a, &b).await;
+    let block = async {
+        pause(SECOND).await;
+        network.partition_both("h1", "h2");
+        let other = b.endpoint.listen(&"mem://other:1".parse().unwrap()).await.unwrap();
+        a.endpoint.set_peer_addrs(b.id, vec![b.addr.clone(), other]).unwrap();
+    };
+    tokio::join!(transfer(from, to, 5_000_000), block);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_window_grows_to_fill_a_long_link() {
+    let network = network();
+    let bandwidth = NonZeroU64::new(12_500_000);
+    network.set_default_link(Link { latency: 50 * MS, bandwidth, ..Link::default() });
+    let (a, b) = pair(&network, "stream").await;
+    let ((from, to), start) = (open(&a, &b).await, Instant::now());
+    transfer(from, to, 50_000_000).await;
+    assert!(
+        start.elapsed() <= 5 * SECOND,
+        "{:?} for what the link carries in 4 s",
+        start.elapsed()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_is_not_read_takes_its_window_and_holds_up_no_call() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(echo("echo/1", Duration::ZERO));
+    let (mut from, mut to) = open(&a, &b).await;
+    let mut written = 0;
+    while let Ok(len) = timeout(300 * SECOND, from.write(&[0; 10_000])).await {
+        written += len.unwrap();
+    }
+    assert_eq!(written, 256 << 10);
+    a.protocols.call_bytes(b.id, "echo/1", "").timeout(20 * MS).await.unwrap();
+    from.shutdown().await.unwrap();
+    assert_eq!(copy(&mut to, &mut sink()).await.unwrap(), 256 << 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_was_cut_never_looks_complete() {
+    let network = network();
+    let (a, b) = pair(&network, "stream").await;
+    let read = async |mut stream: Stream| kind(&copy(&mut stream, &mut sink()).await.unwrap_err());
+
+    let (mut from, to) = open(&a, &b).await;
+    from.write_all(b"a part").await.unwrap();
+    drop(from);
+    assert_eq!(read(to).await, ErrorKind::Reset);
+
+    let (mut from, to) = open(&a, &b).await;
+    drop(to);
+    assert_eq!(kind(&from.write_all(&vec![0; 1 << 20]).await.unwrap_err()), ErrorKind::Reset);
+
+    let (from, to) = open(&a, &b).await;
+    network.partition_both("h1", "h2");
+    assert_eq!(tokio::join!(read(from), read(to)), (ErrorKind::Timeout, ErrorKind::Timeout));
+    network.heal_both("h1", "h2");
+    pause(60 * SECOND).await;
+
+    let (from, to) = open(&a, &b).await;
+    b.endpoint.close(Duration::ZERO).await;
+    assert_eq!(read(to).await, ErrorKind::Closed);
+    drop(b);
+    pause(SECOND).await;
+    let _b = Peer::start(&network, 2, "stream").await;
+    assert_eq!(read(from).await, ErrorKind::PeerRestarted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_beyond_the_limit_are_refused_and_one_peer_gets_not_all() {
+    let (a, b) = pair(&network(), "stream").await;
+    let hold = async |(), mut stream: Stream| drop(copy(&mut stream, &mut sink()).await);
+    b.serve(Protocol::streams("few/1", (), hold).concurrency(4));
+    b.serve(Protocol::streams("closed/1", (), hold).allow(|_| false));
+    let mut streams = Vec::new();
+    for (from, count) in [(&a, 3), (&b, 1)] {
+        for _ in 0..count {
+            streams.push(from.protocols.open(b.id, "few/1").await.unwrap());
+        }
+        assert_eq!(from.protocols.open(b.id, "few/1").await.unwrap_err().kind(), ErrorKind::Busy);
+    }
+    for (name, expected) in
+        [("closed/1", ErrorKind::Denied), ("none/1", ErrorKind::UnknownProtocol)]
+    {
+        assert_eq!(a.protocols.open(b.id, name).await.unwrap_err().kind(), expected);
+    }
+    streams.clear();
+    pause(SECOND).await;
+    a.protocols.open(b.id, "few/1").await.unwrap();
+}

@@ -1,0 +1,163 @@
+//! A cluster of whole nodes in one process, for the tests of programs that embed a node.
+//!
+//! The nodes talk over a simulated network. On a paused clock, minutes pass in milliseconds, and one seed
+//! gives one run. That needs tokio's feature `test-util` and its current-thread runtime.
+//!
+//! ```
+//! use rumormill::{MemberStatus, testing::Cluster};
+//!
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! // In a #[tokio::test(start_paused = true)]:
+//! let mut cluster = Cluster::new(7);
+//! let alice = cluster.start("alice").await?;
+//! cluster.start("bob").await?;
+//! cluster.converged().await;
+//!
+//! cluster.crash("bob").await;
+//! cluster.converged().await;
+//! assert_eq!(alice.members()[0].status(), MemberStatus::Failed);
+//! # Ok(())
+//! # }
+//! ```
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use rumormill_endpoint::Clock;
+use rumormill_identity::SecretKey;
+use rumormill_node::{Admission, Node, NodeBuilder, Preset, StartError};
+use rumormill_registry::Registry;
+use rumormill_transport_api::{Context, NodeId};
+pub use rumormill_transport_mem::{Link, Network};
+use tokio::time::{Instant, sleep_until};
+
+/// Nodes on a simulated network, by name. Each is a host of the [`Network`] with that name.
+///
+/// Methods that take a name panic if no node was started with it.
+#[derive(Debug)]
+pub struct Cluster {
+    seed: u64,
+    network: Network,
+    clock: Clock,
+    /// All names that were started, with their keys.
+    keys: BTreeMap<String, SecretKey>,
+    running: BTreeMap<String, Node>,
+    starts: u64,
+}
+
+impl Cluster {
+    /// Creates a cluster without nodes, whose links have a latency of 1 ms. The seed decides keys, faults
+    /// of links, and the random choices of the nodes. Must be called inside a tokio runtime.
+    pub fn new(seed: u64) -> Self {
+        let network = Network::new(seed);
+        network.set_default_link(Link { latency: Duration::from_millis(1), ..Link::default() });
+        let (keys, running) = (BTreeMap::new(), BTreeMap::new());
+        Self { seed, network, clock: Clock::at(START_NANOS), keys, running, starts: 0 }
+    }
+
+    /// Starts a node that joins the running ones, with the timings of the preset `local`. A name that has
+    /// run before gets its key again, so this also restarts a node; one that still runs crashes first.
+    ///
+    /// # Errors
+    /// [`StartError`], for example for a name with `/` or `:`.
+    pub async fn start(&mut self, name: &str) -> Result<Node, StartError> {
+        self.start_with(name, |builder| builder).await
+    }
+
+    /// Starts a node like [`start`](Self::start), with further steps of its builder, such as its protocols.
+    ///
+    /// # Errors
+    /// [`StartError`].
+    pub async fn start_with(
+        &mut self,
+        name: &str,
+        configure: impl FnOnce(NodeBuilder) -> NodeBuilder,
+    ) -> Result<Node, StartError> {
+        if self.running.contains_key(name) {
+            self.crash(name).await;
+        }
+        let node = configure(self.builder(name)?).start().await?;
+        self.running.insert(name.into(), node.clone());
+        Ok(node)
+    }
+
+    /// Stops a node without informing the others, even if the test still has handles of it.
+    pub async fn crash(&mut self, name: &str) {
+        let node = self.running.remove(name).unwrap_or_else(|| panic!("no node '{name}' runs"));
+        node.crash().await;
+    }
+
+    /// Lets a node leave the cluster in order.
+    pub async fn leave(&mut self, name: &str) {
+        self.running.remove(name).unwrap_or_else(|| panic!("no node '{name}' runs")).leave().await;
+    }
+
+    /// Blocks all traffic between these nodes and the others, until [`heal`](Self::heal). For the others, a
+    /// single node is then like one that is paused.
+    pub fn partition(&self, side: &[&str]) {
+        for one in side {
+            assert!(self.keys.contains_key(*one), "no node '{one}' was started");
+            let others = self.keys.keys().filter(|other| !side.contains(&other.as_str()));
+            others.for_each(|other| self.network.partition_both(one, other));
+        }
+    }
+
+    /// Ends all partitions.
+    pub fn heal(&self) {
+        for one in self.keys.keys() {
+            self.keys.keys().for_each(|other| self.network.heal(one, other));
+        }
+    }
+
+    /// The network, on which [`Network::set_default_link`] sets loss, delay and bandwidth.
+    pub fn network(&self) -> &Network {
+        &self.network
+    }
+
+    /// Waits until the live members of each running node are exactly the other running nodes.
+    ///
+    /// # Panics
+    /// If that takes ten minutes of tokio's clock, as it does during a partition.
+    pub async fn converged(&self) {
+        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+        let all: BTreeSet<NodeId> = self.running.values().map(Node::id).collect();
+        let differs = |node: &Node| {
+            let live = node.live_members().into_iter().map(|member| member.node);
+            live.chain([node.id()]).collect::<BTreeSet<_>>() != all
+        };
+        while let Some((name, node)) = self.running.iter().find(|(_, node)| differs(node)) {
+            assert!(Instant::now() < deadline, "{name} still sees {:?}", node.live_members());
+            sleep_until(Instant::now() + POLL_INTERVAL).await;
+        }
+    }
+
+    fn builder(&mut self, name: &str) -> Result<NodeBuilder, StartError> {
+        let mut bytes = [0; 32];
+        bytes[..8].copy_from_slice(&self.seed.to_be_bytes());
+        bytes[8..16].copy_from_slice(&(self.keys.len() as u64).to_be_bytes());
+        let key = self.keys.entry(name.into()).or_insert_with(|| SecretKey::from_bytes(&bytes));
+        let (registry, mut context) = (Registry::linked()?, Context::default());
+        context.extensions.insert(self.network.clone());
+        context.options.insert("host", name);
+        registry.configure("mem", context)?;
+        self.starts += 1;
+        let seed = self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(self.starts);
+        Ok(Node::builder("testing", Admission::Open)
+            .name(name)
+            .preset(Preset::Local)
+            .identity(key.clone())
+            .registry(registry)
+            .simulated(seed, self.clock)
+            .listen(format!("mem://{name}:1"))
+            .join_all(self.running.keys().take(MAX_SEEDS).map(|name| format!("mem://{name}:1"))))
+    }
+}
+
+/// The time of day at which each cluster begins.
+const START_NANOS: u64 = 1_800_000_000 * 1_000_000_000;
+const MAX_SEEDS: usize = 3;
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -1,0 +1,139 @@
+//! The cluster for users' tests, and the named protocols of whole nodes on it.
+#![cfg(feature = "testing")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::time::Duration;
+
+use rumormill::{
+    MemberStatus, Node, Protocol, StartError,
+    protocol::ErrorKind,
+    testing::{Cluster, Link},
+};
+use tokio::{
+    io::{AsyncWriteExt, copy, sink},
+    time::{Instant, sleep_until},
+};
+
+#[tokio::test(start_paused = true)]
+async fn one_seed_gives_one_run() {
+    let run = events_of(7).await;
+    assert!(run.len() >= 8, "{run:?}");
+    assert_eq!(events_of(7).await, run);
+    assert_eq!(events_of(7).await, run);
+    assert_ne!(events_of(8).await, run);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_holds_although_an_option_of_mem_is_set() {
+    let mut cluster = Cluster::new(1);
+    let mut nodes = Vec::new();
+    for name in ["a", "b"] {
+        let with_option = |node: rumormill::NodeBuilder| node.set("transports.mem.backlog", 9);
+        nodes.push(cluster.start_with(name, with_option).await.unwrap());
+    }
+    cluster.converged().await;
+    cluster.partition(&["a"]);
+    pause(60 * SECOND).await;
+    assert!(nodes.iter().all(|node| node.members()[0].status() == MemberStatus::Failed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_and_streams_end_when_their_member_fails() {
+    let mut cluster = Cluster::new(1);
+    let a = cluster.start("a").await.unwrap();
+    let b = cluster.start_with("b", |node| node.serve(stuck()).serve(drain())).await.unwrap();
+    cluster.converged().await;
+    let mut stream = a.open(b.id(), "drain/1").await.unwrap();
+    let (call, start) = (a.call_bytes(b.id(), "stuck/1", "").timeout(999 * SECOND), Instant::now());
+    let (called, ()) = tokio::join!(call.into_future(), async {
+        pause(SECOND).await;
+        cluster.crash("b").await;
+    });
+    assert_eq!(called.unwrap_err().kind(), Some(ErrorKind::PeerGone));
+    assert!(copy(&mut stream, &mut sink()).await.is_err() && start.elapsed() < 30 * SECOND);
+    let error = b.call_bytes(a.id(), "any/1", "").await.unwrap_err();
+    assert_eq!(error.kind(), Some(ErrorKind::Closed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_goes_on_through_a_relay() {
+    let mut cluster = Cluster::new(1);
+    let a = cluster.start("a").await.unwrap();
+    let b = cluster.start_with("b", |node| node.serve(drain())).await.unwrap();
+    cluster.start("relay").await.unwrap();
+    cluster.converged().await;
+    let mut stream = a.open(b.id(), "drain/1").await.unwrap();
+    stream.write_all(&[0; 100_000]).await.unwrap();
+    cluster.network().partition_both("a", "b");
+    stream.write_all(&vec![0; 2_000_000]).await.unwrap();
+    stream.shutdown().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn served_names_are_labels_and_unknown_ones_are_not() {
+    let mut cluster = Cluster::new(1);
+    let echo = Protocol::bytes("a\"b/1", (), async |(), _, bytes| Ok(bytes));
+    let node = cluster.start_with("a", |node| node.serve(echo)).await.unwrap();
+    node.call_bytes(node.id(), "a\"b/1", "").await.unwrap();
+    node.call_bytes(node.id(), "of-a-stranger", "").await.unwrap_err();
+    let page = node.prometheus();
+    for line in [
+        r#"rumormill_protocol_requests_total{protocol="a\"b/1",outcome="ok"} 1"#,
+        r#"rumormill_protocol_refused_total{reason="unknown"} 1"#,
+        r#"rumormill_protocol_call_errors_total{reason="unknown_protocol"} 1"#,
+    ] {
+        assert!(page.lines().any(|other| other == line), "{line}: {page}");
+    }
+    assert!(!page.contains("of-a-stranger"));
+    let twice = cluster.start_with("b", |node| node.serve(stuck()).serve(stuck())).await;
+    assert!(matches!(twice, Err(StartError::Protocol(_))), "{twice:?}");
+}
+
+/// Returns the events of one node, with their times, in a run with each kind of fault.
+async fn events_of(seed: u64) -> Vec<String> {
+    let (mut cluster, start) = (Cluster::new(seed), Instant::now());
+    let link = Link { latency: SECOND / 100, jitter: SECOND / 100, loss: 0.02, ..Link::default() };
+    cluster.network().set_default_link(link);
+    let first: Node = cluster.start("a").await.unwrap();
+    let (mut events, mut seen) = (first.events(), Vec::new());
+    let record = async {
+        while let Ok(event) = events.recv().await {
+            seen.push(format!("{:?} {event:?}", start.elapsed()));
+        }
+    };
+    let steps = async {
+        for name in ["b", "c", "d", "e"] {
+            cluster.start(name).await.unwrap();
+        }
+        cluster.converged().await;
+        cluster.partition(&["e"]);
+        pause(30 * SECOND).await;
+        cluster.heal();
+        cluster.crash("d").await;
+        cluster.converged().await;
+        cluster.start("d").await.unwrap();
+        cluster.leave("c").await;
+        cluster.converged().await;
+    };
+    tokio::select! {
+        biased;
+        () = record => panic!("the events have ended"),
+        () = steps => seen,
+    }
+}
+
+fn stuck() -> Protocol {
+    Protocol::bytes("stuck/1", (), async |(), _, _| std::future::pending().await)
+}
+
+fn drain() -> Protocol {
+    Protocol::streams("drain/1", (), async |(), mut stream| {
+        drop(copy(&mut stream, &mut sink()).await)
+    })
+}
+
+async fn pause(duration: Duration) {
+    sleep_until(Instant::now() + duration).await;
+}
+
+const SECOND: Duration = Duration::from_secs(1);
