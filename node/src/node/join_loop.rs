@@ -40,6 +40,7 @@ pub(super) struct JoinLoop {
     pub(super) status: Arc<JoinStatus>,
     /// The node that was reached last at each address.
     pub(super) last_reached: BTreeMap<Addr, NodeId>,
+    pub(super) rng: StdRng,
 }
 
 /// What came of a round of joining.
@@ -71,8 +72,9 @@ impl JoinLoop {
                 JoinOutcome::Joined
             } else {
                 tokio::select! {
-                    outcome = self.join_round(&addrs) => outcome,
+                    biased;
                     Ok(()) = join_addrs.changed() => continue,
+                    outcome = self.join_round(&addrs) => outcome,
                 }
             };
             match outcome {
@@ -90,7 +92,7 @@ impl JoinLoop {
                 }
                 JoinOutcome::OnlyOwnAddrs | JoinOutcome::NoMember | JoinOutcome::Refused => {
                     attempt = attempt.saturating_add(1);
-                    let wait = RETRY.wait(attempt, &mut rng());
+                    let wait = RETRY.wait(attempt, &mut self.rng);
                     debug!(?wait, ?outcome, "no member was joined; trying again");
                     self.wait_to_retry(wait).await;
                 }
@@ -144,7 +146,7 @@ impl JoinLoop {
             self.last_reached.retain(|addr, _| candidates.contains(addr));
             let own_addresses = self.own_addrs.read();
             candidates.retain(|addr| self.may_lead_elsewhere(addr, &members, &own_addresses));
-            let addr = candidates.choose(&mut rng()).cloned();
+            let addr = candidates.choose(&mut self.rng).cloned();
             if let Some(addr) = addr {
                 let joined = self.gossip.join(&addr).await;
                 self.record(&addr, joined);
@@ -188,6 +190,7 @@ impl JoinLoop {
         let (gossip, mut join_addrs) = (self.gossip.clone(), self.join_addrs.clone());
         let (endpoint, status) = (self.endpoint.clone(), self.status.clone());
         tokio::select! {
+            biased;
             () = watch_admission(&endpoint, &gossip, &status) => (),
             _ = gossip.wait_for(|members| !addrs.is_empty() && is_alone(members)) => (),
             changed = join_addrs.changed() => if changed.is_err() { pending().await },
@@ -198,6 +201,7 @@ impl JoinLoop {
     /// Waits for `wait`, but no longer than until a member is live or the addresses change.
     async fn wait_to_retry(&mut self, wait: Duration) {
         tokio::select! {
+            biased;
             () = sleep_until(Instant::now() + wait) => (),
             _ = self.gossip.wait_for(|members| !is_alone(members)) => (),
             changed = self.join_addrs.changed() => if changed.is_err() { pending().await },

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rand::{SeedableRng, rngs::StdRng};
 #[cfg(feature = "broker")]
 use rumormill_broker::Broker;
 use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
@@ -45,6 +46,15 @@ pub(crate) struct StartOptions {
     pub(crate) protocols: Vec<Protocol>,
     /// The seed of all random choices and the clock, in a simulation.
     pub(crate) simulation: Option<(u64, Clock)>,
+}
+
+impl StartOptions {
+    /// Starts the protocols, and returns them with the seed.
+    fn apply(self, endpoint: &Arc<Endpoint>) -> Result<(Protocols, Option<u64>), StartError> {
+        let protocols = Protocols::start(endpoint);
+        self.protocols.into_iter().try_for_each(|protocol| protocols.serve(protocol))?;
+        Ok((protocols, self.simulation.map(|(seed, _)| seed)))
+    }
 }
 
 impl Node {
@@ -82,9 +92,7 @@ impl Node {
         loaded: &Loaded,
         options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
-        let (seed, protocols) =
-            (options.simulation.map(|(seed, _)| seed), Protocols::start(&endpoint));
-        options.protocols.into_iter().try_for_each(|protocol| protocols.serve(protocol))?;
+        let (protocols, seed) = options.apply(&endpoint)?;
         let settings = loaded.to_settings();
         let (config, files) = (&settings.config, &loaded.files);
         let addresses = listen(&endpoint, &config.listen).await?;
@@ -101,7 +109,7 @@ impl Node {
         gossip.set_relaying(settings.relay);
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
         let (ready_sender, is_ready) = watch::channel(false);
-        let join_status = Arc::new(JoinStatus::default());
+        let (join_status, timeout) = (Arc::<JoinStatus>::default(), config.endpoint.timeouts.dial);
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),
@@ -110,16 +118,13 @@ impl Node {
         let join_loop = JoinLoop {
             endpoint: endpoint.clone(),
             gossip: gossip.clone(),
-            lookups: Lookups::new(
-                registry.clone(),
-                join_status.clone(),
-                config.endpoint.timeouts.dial,
-            ),
+            lookups: Lookups::new(registry.clone(), join_status.clone(), timeout),
             own_addrs,
             join_addrs: join_addrs_receiver,
             ready_sender,
             status: join_status.clone(),
             last_reached: BTreeMap::new(),
+            rng: seed.map_or_else(rand::make_rng, StdRng::seed_from_u64),
         };
         let inner = Inner {
             endpoint,

@@ -1,6 +1,5 @@
 //! One round of joining: looks up all names, and dials several addresses at once as they become known.
 
-use rand::rng;
 use rumormill_gossip::{JoinError, MemberInfo};
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
@@ -40,8 +39,9 @@ impl JoinLoop {
             if round.joining.is_empty() && self.lookups.is_idle() {
                 return JoinOutcome::of_all(&round.outcomes);
             }
-            let retry_at = Instant::now() + RETRY.wait(round.retries + 1, &mut rng());
+            let retry_at = Instant::now() + RETRY.wait(round.retries + 1, &mut self.rng);
             tokio::select! {
+                biased;
                 (addr, found) = self.lookups.next() => self.on_lookup(&mut round, addr, found),
                 // An error here is a panic, or the end of the runtime.
                 Some(ended) = round.joining.join_next() => if let Ok((addr, joined)) = ended {
@@ -53,11 +53,11 @@ impl JoinLoop {
         }
     }
 
-    fn on_lookup(&self, round: &mut Round, addr: Addr, found: Option<Vec<Addr>>) {
+    fn on_lookup(&mut self, round: &mut Round, addr: Addr, found: Option<Vec<Addr>>) {
         match found {
             Some(found) => {
                 let others = self.without_own(round, found);
-                round.order.add_resolved(others, &mut rng());
+                round.order.add_resolved(others, &mut self.rng);
             }
             // The name of a URL may be known to a proxy.
             None if addr.is_url() => round.order.add_written(addr),

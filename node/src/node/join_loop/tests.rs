@@ -47,6 +47,7 @@ async fn start(name: &str) -> Node {
 fn join_loop(node: &Node, names: &[&str], slow: Vec<Addr>) -> (JoinLoop, watch::Receiver<bool>) {
     let (status, (ready_sender, is_ready)) = (node.0.join_status.clone(), watch::channel(false));
     let join_loop = JoinLoop {
+        rng: rand::make_rng(),
         endpoint: node.0.endpoint.clone(),
         gossip: node.0.gossip.clone(),
         lookups: Lookups::new(Arc::new(NameServer(slow)), status.clone(), 3 * SECOND),
