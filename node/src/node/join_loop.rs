@@ -11,7 +11,7 @@ mod round;
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
-use rand::{RngExt, rng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use rumormill_endpoint::{Denied, Endpoint, Jitter, Retry};
 use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
 use rumormill_transport_api::{Addr, NodeId, with_causes};
@@ -137,7 +137,7 @@ impl JoinLoop {
             ticks.tick().await;
             let members = self.gossip.members();
             let live = members.iter().filter(|member| member.standing.is_live()).count() + 1;
-            if !rng().random_bool((LOOKERS / live as f64).min(1.0)) {
+            if !self.rng.random_bool((LOOKERS / live as f64).min(1.0)) {
                 continue;
             }
             // A name may resolve to another node now.
