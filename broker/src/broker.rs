@@ -202,13 +202,12 @@ impl Broker {
     ///
     /// # Cancel safety
     /// If the future is dropped after its first poll, the broker stays in this mode.
-    #[cfg_attr(
-        not(feature = "nats"),
-        expect(unused_variables, clippy::unused_async, reason = "there are no such clients")
-    )]
     pub async fn lame_duck(&self, grace: Duration) {
         #[cfg(feature = "nats")]
         self.0.nats.lame_duck(grace).await;
+        // This build has no such clients.
+        #[cfg(not(feature = "nats"))]
+        std::future::ready(grace).await;
     }
 
     /// Stops the broker. It accepts no more conns and messages, delivers what is queued, ends all

@@ -47,7 +47,7 @@ mod write_loop;
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,
-    by_name::{ByName, Named},
+    by_name::{ByName, Named, is_sparse},
     close_reason::CloseReason,
     conn::ClientConn,
     conn_guard::ConnGuard,

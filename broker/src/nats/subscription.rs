@@ -11,7 +11,7 @@ use super::outbox::Outbox;
 use crate::{
     ConnId, Routing, TopicName,
     memory::MemoryPermit,
-    server::{DirectMessage, Named, Pushed, Sink},
+    server::{DirectMessage, Named, Pushed, Sink, is_sparse},
     topic::TakenBlock,
     wire::{SubscriptionName, encoded_len, fitting},
 };
@@ -246,6 +246,9 @@ impl State {
     fn expire(&mut self, index: usize) {
         if self.sids.get(index).is_some_and(|sid| sid.max <= sid.delivered) {
             self.expired.push(self.sids.swap_remove(index).id);
+            if is_sparse(self.sids.len(), self.sids.capacity()) {
+                self.sids.shrink_to(2 * self.sids.len());
+            }
         }
     }
 

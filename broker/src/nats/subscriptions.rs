@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Routing, TopicName,
-    server::{BrokerInner, ByName, ClientConn, Deferred, TopicLookup},
+    server::{BrokerInner, ByName, ClientConn, Deferred, TopicLookup, is_sparse},
     wire::{RefusedWhy, SubscriptionName},
 };
 
@@ -102,7 +102,7 @@ impl Subscriptions {
     /// Removes the sids of a subscription that have expired, and the subscription with the last one.
     pub(super) fn remove_expired(&mut self, subscription: &Subscription, deferred: &mut Deferred) {
         let (expired, are_others_left) = subscription.take_expired();
-        expired.iter().for_each(|sid| drop(self.by_sid.remove(sid)));
+        self.remove_sids(&expired);
         if !are_others_left && !subscription.has_ended() {
             self.remove(subscription, deferred);
         }
@@ -174,8 +174,15 @@ impl Subscriptions {
             deferred.with(&topic, |state, now, out| state.topic.unsubscribe(now, conn.id, out));
             conn.set_subscribed(&topic, false);
         }
-        subscription.end().iter().for_each(|sid| drop(self.by_sid.remove(sid)));
+        self.remove_sids(&subscription.end());
         self.by_name.remove(name);
+    }
+
+    fn remove_sids(&mut self, sids: &[Arc<[u8]>]) {
+        sids.iter().for_each(|sid| drop(self.by_sid.remove(sid)));
+        if is_sparse(self.by_sid.len(), self.by_sid.capacity()) {
+            self.by_sid.shrink_to_fit();
+        }
     }
 }
 

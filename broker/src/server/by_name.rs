@@ -33,12 +33,22 @@ impl<T: Named> ByName<T> {
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Arc<T>> {
-        self.0.take(name).map(|entry| entry.0)
+        let removed = self.0.take(name)?;
+        if is_sparse(self.0.len(), self.0.capacity()) {
+            self.0.shrink_to_fit();
+        }
+        Some(removed.0)
     }
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &Arc<T>> {
         self.0.iter().map(|entry| &entry.0)
     }
+}
+
+/// Returns whether a table of subscriptions has to shrink. Only its entries count for the limit of the
+/// memory, so each conn could otherwise keep the room for a million.
+pub(crate) fn is_sparse(len: usize, capacity: usize) -> bool {
+    4 * len + 16 < capacity
 }
 
 impl<T> Default for ByName<T> {
@@ -66,3 +76,22 @@ impl<T: Named> PartialEq for Entry<T> {
 }
 
 impl<T: Named> Eq for Entry<T> {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Named for String {
+        fn name(&self) -> &str {
+            self
+        }
+    }
+
+    #[test]
+    fn a_table_shrinks_when_its_values_are_removed() {
+        let mut table = ByName::default();
+        (0..1_000).for_each(|number| table.insert(Arc::new(number.to_string())));
+        (1..1_000).for_each(|number| assert!(table.remove(&number.to_string()).is_some()));
+        assert!(table.get("0").is_some() && table.0.capacity() <= 20, "{}", table.0.capacity());
+    }
+}
