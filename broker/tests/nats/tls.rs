@@ -13,8 +13,9 @@ use tokio::{
 use tokio_rustls::{
     TlsConnector,
     rustls::{
-        ClientConfig, RootCertStore, SupportedProtocolVersion, pki_types::PrivateKeyDer,
-        version::TLS13,
+        ClientConfig, RootCertStore, SupportedProtocolVersion,
+        pki_types::PrivateKeyDer,
+        version::{TLS12, TLS13},
     },
 };
 
@@ -129,6 +130,17 @@ async fn a_client_that_does_not_begin_tls_in_time_gets_the_info_first() {
     let broker = TlsBroker::start(any_topic(Limits::default()), &[], "&tls_first=10ms").await;
     let stream = broker.after_info().await;
     assert_eq!(broker.first_line(stream, (&TLS13, None), "PING\r\n").await, "PONG");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_1_2_needs_its_option() {
+    for (options, wanted) in [("", ["", "PONG"]), ("&tls_min=1.2", ["PONG", "PONG"])] {
+        let broker = TlsBroker::start(any_topic(Limits::default()), &[], options).await;
+        for (version, wanted) in [&TLS12, &TLS13].into_iter().zip(wanted) {
+            let stream = broker.after_info().await;
+            assert_eq!(broker.first_line(stream, (version, None), "PING\r\n").await, wanted);
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
