@@ -3,10 +3,14 @@
 A program prints its transcript, and gets a folder with certificates as its argument. A line that begins with `!` is a
 request to this driver, which replies with the server's port on the program's standard input:
 
-    !start SETUP    starts a server in place of the current one; `servers.py` has the setups
-    !kill           kills the server with SIGKILL
-    !restart        starts the killed server at the same port
-    !lame-duck      sends the signal on which the server announces its shutdown
+    !start SETUP            starts a server in place of the current one; `servers.py` has the setups. The port is 0 if
+                            the server does not have this one
+    !start SETUP websocket  does the same, and the port is that for WebSocket
+    !kill                   kills the server with SIGKILL
+    !restart                starts the killed server at the same port
+    !signal NAME            sends a signal, such as SIGUSR2
+    !health-check           opens a conn and closes it at once
+    !monitor                adds what the monitoring routes say to the transcript
 
 Both transcripts have to equal `expected/PROGRAM.txt`, so two servers that fail alike do not pass. A line there that
 begins with `[nats-server] ` or `[rumormill] ` is an intended difference, and is expected of that server alone.
@@ -15,6 +19,7 @@ begins with `[nats-server] ` or `[rumormill] ` is an intended difference, and is
 import argparse
 import difflib
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -25,8 +30,8 @@ from pathlib import Path
 from servers import NatsServer, Rumormill, Server, make_certificates
 
 HERE = Path(__file__).resolve().parent
-PROGRAMS = ("raw", "python", "javascript", "rust")
-PROGRAM_TIMEOUT = 180
+PROGRAMS = ("raw", "python", "javascript", "browser", "rust")
+PROGRAM_TIMEOUT = 300
 
 
 class Run:
@@ -57,29 +62,50 @@ class Run:
     def _serve(self, program: "subprocess.Popen[str]") -> list[str]:
         assert program.stdin
         assert program.stdout
-        lines = []
+        lines: list[str] = []
         for line in program.stdout:
             if line.startswith("!"):
-                self._obey(line[1:].split())
-                print(self._servers[-1].port, file=program.stdin, flush=True)
+                print(self._obey(line[1:].split(), lines), file=program.stdin, flush=True)
             else:
                 lines.append(line.removesuffix("\n"))
         return lines
 
-    def _obey(self, request: list[str]) -> None:
+    def _obey(self, request: list[str], transcript: list[str]) -> int:
         match request:
-            case ["start", setup]:
+            case ["start", setup, *over]:
+                if not self._kind.has(setup):
+                    return 0
                 if self._servers:
                     self._servers[-1].close()
-                self._servers.append(self._kind(self._server_program, setup, self._folder))
+                is_websocket = over == ["websocket"]
+                self._servers.append(self._kind(self._server_program, setup, self._folder, is_websocket=is_websocket))
             case ["kill"]:
                 self._servers[-1].kill()
             case ["restart"]:
                 self._servers[-1].start()
-            case ["lame-duck"]:
-                self._servers[-1].enter_lame_duck_mode()
+            case ["signal", name]:
+                self._servers[-1].send_signal(name)
+            case ["health-check"]:
+                socket.create_connection(("127.0.0.1", self._servers[-1].port)).close()
+            case ["monitor"]:
+                transcript += monitor(self._servers[-1])
             case _:
                 raise ValueError(f"unknown request {request}")
+        return self._servers[-1].port
+
+
+def monitor(server: Server) -> list[str]:
+    """Returns those fields of the monitoring routes that are the same in each run."""
+    varz, conns = server.monitor("/varz"), server.monitor("/connz?subs=detail")["connections"]
+    lines = [f"/healthz: {server.monitor('/healthz')}"]
+    lines.append(
+        f"/varz: {[(key, varz[key]) for key in ('connections', 'max_connections', 'max_payload', 'in_bytes')]}"
+    )
+    for conn in conns:
+        details = conn["subscriptions_list_detail"]
+        groups = [(it["subject"], it["qgroup"], it["msgs"]) for it in details if "qgroup" in it]
+        lines.append(f"/connz: {[conn[key] for key in ('name', 'lang', 'type', 'in_msgs', 'in_bytes')]} {groups}")
+    return lines
 
 
 def main() -> int:
@@ -90,6 +116,7 @@ def main() -> int:
         "raw": [sys.executable, "-B", str(HERE / "raw_client.py")],
         "python": [sys.executable, "-B", str(HERE / "python_client.py")],
         "javascript": ["node", str(HERE / "javascript/client.js")],
+        "browser": ["node", str(HERE / "javascript/browser.js")],
         "rust": [arguments.rust_client],
     }
     servers: dict[type[Server], str | None] = {NatsServer: arguments.nats_server, Rumormill: arguments.rumormill}

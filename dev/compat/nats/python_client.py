@@ -28,6 +28,9 @@ async def main() -> None:
         wildcards,
         order_across_subjects,
         queue_groups,
+        shares_of_subscriptions,
+        many_open_requests,
+        other_white_space,
         request_with_one_reply,
         request_with_many_replies,
         request_without_responders,
@@ -39,10 +42,24 @@ async def main() -> None:
     ):
         async with headed(scenario), connect(port) as a, connect(port) as b:
             await scenario(a, b)
-    for with_port in (no_echo, drain_a_conn, lame_duck):
+    for with_port in (no_echo, drain_a_conn, signals):
         async with headed(with_port):
             await with_port(port)
-    for with_server in (reconnection, token, user_and_password, nkey, tls, mutual_tls):
+    for with_server in (
+        reconnection,
+        monitoring,
+        websocket,
+        token,
+        user_and_password,
+        bcrypt,
+        anonymous_user,
+        nkey,
+        tls,
+        tls_1_2,
+        tls_first,
+        mutual_tls,
+        users_by_certificate,
+    ):
         async with headed(with_server):
             await with_server()
 
@@ -89,6 +106,29 @@ async def queue_groups(a: Client, b: Client) -> None:
     await round_trip(a)
     print("each job once:", shares.empty() and sorted(numbers([it for _, it in shared])) == list(range(300)))
     print("members with jobs:", len({member for member, _ in shared}))
+
+
+async def shares_of_subscriptions(a: Client, b: Client) -> None:
+    many, single = [await subscribe(a, "shared", "workers") for _ in range(9)], await subscribe(b, "shared", "workers")
+    for _ in range(1000):
+        await a.publish("shared")
+    await round_trip(a)
+    await round_trip(b)
+    print("all:", sum(it.pending_msgs for it in [*many, single]))
+    print("about a tenth for the single one:", 40 < single.pending_msgs < 200)
+
+
+async def many_open_requests(a: Client, b: Client) -> None:
+    inboxes = [await a.subscribe(a.new_inbox(), max_msgs=1) for _ in range(1500)]
+    await round_trip(a)
+    for inbox in inboxes:
+        await b.publish(inbox.subject)
+    print("replies:", len([await inbox.next_msg(None) for inbox in inboxes]))
+
+
+async def other_white_space(a: Client, b: Client) -> None:
+    await respond(b, "no\u00a0break.\u3000", b"")
+    print(await request(a, "no\u00a0break.\u3000", b"delivered"))
 
 
 async def request_with_one_reply(a: Client, b: Client) -> None:
@@ -184,19 +224,21 @@ async def drain_a_conn(port: int) -> None:
         print("afterwards:", await request(b, "leaving"))
 
 
-async def lame_duck(port: int) -> None:
+async def signals(port: int) -> None:
     notified = asyncio.Event()
     async with connect(port, lame_duck_mode_cb=setter(notified)) as conn:
         await round_trip(conn)
-        control.request("lame-duck")
+        control.request("signal SIGUSR1")
+        print("after SIGUSR1:", await attempt(port))
+        control.request("signal SIGUSR2")
         await notified.wait()
-        print("notified")
+        print("lame duck after SIGUSR2")
 
 
 async def reconnection() -> None:
     port = control.start("restartable")
     disconnected, reconnected = asyncio.Event(), asyncio.Event()
-    callbacks = {"disconnected_cb": setter(disconnected), "reconnected_cb": setter(reconnected)}
+    callbacks: dict[str, Any] = {"disconnected_cb": setter(disconnected), "reconnected_cb": setter(reconnected)}
     async with connect(
         port, allow_reconnect=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05, **callbacks
     ) as a:
@@ -215,6 +257,22 @@ async def reconnection() -> None:
             print("queue group:", numbers(await received(a, member, 2)))
 
 
+async def monitoring() -> None:
+    async with connect(control.start("plain"), name="watched") as conn:
+        subscription = await subscribe(conn, "counted", "workers")
+        await conn.publish("counted", b"four")
+        await received(conn, subscription, 1)
+        control.request("monitor")
+
+
+async def websocket() -> None:
+    async with connect(control.start("plain websocket"), "ws") as conn:
+        await respond(conn, "echo", b"")
+        payload = "x" * 500_000
+        print("a long message arrives:", await request(conn, "echo", payload.encode()) == payload)
+    print("with TLS:", await attempt(control.start("tls websocket"), scheme="wss", tls=trusting("ca")))
+
+
 async def token() -> None:
     port = control.start("token")
     print("right:", await attempt(port, token="test-token"))
@@ -229,6 +287,20 @@ async def user_and_password() -> None:
     print("unknown user:", await attempt(port, user="bob", password="test-password"))
 
 
+async def bcrypt() -> None:
+    port = control.start("bcrypt")
+    print("right:", await attempt(port, user="alice", password="U*U"))
+    print("wrong:", await attempt(port, user="alice", password="U*V"))
+
+
+async def anonymous_user() -> None:
+    port = control.start("anonymous")
+    print("no credentials:", await attempt(port))
+    print("its subscription:", await secret_subscription(port))
+    print("that of a user:", await secret_subscription(port, user="alice", password="test-password"))
+    print("wrong password:", await attempt(port, user="alice", password="wrong"))
+
+
 async def nkey() -> None:
     port = control.start("nkey")
     print("right:", await attempt(port, nkeys_seed_str=SEED))
@@ -238,15 +310,32 @@ async def nkey() -> None:
 
 async def tls() -> None:
     port = control.start("tls")
+    control.request("health-check")
     print("trusted:", await attempt(port, tls=trusting("ca")))
     print("not trusted:", await attempt(port, tls=trusting("other-ca")))
 
 
+async def tls_1_2() -> None:
+    context = trusting("ca")
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    print(await attempt(control.start("tls-1.2"), tls=context))
+
+
+async def tls_first() -> None:
+    port = control.start("tls-first")
+    print(await attempt(port, tls=trusting("ca"), tls_handshake_first=True) if port else "not in this version")
+
+
+async def users_by_certificate() -> None:
+    port = control.start("certificate-users")
+    print("by its subject:", await secret_subscription(port, tls=showing("client")))
+    print("by its email address:", await secret_subscription(port, tls=showing("guest")))
+    print("not listed:", await attempt(port, tls=showing("stranger")))
+
+
 async def mutual_tls() -> None:
     port = control.start("mutual-tls")
-    context = trusting("ca")
-    context.load_cert_chain(Path(sys.argv[1], "client.pem"), Path(sys.argv[1], "client.key"))
-    print("with a certificate:", await attempt(port, tls=context))
+    print("with a certificate:", await attempt(port, tls=showing("client")))
     # The error depends on whether the client sees the alert or the reset first.
     print("refused without one:", await attempt(port, tls=trusting("ca")) != "works")
 
@@ -263,13 +352,13 @@ async def headed(scenario: Callable[..., object]) -> AsyncIterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def connect(port: int, **options: Any) -> AsyncIterator[Client]:
+async def connect(port: int, scheme: str = "nats", **options: Any) -> AsyncIterator[Client]:
     async def ignore(_: Exception) -> None:
         """Replaces the default, which logs the errors that scenarios provoke."""
 
     conn = Client()
     defaults: dict[str, Any] = {"allow_reconnect": False, "connect_timeout": SCENARIO_TIMEOUT, "error_cb": ignore}
-    await conn.connect(f"nats://127.0.0.1:{port}", **(defaults | options))
+    await conn.connect(f"{scheme}://127.0.0.1:{port}", **(defaults | options))
     try:
         yield conn
     finally:
@@ -289,6 +378,13 @@ async def attempt(port: int, **options: Any) -> str:
         return str(error)
     except OSError as error:
         return type(error).__name__
+
+
+async def secret_subscription(port: int, **options: Any) -> str:
+    """Joins a group at the subject that not all users may have. Returns "allowed", or the error."""
+    async with connect(port, **options) as conn:
+        await subscribe(conn, "secret", "workers")
+        return str(conn.last_error or "allowed")
 
 
 async def round_trip(conn: Client) -> None:
@@ -346,6 +442,12 @@ def setter(event: asyncio.Event) -> Callable[[], Awaitable[None]]:
 
 def trusting(authority: str) -> ssl.SSLContext:
     return ssl.create_default_context(cafile=Path(sys.argv[1], f"{authority}.pem"))
+
+
+def showing(certificate: str) -> ssl.SSLContext:
+    context = trusting("ca")
+    context.load_cert_chain(Path(sys.argv[1], f"{certificate}.pem"), Path(sys.argv[1], f"{certificate}.key"))
+    return context
 
 
 if __name__ == "__main__":

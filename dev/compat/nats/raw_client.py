@@ -8,6 +8,7 @@ import contextlib
 import json
 import os
 import re
+import resource
 import socket
 from collections.abc import Iterator
 from typing import Self
@@ -15,6 +16,7 @@ from typing import Self
 import control
 
 READ_TIMEOUT = 10
+MANY_CLIENTS = 1_100
 IS_EXACT = os.environ.get("EXACT") == "1"
 PING, PONG = b"PING\r\n", b"PONG\r\n"
 INFO_FIELDS = ("proto", "headers", "auth_required", "tls_required", "jetstream")
@@ -242,6 +244,7 @@ def main() -> None:
     for check in (endless_control_line, max_payload, fragments, mixed_headers_support, intended_differences):
         check(port)
     group_on_two_patterns(port)
+    many_clients(port)
     port = control.start("token")
     show_info(port, "INFO with a token")
     run(port, TOKEN)
@@ -345,6 +348,20 @@ def group_on_two_patterns(port: int) -> None:
         conn.show_sent(data)
         conn.send(data)
         conn.show_received([re.sub(rb"^MSG a\.b [12] ", b"MSG a.b (sid) ", reply) for reply in conn.recv()])
+
+
+def many_clients(port: int) -> None:
+    print(f"# {MANY_CLIENTS} clients")
+    _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
+    with contextlib.ExitStack() as stack:
+        answers = set()
+        for _ in range(MANY_CLIENTS):
+            conn = stack.enter_context(socket.create_connection(("127.0.0.1", port), READ_TIMEOUT))
+            conn.sendall(QUIET + b"PING\r\n")
+            lines = stack.enter_context(conn.makefile("rb"))
+            answers.add((lines.readline()[:4], lines.readline()))
+        print(*answers)
 
 
 def max_subscriptions(port: int) -> None:

@@ -25,6 +25,14 @@ impl Conn {
         port: u16,
         options: ConnectOptions,
     ) -> std::result::Result<Self, ConnectError> {
+        Self::dial_over("nats", port, options).await
+    }
+
+    pub(crate) async fn dial_over(
+        scheme: &str,
+        port: u16,
+        options: ConnectOptions,
+    ) -> std::result::Result<Self, ConnectError> {
         let (sender, events) = mpsc::channel(MAX_EVENTS);
         let options = options.event_callback(move |event| {
             // Errors are left out, since each failed attempt to reconnect is one.
@@ -34,7 +42,7 @@ impl Conn {
             async {}
         });
         let options = options.connection_timeout(2 * SCENARIO_TIMEOUT).request_timeout(None);
-        Ok(Self { client: options.connect(format!("127.0.0.1:{port}")).await?, events })
+        Ok(Self { client: options.connect(format!("{scheme}://127.0.0.1:{port}")).await?, events })
     }
 
     /// Waits until the server has handled all that was sent. `flush` only waits for the socket.
@@ -100,6 +108,17 @@ impl Conn {
             messages.push(surplus);
         }
         Ok(messages)
+    }
+
+    /// Waits for the next error that the server sends.
+    pub(crate) async fn server_error(&mut self) -> Result<String> {
+        loop {
+            if let Event::ServerError(error) =
+                self.events.recv().await.ok_or("closed without an error")?
+            {
+                return Ok(error.to_string());
+            }
+        }
     }
 
     pub(crate) async fn wait_for(&mut self, event: Event) -> Result {

@@ -18,6 +18,9 @@ async fn main() -> Result {
     run_with_conns("wildcards", port, messaging::wildcards).await;
     run_with_conns("order across subjects", port, messaging::order_across_subjects).await;
     run_with_conns("queue groups", port, messaging::queue_groups).await;
+    run_with_conns("shares of subscriptions", port, messaging::shares_of_subscriptions).await;
+    run_with_conns("many open requests", port, messaging::many_open_requests).await;
+    run_with_conns("other white space", port, messaging::other_white_space).await;
     run_with_conns("request with one reply", port, messaging::one_reply).await;
     run_with_conns("request with many replies", port, messaging::many_replies).await;
     run_with_conns("request without responders", port, messaging::no_responders).await;
@@ -28,13 +31,20 @@ async fn main() -> Result {
     run_with_conns("max payload", port, messaging::max_payload).await;
     run_with_conns("jetstream", port, messaging::jetstream).await;
     run("no echo", sessions::no_echo(port)).await;
-    run("lame duck", sessions::lame_duck(port)).await;
+    run("signals", sessions::signals(port)).await;
     run("reconnection", sessions::reconnection()).await;
+    run("monitoring", sessions::monitoring()).await;
+    run("websocket", sessions::websocket()).await;
     run("token", sessions::token()).await;
     run("user and password", sessions::user_and_password()).await;
+    run("bcrypt", sessions::bcrypt()).await;
+    run("anonymous user", sessions::anonymous_user()).await;
     run("nkey", sessions::nkey()).await;
     run("tls", sessions::tls()).await;
+    run("tls 1.2", sessions::tls_1_2()).await;
+    run("tls first", sessions::tls_first()).await;
     run("mutual tls", sessions::mutual_tls()).await;
+    run("users by certificate", sessions::users_by_certificate()).await;
     Ok(())
 }
 

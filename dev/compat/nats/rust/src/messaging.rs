@@ -66,6 +66,46 @@ pub(crate) async fn queue_groups(a: Conn, b: Conn) -> Result {
     Ok(())
 }
 
+pub(crate) async fn shares_of_subscriptions(a: Conn, b: Conn) -> Result {
+    let (mut many, mut single) = (Vec::new(), b.join("shared", "workers").await?);
+    for _ in 0..9 {
+        many.push(a.join("shared", "workers").await?);
+    }
+    a.publish_numbers("shared", 1_000).await?;
+    a.round_trip().await?;
+    let share = b.received(&mut single, 0).await?.len();
+    let mut all = share;
+    for member in &mut many {
+        all += a.received(member, 0).await?.len();
+    }
+    println!("all: {all}");
+    println!("about a tenth for the single one: {}", (41..200).contains(&share));
+    Ok(())
+}
+
+pub(crate) async fn many_open_requests(a: Conn, b: Conn) -> Result {
+    let mut inboxes = Vec::new();
+    for number in 0..1_500 {
+        inboxes.push(a.client.subscribe(format!("_INBOX.{number}")).await?);
+    }
+    a.round_trip().await?;
+    for number in 0..inboxes.len() {
+        b.publish(&format!("_INBOX.{number}"), "").await?;
+    }
+    let mut replies = 0;
+    for inbox in &mut inboxes {
+        replies += tokio_stream::StreamExt::next(inbox).await.iter().count();
+    }
+    println!("replies: {replies}");
+    Ok(())
+}
+
+pub(crate) async fn other_white_space(a: Conn, b: Conn) -> Result {
+    b.respond("no\u{a0}break.\u{3000}", "").await?;
+    println!("{}", a.request("no\u{a0}break.\u{3000}", "delivered").await);
+    Ok(())
+}
+
 pub(crate) async fn one_reply(a: Conn, b: Conn) -> Result {
     b.respond("service", "reply to ").await?;
     for payload in ["one", "two"] {

@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use async_nats::{ConnectOptions, Event};
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject},
+    version::TLS12,
+};
 
 use crate::{
     Result,
@@ -21,12 +26,14 @@ pub(crate) async fn no_echo(port: u16) -> Result {
     Ok(())
 }
 
-pub(crate) async fn lame_duck(port: u16) -> Result {
+pub(crate) async fn signals(port: u16) -> Result {
     let mut conn = Conn::dial(port).await?;
     conn.round_trip().await?;
-    control::request("lame-duck")?;
+    control::request("signal SIGUSR1")?;
+    println!("after SIGUSR1: {}", attempt(port, ConnectOptions::new()).await?);
+    control::request("signal SIGUSR2")?;
     conn.wait_for(Event::LameDuckMode).await?;
-    println!("notified");
+    println!("lame duck after SIGUSR2");
     Ok(())
 }
 
@@ -51,6 +58,32 @@ pub(crate) async fn reconnection() -> Result {
     Ok(())
 }
 
+pub(crate) async fn monitoring() -> Result {
+    let options = ConnectOptions::new().name("watched").max_reconnects(1);
+    let conn = Conn::dial_with(control::request("start plain")?, options).await?;
+    let mut member = conn.join("counted", "workers").await?;
+    conn.publish("counted", "four").await?;
+    conn.received(&mut member, 1).await?;
+    control::request("monitor").map(drop)
+}
+
+pub(crate) async fn websocket() -> Result {
+    let payload = "x".repeat(500_000);
+    for (setup, scheme, options) in
+        [("plain", "ws", ConnectOptions::new()), ("tls", "wss", trusting("ca.pem"))]
+    {
+        let port = control::request(&format!("start {setup} websocket"))?;
+        let conn = Conn::dial_over(scheme, port, options.max_reconnects(1)).await?;
+        conn.respond("echo", "").await?;
+        println!(
+            "a long message arrives over {scheme}: {}",
+            conn.request("echo", &payload).await == payload
+        );
+        conn.client.drain().await?;
+    }
+    Ok(())
+}
+
 pub(crate) async fn token() -> Result {
     let port = control::request("start token")?;
     println!("right: {}", attempt(port, ConnectOptions::with_token("test-token".into())).await?);
@@ -66,9 +99,27 @@ pub(crate) async fn user_and_password() -> Result {
         ("wrong password", "alice", "wrong"),
         ("unknown user", "bob", "test-password"),
     ] {
-        let options = ConnectOptions::with_user_and_password(user.into(), password.into());
-        println!("{name}: {}", attempt(port, options).await?);
+        println!("{name}: {}", attempt(port, login(user, password)).await?);
     }
+    Ok(())
+}
+
+pub(crate) async fn bcrypt() -> Result {
+    let port = control::request("start bcrypt")?;
+    println!("right: {}", attempt(port, login("alice", "U*U")).await?);
+    println!("wrong: {}", attempt(port, login("alice", "U*V")).await?);
+    Ok(())
+}
+
+pub(crate) async fn anonymous_user() -> Result {
+    let port = control::request("start anonymous")?;
+    println!("no credentials: {}", attempt(port, ConnectOptions::new()).await?);
+    println!("its subscription: {}", secret_subscription(port, ConnectOptions::new()).await?);
+    println!(
+        "that of a user: {}",
+        secret_subscription(port, login("alice", "test-password")).await?
+    );
+    println!("wrong password: {}", attempt(port, login("alice", "wrong")).await?);
     Ok(())
 }
 
@@ -82,15 +133,45 @@ pub(crate) async fn nkey() -> Result {
 
 pub(crate) async fn tls() -> Result {
     let port = control::request("start tls")?;
+    control::request("health-check")?;
     println!("trusted: {}", attempt(port, trusting("ca.pem")).await?);
     println!("not trusted: {}", attempt(port, trusting("other-ca.pem")).await?);
     Ok(())
 }
 
+#[expect(
+    deprecated,
+    reason = "its successor needs a provider, and that of ring is deprecated, too"
+)]
+pub(crate) async fn tls_1_2() -> Result {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(file("ca.pem"))?)?;
+    let config = ClientConfig::builder_with_protocol_versions(&[&TLS12]);
+    let config = config.with_root_certificates(roots).with_no_client_auth();
+    let options = ConnectOptions::new().require_tls(true).tls_client_config(config);
+    println!("{}", attempt(control::request("start tls-1.2")?, options).await?);
+    Ok(())
+}
+
+pub(crate) async fn tls_first() -> Result {
+    match control::request("start tls-first")? {
+        0 => println!("not in this version"),
+        port => println!("{}", attempt(port, trusting("ca.pem").tls_first()).await?),
+    }
+    Ok(())
+}
+
+pub(crate) async fn users_by_certificate() -> Result {
+    let port = control::request("start certificate-users")?;
+    println!("by its subject: {}", secret_subscription(port, showing("client")).await?);
+    println!("by its email address: {}", secret_subscription(port, showing("guest")).await?);
+    println!("not listed: {}", attempt(port, showing("stranger")).await?);
+    Ok(())
+}
+
 pub(crate) async fn mutual_tls() -> Result {
     let port = control::request("start mutual-tls")?;
-    let options = trusting("ca.pem").add_client_certificate(file("client.pem"), file("client.key"));
-    println!("with a certificate: {}", attempt(port, options).await?);
+    println!("with a certificate: {}", attempt(port, showing("client")).await?);
     // The error depends on whether the client sees the alert or the reset first.
     println!("refused without one: {}", attempt(port, trusting("ca.pem")).await? != "works");
     Ok(())
@@ -106,6 +187,27 @@ async fn attempt(port: u16, options: ConnectOptions) -> Result<String> {
     let reply = conn.request("check", "works").await;
     conn.client.drain().await?;
     Ok(reply)
+}
+
+/// Joins a group at the subject that not all users may have. Returns "allowed", or the error.
+async fn secret_subscription(port: u16, options: ConnectOptions) -> Result<String> {
+    let mut conn = Conn::dial_with(port, options.max_reconnects(1)).await?;
+    let mut member = conn.join("secret", "workers").await?;
+    conn.publish("secret", "").await?;
+    if conn.received(&mut member, 0).await?.is_empty() {
+        conn.server_error().await
+    } else {
+        Ok("allowed".into())
+    }
+}
+
+fn login(user: &str, password: &str) -> ConnectOptions {
+    ConnectOptions::with_user_and_password(user.into(), password.into())
+}
+
+fn showing(name: &str) -> ConnectOptions {
+    trusting("ca.pem")
+        .add_client_certificate(file(&format!("{name}.pem")), file(&format!("{name}.key")))
 }
 
 fn trusting(authority: &str) -> ConnectOptions {
