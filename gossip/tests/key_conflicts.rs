@@ -33,7 +33,7 @@ async fn run(process: Process, network: Network, config: Config, seed: u64) -> u
     let registry = Registry::of([rumormill_transport_mem::FACTORY]).expect("one scheme");
     let mut context = Context::default();
     context.extensions.insert(network);
-    context.options.insert("host", &format!("h{host}"));
+    context.options.insert("host", format!("h{host}"));
     registry.configure("mem", context).expect("it is linked");
     let seed = Some(100 * seed + host);
     let endpoint_config = EndpointConfig {

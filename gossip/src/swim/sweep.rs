@@ -45,7 +45,7 @@ impl<S: Signer> Swim<S> {
         }
         let survivor = self.sweeper.last_acked.filter(|node| self.is_live(*node));
         let mut nodes =
-            self.prober.random_members(MAX_TARGETS, survivor.unwrap_or(self.node()), rng);
+            self.prober.random_members(MAX_TARGETS, survivor.unwrap_or(self.own.node), rng);
         nodes.extend(survivor);
         debug!(
             targets = nodes.len(),
