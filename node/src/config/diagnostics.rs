@@ -15,7 +15,6 @@ pub(super) struct Diagnostics {
 }
 
 /// Whether the process can start with a problem.
-#[cfg(feature = "broker")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Severity {
     Error,
@@ -40,7 +39,6 @@ impl Diagnostics {
     }
 
     /// Adds an error or a warning.
-    #[cfg(feature = "broker")]
     pub(super) fn report(
         &mut self,
         severity: Severity,
