@@ -109,10 +109,7 @@ impl PendingOpen {
                 Ok((Status::Ok, _)) => break,
                 Ok((status, _)) => return Err(ErrorKind::of_status(status)),
                 Err(ErrorKind::Lost | ErrorKind::NotSent | ErrorKind::Timeout)
-                    if until < deadline =>
-                {
-                    ()
-                }
+                    if until < deadline => {}
                 Err(ErrorKind::NotSent) if attempt > 1 => return Err(ErrorKind::Timeout),
                 Err(kind) => return Err(kind),
             }

@@ -47,6 +47,7 @@ pub(crate) const CRATES: &[Crate] = &[
     Crate::new("rumormill-gossip", "stream", Reach::Direct),
     Crate::new("rumormill-identity", "tls", Reach::Direct),
     Crate::new("rumormill-node", "admin,broker,identity,nats,stream", Reach::Under("rumormill")),
+    Crate::new("rumormill-protocol", "tower", Reach::Direct),
     Crate::new("rumormill-registry", "", Reach::Direct),
     Crate::new("rumormill-transport-api", "serde", Reach::Direct),
     Crate::new("rumormill-transport-conformance", "", Reach::Direct),
