@@ -40,7 +40,7 @@ async fn start(name: &str) -> Node {
     config.listen = vec![addr(name)];
     let registry: Registry = rumormill::registry().unwrap();
     let loaded = Loaded::of(config, &registry).unwrap();
-    Node::start_without_admin(registry, &loaded).await.unwrap().0
+    Node::start_without_admin(registry, &loaded, Default::default()).await.unwrap().0
 }
 
 /// Returns a join loop for a node that has none of its own, and whether it has joined.
