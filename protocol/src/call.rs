@@ -129,9 +129,6 @@ async fn remote(
     deadline: Instant,
     sent: &mut Option<u64>,
 ) -> Result<Bytes, ErrorKind> {
-    if sender.is_unsupported() {
-        return Err(ErrorKind::Unsupported);
-    }
     loop {
         sender.wait_for_room(request.len()).await.map_err(ErrorKind::of_send)?;
         let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());

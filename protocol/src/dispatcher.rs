@@ -83,7 +83,8 @@ impl Dispatcher {
             return Ok(Link::Local(to, self.this.upgrade().ok_or(ErrorKind::Closed)?));
         }
         let sender = self.endpoint.upgrade().ok_or(ErrorKind::Closed)?.named_sender(to);
-        sender.map(Link::Remote).map_err(ErrorKind::of_send)
+        let sender = sender.map_err(ErrorKind::of_send)?;
+        if sender.is_unsupported() { Err(ErrorKind::Unsupported) } else { Ok(Link::Remote(sender)) }
     }
 
     pub(crate) fn add(&self, protocol: Served) -> Result<(), ServeError> {

@@ -1,6 +1,7 @@
 //! Calls, and each of their errors.
 
 use bytes::Bytes;
+use rumormill_endpoint::{Class, Features};
 use rumormill_protocol::{CallError, Caller, ErrorKind, Protocol, Protocols, ServeError};
 use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
@@ -76,6 +77,16 @@ async fn a_call_that_no_route_carries_is_unreachable() {
     b.endpoint.close(SECOND).await;
     let error = a.protocols.call_bytes(b.id, "echo/1", "").timeout(60 * SECOND).await.unwrap_err();
     assert_eq!(error.kind(), Some(ErrorKind::Unreachable));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_of_an_older_version_is_not_called() {
+    let (a, b) = pair(&network(), "stream").await;
+    a.endpoint.set_advertised_features(b.id, 1, Features::NONE);
+    let error = a.protocols.call_bytes(b.id, "echo/1", "").await.unwrap_err();
+    assert_eq!(error.kind(), Some(ErrorKind::Unsupported));
+    assert_eq!(a.protocols.open(b.id, "echo/1").await.unwrap_err().kind(), ErrorKind::Unsupported);
+    assert_eq!(a.endpoint.snapshot().class(Class::Bulk).sent, 0);
 }
 
 #[tokio::test(start_paused = true)]
