@@ -4,7 +4,7 @@
 
 use std::{env, process::Command, time::Duration};
 
-use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inboxes};
+use rumormill_endpoint::{Admission, Class, Config, Endpoint, Event, Inboxes};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId};
@@ -74,15 +74,17 @@ async fn outside() {
     endpoint.set_peer_addrs(node(1), addrs("10.98.0.2")).expect("room");
     let hello = timeout(LONG, inboxes.gossip.recv()).await.expect("it comes");
     assert_eq!(hello.expect("it is open").from, node(1));
+    let mut events = endpoint.events();
     for (round, silence) in
         [Duration::ZERO, 4 * NAT_TIMEOUT, 4 * NAT_TIMEOUT].into_iter().enumerate()
     {
         pause(silence).await;
         let reply = endpoint.request(node(1), "who is there?", LONG).await;
         assert_eq!(reply.as_deref(), Ok(&b"who is there?"[..]), "round {round}");
-        let links = endpoint.snapshot().links;
-        assert_eq!((links.dialled, links.failed_dials), (0, 0), "round {round} waited for a dial");
     }
+    // `nat.rs` shows in virtual time that such requests wait for no dial.
+    let is_disconnect = |event| matches!(event, Event::Disconnected(_));
+    assert!(!std::iter::from_fn(|| events.try_recv().ok()).any(is_disconnect), "it was not kept");
     let status = endpoint.peer_status(node(1)).expect("it is known");
     assert!(status.route.is_some_and(|route| route.rest().starts_with("10.99.0.2:")));
 }

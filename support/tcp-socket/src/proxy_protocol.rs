@@ -29,7 +29,7 @@ impl ProxyProtocol {
     pub const OPTION: OptionSpec = OptionSpec::new(
         "proxy_protocol",
         "",
-        "addresses of proxies that send the PROXY protocol to a listener, as 10.0.0.7,10.1.0.0/16",
+        "addresses of proxies that send the PROXY protocol to a listener, as 10.1.0.0/16; commas separate several",
     );
 
     /// Returns the proxies that the [option](Self::OPTION) lists, or else these.

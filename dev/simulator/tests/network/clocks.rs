@@ -74,8 +74,11 @@ fn replayed_records_of_a_forgotten_node_do_not_bring_it_back() {
         let mut others = net.hosts.iter().filter(|host| host.is_up);
         // Now and then the clocks of all machines stand still while they sleep.
         forgotten += usize::from(others.any(|host| host.swim.member(id(3)).is_none()));
-        // A new node has never known it.
+        // A new node has never known it. Its clock has to show the time that the others have slept.
         let joiner = net.add();
+        net.crash(joiner);
+        net.set_clock(joiner, 25 * 3600);
+        net.restart(joiner);
         net.join(joiner, 0);
         net.run(5 * SECOND);
         let newest = net.hosts[3].swim.own().version;
