@@ -13,7 +13,7 @@ use super::{
 };
 
 /// Two nodes of this commit send each other pieces, until the second is replaced by the release.
-pub(crate) fn check(programs: &Programs) -> Outcome {
+pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
     let folder = tempdir()?;
     let create = |name, version, join| {
         Node::create(programs, version, &folder.path().join(name), "tcp://127.0.0.1:0", join)
@@ -37,7 +37,11 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
     }
     exchange([&first, &released, &rolled_back], "after")?;
 
-    [&first, &released, &rolled_back].into_iter().try_for_each(check_nothing_is_malformed)
+    // Version 0.1 counts the search for a relay to the stopped node as malformed gossip, also among 0.2.
+    let counters = if release == "0.1" { "rumormill_rejected_total" } else { "rumormill_" };
+    check_nothing_is_malformed(&first, "rumormill_")?;
+    check_nothing_is_malformed(&released, counters)?;
+    check_nothing_is_malformed(&rolled_back, counters)
 }
 
 /// Each node sends a long request and a long rumor to each other one.
@@ -54,12 +58,14 @@ fn exchange(nodes: [&Node; 3], label: &str) -> Outcome {
     Ok(())
 }
 
-fn check_nothing_is_malformed(node: &Node) -> Outcome {
+/// Checks the counters whose names begin with `prefix`.
+fn check_nothing_is_malformed(node: &Node, prefix: &str) -> Outcome {
     let metrics = node.ask(&["status", "--metrics"])?;
     let is_fault = |line: &&str| {
         ["malformed", "forged"].iter().any(|why| line.contains(&format!("reason=\"{why}\"")))
     };
-    let faults: Vec<_> = metrics.lines().filter(is_fault).collect();
+    let faults: Vec<_> =
+        metrics.lines().filter(|line| line.starts_with(prefix)).filter(is_fault).collect();
     assert!(faults.iter().any(|line| line.starts_with("rumormill_rejected_total")), "{metrics}");
     assert!(faults.iter().all(|line| line.ends_with(" 0")), "{:?}: {faults:#?}", node.version);
     Ok(())

@@ -27,7 +27,7 @@ macro_rules! tests {
 
             #[test]
             fn long_messages_cross_a_cluster_in_which_a_node_is_rolled_back() -> Outcome {
-                long_messages::check(&Programs::of($release)?)
+                long_messages::check(&Programs::of($release)?, $release)
             }
 
             #[test]
