@@ -1,5 +1,7 @@
 # Alert rules for Prometheus, for the nodes and brokers of rumormill: see README.md beside this file.
 #
+# The live page applies them, too: node/page/tests/alerts.test.js checks that it can.
+#
 # They need no names of jobs, except the first one: the job that scrapes them is `rumormill`.
 
 groups:
@@ -29,7 +31,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} holds {{ $value }} members for failed."
+          summary: "{{ $labels.instance }} reports {{ $value }} members as failed."
           description: "They have ended without leaving, or no address leads to them. `rumormill members` lists them."
 
       - alert: RumormillMemberUnreachable
@@ -47,7 +49,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has dropped messages before it could send them ({{ $labels.reason }})."
-          description: "displaced: they were sent faster than a peer takes them. too_large: no conn to the peer carries messages of their size."
+          description: "displaced: they were sent faster than a peer takes them. too_large: no connection to the peer carries messages of their size."
 
       - alert: RumormillInboxOverflows
         expr: sum without (class) (increase(rumormill_messages_overflowed_total[10m])) > 0
@@ -73,7 +75,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of the file descriptors that it may open."
-          description: "Without a free one it accepts no conns. Raise LimitNOFILE in its unit, or `ulimit -n`, or lower the limits of conns in its configuration."
+          description: "Without a free one it accepts no connections. Raise LimitNOFILE in its unit, or `ulimit -n`, or lower the limits of connections in its configuration."
 
       - alert: RumormillReloadFailed
         expr: rumormill_config_last_reload_successful == 0
@@ -91,7 +93,7 @@ groups:
           severity: critical
         annotations:
           summary: "Clients cannot connect to the broker at {{ $labels.instance }}."
-          description: "It has as many conns as server.max_connections allows, or no free file descriptor."
+          description: "It has as many connections as server.max_connections allows, or no free file descriptor."
 
       - alert: RumormillTopicDropsMessages
         expr: sum without (reason) (increase(rumormill_topic_dropped_total{reason=~"oldest|newest"}[10m])) > 0
@@ -99,7 +101,7 @@ groups:
           severity: warning
         annotations:
           summary: "Subscribers of {{ $labels.topic }} at {{ $labels.instance }} miss messages."
-          description: "They are slower than its publishers, and its queues are full. `rumormill topics` shows which topic waits."
+          description: "They are slower than its publishers, and its queues are full. `rumormill topics` shows the backlog of each topic."
 
       - alert: RumormillDeadLettersLost
         expr: increase(rumormill_broker_dead_letters_lost_total[10m]) > 0 or increase(rumormill_topic_given_up_total[10m]) > 0
@@ -115,5 +117,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The broker at {{ $labels.instance }} holds {{ $value | humanizePercentage }} of the messages that fit into its memory."
+          summary: "The broker at {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory for messages."
           description: "At the limit it refuses messages. Its subscribers are too slow, or have stopped acking."

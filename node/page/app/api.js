@@ -1,8 +1,8 @@
-// Talks to the administration: with its token over TCP, and with a cookie behind `rumormill dashboard`.
+// Talks to the admin API: with its token over TCP, and with a cookie behind `rumormill dashboard`.
 
 /** @import { NodeEvent } from "./model.js" */
 
-/** The administration refused a request. */
+/** The admin API refused a request. */
 export class Refused extends Error {
   /**
    * @param {number} status
@@ -23,6 +23,15 @@ export async function get(path) {
   const response = await send("GET", path, AbortSignal.timeout(READ_TIMEOUT));
   if (response.status === 404) return null;
   return (await checked(response)).json();
+}
+
+/**
+ * Sends a GET request for text.
+ * @param {string} path relative to the page
+ * @returns {Promise<string>}
+ */
+export async function getText(path) {
+  return (await checked(await send("GET", path, AbortSignal.timeout(READ_TIMEOUT)))).text();
 }
 
 /**

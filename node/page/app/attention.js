@@ -1,7 +1,8 @@
 // Finds what an operator has to know, and says it in a sentence each.
 
+import { Alerts } from "./alerts.js";
 import { bytes, count, duration, label, millis, plain } from "./format.js";
-import { isLive, isSlow, medianRoundTrip } from "./model.js";
+import { byName, isLive, isSlow, medianRoundTrip } from "./model.js";
 
 /** @import { Member, Process, Status, Topic, View } from "./model.js" */
 
@@ -9,6 +10,8 @@ import { isLive, isSlow, medianRoundTrip } from "./model.js";
  * @typedef {object} Problem
  * @property {"bad" | "warn"} level
  * @property {string} text
+ * @property {string} [advice]
+ * @property {string} [rule] the alert rule that this is a case of
  */
 
 /**
@@ -18,6 +21,7 @@ import { isLive, isSlow, medianRoundTrip } from "./model.js";
  * @property {Status | null} status
  * @property {Process | null} process
  * @property {Topic[]} topics
+ * @property {Alerts | Error | null} alerts
  */
 
 /**
@@ -26,14 +30,39 @@ import { isLive, isSlow, medianRoundTrip } from "./model.js";
  * @returns {Problem[]}
  */
 export function problems(known) {
-  const found = [
+  const detailed = [
+    ...joinProblems(known),
     ...partition(known.views),
     ...memberProblems(known.views),
     ...reloadProblems(known.process),
     ...topicProblems(known.topics),
     ...refusals(known.status),
   ];
+  // The page knows names and reasons that metrics lack. Where it has none, the rule speaks for itself.
+  const explained = new Set(detailed.map((it) => it.rule));
+  const alerts = alertProblems(known.alerts).filter((it) => it.rule === undefined || !explained.has(it.rule));
+  const found = [...alerts, ...detailed];
   return [...found.filter((it) => it.level === "bad"), ...found.filter((it) => it.level === "warn")];
+}
+
+/**
+ * @param {Alerts | Error | null} alerts
+ * @returns {Problem[]}
+ */
+function alertProblems(alerts) {
+  if (alerts instanceof Alerts) return alerts.firing();
+  return alerts === null ? [] : problem("warn", `This list may lack problems, since the page cannot use the alert rules: ${alerts.message}.`);
+}
+
+/**
+ * @param {Known} known
+ * @returns {Problem[]}
+ */
+function joinProblems({ process, status }) {
+  const failed = (status?.join_attempts ?? []).filter((it) => it.reason !== null).slice(0, MAX_JOIN_ATTEMPTS);
+  if (process?.ready !== false || failed.length === 0) return [];
+  const advice = failed.map((it) => `${plain(it.address)}: ${plain(it.reason ?? "")}`).join("\n");
+  return [{ level: "bad", text: "This node cannot join its cluster.", advice, rule: "RumormillNotReady" }];
 }
 
 /**
@@ -72,17 +101,16 @@ function memberProblems(views) {
   const own = views[0];
   const nameOf = names(own);
   const median = medianRoundTrip(others(own));
-  return others(own).flatMap((member) => {
+  return others(own).sort(byName).flatMap((member) => {
     const name = label(member.name, member.node);
-    const why = reason(member, nameOf);
-    const because = why === "" ? "" : `: ${why}`;
+    const advice = reason(member, nameOf);
     const time = duration(member.status_seconds);
     const reachedBy = reachers(views, member.node).map(nameOf).join(", ");
     const but = reachedBy === "" ? "" : ` But ${reachedBy} can reach it.`;
-    if (member.standing === "failed") return problem("bad", `${name} failed ${time} ago${because}.${but}`);
-    if (member.standing === "suspected") return problem("warn", `${name} has been suspected for ${time}${because}.`);
+    if (member.standing === "failed") return [{ level: "bad", text: `${name} failed ${time} ago.${but}`, advice, rule: "RumormillMembersFailed" }];
+    if (member.standing === "suspected") return [{ level: "warn", text: `${name} has been suspected for ${time}.`, advice }];
     if (!isLive(member)) return [];
-    if (member.reachable === false) return problem("bad", `${name} is alive, but cannot be reached${because}.${but}`);
+    if (member.reachable === false) return [{ level: "bad", text: `${name} is alive, but cannot be reached.${but}`, advice }];
     const unreached = missedBy(views, member.node);
     if (0 < unreached.length) {
       return problem("warn", `${name} is out of reach for ${unreached.map(nameOf).join(", ")}.`);
@@ -133,8 +161,8 @@ export function reachers(views, node) {
 function reloadProblems(process) {
   const reload = process?.last_reload;
   if (!reload || reload.applied) return [];
-  const why = reload.problem === null ? "" : `: ${plain(reload.problem)}`;
-  return problem("bad", `The last reload of the configuration was refused${why}`);
+  const advice = plain(reload.problem ?? "", 2000).replaceAll("\\u{a}", "\n");
+  return [{ level: "bad", text: "The last reload of the configuration was refused.", advice, rule: "RumormillReloadFailed" }];
 }
 
 /**
@@ -146,9 +174,9 @@ function topicProblems(topics) {
     const waiting = `${count(topic.queued.messages)} messages (${bytes(topic.queued.bytes)}) are queued`;
     return { level: /** @type {const} */ ("bad"), text: `Publishers of ${plain(topic.topic)} wait for room: ${waiting}.` };
   });
-  const dead = topics.filter((topic) => 0 < topic.dead_lettered + topic.given_up).map((topic) => {
-    const number = count(topic.dead_lettered + topic.given_up);
-    return { level: /** @type {const} */ ("warn"), text: `${plain(topic.topic)} has ${number} messages that no subscriber could process.` };
+  const dead = topics.filter((topic) => 0 < topic.dead_lettered).map((topic) => {
+    const number = count(topic.dead_lettered);
+    return { level: /** @type {const} */ ("warn"), text: `${plain(topic.topic)} has sent ${number} messages that no consumer acked to its topic for dead letters.` };
   });
   return [...blocked, ...dead];
 }
@@ -192,5 +220,6 @@ export function names(view) {
   return (node) => label(view?.members.get(node)?.name ?? "", node);
 }
 
+const MAX_JOIN_ATTEMPTS = 8;
 // How long a refused peer needs attention.
 const RECENT_SECONDS = 600;

@@ -76,7 +76,7 @@ export function describe(event, nameOf) {
     case "left":
       return { what: `${name} has left`, details: "", look: "quiet" };
     case "suspected":
-      return { what: `${name} is suspected`, details: by, look: "warn" };
+      return { what: `${name} is suspected`, details: by, look: "suspected" };
     case "failed":
       return { what: `${name} has failed`, details: by, look: "bad" };
     case "conflict":
@@ -84,15 +84,15 @@ export function describe(event, nameOf) {
     case "name_conflict":
       return { what: "two nodes have one name", details: plain(event.name ?? ""), look: "warn" };
     case "rumor":
-      return { what: `rumor of ${nameOf(event.origin ?? "")}`, details: plain(payload, 200), look: "quiet" };
+      return { what: `rumor from ${nameOf(event.origin ?? "")}`, details: plain(payload, 200), look: "quiet" };
     case "message":
-      return { what: `${event.question ? "request" : "message"} of ${nameOf(event.from ?? "")}`, details: plain(payload, 200), look: "quiet" };
+      return { what: `${event.question ? "request" : "message"} from ${nameOf(event.from ?? "")}`, details: plain(payload, 200), look: "quiet" };
     case "gap":
-      return { what: `rumors of ${nameOf(event.origin ?? "")} were lost`, details: "", look: "warn" };
+      return { what: `rumors from ${nameOf(event.origin ?? "")} were lost`, details: "", look: "warn" };
     case "missed":
       return { what: `${count(event.count ?? 0)} ${plain(event.what ?? "events")} were too fast for this page`, details: "", look: "quiet" };
     case "end":
-      return { what: "this node has left", details: "", look: "bad" };
+      return { what: plain(event.reason ?? "the node has left"), details: "", look: "bad" };
     default:
       return { what: plain(event.event).replaceAll("_", " "), details: name, look: "" };
   }

@@ -42,6 +42,7 @@ export function duration(seconds) {
 export function millis(seconds) {
   if (seconds === null || seconds === undefined) return "–";
   const value = seconds * 1000;
+  if (value < 0.095) return `${value.toFixed(2)} ms`;
   return `${value < 10 ? value.toFixed(1) : count(Math.round(value))} ms`;
 }
 
@@ -79,6 +80,15 @@ export function rate(value) {
 }
 
 /**
+ * Returns bytes per second.
+ * @param {number | null} value
+ * @returns {string}
+ */
+export function byteRate(value) {
+  return value === null ? "–" : `${bytes(value)}/s`;
+}
+
+/**
  * Returns the time of day of an event.
  * @param {number} at in milliseconds since 1970
  * @returns {string}
@@ -90,7 +100,7 @@ export function clock(at) {
 }
 
 /**
- * Returns a reason, as the administration names it, in words.
+ * Returns a reason, as the admin API names it, in words.
  * @param {string} reason
  * @returns {string}
  */
@@ -98,6 +108,17 @@ export function words(reason) {
   return plain(reason).replaceAll("_", " ");
 }
 
+/**
+ * Orders names by the alphabet, with numbers by their value: db-2 comes before db-10.
+ * @param {string} a
+ * @param {string} b
+ * @returns {number}
+ */
+export function compareNames(a, b) {
+  return COLLATOR.compare(a, b);
+}
+
+const COLLATOR = new Intl.Collator("en", { numeric: true });
 // Control characters, line separators, marks of direction, and characters without a width.
 const HIDDEN = /[\p{Cc}\u00ad\u061c\u180e\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/gu;
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];

@@ -8,7 +8,7 @@ import { EventList, describe, isOfMembers } from "./events.js";
 import { clock, label, plain } from "./format.js";
 import { view } from "./model.js";
 import { setAttribute, setText } from "./rows.js";
-import { Choice, ROWS_AT_ONCE, show } from "./screen.js";
+import { Choice, ROWS_AT_ONCE, show, showProblems } from "./screen.js";
 import { State } from "./state.js";
 
 /** @import { NodeEvent } from "./model.js" */
@@ -46,7 +46,7 @@ async function read() {
   }
 }
 
-/** Follows the events, and begins anew when the stream breaks. */
+/** Follows the events, and begins again when the stream breaks. */
 async function followEvents() {
   for (;;) {
     try {
@@ -118,7 +118,7 @@ function connected() {
   document.body.classList.remove("stale");
   const isReady = state.process?.ready ?? true;
   setText(byId("connection"), isReady ? "connected" : "not ready");
-  setAttribute(byId("connection"), "class", isReady ? "state-good" : "state-warn");
+  setAttribute(byId("connection"), "class", isReady ? "state-good" : "state-bad");
   if (isBack) {
     state.reconnected();
     byId("announcer").textContent = "connected again";
@@ -132,6 +132,8 @@ function connected() {
 function lost(error, wait) {
   if (lostSince === null) stream.abort();
   lostSince ??= Date.now();
+  state.disconnected();
+  showProblems(state);
   document.body.classList.add("stale");
   setText(byId("connection"), "no connection");
   setAttribute(byId("connection"), "class", "state-bad");

@@ -1,4 +1,6 @@
-// What the administration answers, as far as the page uses it.
+// What the admin API answers, as far as the page uses it.
+
+import { compareNames } from "./format.js";
 
 /**
  * @typedef {object} Member
@@ -7,6 +9,8 @@
  * @property {"alive" | "suspected" | "failed" | "left"} standing
  * @property {boolean} self
  * @property {string[]} addresses
+ * @property {string[] | null} [advertised]
+ * @property {Record<string, string> | null} [tags]
  * @property {number | null} status_seconds
  * @property {boolean | null} reachable
  * @property {string | null} transport
@@ -43,10 +47,11 @@
  * @property {string} name
  * @property {string} cluster
  * @property {Record<string, Transport>} transports
- * @property {Record<string, { dropped_by_reason?: Record<string, number>, overflowed: number }>} messages
+ * @property {Record<string, { dropped_by_reason?: Record<string, number>, overflowed: number, sent?: number, delivered?: number }>} messages
  * @property {Record<string, number>} [rejected_by_reason]
  * @property {number} rumors_lost
  * @property {Refusal[]} [refusals]
+ * @property {{ address: string, reason: string | null }[]} [join_attempts]
  */
 
 /**
@@ -106,6 +111,7 @@
  * @property {string} [holder]
  * @property {string} [rival]
  * @property {string} [what]
+ * @property {string} [reason]
  * @property {number} [count]
  * @property {number | string} [to]
  * @property {number} [bytes]
@@ -158,6 +164,52 @@ export function medianRoundTrip(members) {
 export function isSlow(member, median) {
   const time = member.round_trip_seconds;
   return isLive(member) && time !== null && median !== null && SLOW_SECONDS < time && SLOW_FACTOR * median < time;
+}
+
+/**
+ * Returns the tags of a member as `key=value`, by key.
+ * @param {Member} member
+ * @returns {string[]}
+ */
+export function tagsOf(member) {
+  return Object.entries(member.tags ?? {}).map(([key, value]) => (value === "" ? key : `${key}=${value}`)).sort();
+}
+
+/**
+ * Returns the addresses that a member advertises.
+ * @param {Member} member
+ * @returns {string[]}
+ */
+export function addressesOf(member) {
+  return member.advertised ?? member.addresses;
+}
+
+/**
+ * Whether a member meets a search: a selector such as `role=search,zone!=b`, or a part of its name, id,
+ * state, addresses or tags.
+ * @param {Member} member
+ * @param {string} search
+ * @returns {boolean}
+ */
+export function isFound(member, search) {
+  const tags = new Map(Object.entries(member.tags ?? {}));
+  return search.split(",").every((term) => {
+    const [, key, not, value] = /^\s*([^\s!=:]+)\s*(!?)=\s*(.*?)\s*$/.exec(term) ?? [];
+    if (key !== undefined) return (tags.get(key) === value) === (not === "");
+    const part = term.trim().toLowerCase();
+    const texts = () => [member.name, member.node, member.standing, ...addressesOf(member), ...tagsOf(member)];
+    return part === "" || texts().some((text) => text.toLowerCase().includes(part));
+  });
+}
+
+/**
+ * Orders members by name, and those without one last.
+ * @param {Member} a
+ * @param {Member} b
+ * @returns {number}
+ */
+export function byName(a, b) {
+  return Number(a.name === "") - Number(b.name === "") || compareNames(a.name, b.name) || compareNames(a.node, b.node);
 }
 
 // Below this, no round trip is slow.

@@ -2,7 +2,7 @@
 
 import { missedBy, names, reachers } from "./attention.js";
 import { label, millis } from "./format.js";
-import { isLive, isSlow, medianRoundTrip } from "./model.js";
+import { byName, isLive, isSlow, medianRoundTrip } from "./model.js";
 import { setAttribute, setText } from "./rows.js";
 
 /** @import { Member, View } from "./model.js" */
@@ -14,46 +14,91 @@ import { setAttribute, setText } from "./rows.js";
  * @property {number} x
  * @property {number} y
  * @property {string} look
- * @property {string} text
  */
 
 /** @typedef {{ from: Place | null, to: Place, look: string }} Line */
+/** @typedef {{ x: number, y: number, text: string, look: string }} Label */
+/** @typedef {{ x: number, y: number, width: number, height: number }} Box a rectangle around a point */
 
 /**
- * Returns the places of all members but this node, which is in the middle.
- * @param {View[]} views
+ * The round-trip times of the innermost and of the outermost ring, as powers of ten.
+ * @typedef {{ low: number, high: number }} Scale
+ */
+
+/**
+ * Returns the scale that the round trips fill, so that a fast network uses the whole picture, too.
+ * @param {Member[]} members
+ * @returns {Scale}
+ */
+function scaleOf(members) {
+  const times = members.flatMap((member) => (isLive(member) && !isTrouble(member) ? (member.round_trip_seconds ?? []) : []));
+  const powers = (times.length === 0 ? [0.001] : times).map((time) => Math.log10(Math.max(time, 1e-5)));
+  const high = Math.ceil(Math.max(...powers));
+  return { low: Math.min(Math.floor(Math.min(...powers)), high - 1), high };
+}
+
+/**
+ * Returns the places of members, clockwise by name. The top is left free for the times of the rings.
+ * @param {Member[]} members
+ * @param {Scale} scale
  * @returns {Place[]}
  */
-export function places(views) {
-  const own = views[0];
-  if (own === undefined) return [];
-  const members = [...own.members.values()].filter((member) => !member.self);
+function places(members, scale) {
   const median = medianRoundTrip(members);
-  const isSmall = members.length <= MAX_LABELS;
-  return members.map((member, index) => {
-    // A quarter turn back, so that the first one is on top.
-    const angle = ((index + 0.5) / members.length) * 2 * Math.PI - Math.PI / 2;
-    const scatter = isSmall ? 0 : ((index * 7) % 5) * 4 - 8;
-    const radius = distance(member) + scatter;
-    const isMissed = isLive(member) && 0 < missedBy(views, member.node).length;
-    const look = [member.standing, isSlow(member, median) ? "slow" : "", isMissed ? "missed" : ""];
-    return {
-      member,
-      x: CENTER + radius * Math.cos(angle),
-      y: CENTER + radius * Math.sin(angle),
-      look: look.filter((it) => it !== "").join(" "),
-      text: isSmall || (isTrouble(member) && members.length <= 200) ? label(member.name, member.node) : "",
-    };
+  return members.toSorted(byName).map((member, index) => {
+    const angle = GAP + ((index + 0.5) / members.length) * (2 * Math.PI - 2 * GAP) - Math.PI / 2;
+    // In a large cluster most members have no connection, and so no time. They get a band of their own.
+    const time = member.round_trip_seconds;
+    const unmeasured = members.length <= MAX_LABELS ? distance(median, scale) : UNMEASURED + ((index % 4) - 1.5) * 4;
+    const radius = isTrouble(member) || member.standing === "left" ? OUTSIDE : time === null ? unmeasured : distance(time, scale);
+    const look = member.standing === "alive" && isSlow(member, median) ? "slow" : member.standing;
+    return { member, x: radius * Math.cos(angle), y: radius * Math.sin(angle), look };
   });
 }
 
 /**
- * Returns the lines: from this node to whom it reaches, and from other nodes to whom they miss.
+ * Returns the names that find room beside their members without covering anything, the most urgent first.
+ * @param {Place[]} all
+ * @param {Label[]} fixed labels that are drawn in any case
+ * @param {number} fontSize
+ * @returns {Label[]}
+ */
+function labels(all, fixed, fontSize) {
+  const boxOf = (/** @type {Label} */ it) => ({ x: it.x, y: it.y, width: it.text.length * fontSize * 0.62, height: fontSize + 2 });
+  const isNotable = (/** @type {Place} */ place) => isTrouble(place.member) || place.look === "slow";
+  const named = [...all.filter(isNotable), ...(all.length <= MAX_LABELS ? all.filter((place) => !isNotable(place)) : [])].slice(0, MAX_LABELS);
+  const size = 2 * dotSize(all.length);
+  const taken = [...fixed.map(boxOf), ...named.map(({ x, y }) => ({ x, y, width: size, height: size }))];
+  return named.flatMap(({ member, x, y, look }) => {
+    const text = shortened(label(member.name, member.node));
+    const { width, height } = boxOf({ x, y, text, look });
+    const [across, down] = [Math.sign(x || 1) * ((width + size) / 2 + 4), Math.sign(y || 1) * ((height + size) / 2 + 2)];
+    // Away from the middle if there is room.
+    const steps = Math.abs(y) < Math.abs(x) ? [[across, 0], [0, down], [0, -down], [-across, 0]] : [[0, down], [across, 0], [-across, 0], [0, -down]];
+    const inside = (/** @type {number} */ at) => Math.min(Math.max(at, (width - WIDTH) / 2), (WIDTH - width) / 2);
+    const boxes = steps.map(([dx = 0, dy = 0]) => ({ x: inside(x + dx), y: y + dy, width, height }));
+    const free = boxes.find((box) => Math.abs(box.y) + height / 2 <= HEIGHT / 2 && !taken.some((other) => overlap(box, other)));
+    if (free === undefined) return [];
+    taken.push(free);
+    return [{ x: free.x, y: free.y, text, look }];
+  });
+}
+
+/**
+ * @param {Box} a
+ * @param {Box} b
+ */
+function overlap(a, b) {
+  return 2 * Math.abs(a.x - b.x) < a.width + b.width && 2 * Math.abs(a.y - b.y) < a.height + b.height;
+}
+
+/**
+ * Returns the lines: from this node to the members that it reaches or misses, and where other nodes differ.
  * @param {View[]} views
  * @param {Place[]} all
  * @returns {Line[]}
  */
-export function lines(views, all) {
+function lines(views, all) {
   const byNode = new Map(all.map((place) => [place.member.node, place]));
   const own = all.flatMap((to) => {
     const { member } = to;
@@ -62,8 +107,8 @@ export function lines(views, all) {
       const relay = byNode.get(member.through) ?? null;
       return [{ from: relay, to, look: "relayed" }];
     }
-    if (isTrouble(member)) return [{ from: null, to, look: "broken" }];
-    return member.reachable === true ? [{ from: null, to, look: "open" }] : [];
+    if (isTrouble(member) && (all.length <= MAX_SPOKES || isLive(member))) return [{ from: null, to, look: "broken" }];
+    return member.reachable === true && all.length <= MAX_SPOKES ? [{ from: null, to, look: "open" }] : [];
   });
   const others = all.filter((to) => to.member.standing !== "left").flatMap((to) => {
     // Only where the others see it in another way than this node.
@@ -83,35 +128,62 @@ export function lines(views, all) {
 export function draw(svg, views) {
   const own = views[0];
   if (own === undefined) return true;
-  if (svg.childElementCount === 0) svg.append(scale(), group("lines"), group("dots"), group("texts"));
-  const [, lineGroup, dotGroup, textGroup] = svg.children;
-  if (lineGroup === undefined || dotGroup === undefined || textGroup === undefined) return true;
-  const all = places(views);
+  if (svg.childElementCount === 0) svg.append(group("scale"), group("lines"), group("dots"), group("texts"));
+  const [ringGroup, lineGroup, dotGroup, textGroup] = svg.children;
+  if (ringGroup === undefined || lineGroup === undefined || dotGroup === undefined || textGroup === undefined) return true;
+  const members = [...own.members.values()].filter((member) => !member.self);
+  const scale = scaleOf(members);
+  const all = places(members, scale);
+  const rings = Array.from({ length: scale.high - scale.low + 1 }, (_, index) => 10 ** (scale.low + index));
+  fill(ringGroup, "circle", rings, (element, time) => setAttribute(element, "r", distance(time, scale).toFixed(1)));
   const hasLines = fill(lineGroup, "line", lines(views, all), (element, { from, to, look }) => {
     setAttribute(element, "class", look);
-    setAttribute(element, "x1", (from?.x ?? CENTER).toFixed(1));
-    setAttribute(element, "y1", (from?.y ?? CENTER).toFixed(1));
+    setAttribute(element, "x1", (from?.x ?? 0).toFixed(1));
+    setAttribute(element, "y1", (from?.y ?? 0).toFixed(1));
     setAttribute(element, "x2", to.x.toFixed(1));
     setAttribute(element, "y2", to.y.toFixed(1));
   });
-  const size = all.length <= MAX_LABELS ? 7 : all.length <= 200 ? 4 : 2.5;
-  const hasDots = fill(dotGroup, "circle", all, (element, place) => {
+  const hasDots = fill(dotGroup, "path", [{ x: 0, y: 0, look: "own" }, ...all], (element, place) => {
     setAttribute(element, "class", place.look);
-    setAttribute(element, "cx", place.x.toFixed(1));
-    setAttribute(element, "cy", place.y.toFixed(1));
-    setAttribute(element, "r", String(size));
+    setAttribute(element, "d", outline(place, place.look === "own" ? 9 : Math.max(dotSize(all.length), place.look === "alive" ? 0 : 4)));
   });
-  const middle = { x: CENTER, y: CENTER, look: "own", text: names(own)(own.node) };
-  const texts = [middle, ...all.filter((place) => place.text !== "")];
-  fill(textGroup, "text", texts, (element, place) => {
-    const isBelow = CENTER <= place.y;
-    setAttribute(element, "class", place.look);
-    setAttribute(element, "x", Math.min(Math.max(place.x, 40), 2 * CENTER - 40).toFixed(1));
-    setAttribute(element, "y", (place.y + (isBelow ? 21 : -13)).toFixed(1));
-    setText(element, place.text.length <= 18 ? place.text : `${place.text.slice(0, 17)}…`);
+  const fixed = rings.map((time) => ({ x: 0, y: -distance(time, scale), text: millis(time).replace(".0 ", " "), look: "ring" }));
+  fixed.push({ x: 0, y: 20, text: shortened(names(own)(own.node)), look: "own" });
+  if (MAX_LABELS < members.length && members.some((member) => member.standing === "alive" && member.round_trip_seconds === null)) {
+    fixed.push({ x: 0, y: -UNMEASURED, text: "unknown", look: "ring" });
+  }
+  fill(textGroup, "text", [...fixed, ...labels(all, fixed, matchMedia(NARROW).matches ? 16 : 13)], (element, { x, y, text, look }) => {
+    setAttribute(element, "class", look);
+    setAttribute(element, "x", x.toFixed(1));
+    setAttribute(element, "y", y.toFixed(1));
+    setText(element, text);
   });
-  setAttribute(svg, "aria-label", describe(all.map((place) => place.member)));
+  setAttribute(svg, "aria-label", describe(members));
   return hasLines && hasDots;
+}
+
+/**
+ * Returns the path of a mark. States differ in form, too, for readers who see no colours.
+ * @param {{ x: number, y: number, look: string }} place
+ * @param {number} size half of its width
+ * @returns {string}
+ */
+function outline({ x, y, look }, size) {
+  const start = `M${x.toFixed(1)} ${y.toFixed(1)}`;
+  const [half, corner] = [size * 0.9, size * 1.25];
+  if (look === "failed") return `${start}m${-half} ${-half}h${2 * half}v${2 * half}h${-2 * half}z`;
+  if (look === "suspected") return `${start}m0 ${-corner}l${corner} ${corner}l${-corner} ${corner}l${-corner} ${-corner}z`;
+  return `${start}m${-size} 0a${size} ${size} 0 1 0 ${2 * size} 0a${size} ${size} 0 1 0 ${-2 * size} 0z`;
+}
+
+/** @param {number} members */
+function dotSize(members) {
+  return members <= MAX_LABELS ? 7 : members <= MAX_SPOKES ? 4.5 : 2;
+}
+
+/** @param {string} name */
+function shortened(name) {
+  return name.length <= 16 ? name : `${name.slice(0, 15)}…`;
 }
 
 /**
@@ -119,7 +191,7 @@ export function draw(svg, views) {
  * @param {Member[]} members
  * @returns {string}
  */
-export function describe(members) {
+function describe(members) {
   const reached = members.filter((member) => isLive(member) && !isTrouble(member)).length;
   const median = medianRoundTrip(members);
   const time = median === null ? "" : `; half of them answer within ${millis(median)}`;
@@ -135,35 +207,14 @@ function isTrouble(member) {
 }
 
 /**
- * @param {Member} member
+ * Returns the radius for a round-trip time. Each factor of ten takes the same space.
+ * @param {number | null} seconds
+ * @param {Scale} scale
  * @returns {number}
  */
-function distance(member) {
-  if (isTrouble(member) || member.standing === "left") return OUTSIDE;
-  if (member.round_trip_seconds === null) return RINGS[1]?.radius ?? OUTSIDE;
-  // From 0.1 ms to 1 s, each factor of ten takes the same space.
-  const decades = Math.log10(Math.max(member.round_trip_seconds, 1e-4)) + 4;
-  return INSIDE + (Math.min(decades, 4) / 4) * (EDGE - INSIDE);
-}
-
-/**
- * @returns {Element}
- */
-function scale() {
-  const parent = group("scale");
-  for (const { radius, text } of RINGS) {
-    const ring = create("circle");
-    for (const [name, value] of Object.entries({ cx: CENTER, cy: CENTER, r: radius })) ring.setAttribute(name, String(value));
-    const caption = create("text");
-    caption.setAttribute("x", String(CENTER));
-    caption.setAttribute("y", String(CENTER - radius - 3));
-    caption.textContent = text;
-    parent.append(ring, caption);
-  }
-  const middle = create("circle");
-  for (const [name, value] of Object.entries({ cx: CENTER, cy: CENTER, r: 9, class: "own" })) middle.setAttribute(name, String(value));
-  parent.append(middle);
-  return parent;
+function distance(seconds, { low, high }) {
+  const share = seconds === null ? 0.5 : (Math.log10(Math.max(seconds, 1e-5)) - low) / (high - low);
+  return INSIDE + Math.min(Math.max(share, 0), 1) * (EDGE - INSIDE);
 }
 
 /**
@@ -200,18 +251,20 @@ function create(name) {
   return document.createElementNS("http://www.w3.org/2000/svg", name);
 }
 
-const CENTER = 240;
-const INSIDE = 45;
-const EDGE = 175;
-const OUTSIDE = 212;
-// Members that all have their name in the picture.
-const MAX_LABELS = 40;
+// The size of the picture, whose middle is at zero, and radii within it.
+const WIDTH = 520;
+const HEIGHT = 440;
+const INSIDE = 80;
+const EDGE = 160;
+const UNMEASURED = 175;
+const OUTSIDE = 194;
+// The angle on each side of the top that has no members.
+const GAP = 0.2;
+// The screens for which style.css has larger labels.
+const NARROW = "(max-width: 860px)";
+// Members that all have their name in the picture, and a line from this node.
+const MAX_LABELS = 24;
+const MAX_SPOKES = 100;
 const MAX_LINES = 2000;
 // Elements of a kind that are made in one frame.
 const MAX_NEW_ELEMENTS = 200;
-const RINGS = [
-  { radius: INSIDE + (EDGE - INSIDE) / 4, text: "1 ms" },
-  { radius: INSIDE + (EDGE - INSIDE) / 2, text: "10 ms" },
-  { radius: INSIDE + ((EDGE - INSIDE) * 3) / 4, text: "100 ms" },
-  { radius: EDGE, text: "1 s" },
-];

@@ -1,6 +1,7 @@
 // Shows rows by changing the text of those that are there, which costs little and keeps the focus.
 
 import { update } from "./elements.js";
+import { showHistory } from "./rates.js";
 
 /**
  * A cell: its text, how it looks, and the whole text if the cell may be cut.
@@ -8,6 +9,7 @@ import { update } from "./elements.js";
  * @property {string} text
  * @property {string} [look]
  * @property {string} [title]
+ * @property {number[]} [history] the last rates, if the text is one
  * @property {string} [action] what a button in the cell does
  */
 
@@ -75,6 +77,7 @@ function showCell(element, cell) {
     // The text of other nodes may run from right to left, and must not move what stands beside it.
     const text = element.firstElementChild?.localName === "bdi" ? element.firstElementChild : null;
     setText(text ?? replaceContent(element, document.createElement("bdi")), cell.text);
+    if (cell.history !== undefined) showHistory(element, cell.history);
     return;
   }
   const known = element.firstElementChild?.localName === "button" ? element.firstElementChild : null;

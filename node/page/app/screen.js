@@ -2,9 +2,10 @@
 
 import { names, problems } from "./attention.js";
 import { byId, update } from "./elements.js";
-import { bytes, clock, count, duration, label, millis, plain, rate } from "./format.js";
+import { byteRate, bytes, clock, count, duration, label, millis, plain, rate } from "./format.js";
 import { medianRoundTrip } from "./model.js";
 import { draw } from "./picture.js";
+import { showHistory } from "./rates.js";
 import { setAttribute, setText, showRows } from "./rows.js";
 import { clientRows, dropRows, memberRows, refusalRows, topicRows, transportRows } from "./tables.js";
 
@@ -26,11 +27,19 @@ export class Choice {
 export function show(state, choices) {
   update("head", () => showHead(state));
   update("figures", () => showFigures(state));
-  update("attention", () => showAttention(state));
+  showProblems(state);
   update("members", () => showMembers(state, choices.members));
   update("topics", () => showTopics(state, choices.topics));
   update("picture", () => showPicture(state));
   update("traffic", () => showTraffic(state));
+}
+
+/**
+ * Updates what needs attention.
+ * @param {State} state
+ */
+export function showProblems(state) {
+  if (state.alerts !== null) update("attention", () => showAttention(state));
 }
 
 /**
@@ -54,23 +63,27 @@ function showFigures({ views, process, topics, rates, hasBroker, isNode }) {
   const members = [...(views[0]?.members.values() ?? [])];
   const known = members.filter((it) => it.standing !== "left");
   const alive = known.filter((it) => it.standing === "alive");
-  const total = (/** @type {string} */ way) => topics.reduce((sum, it) => sum + (rates.of(`${way} ${it.topic}`) ?? 0), 0);
+  const withHistory = (/** @type {string} */ name, /** @type {string} */ counter, format = rate) => ({ name, value: format(rates.of(counter)), history: rates.history(counter) });
   const reload = process?.last_reload;
   const changes = reload?.changed?.length;
   const applied = !changes ? "applied" : `applied, ${count(changes)} ${changes === 1 ? "key" : "keys"} changed`;
-  const figures = [
-    ...(isNode ? [["Alive", `${count(alive.length)} of ${count(known.length)}`], ["Median round trip", millis(medianRoundTrip(members))]] : []),
-    ...(hasBroker && 0 < topics.length ? [["Messages in", rate(total("in"))], ["Messages out", rate(total("out"))]] : []),
-    ["Memory", bytes(process?.resident_memory_bytes)],
-    ["Running for", duration(process?.uptime_seconds)],
-    ["Last reload", reload ? `${reload.applied ? applied : "refused"} at ${clock(reload.at_ms)}` : "none"],
-  ];
+  /** @type {{ name: string, value: string, history?: number[] }[]} */
+  const figures = [];
+  if (isNode) {
+    figures.push({ name: "Alive", value: `${count(alive.length)} of ${count(known.length)}` });
+    figures.push({ name: "Median round trip", value: millis(medianRoundTrip(members)) }, withHistory("Traffic", "traffic", byteRate));
+  }
+  if (hasBroker && 0 < topics.length) figures.push(withHistory("Published", "published"), withHistory("Delivered", "delivered"));
+  figures.push({ name: "Memory", value: bytes(process?.resident_memory_bytes) }, { name: "Running for", value: duration(process?.uptime_seconds) });
+  if (reload) figures.push({ name: "Last reload", value: `${reload.applied ? applied : "refused"} at ${clock(reload.at_ms)}` });
   const list = byId("figures");
   while (figures.length < list.childElementCount) list.lastElementChild?.remove();
-  figures.forEach(([name = "", value = ""], index) => {
-    const pair = list.children[index] ?? list.appendChild(newPair());
-    if (pair.firstElementChild !== null) setText(pair.firstElementChild, name);
-    if (pair.lastElementChild !== null) setText(pair.lastElementChild, value);
+  figures.forEach(({ name, value, history }, index) => {
+    const [term, definition] = (list.children[index] ?? list.appendChild(newPair())).children;
+    if (term === undefined || definition === undefined) return;
+    setText(term, name);
+    setText(definition.firstElementChild ?? definition.appendChild(document.createElement("span")), value);
+    showHistory(definition, history);
   });
 }
 
@@ -86,15 +99,18 @@ function newPair() {
 function showAttention(state) {
   const all = problems(state);
   const rest = all.length - MAX_PROBLEMS;
-  const shown = all.slice(0, MAX_PROBLEMS).map((it) => ({ look: /** @type {string} */ (it.level), text: it.text }));
-  if (0 < rest) shown.push({ look: "warn", text: `and ${count(rest)} more, which the tables show.` });
-  if (all.length === 0) shown.push({ look: "good", text: "Nothing." });
+  const shown = all.slice(0, MAX_PROBLEMS).map((it) => ({ look: /** @type {string} */ (it.level), text: it.text, advice: it.advice }));
+  if (0 < rest) shown.push({ look: "more", text: `and ${count(rest)} more`, advice: undefined });
+  if (all.length === 0) shown.push({ look: "good", text: "Nothing.", advice: undefined });
   const list = byId("attention");
   while (shown.length < list.childElementCount) list.lastElementChild?.remove();
-  shown.forEach(({ look, text }, index) => {
+  shown.forEach(({ look, text, advice }, index) => {
     const item = list.children[index] ?? list.appendChild(document.createElement("li"));
     setAttribute(item, "class", look);
-    setText(item, text);
+    setText(item.children[0] ?? item.appendChild(document.createElement("span")), text);
+    // Several problems of one rule share their advice.
+    const isRepeated = advice === shown[index + 1]?.advice;
+    setText(item.children[1] ?? item.appendChild(document.createElement("small")), isRepeated ? "" : (advice ?? ""));
   });
   setText(byId("attention-count"), all.length === 0 ? "" : count(all.length));
   const subject = `${byId("title").textContent} – rumormill`;
@@ -108,6 +124,8 @@ function showAttention(state) {
 function showMembers({ views: [own], isNode }, choice) {
   byId("members").hidden = !isNode;
   if (own === undefined || !isNode) return;
+  const hasTags = [...own.members.values()].some((member) => 0 < Object.keys(member.tags ?? {}).length);
+  byId("members").classList.toggle("untagged", !hasTags);
   const { rows, found } = memberRows(own, choice.find, choice.order, choice.max);
   showTable("members", rows, found, own.members.size);
 }
@@ -176,10 +194,10 @@ function viewsText({ views }) {
   if (own === undefined) return "";
   const nameOf = names(own);
   if (others.length === 0) {
-    return `Only what ${nameOf(own.node)} sees: the farther out, the later a member answers.`;
+    return `As ${nameOf(own.node)} sees it. The rings are round-trip times.`;
   }
   const more = others.map((it) => nameOf(it.node)).join(", ");
-  return `What ${nameOf(own.node)} sees: the farther out, the later a member answers. Lines between members show where ${more} see it in another way.`;
+  return `As ${nameOf(own.node)} sees it. The rings are round-trip times. Lines between members show where ${more} see it differently.`;
 }
 
 /** @returns {Element} */
@@ -191,4 +209,4 @@ function picture() {
 
 // Rows of a long table that are shown at first, and added each time.
 export const ROWS_AT_ONCE = 100;
-const MAX_PROBLEMS = 12;
+const MAX_PROBLEMS = 50;

@@ -1,8 +1,10 @@
 // What the page knows, and how it is read.
 
-import { get } from "./api.js";
+import { Alerts, parseRules } from "./alerts.js";
+import { get, getText } from "./api.js";
+import { label } from "./format.js";
 import { view } from "./model.js";
-import { Rates } from "./tables.js";
+import { Rates } from "./rates.js";
 
 /** @import { Conn, Member, Process, Status, Topic, View } from "./model.js" */
 
@@ -22,6 +24,11 @@ export class State {
   /** @type {Conn[]} */
   conns = [];
   rates = new Rates();
+  /**
+   * The alert rules with their metrics, or why the rules cannot be used; unknown before the first answer.
+   * @type {Alerts | Error | null}
+   */
+  alerts = null;
   /** Whether there is a broker; unknown before the first answer. */
   hasBroker = true;
   /**
@@ -41,11 +48,21 @@ export class State {
     this.#others = null;
   }
 
+  /** Notes that nothing answers. */
+  disconnected() {
+    if (this.alerts instanceof Alerts) this.alerts.recordFailure(this.#target(), Date.now() / 1000);
+  }
+
   /** Reads all of it. */
   async read() {
     this.process = /** @type {Process | null} */ (await get("process"));
-    await Promise.all([this.#readNode(), this.#readBroker()]);
+    const [metrics] = await Promise.all([getText("metrics"), this.#readNode(), this.#readBroker(), this.#readRules()]);
     const now = Date.now();
+    if (this.alerts instanceof Alerts) this.alerts.record(metrics, this.#target(), now / 1000);
+    const transports = Object.values(this.status?.transports ?? {});
+    this.rates.record("traffic", sum(transports.map((it) => it.bytes_in + it.bytes_out)), now);
+    this.rates.record("published", sum(this.topics.map((it) => it.published.messages)), now);
+    this.rates.record("delivered", sum(this.topics.map((it) => it.delivered.messages)), now);
     for (const [scheme, it] of Object.entries(this.status?.transports ?? {})) {
       this.rates.record(`in ${scheme}://`, it.bytes_in, now);
       this.rates.record(`out ${scheme}://`, it.bytes_out, now);
@@ -55,6 +72,21 @@ export class State {
       this.rates.record(`out ${topic.topic}`, topic.delivered.messages, now);
     }
     this.rates.forget(now);
+  }
+
+  /** Returns the labels by which alerts name this process. */
+  #target() {
+    return { job: "rumormill", instance: this.isNode ? label(this.status?.name ?? "", this.status?.node ?? "") : location.host };
+  }
+
+  async #readRules() {
+    if (this.alerts !== null) return;
+    const text = await getText("page/alerts.yml");
+    try {
+      this.alerts = new Alerts(parseRules(text));
+    } catch (error) {
+      this.alerts = error instanceof Error ? error : new Error(String(error));
+    }
   }
 
   async #readNode() {
@@ -74,6 +106,11 @@ export class State {
     this.topics = topics ?? [];
     this.conns = topics === null ? [] : /** @type {Conn[]} */ ((await get("conns")) ?? []);
   }
+}
+
+/** @param {number[]} values */
+function sum(values) {
+  return values.reduce((all, value) => all + value, 0);
 }
 
 /**

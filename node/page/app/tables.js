@@ -1,10 +1,11 @@
 // Makes the rows of all tables.
 
 import { names, reason } from "./attention.js";
-import { bytes, count, duration, label, millis, plain, rate, words } from "./format.js";
-import { isLive, isSlow, medianRoundTrip } from "./model.js";
+import { byteRate, bytes, compareNames, count, duration, label, millis, plain, rate, words } from "./format.js";
+import { addressesOf, byName, isFound, isLive, isSlow, medianRoundTrip, tagsOf } from "./model.js";
 
 /** @import { Conn, Member, Status, Topic, View } from "./model.js" */
+/** @import { Rates } from "./rates.js" */
 /** @import { Row } from "./rows.js" */
 
 /**
@@ -16,11 +17,9 @@ import { isLive, isSlow, medianRoundTrip } from "./model.js";
  * @returns {{ rows: Row[], found: number }}
  */
 export function memberRows(view, find, order, max) {
-  const needle = find.trim().toLowerCase();
-  const isFound = (/** @type {Member} */ it) =>
-    needle === "" || [it.name, it.node, it.standing, ...it.addresses].some((text) => text.toLowerCase().includes(needle));
-  const members = [...view.members.values()].filter(isFound);
-  const median = medianRoundTrip(members);
+  const all = [...view.members.values()];
+  const members = all.filter((member) => isFound(member, find));
+  const median = medianRoundTrip(all);
   members.sort(memberOrder(order, median));
   const nameOf = names(view);
   return { rows: members.slice(0, max).map((it) => memberRow(it, median, nameOf)), found: members.length };
@@ -38,19 +37,21 @@ function memberRow(member, median, nameOf) {
   const how = member.self ? "this node" : isLost ? "not reached" : reached;
   const why = reason(member, nameOf);
   const isGone = member.standing === "failed" || member.standing === "left";
-  const title = `${plain(member.name)} ${member.node}\n${member.addresses.map((it) => plain(it)).join("\n")}`;
+  const addresses = addressesOf(member).map((it) => plain(it));
+  const tags = tagsOf(member).map((it) => plain(it, 80));
   return {
     key: member.node,
     look: isGone ? "gone" : "",
     cells: [
-      { text: label(member.name, member.node), look: "name", title },
+      { text: label(member.name, member.node), look: "name", title: `${plain(member.name)} ${member.node}` },
       { text: member.standing, look: `state ${member.standing}` },
-      { text: duration(member.status_seconds), look: "number" },
-      { text: how === "" ? "–" : plain(how), look: isLost ? "bad" : "" },
+      { text: duration(member.status_seconds), look: "number wide" },
+      { text: how === "" ? "–" : plain(how), look: isLost ? "reach bad" : "reach", title: why },
       { text: millis(member.round_trip_seconds), look: `number wide ${isSlow(member, median) ? "warn" : ""}`.trim() },
       { text: duration(member.silent_seconds), look: "number wide" },
-      { text: why, look: "why wide", title: why },
-      isGone ? { text: "Forget…", look: "action", action: "forget" } : { text: "" },
+      { text: addresses.join("  "), look: "addresses", title: addresses.join("\n") },
+      { text: tags.join("  "), look: "tags", title: tags.join("\n") },
+      isGone ? { text: "Forget…", look: "action", action: "forget" } : { text: "", look: "action" },
     ],
   };
 }
@@ -61,7 +62,6 @@ function memberRow(member, median, nameOf) {
  * @returns {(a: Member, b: Member) => number}
  */
 function memberOrder(order, median) {
-  const byName = (/** @type {Member} */ a, /** @type {Member} */ b) => compare(a.name, b.name) || compare(a.node, b.node);
   const rank = (/** @type {Member} */ it) => {
     if (it.standing === "left") return 5;
     if (it.standing === "failed" || (isLive(it) && it.reachable === false)) return 0;
@@ -99,11 +99,11 @@ export function topicRows(topics, rates, { find, order, max }) {
       case "queued":
         return it.queued.messages;
       default:
-        return (it.blocked ? 1e15 : 0) + it.queued.messages + it.dead_lettered + it.given_up + it.gaps;
+        return (it.blocked ? 1e15 : 0) + it.queued.messages + it.dead_lettered + it.given_up + it.gaps + sum(it.dropped);
     }
   };
   const ranked = found.map((topic) => ({ topic, rank: rank(topic) }));
-  ranked.sort((a, b) => b.rank - a.rank || compare(a.topic.topic, b.topic.topic));
+  ranked.sort((a, b) => b.rank - a.rank || compareNames(a.topic.topic, b.topic.topic));
   return { rows: ranked.slice(0, max).map((it) => topicRow(it.topic, rates)), found: found.length };
 }
 
@@ -120,9 +120,9 @@ function topicRow(it, rates) {
     key: it.topic,
     cells: [
       { text: plain(it.topic, 80), look: "name", title: `${plain(it.topic)}, ${plain(it.routing)}` },
-      { text: rate(rates.of(`in ${it.topic}`)), look: "number" },
-      { text: rate(rates.of(`out ${it.topic}`)), look: "number" },
-      { text: count(it.subscribers), look: "number" },
+      { text: rate(rates.of(`in ${it.topic}`)), look: "number", history: rates.history(`in ${it.topic}`) },
+      { text: rate(rates.of(`out ${it.topic}`)), look: "number", history: rates.history(`out ${it.topic}`) },
+      { text: count(it.subscribers), look: "number wide" },
       { text: count(it.queued.messages), look: `number ${it.blocked ? "bad" : ""}`.trim(), title: bytes(it.queued.bytes) },
       { text: it.subscribers === 0 ? "–" : count(it.deepest.messages), look: "number wide", title: `${bytes(it.deepest.bytes)} wait for one subscriber` },
       { text: count(it.gaps), look: trouble(it.gaps) },
@@ -157,14 +157,13 @@ export function clientRows(conns) {
  */
 export function transportRows(status, rates) {
   const used = Object.entries(status.transports).filter(([, it]) => 0 < it.conns + it.bytes_in + it.bytes_out + it.failed_dials);
-  const perSecond = (/** @type {number | null} */ value) => (value === null ? "–" : `${bytes(value)}/s`);
   return used.map(([scheme, it]) => ({
     key: scheme,
     cells: [
       { text: plain(scheme) },
       { text: count(it.conns), look: "number" },
-      { text: perSecond(rates.of(`in ${scheme}://`)), look: "number", title: `${bytes(it.bytes_in)} in all` },
-      { text: perSecond(rates.of(`out ${scheme}://`)), look: "number", title: `${bytes(it.bytes_out)} in all` },
+      { text: byteRate(rates.of(`in ${scheme}://`)), look: "number", history: rates.history(`in ${scheme}://`), title: `${bytes(it.bytes_in)} in all` },
+      { text: byteRate(rates.of(`out ${scheme}://`)), look: "number", history: rates.history(`out ${scheme}://`), title: `${bytes(it.bytes_out)} in all` },
       { text: millis(it.round_trip_seconds?.p50), look: "number wide" },
       { text: count(it.failed_dials), look: `number wide ${it.failed_dials === 0 ? "quiet" : ""}`.trim() },
     ],
@@ -178,10 +177,10 @@ export function transportRows(status, rates) {
  */
 export function dropRows(status) {
   const dropped = Object.entries(status.messages).flatMap(([kind, it]) => [
-    ...Object.entries(it.dropped_by_reason ?? {}).map(([why, number]) => ({ why, what: `${kind} messages not sent`, number })),
-    { why: "the inbox was full", what: `${kind} messages received`, number: it.overflowed },
+    ...Object.entries(it.dropped_by_reason ?? {}).map(([why, number]) => ({ why, what: `${CLASSES.get(kind) ?? kind} not sent`, number })),
+    { why: "the inbox was full", what: `${CLASSES.get(kind) ?? kind} received`, number: it.overflowed },
   ]);
-  const rejected = Object.entries(status.rejected_by_reason ?? {}).map(([why, number]) => ({ why, what: "frames and handshakes", number }));
+  const rejected = Object.entries(status.rejected_by_reason ?? {}).map(([why, number]) => ({ why, what: "packets from peers", number }));
   const lost = { why: "gaps", what: "rumors", number: status.rumors_lost };
   const all = [...dropped, ...rejected, lost].filter((it) => 0 < it.number).sort((a, b) => b.number - a.number);
   return all.map((it) => ({
@@ -209,41 +208,6 @@ export function refusalRows(status) {
   });
 }
 
-/** Rates of counters, from their last two values. */
-export class Rates {
-  /** @type {Map<string, { value: number, at: number, rate: number | null }>} */
-  #last = new Map();
-
-  /**
-   * @param {string} name
-   * @param {number} value
-   * @param {number} now in milliseconds
-   */
-  record(name, value, now) {
-    const last = this.#last.get(name);
-    // A smaller number is that of a process that has started again.
-    const isFirst = last === undefined || value < last.value || now <= last.at;
-    const perSecond = isFirst ? null : ((value - last.value) * 1000) / (now - last.at);
-    this.#last.set(name, { value, at: now, rate: perSecond });
-  }
-
-  /**
-   * @param {string} name
-   * @returns {number | null}
-   */
-  of(name) {
-    return this.#last.get(name)?.rate ?? null;
-  }
-
-  /**
-   * Forgets the counters that were not recorded since.
-   * @param {number} since
-   */
-  forget(since) {
-    for (const [name, { at }] of this.#last) if (at < since) this.#last.delete(name);
-  }
-}
-
 /**
  * @param {Record<string, number>} counts
  * @returns {number}
@@ -252,13 +216,5 @@ function sum(counts) {
   return Object.values(counts).reduce((all, it) => all + it, 0);
 }
 
-/**
- * @param {string} a
- * @param {string} b
- * @returns {number}
- */
-function compare(a, b) {
-  return a < b ? -1 : a === b ? 0 : 1;
-}
-
+const CLASSES = new Map([["bulk", "messages of the application"], ["control", "probes"], ["gossip", "gossip messages"]]);
 const MAX_ROWS = 20;

@@ -33,6 +33,8 @@ export function launch() {
  */
 export async function open(browser, url, options) {
   const page = await browser.newPage(options);
+  // Long enough for a busy machine.
+  page.setDefaultTimeout(120_000);
   const problems = /** @type {string[]} */ ([]);
   page.on("pageerror", (error) => problems.push(String(error)));
   page.on("console", (message) => {

@@ -9,7 +9,7 @@ import { setTimeout } from "node:timers/promises";
 /** @import { Member, NodeEvent, Topic } from "../app/model.js" */
 
 const APP = new URL("../app/", import.meta.url);
-const TYPES = { html: "text/html", css: "text/css", js: "text/javascript" };
+const TYPES = { html: "text/html", css: "text/css", js: "text/javascript", yml: "text/plain" };
 
 /**
  * @param {number} index
@@ -74,6 +74,10 @@ export class Mock {
   lastReload = null;
   /** The refusals of GET /status. */
   refusals = /** @type {unknown[]} */ ([]);
+  /** The attempts to join of GET /status. The node is ready unless the first one has failed. */
+  joinAttempts = /** @type {{ address: string, reason: string | null }[]} */ ([]);
+  /** The page of GET /metrics. */
+  metrics = "rumormill_ready 1\n";
   /** What was changed: method, path and query. */
   changes = /** @type {string[]} */ ([]);
   /**
@@ -87,16 +91,13 @@ export class Mock {
   static #running = new Set();
   /** @type {Set<ServerResponse>} */
   #streams = new Set();
+  #isDown = false;
   #server = createServer((request, response) => this.#answer(request, response));
 
-  /**
-   * @param {number} [port]
-   * @returns {Promise<string>} the address of the page
-   */
-  async start(port = 0) {
+  /** @returns {Promise<string>} the address of the page */
+  async start() {
     Mock.#running.add(this);
-    this.#server = createServer((request, response) => this.#answer(request, response));
-    await new Promise((resolve) => this.#server.listen(port, "127.0.0.1", () => resolve(null)));
+    await new Promise((resolve) => this.#server.listen(0, "127.0.0.1", () => resolve(null)));
     return `http://127.0.0.1:${this.port}/`;
   }
 
@@ -112,6 +113,17 @@ export class Mock {
   /** Waits until a page reads the events. */
   async connected() {
     while (this.#streams.size === 0) await setTimeout(10);
+  }
+
+  /**
+   * Breaks all connections, also later ones, or answers again. The port stays taken.
+   * @param {boolean} isDown
+   */
+  setDown(isDown) {
+    this.#isDown = isDown;
+    if (!isDown) return;
+    this.#server.closeAllConnections();
+    this.#streams.clear();
   }
 
   /** Closes the port and all connections, as a node does that ends. */
@@ -136,16 +148,20 @@ export class Mock {
    * @param {ServerResponse} response
    */
   #answer(request, response) {
+    if (this.#isDown) {
+      response.destroy();
+      return;
+    }
     const url = new URL(request.url ?? "/", "http://127.0.0.1");
-    const file = url.pathname === "/" ? "index.html" : /^\/page\/([a-z]+\.(?:js|css))$/.exec(url.pathname)?.[1];
+    const file = url.pathname === "/" ? "index.html" : /^\/page\/([a-z]+\.(?:js|css|yml))$/.exec(url.pathname)?.[1];
     if (file !== undefined) {
-      const type = TYPES[/** @type {"html" | "css" | "js"} */ (file.split(".")[1])];
+      const type = TYPES[/** @type {keyof typeof TYPES} */ (file.split(".")[1])];
       response.writeHead(200, { "Content-Type": `${type}; charset=utf-8`, "Content-Security-Policy": policy() });
       response.end(readFileSync(new URL(file, APP)));
       return;
     }
     if (this.token !== null && request.headers.authorization !== `Bearer ${this.token}`) {
-      response.writeHead(401).end(JSON.stringify({ error: "say who you are" }));
+      response.writeHead(401).end(JSON.stringify({ error: "the token is missing or wrong" }));
       return;
     }
     if (url.pathname === "/events") {
@@ -154,6 +170,10 @@ export class Mock {
       for (const event of [head, ...this.history]) response.write(`${JSON.stringify(event)}\n`);
       this.#streams.add(response);
       response.on("close", () => this.#streams.delete(response));
+      return;
+    }
+    if (url.pathname === "/metrics") {
+      response.writeHead(200, { "Content-Type": "text/plain" }).end(this.metrics);
       return;
     }
     if (request.method === "POST") this.changes.push(`${url.pathname}${url.search}`);
@@ -167,8 +187,9 @@ export class Mock {
    * @returns {unknown}
    */
   #read(path) {
-    const process = { version: "0.0.0", ready: true, uptime_seconds: 90_000, cpu_seconds: 9, resident_memory_bytes: 30 << 20 };
-    const transport = { conns: 3, failed_dials: 1, bytes_in: 9_000_000, bytes_out: 4_000_000, round_trip_seconds: { p50: 0.001, p99: 0.01 } };
+    const process = { version: "0.0.0", ready: !this.joinAttempts[0]?.reason, uptime_seconds: 90_000, cpu_seconds: 9, resident_memory_bytes: 30 << 20 };
+    const passed = Math.round(Date.now() * 9 + 8000 * Math.sin(Date.now() / 3000));
+    const transport = { conns: 3, failed_dials: 1, bytes_in: passed, bytes_out: passed, round_trip_seconds: { p50: 0.001, p99: 0.01 } };
     const messages = { bulk: { dropped_by_reason: { unreachable: 3 }, overflowed: 0 } };
     const other = /^\/views\/(\d+)$/.exec(path)?.[1];
     if (other !== undefined) return this.others[Number(other)] ?? null;
@@ -185,7 +206,7 @@ export class Mock {
         return { kind: "node", last_reload: this.lastReload, ...process };
       case "/status":
         return {
-          ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", rumors_lost: 0 },
+          ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", rumors_lost: 0, join_attempts: this.joinAttempts },
           ...{ transports: { tcp: transport }, messages, rejected_by_reason: { denied: 2 }, refusals: this.refusals },
         };
       default:

@@ -31,7 +31,9 @@ test("names, topics, events and reasons of others stay text", { skip: SKIP }, as
   mock.history = HOSTILE.map((name) => ({ event: "failed", at_ms: Date.now(), node: "node1x", name, by: name }));
   mock.history.push({ event: HOSTILE[0] ?? "", at_ms: Date.now() });
   const { page, problems } = await open(browser, await mock.start());
-  await page.locator("#events tr >> nth=4").waitFor();
+  for (const last of ["#events tr >> nth=4", "#members-rows tr >> nth=5", "#topics-rows tr >> nth=4", "#refusals-rows tr >> nth=4"]) {
+    await page.locator(last).waitFor({ state: "attached" });
+  }
   const names = await page.locator("#members-rows th").allTextContents();
   const shown = HOSTILE.with(3, "\\u{202e}gnp.exe");
   assert.deepEqual(new Set(names), new Set(["member-0", ...shown]));
@@ -46,14 +48,12 @@ test("names, topics, events and reasons of others stay text", { skip: SKIP }, as
 
 test("a lost connection shows, and comes back by itself", { skip: SKIP }, async () => {
   const mock = new Mock();
-  const url = await mock.start();
-  const port = mock.port;
-  const { page } = await open(browser, url);
+  const { page } = await open(browser, await mock.start());
   await page.getByText("connected", { exact: true }).waitFor();
-  await mock.stop();
+  mock.setDown(true);
   await page.getByText(/^No connection since/).waitFor();
   mock.members = [member(0), member(1, { name: "a new member" })];
-  await mock.start(port);
+  mock.setDown(false);
   await page.getByText("a new member").first().waitFor();
   assert.equal(await page.locator("#lost").isVisible(), false);
   await mock.connected();
@@ -119,10 +119,58 @@ test("a divided network and a member that only some reach are shown", { skip: SK
   const { page } = await open(browser, await mock.start());
   const attention = page.locator("#attention li");
   await attention.filter({ hasText: "3 of 5 other members are out of reach. The network may be divided." }).waitFor();
-  await attention.filter({ hasText: /^member-4 failed .* But member-3 can reach it\.$/ }).waitFor();
-  await attention.filter({ hasText: /^member-5 failed .* But member-1 can reach it\.$/ }).waitFor();
+  await attention.filter({ hasText: /^member-4 failed .* But member-3 can reach it\./ }).waitFor();
+  await attention.filter({ hasText: /^member-5 failed .* But member-1 can reach it\./ }).waitFor();
+  await page.locator("#picture line >> nth=8").waitFor({ state: "attached" });
   assert.equal(await page.locator("#picture line.broken").count(), 3 + 2, "this node misses 3, and node 3 misses 1 and 2");
   assert.equal(await page.locator("#picture line.open").count(), 2 + 2);
+  await page.close();
+  await mock.stop();
+});
+
+test("lost jobs and a failed join need attention", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  const { page, problems } = await open(browser, await mock.start());
+  const attention = page.locator("#attention li");
+  await attention.filter({ hasText: "Nothing." }).waitFor();
+  mock.metrics = 'rumormill_ready 0\nrumormill_topic_given_up_total{topic="jobs"} 34000\n';
+  mock.joinAttempts = [{ address: "tcp://10.0.0.9:7946", reason: "it is of another cluster" }];
+  await attention.filter({ hasText: /has given up messages .*topic jobs, 34,000 since it started/ }).waitFor();
+  await attention.filter({ hasText: /cannot join.*10\.0\.0\.9:7946: it is of another cluster/ }).waitFor();
+  assert.equal(await attention.count(), 2);
+  mock.setDown(true);
+  await attention.filter({ hasText: "member-0 does not answer" }).waitFor();
+  assert.deepEqual(problems, []);
+  await page.close();
+  await mock.stop();
+});
+
+test("members are sorted with numbers in their order, and found by tags", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  mock.members = [member(0), member(10, { tags: { role: "db", zone: "a" } }), member(2, { tags: { role: "db", zone: "b" } })];
+  const { page } = await open(browser, await mock.start());
+  await page.locator("#members-rows tr").filter({ hasText: /tcp:\/\/10\.0\.0\.2:7946.*role=db\s+zone=b/ }).waitFor();
+  for (const [search, expected] of [["", "0 2 10"], ["role=db,zone!=b", "10"], ["zone", "2 10"], ["zone!=a", "0 2"], ["10.0.0.2:", "2"]]) {
+    await page.getByLabel("Find").first().fill(search ?? "");
+    const rows = (expected ?? "").split(" ").map((number) => `member-${number}alive`);
+    await page.locator("#members-rows").filter({ hasText: new RegExp(`^${rows.join("(?:(?!member-).)*")}(?:(?!member-).)*$`) }).waitFor();
+  }
+  await page.locator("#figures polyline[points*=' ']").waitFor({ state: "attached" });
+  await page.close();
+  await mock.stop();
+});
+
+test("a fast network of eight fills the picture, and no label covers another", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  mock.members = Array.from({ length: 8 }, (_, index) => member(index, { round_trip_seconds: index === 0 ? null : 0.0002 + index * 0.00002 }));
+  const { page } = await open(browser, await mock.start());
+  await page.locator("#picture text", { hasText: "member-7" }).waitFor();
+  const boxes = await page.locator("#picture text").evaluateAll((texts) => texts.map((it) => it.getBoundingClientRect().toJSON()));
+  assert.equal(await page.locator("#picture text", { hasText: "member-" }).count(), 8);
+  const covered = boxes.filter((a) => boxes.some((b) => a !== b && a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom));
+  assert.deepEqual(covered, []);
+  const width = await page.locator("#picture .dots").evaluate((it) => /** @type {SVGGElement} */ (it).getBBox().width);
+  assert.ok(200 < width, `${width} of 520`);
   await page.close();
   await mock.stop();
 });
@@ -134,9 +182,16 @@ test("a phone and a reader of the screen get all of it", { skip: SKIP }, async (
   mock.topics = () => [topic(name, 1)];
   const { page } = await open(browser, await mock.start(), { viewport: { width: 390, height: 844 } });
   await page.locator("#topics-rows tr").waitFor();
+  await page.getByRole("button", { name: "Forget…" }).scrollIntoViewIfNeeded();
+  const cut = await page.evaluate(() => {
+    const buttons = [...document.querySelectorAll("button")].filter((it) => it.checkVisibility());
+    const isCut = (/** @type {Element} */ it) => 390 < it.getBoundingClientRect().right || (it.closest(".scroll")?.scrollLeft ?? 0) !== 0;
+    return buttons.filter(isCut).map((it) => it.textContent);
+  });
+  assert.deepEqual(cut, []);
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
   assert.ok(width <= 390, `${width}`);
-  assert.match((await page.getByRole("img").getAttribute("aria-label")) ?? "", /^1 of 2 other members are alive/);
+  await page.getByRole("img", { name: /^1 of 2 other members are alive/ }).waitFor();
   const unnamed = await page.evaluate(() => {
     const fields = [...document.querySelectorAll("input, select")];
     return fields.filter((it) => !(/** @type {HTMLInputElement} */ (it).labels?.length)).length;

@@ -36,7 +36,6 @@ test("the dashboard shows a cluster, and a node that fails", { skip: SKIP || NO_
   const browser = await launch();
   t.after(() => browser.close());
   const { page, problems } = await open(browser, url);
-  page.setDefaultTimeout(60_000);
   const rows = page.locator("#members-rows tr");
   await rows.filter({ hasText: "bob" }).filter({ hasText: "unix" }).waitFor();
   assert.match(await page.title(), /page – rumormill$/);
@@ -46,5 +45,6 @@ test("the dashboard shows a cluster, and a node that fails", { skip: SKIP || NO_
   other.child.kill("SIGKILL");
   await page.locator("#attention li").filter({ hasText: /^bob failed/ }).waitFor();
   await page.locator("#events tr").filter({ hasText: "bob has failed" }).waitFor();
+  assert.doesNotMatch(await page.locator("#attention").innerText(), /alert rules/);
   assert.deepEqual(problems, []);
 });

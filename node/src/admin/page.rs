@@ -35,6 +35,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       frame-ancestors 'none'";
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
+const TEXT: &str = "text/plain; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 macro_rules! files {
@@ -46,6 +47,8 @@ macro_rules! files {
 const FILES: &[File] = files![
     ("/", HTML, "index.html"),
     ("/page/style.css", CSS, "style.css"),
+    ("/page/alerts.yml", TEXT, "alerts.yml"),
+    ("/page/alerts.js", SCRIPT, "alerts.js"),
     ("/page/api.js", SCRIPT, "api.js"),
     ("/page/attention.js", SCRIPT, "attention.js"),
     ("/page/dialogs.js", SCRIPT, "dialogs.js"),
@@ -55,6 +58,8 @@ const FILES: &[File] = files![
     ("/page/main.js", SCRIPT, "main.js"),
     ("/page/model.js", SCRIPT, "model.js"),
     ("/page/picture.js", SCRIPT, "picture.js"),
+    ("/page/promql.js", SCRIPT, "promql.js"),
+    ("/page/rates.js", SCRIPT, "rates.js"),
     ("/page/rows.js", SCRIPT, "rows.js"),
     ("/page/screen.js", SCRIPT, "screen.js"),
     ("/page/state.js", SCRIPT, "state.js"),
@@ -71,7 +76,7 @@ mod tests {
     fn all_files_of_the_page_are_served_and_small() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("page/app");
         let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
-        let count = entries.filter(|entry| entry.file_type().unwrap().is_file()).count();
+        let count = entries.filter(|entry| entry.path().is_file()).count();
         assert_eq!(count, FILES.len(), "each file of the folder has a row in FILES");
         let bytes: usize = FILES.iter().map(|(.., text)| text.len()).sum();
         assert!(bytes < 150_000, "{bytes}");

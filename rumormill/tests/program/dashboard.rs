@@ -93,7 +93,8 @@ async fn the_dashboard_opens_once_and_only_for_its_own_page() {
         assert!(get("").contains("page/main.js"));
         assert!(get("members").contains(r#""name":"shown""#));
         assert!(get("views/0").contains(r#""name":"shown""#));
-        for path in ["metrics", "views/1", "nothing"] {
+        assert!(get("metrics").contains("rumormill_ready 1"));
+        for path in ["brokers", "views/1", "nothing"] {
             assert_eq!(status(&get(path)), "404", "{path}");
         }
         assert_eq!(status(&send(addr, &format!("GET {folder}members"), &[&host])), "403");

@@ -84,6 +84,10 @@ impl Proxy {
             let body = LineStream::new(lines).boxed_unsync();
             return Ok(body_response(StatusCode::OK, "application/x-ndjson", body));
         }
+        if path == "/metrics" {
+            let page = self.client.get(path).await.map_err(failure)?;
+            return Ok(bytes_response(StatusCode::OK, "text/plain; charset=utf-8", page));
+        }
         if !READ.contains(&path) {
             return Err(no_such_path());
         }
@@ -146,7 +150,7 @@ fn failure(error: ClientError) -> HttpError {
     HttpError::new(status.unwrap_or(StatusCode::BAD_GATEWAY), with_causes(&error))
 }
 
-/// What the page reads. It needs nothing else of the admin API.
+/// The JSON that the page reads. Besides events and metrics, it needs nothing else of the admin API.
 const READ: [&str; 6] = ["/conns", "/members", "/node", "/process", "/status", "/topics"];
 /// What the page changes, after it has asked.
 const CHANGE: [&str; 3] = ["/forget", "/leave", "/reload"];
