@@ -73,7 +73,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     let addr = args.addr.as_ref().expect("invariant: it is required where there is no broker");
     let timeouts = args.peer.timeouts();
     let mut conn = args.peer.dial(addr, args.size).await?;
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::despite_blocked_output()?;
     let plan = BenchPlan::new(args.size, args.batch as usize, conn.info.caps);
     let measurement = Measurement { addr, plan, timeouts, seconds: args.seconds };
     let report = measurement.run(&mut conn, &mut signals).await?;
@@ -95,7 +95,7 @@ async fn bench_topic(
     addr: &Addr,
     topic: &rumormill_broker::TopicName,
 ) -> Result<ExitCode> {
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::despite_blocked_output()?;
     let (subscribers, size, seconds) = (args.subscribers.into(), args.size, args.seconds);
     let bench = topic::TopicBench { addr, topic, subscribers, size, seconds };
     let report = bench.run(&args.peer, &mut signals).await?;

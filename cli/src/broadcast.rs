@@ -13,7 +13,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the origin and the number of the rumor, which `rumormill events` shows on the other nodes.
+Prints the number and the origin of the rumor. The command does not wait until it has arrived; `rumormill events`
+shows it on the other nodes.
 
 Example: rumormill broadcast 'deploy 7 begins'")]
 pub(crate) struct Args {
@@ -29,7 +30,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
         print_json(&client.post_json("/broadcast", rumor).await?)?
     } else {
         let id: RumorId = client.post_as("/broadcast", rumor).await?;
-        output::line(format_args!("{} {}", escape(&id.origin), id.number))?;
+        output::line(format_args!("broadcast rumor {} from {}", id.number, escape(&id.origin)))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -71,7 +71,7 @@ impl ClusterNode<'_> {
     pub(crate) async fn ping(&self, options: &PingOptions) -> Result<ExitCode> {
         let (endpoint, _inboxes) = self.start(|_| ())?;
         let node = self.connect(&endpoint, options).await?;
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::despite_blocked_output()?;
         let pings = RefCell::new(Pings::new(self.timeouts.read));
         let result = tokio::select! {
             result = send_requests(&endpoint, node, options, &pings) => result,

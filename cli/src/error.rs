@@ -216,8 +216,22 @@ impl Error {
         if self.is_broken_pipe() {
             return ExitCode::SUCCESS;
         }
-        with_options(&with_causes(self), self.peer()).lines().for_each(output::error);
+        with_options(&self.text(), self.peer()).lines().for_each(output::error);
         if self.is_usage() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
+    }
+
+    /// Returns the error with its causes.
+    pub(crate) fn text(&self) -> String {
+        let is_text = |len: u32| len.to_be_bytes().iter().all(|byte| (b' '..=b'~').contains(byte));
+        match self {
+            // A server of another protocol has sent text, whose first bytes were taken for a length.
+            Self::Transport(api::Error::TooLarge { len, .. })
+                if u32::try_from(*len).is_ok_and(is_text) =>
+            {
+                "the peer speaks another protocol, such as NATS or HTTP; check the port".into()
+            }
+            _ => with_causes(self),
+        }
     }
 
     /// How messages call what was dialled.

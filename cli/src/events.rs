@@ -4,7 +4,7 @@ use std::{collections::HashMap, process::ExitCode, time::Duration};
 
 use rumormill_node::{
     admin::{Client, ClientError},
-    json::{Event, EventKind, Member, Payload},
+    json::{End, Event, EventKind, Member},
 };
 use serde_json::Value;
 use tokio::time::Instant;
@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use crate::{
     Error, Result,
     admin::{AdminArgs, print_json, typed},
-    columns::{Style, display_width, escape, wrap},
+    columns::{Style, display_width, wrap},
+    event_text::EventText,
     output,
     signals::Signals,
     timestamp::rfc3339,
@@ -21,7 +22,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Runs until the node leaves or the command is interrupted. If the reader is too slow, a line has the number of
-missed events. Times are in UTC.
+missed events. Times are in UTC. If the token is replaced, the command ends with exit code 1.
 
 Example: rumormill events --history 100
          rumormill events --json | jq 'select(.event == \"rumor\")'")]
@@ -34,16 +35,16 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::despite_blocked_output()?;
     tokio::select! {
         biased;
         () = signals.next() => Ok(ExitCode::SUCCESS),
-        followed = follow(&args) => followed.map(|()| ExitCode::SUCCESS),
+        followed = follow(&args) => followed,
     }
 }
 
-/// Prints events until the node has left.
-async fn follow(args: &Args) -> Result<()> {
+/// Prints events until the stream ends, which is a success if the node has left.
+async fn follow(args: &Args) -> Result<ExitCode> {
     let client = args.admin.client()?;
     let path = match args.history {
         // Nodes of version 0.1 know no history.
@@ -52,7 +53,7 @@ async fn follow(args: &Args) -> Result<()> {
     };
     let mut lines = client.follow(&path).await?;
     let mut names = NameCache { style: Style::of_stdout(), by_id: HashMap::new(), fetched: None };
-    let mut has_ended = false;
+    let mut end = None;
     loop {
         let line = match lines.next_line().await {
             Err(ClientError::HungUp { .. }) => None,
@@ -62,7 +63,9 @@ async fn follow(args: &Args) -> Result<()> {
         let value = line.and_then(|line| serde_json::from_slice::<Value>(&line).ok());
         let Some(value) = value else { break };
         let event: Event = typed(&client, &value)?;
-        has_ended = matches!(event.kind, EventKind::End(_));
+        if let EventKind::End(End { reason, .. }) = &event.kind {
+            end = Some(if reason == NODE_LEFT { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        }
         if args.admin.json {
             print_json(&value)?
         } else {
@@ -71,7 +74,7 @@ async fn follow(args: &Args) -> Result<()> {
             output::line(names.text(what, &event, &client).await)?
         }
     }
-    if has_ended { Ok(()) } else { Err(Error::NodeClosed { addr: client.addr().clone() }) }
+    end.ok_or_else(|| Error::NodeClosed { addr: client.addr().clone() })
 }
 
 /// The names of members, as far as they were fetched.
@@ -89,8 +92,7 @@ impl NameCache {
         if node.is_some_and(|id| !self.by_id.contains_key(id)) {
             self.refresh(client).await;
         }
-        let name = node.and_then(|id| self.by_id.get(id)).map(String::as_str);
-        line(what, event, name.unwrap_or_default(), self.style)
+        line(what, event, &self.by_id, self.style)
     }
 
     /// Fetches the names, at most once in a second: an id that is no member's is looked up at each
@@ -117,59 +119,26 @@ fn subject(event: &EventKind) -> Option<&str> {
     }
 }
 
-/// Formats an event, whose node has this name, as a line of text. If whole values do not fit into a
-/// line of a terminal, they are shortened, and the text is wrapped.
-fn line(what: &str, event: &Event, name: &str, style: Style) -> String {
-    let time = rfc3339(Duration::from_millis(event.at.at_ms));
-    let lead = format!("{time} {:<9} ", escape(what));
-    let text = |style: Style| {
-        let id = subject(&event.kind).map(|id| style.id(id)).unwrap_or_default();
-        let node =
-            if name.is_empty() { id } else { format!("{id} {}", style.text(name, NAME_WIDTH)) };
-        format!("{node:<14} {}", detail(&event.kind, style)).trim_end().to_owned()
+/// Formats an event as a line of text. If whole values do not fit into a line of a terminal, they are
+/// shortened, and the text is wrapped.
+fn line(what: &str, event: &Event, names: &HashMap<String, String>, style: Style) -> String {
+    let lead = format!("{} ", rfc3339(Duration::from_millis(event.at.at_ms)));
+    let text = |style: Style, max_payload| {
+        let (id, name) = (|id: &str| style.id(id), |id: &str| names.get(id).cloned());
+        EventText { id: &id, name: &name, max_payload }.of(what, &event.kind)
     };
-    let whole = text(Style::Pipe);
+    let whole = text(Style::Pipe, usize::MAX);
     if display_width(&lead) + display_width(&whole) <= style.width() {
-        return (lead + &whole).trim_end().to_owned();
+        return lead + &whole;
     }
-    wrap(&lead, &text(style), style.width()).join("\n")
+    wrap(&lead, &text(style, MAX_PAYLOAD_CHARS), style.width()).join("\n")
 }
 
-/// Formats what an event has beyond its name and its node.
-fn detail(event: &EventKind, style: Style) -> String {
-    let text = |text: &str| style.text(text, PAYLOAD_WIDTH);
-    let payload = |payload: &Payload| match (&payload.text, &payload.base64) {
-        (Some(payload), _) => text(payload),
-        (None, Some(base64)) => format!("base64 {}", text(base64)),
-        (None, None) => String::new(),
-    };
-    match event {
-        EventKind::Suspected(member) | EventKind::Failed(member) => {
-            format!("by {}", style.id(member.by.as_deref().unwrap_or_default()))
-        }
-        EventKind::Rumor(rumor) => format!("{}: {}", rumor.id.number, payload(&rumor.payload)),
-        EventKind::Gap(gap) => format!("rumors {} to {} are lost", gap.from, gap.to),
-        EventKind::Message(message) if message.is_request => {
-            format!("question: {}", payload(&message.payload))
-        }
-        EventKind::Message(message) => payload(&message.payload),
-        EventKind::Missed(missed) => format!("{} {} were missed", missed.count, text(&missed.what)),
-        EventKind::NameConflict(conflict) => {
-            format!("and {} are both '{}'", style.id(&conflict.rival), text(&conflict.name))
-        }
-        EventKind::IdentityConflict(_) => {
-            "another process has started with the key of this node".into()
-        }
-        EventKind::Node(snapshot) => format!("of cluster '{}'", text(&snapshot.info.cluster)),
-        EventKind::End(end) => text(&end.reason),
-        _ => String::new(),
-    }
-}
-
-/// Columns of a name on a terminal, and of a payload or another text of a peer.
-const NAME_WIDTH: usize = 20;
-const PAYLOAD_WIDTH: usize = 200;
+/// The characters of a payload that a terminal shows.
+const MAX_PAYLOAD_CHARS: usize = 200;
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The reason with which nodes of all versions end their streams when they leave.
+const NODE_LEFT: &str = "the node has left";
 
 #[cfg(test)]
 mod tests {
@@ -177,49 +146,47 @@ mod tests {
 
     use super::*;
 
-    const TERMINAL: Style = Style::Terminal(80);
-
-    fn line(value: &Value, name: &str, style: Style) -> String {
+    /// Returns the line of an event without its time. The node `node1a` has the name `alice`.
+    fn text(value: &Value, style: Style) -> String {
         let event = serde_json::from_value(value.clone()).unwrap();
-        super::line(value["event"].as_str().unwrap(), &event, name, style)
-    }
-
-    fn detail(value: &Value, style: Style) -> String {
-        super::detail(&serde_json::from_value(value.clone()).unwrap(), style)
+        let names = HashMap::from([("node1a".into(), "alice".into())]);
+        let line = line(value["event"].as_str().unwrap(), &event, &names, style);
+        line.strip_prefix("1970-01-01T00:00:00.000Z ").unwrap().into()
     }
 
     #[test]
     fn values_are_cut_only_if_they_do_not_fit() {
-        let (id, name) = (format!("node1{}", "q".repeat(58)), "a-name-of-more-than-20-letters");
-        let failed = json!({ "at_ms": 0, "event": "failed", "node": id, "by": id });
-        let start = "1970-01-01T00:00:00.000Z failed    ";
-        let whole = format!("{start}{id} {name} by {id}");
-        assert_eq!(whole.len(), 196);
-        for style in [Style::Pipe, Style::Terminal(200), Style::Terminal(196)] {
-            assert_eq!(line(&failed, name, style), whole);
+        let id = format!("node1{}", "q".repeat(58));
+        let failed = json!({ "event": "failed", "node": id, "name": "bob", "by": "node1a" });
+        let whole = format!("failed {id} \"bob\" by node1a \"alice\"");
+        let width = 25 + whole.len();
+        for style in [Style::Pipe, Style::Terminal(width)] {
+            assert_eq!(text(&failed, style), whole);
         }
-        let short = format!("{start}node1qqqqqqqq… a-name-of-more-than… by node1qqqqqqqq…");
-        assert_eq!(line(&failed, name, Style::Terminal(195)), short);
-        assert_eq!(
-            line(&json!({ "event": "missed", "count": 7, "what": "events" }), "", TERMINAL),
-            format!("1970-01-01T00:00:00.000Z missed    {:14} 7 events were missed", "")
-        );
+        let short = "failed node1qqqqqqqq… \"bob\" by node1a \"alice\"";
+        assert_eq!(text(&failed, Style::Terminal(width - 1)), short);
+        let payload = json!({ "text": "x".repeat(5000) });
+        let long = json!({ "event": "message", "bytes": 5000, "payload": payload });
+        assert!(text(&long, Style::Terminal(80)).ends_with("(5000 bytes)"));
+        assert!(text(&long, Style::Pipe).ends_with(&format!("{}\"", "x".repeat(5000))));
     }
 
     #[test]
     fn event_lines_escape_control_characters() {
-        let rumor =
-            json!({ "event": "rumor", "number": 3, "payload": { "text": "a\u{1b}[2J\nb" } });
-        assert_eq!(detail(&rumor, TERMINAL), "3: a\\u{1b}[2J\\nb");
-        let bytes =
-            json!({ "event": "message", "question": true, "payload": { "base64": "/wA=" } });
-        assert_eq!(detail(&bytes, TERMINAL), "question: base64 /wA=");
-        let missed = json!({ "event": "missed", "what": "events", "count": 7 });
-        assert_eq!(detail(&missed, TERMINAL), "7 events were missed");
-        assert_eq!(detail(&json!({ "event": "of a later version" }), TERMINAL), "");
-        let long =
-            json!({ "event": "message", "payload": { "text": "x".repeat(5000) + "\u{1b}" } });
-        assert_eq!(detail(&long, TERMINAL).chars().count(), PAYLOAD_WIDTH);
-        assert_eq!(detail(&long, Style::Pipe), "x".repeat(5000) + "\\u{1b}");
+        let (escapes, binary) = (json!({ "text": "a\u{1b}[2J\nb" }), json!({ "base64": "/wA=" }));
+        for (event, expected) in [
+            (
+                json!({ "event": "rumor", "origin": "node1a", "payload": escapes }),
+                r#"rumor from node1a "alice": "a\u{1b}[2J\nb""#,
+            ),
+            (
+                json!({ "event": "message", "from": "b", "question": true, "bytes": 2, "payload": binary }),
+                "request from b: 2 bytes of binary data",
+            ),
+            (json!({ "event": "missed", "what": "events", "count": 7 }), "missed 7 events"),
+            (json!({ "event": "of a later\nversion" }), r"of a later\nversion"),
+        ] {
+            assert_eq!(text(&event, Style::Pipe), expected);
+        }
     }
 }

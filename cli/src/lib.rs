@@ -20,6 +20,8 @@ mod bench;
 mod broadcast;
 #[cfg(all(feature = "broker", feature = "node"))]
 mod broker;
+#[cfg(feature = "admin")]
+mod call;
 mod completions;
 #[cfg(feature = "node")]
 mod config;
@@ -83,12 +85,17 @@ mod certificate_help;
 #[cfg(feature = "endpoint")]
 mod cluster_node;
 mod columns;
+mod command_groups;
 mod error;
+#[cfg(feature = "node")]
+mod event_text;
 #[cfg(feature = "keys")]
 mod identity;
 #[cfg(not(feature = "keys"))]
 mod identity_stub;
 mod log;
+#[cfg(feature = "admin")]
+mod natural_order;
 mod output;
 #[cfg(unix)]
 mod passed_sockets;
@@ -124,7 +131,7 @@ use self::{
 
 /// Runs, controls and measures nodes and brokers over any transport.
 ///
-/// An address has the form scheme://rest, for example tcp://127.0.0.1:7946. `transports` lists the schemes.
+/// `rumormill COMMAND --help` explains a command. An address has the form scheme://rest, for example tcp://127.0.0.1:7946. `transports` lists the schemes.
 ///
 /// Exit codes: 0 for success, 1 for a failure, 2 for an invalid command line or configuration.
 #[derive(Debug, Parser)]
@@ -153,6 +160,9 @@ enum Command {
     /// Run a broker, to which clients publish and subscribe
     #[cfg(all(feature = "broker", feature = "node"))]
     Broker(Box<broker::Args>),
+    /// Call a named protocol of a member, and print its reply
+    #[cfg(feature = "admin")]
+    Call(call::Args),
     /// Print the completion script of a shell
     Completions(completions::Args),
     /// Check, print and explain configurations of nodes and brokers
@@ -268,12 +278,8 @@ fn raise_descriptor_limit() {
 }
 
 fn parse_and_run() -> ExitCode {
-    let command = program_for_help();
-    // clap by itself ignores a terminal that does not know its height, as some containers have.
-    let command = match Style::of_stdout() {
-        Style::Terminal(columns) => command.term_width(columns.min(MAX_HELP_COLUMNS)),
-        Style::Pipe => command,
-    };
+    let width = help_width();
+    let command = command_groups::with_groups(program_for_help(), width).term_width(width);
     let mut matches = command.get_matches();
     let cli = Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit());
     let Cli { command, log } = cli;
@@ -281,6 +287,16 @@ fn parse_and_run() -> ExitCode {
     let code = run(command, log).unwrap_or_else(|error| error.report());
     output::flush();
     code
+}
+
+/// Returns the columns of help texts. clap by itself ignores a terminal that does not know its height, as
+/// some containers have.
+fn help_width() -> usize {
+    let columns = match Style::of_stdout() {
+        Style::Terminal(columns) => Some(columns),
+        Style::Pipe => std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok()),
+    };
+    columns.filter(|columns| *columns > 0).unwrap_or(MAX_HELP_COLUMNS).min(MAX_HELP_COLUMNS)
 }
 
 /// Returns the definition of the command line, with help texts for any width.
@@ -346,6 +362,8 @@ impl Command {
             Self::Broadcast(args) => broadcast::run(args).await,
             #[cfg(all(feature = "broker", feature = "node"))]
             Self::Broker(args) => broker::run(*args, log).await,
+            #[cfg(feature = "admin")]
+            Self::Call(args) => call::run(args).await,
             Self::Completions(args) => completions::run(&args),
             #[cfg(feature = "node")]
             Self::Config(args) => config::run(args),
@@ -407,7 +425,8 @@ Files: Commands find a running node by its socket, $XDG_RUNTIME_DIR/rumormill/ad
 is not set, /tmp/rumormill-UID/admin.sock. The socket of a broker is broker-admin.sock beside it. On Windows they are
 named pipes, \\\\.\\pipe\\rumormill-USERNAME-admin and -broker-admin.
 
-Example: rumormill serve tcp://127.0.0.1:7946 udp://127.0.0.1:7946"
+Example: rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:7946
+         rumormill members"
 } else {
     "Example: rumormill serve tcp://127.0.0.1:7946 udp://127.0.0.1:7946"
 };

@@ -19,7 +19,7 @@ use tracing_subscriber::{
     reload,
 };
 
-use crate::output;
+use crate::{output, timestamp};
 
 /// Prints events up to `max` from now on.
 pub(crate) fn init(max: LevelFilter) {
@@ -115,7 +115,7 @@ fn print(event: &Event<'_>, spans: &[SpanFields], limiter: &Mutex<EventLimiter>)
     if output::is_json() {
         output::object(object_of(event, spans))
     } else {
-        output::stderr_line(&line_of(event, spans))
+        output::stderr_line(&format!("{} {}", timestamp::now(), line_of(event, spans)))
     }
 }
 
@@ -124,7 +124,7 @@ fn print_text(text: &str) {
     if output::is_json() {
         output::object(output::message_object("info", text))
     } else {
-        output::stderr_line(text)
+        output::stderr_line(&format!("{} {text}", timestamp::now()))
     }
 }
 
@@ -138,7 +138,11 @@ fn is_foreign_warning(metadata: &Metadata<'_>) -> bool {
 /// Formats an event as text. The spans around it come last: `conn{node=node1.. remote=..}`.
 fn line_of(event: &Event<'_>, spans: &[SpanFields]) -> String {
     let metadata = event.metadata();
-    let mut line = Line(format!("{} from {}:", metadata.level(), metadata.target()));
+    let (level, target) = (metadata.level(), metadata.target());
+    // Our own warnings are written for operators, to whom the name of a module says nothing.
+    let is_for_operators = *level <= Level::WARN && target.starts_with("rumormill");
+    let mut line =
+        Line(if is_for_operators { level.to_string() } else { format!("{level} from {target}:") });
     event.record(&mut line);
     for SpanFields { name, fields } in spans {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

@@ -31,7 +31,22 @@ use rumormill_transport_api::json_line;
 /// # Errors
 /// [`Error::Output`], also where `println!` would panic, as it does if a pipe is closed.
 pub(crate) fn line(text: impl Display) -> Result<()> {
-    writeln!(io::stdout().lock(), "{text}").map_err(|source| Error::Output { source })
+    WRITE_EDGES.fetch_add(1, Relaxed);
+    let written = writeln!(io::stdout().lock(), "{text}");
+    WRITE_EDGES.fetch_add(1, Relaxed);
+    written.map_err(|source| Error::Output { source })
+}
+
+/// Ends the program once a [`line`] has waited a second for its reader. Blocks its thread until then.
+pub(crate) fn exit_when_blocked() -> ! {
+    loop {
+        let edges = WRITE_EDGES.load(Relaxed);
+        std::thread::sleep(FLUSH_TIMEOUT);
+        if !edges.is_multiple_of(2) && edges == WRITE_EDGES.load(Relaxed) {
+            note("standard output is not read; the last lines are dropped");
+            std::process::exit(0);
+        }
+    }
 }
 
 /// Prints a line of a command that serves others, and goes on if the reader stalls.
@@ -88,7 +103,8 @@ fn message(level: &str, mark: &str, text: impl Display) {
     if is_json() {
         object(message_object(level, &text));
     } else {
-        let text = format!("{mark}{text}");
+        let time = if HAS_TIME.load(Relaxed) { timestamp::now() + " " } else { String::new() };
+        let text = format!("{time}{mark}{text}");
         match Style::of_stderr() {
             Style::Pipe => stderr_line(&text),
             Style::Terminal(width) => {
@@ -142,6 +158,12 @@ pub(crate) fn use_json(is_json: bool) {
     JSON.store(is_json, Relaxed);
 }
 
+/// Begins each message with its time from now on, as the log of a running service needs it.
+#[cfg(feature = "node")]
+pub(crate) fn use_time() {
+    HAS_TIME.store(true, Relaxed);
+}
+
 /// Whether messages are printed as JSON objects.
 pub(crate) fn is_json() -> bool {
     JSON.load(Relaxed)
@@ -183,3 +205,6 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_millis(250);
 static STDOUT: OnceLock<Option<LineQueue>> = OnceLock::new();
 static STDERR: OnceLock<Option<LineQueue>> = OnceLock::new();
 static JSON: AtomicBool = AtomicBool::new(false);
+static HAS_TIME: AtomicBool = AtomicBool::new(false);
+/// Counts the start and the end of each [`line`], so it is odd while one is written.
+static WRITE_EDGES: AtomicU64 = AtomicU64::new(0);

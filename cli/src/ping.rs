@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, future::pending, process::ExitCode, time::Duration};
 
-use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Timeouts, Writer, with_causes};
+use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Timeouts, Writer};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 #[cfg(feature = "endpoint")]
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     }
     let mut conn = args.peer.dial(&args.peer_addr.addr, args.size).await?;
     // Not before: until there is something to sum up, a signal simply ends the program.
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::despite_blocked_output()?;
     let session = Session { args, timeouts, pings: RefCell::new(Pings::new(timeouts.read)) };
     let result = tokio::select! {
         result = session.send(&mut conn.writer) => result,
@@ -163,7 +163,7 @@ impl Session {
             Error::Output { .. } => Err(error),
             _ => {
                 let addr = &self.args.peer_addr.addr;
-                output::note(format_args!("{addr} ended: {}", with_causes(&error)));
+                output::note(format_args!("{addr} ended: {}", error.text()));
                 Ok(())
             }
         }

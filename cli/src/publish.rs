@@ -287,7 +287,8 @@ impl PublishLoop {
 fn print_summary(client: &Client, report: ClientReport, publish_loop: &PublishLoop) -> ExitCode {
     let stats = client.stats();
     let refused: u64 = stats.refused.values().sum();
-    let published = grouped(stats.published.saturating_sub(refused));
+    let count = stats.published.saturating_sub(refused);
+    let published = format!("{} message{}", grouped(count), if count == 1 { "" } else { "s" });
     let topic = publish_loop.publisher.topic();
     match (publish_loop.wants_ack, publish_loop.subscribers) {
         (true, last) => {
@@ -296,10 +297,10 @@ fn print_summary(client: &Client, report: ClientReport, publish_loop: &PublishLo
                 .map(|count| format!(", the last for {}", counted(count.into(), "subscriber")))
                 .unwrap_or_default();
             output::note(format_args!(
-                "published to {topic}: {published}, of which queued: {queued}{last}"
+                "published {published} to {topic}, of which queued: {queued}{last}"
             ));
         }
-        (false, _) => output::note(format_args!("published to {topic}: {published}")),
+        (false, _) => output::note(format_args!("published {published} to {topic}")),
     }
     let skipped = publish_loop.skipped_lines;
     for (count, what) in [

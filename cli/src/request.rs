@@ -23,6 +23,13 @@ pub(crate) struct Args {
     to: String,
     /// The text; - reads it from standard input
     text: TextOrStdin,
+    #[command(flatten)]
+    reply: ReplyArgs,
+}
+
+/// The options of commands that wait for the reply of a member.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ReplyArgs {
     /// How long to wait for the reply, up to 10m
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = deadline)]
     deadline: Duration,
@@ -31,19 +38,23 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
-    let (client, request) = (args.admin.client()?, args.text.bytes()?);
-    let path = format!(
-        "/request?to={}&deadline={}ms",
-        percent_encode(&args.to),
-        args.deadline.as_millis()
-    );
-    let reply = client.with_deadline(args.deadline + GRACE).post(&path, request).await?;
-    if args.admin.json {
-        print_json(&json!({ "payload": Payload::new(&reply) }))?;
-    } else {
-        output::payload(&reply)?;
+    args.reply.print(&format!("/request?to={}", percent_encode(&args.to)), Some(args.text)).await
+}
+
+impl ReplyArgs {
+    /// Posts a request to a path that has a query, and prints the reply.
+    pub(crate) async fn print(&self, path: &str, request: Option<TextOrStdin>) -> Result<ExitCode> {
+        let client = self.admin.client()?.with_deadline(self.deadline + GRACE);
+        let request = request.map(TextOrStdin::bytes).transpose()?.unwrap_or_default();
+        let path = format!("{path}&deadline={}ms", self.deadline.as_millis());
+        let reply = client.post(&path, request).await?;
+        if self.admin.json {
+            print_json(&json!({ "payload": Payload::new(&reply) }))?;
+        } else {
+            output::payload(&reply)?;
+        }
+        Ok(ExitCode::SUCCESS)
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 fn deadline(text: &str) -> std::result::Result<Duration, String> {

@@ -9,6 +9,7 @@ use crate::{
     admin::{AdminArgs, TextOrStdin, percent_encode, print_json},
     columns::escape,
     output,
+    quantity::counted,
 };
 
 #[derive(Debug, clap::Args)]
@@ -33,7 +34,11 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
         print_json(&client.post_json(&path, message).await?)?
     } else {
         let sent: Sent = client.post_as(&path, message).await?;
-        output::note(format_args!("{} bytes are queued for {}", sent.bytes, escape(&sent.to)));
+        output::note(format_args!(
+            "queued {} for {}",
+            counted(sent.bytes, "byte"),
+            escape(&sent.to)
+        ));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -158,6 +158,8 @@ async fn start_loaded<S: Service>(
 impl<C: LoadedConfig> Supervisor<C> {
     /// Waits for what the service has to react to. Cancel-safe: nothing is lost.
     pub(super) async fn next(&mut self) -> Wake {
+        // The service has started, so its messages are a log from now on.
+        output::use_time();
         loop {
             tokio::select! {
                 () = self.signals.next() => return Wake::Stop,

@@ -1,8 +1,10 @@
 //! Signals that end the program, or reload its configuration.
 
+use std::thread;
+
 use tokio::time::{Duration, Instant};
 
-use crate::{Error, Result};
+use crate::{Error, Result, output};
 
 /// The signals that ask the program to stop: SIGINT and SIGTERM, or the events of a Windows console. They no
 /// longer end the program by themselves once this exists; other signals do.
@@ -17,6 +19,27 @@ impl Signals {
     pub(crate) fn new() -> Result<Self> {
         let stop = system::StopSignals::new().map_err(|source| Error::Start { source })?;
         Ok(Self { stop, last: None })
+    }
+
+    /// As [`new`](Self::new), for a command whose data wait for their reader. A command that is blocked
+    /// in a write sees no signal, so a thread ends the program then, as a closed output does.
+    pub(crate) fn despite_blocked_output() -> Result<Self> {
+        let not_started = |source| Error::Start { source };
+        let (listening, is_listening) = std::sync::mpsc::sync_channel(1);
+        let watch = move || -> std::io::Result<()> {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let mut signals = runtime.block_on(async { system::StopSignals::new() })?;
+            listening.send(()).unwrap_or_default();
+            runtime.block_on(signals.recv());
+            output::exit_when_blocked()
+        };
+        let signals = Self::new()?;
+        let thread = thread::Builder::new().name("signals".into()).spawn(watch);
+        let thread = thread.map_err(not_started)?;
+        match is_listening.recv().err().and_then(|_| thread.join().ok()) {
+            Some(Err(source)) => Err(not_started(source)),
+            _ => Ok(signals),
+        }
     }
 
     /// Waits for the next signal. Signals that come at almost the same time count as one: `timeout`

@@ -1,10 +1,10 @@
 //! `rumormill status`: prints a page about a running node, or its metrics.
 
-use std::process::ExitCode;
+use std::{collections::BTreeMap, process::ExitCode};
 
 use rumormill_node::{
     admin::{Client, ClientError},
-    json::{JoinAttempt, MessageCounts, NodeInfo, Process, RoundTrips, Status},
+    json::{JoinAttempt, MessageCounts, NodeInfo, Process, Refusal, RoundTrips, Status},
     node::metrics_reference,
 };
 
@@ -70,33 +70,33 @@ impl Page {
         let count = |name: &str| self.style.number(status.members.get(name).copied().unwrap_or(0));
         let counts =
             ["alive", "suspected", "failed", "left"].map(|name| format!("{} {name}", count(name)));
-        self.push("members", &format!("{}, besides itself", counts.join(", ")));
-        let [unreachable, rejected, lost] =
-            [status.unreachable, status.rejected, status.rumors_lost]
-                .map(|count| self.style.number(count));
+        self.push("members", &format!("{} (without this node)", counts.join(", ")));
         if status.unreachable > 0 {
-            let hint = "`rumormill members` has the reasons";
-            self.push("", &format!("{unreachable} live ones cannot be reached; {hint}"));
+            let (count, hint) = (status.unreachable, "`rumormill members` has the reasons");
+            self.push(
+                "",
+                &format!("{} live ones cannot be reached; {hint}", self.style.number(count)),
+            );
         }
-        self.push("refused", &format!("{rejected} frames and handshakes"));
-        self.push("lost", &format!("{lost} rumors"));
+        self.push_messages(status);
+        self.push_losses(status);
+        self.push_refusals(status);
         self.push_process(process);
         if let Some(reload) = &status.last_reload {
             let result = if reload.applied { "applied" } else { "refused" };
             self.push("reloaded", &format!("{}: {result}", reload.at.time));
         }
         self.push_join_attempts(&status.join_attempts);
-        self.push_table(self.messages(status));
-        self.push_table(self.transports(status));
+        self.push_transports(status);
         self.lines
     }
 
     fn push_node(&mut self, info: &NodeInfo) {
         self.push("node", &info.node);
-        self.push("name", &info.name);
+        self.push("name", if info.name.is_empty() { "-" } else { &info.name });
         self.push("cluster", &info.cluster);
         self.push("version", &info.version);
-        self.push("ready", if info.ready { "yes" } else { "no" });
+        self.push("ready", if info.ready { "yes" } else { "no, it has not joined its cluster" });
         // Nodes of version 0.1 report only where they listen.
         let addresses = info.advertised.as_ref().unwrap_or(&info.addresses);
         self.push_all("addresses", addresses);
@@ -117,11 +117,6 @@ impl Page {
         for (index, text) in texts.into_iter().enumerate() {
             self.push(if index == 0 { title } else { "" }, text.as_ref());
         }
-    }
-
-    fn push_table(&mut self, rows: Vec<Vec<String>>) {
-        self.lines.push(String::new());
-        self.lines.extend(align(&rows, 1));
     }
 
     /// Adds for how long the process has run, and its memory, as far as they are known.
@@ -148,18 +143,77 @@ impl Page {
         }
     }
 
-    fn messages(&self, status: &Status) -> Vec<Vec<String>> {
-        let head =
-            ["MESSAGES", "SENT", "CARRIED", "UNCERTAIN", "DROPPED", "DELIVERED", "OVERFLOWED"];
-        let head = head.map(String::from).to_vec();
-        let rows = ["control", "gossip", "bulk"].map(|class| {
-            let MessageCounts { sent, carried, uncertain, dropped, delivered, overflowed, .. } =
-                status.messages.get(class).cloned().unwrap_or_default();
-            let counts = [sent, carried, uncertain, dropped, delivered, overflowed];
-            let counts = counts.map(|count| self.style.number(count));
-            [class.into()].into_iter().chain(counts).collect()
+    /// Adds the messages of the application, and those that the cluster itself needs.
+    fn push_messages(&mut self, status: &Status) {
+        let text = |classes: &[&str], what: &str| {
+            let counts = || classes.iter().filter_map(|class| status.messages.get(*class));
+            let sent = self.style.number(counts().map(|counts| counts.sent).sum());
+            let received = self.style.number(counts().map(|counts| counts.delivered).sum());
+            format!("{sent} sent and {received} received {what}")
+        };
+        let of_cluster = text(&["control", "gossip"], "for membership and rumors");
+        self.push_all("messages", [text(&["bulk"], "by the application"), of_cluster]);
+    }
+
+    /// Adds a line for each way in which messages were lost.
+    fn push_losses(&mut self, status: &Status) {
+        let total = |count: fn(&MessageCounts) -> u64| status.messages.values().map(count).sum();
+        let reasons =
+            self.reasons(status.messages.values().map(|counts| &counts.dropped_by_reason));
+        let losses: [(u64, &str, String); 4] = [
+            (total(|counts| counts.dropped), "message", format!("could not be sent{reasons}")),
+            (
+                total(|counts| counts.uncertain),
+                "message",
+                "in flight when a connection broke".into(),
+            ),
+            (total(|counts| counts.overflowed), "message", "received, but not read in time".into()),
+            (status.rumors_lost, "rumor", "never arrived".into()),
+        ];
+        let losses = losses.iter().filter(|(count, ..)| *count > 0);
+        let texts =
+            losses.map(|(count, thing, how)| format!("{} {how}", self.counted(*count, thing)));
+        let texts: Vec<_> = texts.collect();
+        if texts.is_empty() { self.push("lost", "nothing") } else { self.push_all("lost", texts) }
+    }
+
+    /// Adds what the node has refused, and the peers that have refused it, the latest first.
+    fn push_refusals(&mut self, status: &Status) {
+        let reasons = self.reasons([&status.rejected_by_reason]);
+        let packets = format!("{} from peers{reasons}", self.counted(status.rejected, "packet"));
+        let peers = status.refusals.iter().take(MAX_REFUSALS).map(|refusal| {
+            let Refusal { address, by_peer, reason, age_seconds, .. } = refusal;
+            let what = if *by_peer { "refused this node" } else { "was refused" };
+            format!("{address} {what} {} ago: {reason}", self.style.age(*age_seconds))
         });
-        [head].into_iter().chain(rows).collect()
+        let texts: Vec<_> =
+            (status.rejected > 0).then_some(packets).into_iter().chain(peers).collect();
+        self.push_all("refused", texts);
+    }
+
+    fn counted(&self, count: u64, thing: &str) -> String {
+        format!("{} {thing}{}", self.style.number(count), if count == 1 { "" } else { "s" })
+    }
+
+    /// Formats counts by reason, as in ` (unreachable: 3, too large: 1)`; empty if there are none.
+    fn reasons<'a>(&self, counts: impl IntoIterator<Item = &'a BTreeMap<String, u64>>) -> String {
+        let mut sums = BTreeMap::<_, u64>::new();
+        for (reason, count) in counts.into_iter().flatten() {
+            *sums.entry(reason.replace('_', " ")).or_default() += count;
+        }
+        let texts =
+            sums.iter().map(|(reason, sum)| format!("{reason}: {}", self.style.number(*sum)));
+        let text = texts.collect::<Vec<_>>().join(", ");
+        if text.is_empty() { text } else { format!(" ({text})") }
+    }
+
+    /// Adds a table of the transports that were used, if there are any.
+    fn push_transports(&mut self, status: &Status) {
+        let rows = self.transports(status);
+        if rows.len() > 1 {
+            self.lines.push(String::new());
+            self.lines.extend(align(&rows, 1));
+        }
     }
 
     fn transports(&self, status: &Status) -> Vec<Vec<String>> {
@@ -167,14 +221,17 @@ impl Page {
             Style::Pipe => ("BYTES", 1),
             Style::Terminal(_) => ("KB", 1000),
         };
-        let head = ["TRANSPORT", "CONNS", "DIALLED", "ACCEPTED", "FAILED"].map(String::from);
+        let head = ["TRANSPORT", "CONNECTIONS", "FAILED DIALS"].map(String::from);
         let head = head.into_iter().chain([
             format!("{unit} IN"),
             format!("{unit} OUT"),
-            "P50/P99 MS".into(),
+            "RTT P50/P99 MS".into(),
         ]);
-        let rows = status.transports.iter().map(|(scheme, numbers)| {
-            let counts = [numbers.conns, numbers.dialled, numbers.accepted, numbers.failed_dials];
+        let used = status.transports.iter().filter(|(_, numbers)| {
+            [numbers.conns, numbers.dialled, numbers.accepted, numbers.failed_dials] != [0; 4]
+        });
+        let rows = used.map(|(scheme, numbers)| {
+            let counts = [numbers.conns, numbers.failed_dials];
             let counts = counts.map(|count| self.style.number(count));
             let bytes = [numbers.bytes_in, numbers.bytes_out];
             let bytes = bytes.map(|bytes| self.style.number(bytes.div_ceil(size)));
@@ -197,6 +254,8 @@ impl Page {
 
 /// Attempts to join that are listed.
 const MAX_JOIN_ATTEMPTS: usize = 8;
+/// Refused peers that are listed.
+const MAX_REFUSALS: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -208,6 +267,27 @@ mod tests {
     fn page(status: &Value, process: &Value, style: Style) -> Vec<String> {
         let (status, process) = (from_value(status.clone()), from_value(process.clone()));
         Page { style, lines: Vec::new() }.format(&status.unwrap(), &process.unwrap())
+    }
+
+    #[test]
+    fn losses_are_explained_and_what_has_not_happened_is_left_out() {
+        let idle = json!({ "ready": true, "transports": { "quic": {}, "tcp": {} } });
+        let lines = page(&idle, &json!({}), Style::Pipe);
+        assert_eq!(lines.last().unwrap(), "lost       nothing", "{lines:#?}");
+        let dropped = json!({ "dropped": 2, "dropped_by_reason": { "too_large": 2 } });
+        let refusal = json!({ "address": "tcp://a:1", "reason": "it has no ticket" });
+        let attempt = json!({ "address": "tcp://b:1", "time": "T",
+            "reason": "no peer answers: Connection refused" });
+        let status = json!({ "messages": { "bulk": dropped, "gossip": dropped }, "rumors_lost": 1,
+            "refusals": [refusal], "join_attempts": [attempt] });
+        let lines = page(&status, &json!({}), Style::Terminal(80));
+        let expected = [
+            "lost       4 messages could not be sent (too large: 4)",
+            "           1 rumor never arrived",
+            "refused    tcp://a:1 was refused 0s ago: it has no ticket",
+            "join       T tcp://b:1 failed: no peer answers: Connection refused",
+        ];
+        assert_eq!(lines[lines.len() - 4..], expected);
     }
 
     #[test]
@@ -254,13 +334,11 @@ mod tests {
         assert!(lines.iter().any(|line| line.starts_with(attempt)), "{lines:#?}");
         let joined = "           2026-12-18T07:00:00.123Z tcp://10.0.0.9:1 joined node1qyq";
         assert!(lines.contains(&joined.into()), "{lines:#?}");
-        assert!(10 < page(&json!({}), &json!({}), Style::Terminal(80)).len());
 
         let lines = page(&status, &process, Style::Pipe);
         assert!(lines.contains(&"process    up 7300.500s, 45000000 bytes of memory".into()));
         let transport = lines.last().unwrap().split_whitespace().collect::<Vec<_>>();
-        let expected =
-            ["quic", "999999", "9999999", "9999999", "1", "9999999999", "1", "1.250/250.000"];
+        let expected = ["quic", "999999", "1", "9999999999", "1", "1.250/250.000"];
         assert_eq!(transport, expected);
         let reason = format!("its ticket{} has expired\\u{{1b}}", " long".repeat(20));
         assert!(lines.iter().any(|line| line.ends_with(&reason)), "{lines:#?}");

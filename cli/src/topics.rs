@@ -16,7 +16,7 @@ use crate::{
     Error, Result,
     admin::{self, print_json},
     columns::{GAP, Style, align, display_width, escape},
-    output,
+    natural_order, output,
     signals::Signals,
     timestamp,
 };
@@ -57,7 +57,7 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     if let Some(never) = args.broker {
         match never {}
     }
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::despite_blocked_output()?;
     tokio::select! {
         biased;
         () = signals.next() => Ok(ExitCode::SUCCESS),
@@ -141,7 +141,9 @@ impl Rates {
 
 fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec<String> {
     let head = ["TOPIC", "ROUTING", "SUBS", heads[0], heads[1], "QUEUED", "DROPPED", "REFUSED"];
-    let rows = topics.iter().map(|topic| {
+    let mut topics: Vec<_> = topics.iter().collect();
+    topics.sort_by(|one, other| natural_order::compare(&one.topic, &other.topic));
+    let rows = topics.into_iter().map(|topic| {
         let name = &topic.topic;
         let [published, delivered] = rates.of(name, counts(topic));
         let numbers = [
@@ -205,10 +207,10 @@ mod tests {
             let lines = table(&topics(1_100), &rates(), RATES, Style::Terminal(width));
             assert!(lines.iter().all(|line| display_width(line) <= width), "{lines:#?}");
             assert!(
-                lines[1].contains("…  fanout*  10,000    500    4,500  113,456 "),
+                lines[2].contains("…  fanout*  10,000    500    4,500  113,456 "),
                 "{lines:#?}"
             );
-            assert!(lines[2].starts_with("b\\u{1b} ") && lines[2].ends_with(" 0"), "{lines:#?}");
+            assert!(lines[1].starts_with("b\\u{1b} ") && lines[1].ends_with(" 0"), "{lines:#?}");
             assert_eq!(lines.len(), 3);
         }
     }
@@ -216,7 +218,7 @@ mod tests {
     #[test]
     fn a_pipe_gets_whole_names_and_plain_numbers() {
         let lines = table(&topics(135_000), &Rates::none(), TOTALS, Style::Pipe);
-        let cells: Vec<_> = lines[1].split_whitespace().collect();
+        let cells: Vec<_> = lines[2].split_whitespace().collect();
         let (name, refused) = ("x".repeat(128), u64::MAX.to_string());
         let expected = [&name, "fanout*", "10000", "135000", "1215000", "113456", "7", &refused];
         assert_eq!(cells, expected);

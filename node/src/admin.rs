@@ -3,7 +3,7 @@
 //!
 //! A [`Node`](crate::Node) starts its server if `admin.socket` or `admin.tcp` is set,
 //! and the server stops with the node. [`Client`] is a client; the commands `rumormill members`,
-//! `status`, `events`, `broadcast`, `send`, `request`, `join`, `forget`, `reload` and `leave` are others,
+//! `status`, `events`, `broadcast`, `send`, `request`, `call`, `join`, `forget`, `reload` and `leave` are others,
 //! and so is `curl --unix-socket PATH http://node/members`.
 //!
 //! The module [`json`] has the types of the responses. docs/reference/admin-api.md lists the requests
@@ -28,6 +28,7 @@ mod handler;
 mod auth;
 #[cfg(feature = "broker")]
 mod broker_json;
+mod call;
 mod cors;
 mod counters;
 

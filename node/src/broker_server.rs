@@ -16,7 +16,7 @@ use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr,
-    sync::{Mutex, MutexGuard, RwLock},
+    sync::{Mutex, MutexGuard},
 };
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
@@ -28,7 +28,7 @@ use crate::admin_server::AdminHandle;
 use crate::{
     broker_transports,
     config::{
-        Difference, Token,
+        AdminTokens, Difference, Token,
         broker::{Config, Loaded, Settings},
     },
     live_certificates::LiveCertificates,
@@ -72,7 +72,7 @@ struct Inner {
     /// The certificates with which it listens.
     certificates: Option<LiveCertificates>,
     settings: Mutex<Settings>,
-    token: RwLock<Option<Token>>,
+    tokens: watch::Sender<AdminTokens>,
     is_stopping: AtomicBool,
     report: OnceCell<StopReport>,
     has_stopped: watch::Sender<bool>,
@@ -103,7 +103,7 @@ impl BrokerServer {
             broker,
             certificates: loaded.certificates.clone(),
             settings: Mutex::new(settings),
-            token: RwLock::new(files.token.clone()),
+            tokens: watch::Sender::new(loaded.admin_tokens()),
             is_stopping: AtomicBool::new(false),
             report: OnceCell::new(),
             has_stopped: watch::Sender::new(false),
@@ -134,7 +134,7 @@ impl BrokerServer {
 
     /// The token that clients of the admin API show over TCP, as last read.
     pub fn token(&self) -> Option<Token> {
-        self.0.token.read().clone()
+        self.0.tokens.borrow().full.clone()
     }
 
     /// Whether the broker takes messages: it listens, and is not stopping.
@@ -165,7 +165,7 @@ impl BrokerServer {
         if let (Some(current), Some(new)) = (&self.0.certificates, &loaded.certificates) {
             current.replace_by(new);
         }
-        self.0.token.write().clone_from(&loaded.files.token);
+        self.0.tokens.send_replace(loaded.admin_tokens());
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *current = settings;
         Ok(change)
@@ -232,6 +232,11 @@ impl BrokerServer {
     }
 
     #[cfg(feature = "admin")]
+    pub(crate) fn admin_tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.0.tokens.subscribe()
+    }
+
+    #[cfg(feature = "admin")]
     pub(crate) fn admin(&self) -> &AdminHandle {
         &self.0.admin
     }
@@ -252,7 +257,7 @@ impl WeakBrokerServer {
 
 impl fmt::Debug for BrokerServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Hub").field(&self.addresses()).finish()
+        f.debug_tuple("BrokerServer").field(&self.addresses()).finish()
     }
 }
 

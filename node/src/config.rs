@@ -44,8 +44,10 @@ mod origin;
 mod pasted;
 mod toml_file;
 
+mod admin_tokens;
 mod checks;
 mod files;
+mod foreign_ticket;
 mod identity;
 
 mod draft;
@@ -93,6 +95,7 @@ use rumormill_gossip as gossip;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId, Options, Timeouts};
 
+pub(crate) use admin_tokens::AdminTokens;
 pub use change::{Change, NeedsRestart};
 pub use difference::Difference;
 pub use files::{Files, Token};

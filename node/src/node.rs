@@ -48,7 +48,7 @@ use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, NodeId,
-    sync::{Mutex, MutexGuard, RwLock},
+    sync::{Mutex, MutexGuard},
 };
 use tokio::{
     sync::{OnceCell, broadcast, watch},
@@ -58,7 +58,7 @@ use tokio::{
 
 #[cfg(feature = "admin")]
 use crate::admin_server::AdminHandle;
-use crate::config::{Config, Settings, Token};
+use crate::config::{AdminTokens, Config, Settings, Token};
 
 use self::{join_status::JoinStatus, own_profile::OwnProfile, reload_status::ReloadStatus};
 
@@ -145,7 +145,7 @@ struct Inner {
     /// The addresses of that profile: those of the node, and those of its broker.
     advertised: watch::Sender<Vec<Addr>>,
     announced: watch::Sender<Vec<Addr>>,
-    token: RwLock<Option<Token>>,
+    tokens: watch::Sender<AdminTokens>,
     join_addrs: watch::Sender<Vec<Addr>>,
     is_ready: watch::Receiver<bool>,
     join_status: Arc<JoinStatus>,
@@ -451,7 +451,7 @@ impl Node {
 
     /// The token that clients of the admin API show over TCP, as last read.
     pub fn token(&self) -> Option<Token> {
-        self.0.token.read().clone()
+        self.0.tokens.borrow().full.clone()
     }
 
     /// Returns a reference that does not keep the node running.

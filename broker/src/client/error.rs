@@ -184,9 +184,25 @@ impl fmt::Display for Attempts<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (addr, error)) in self.0.iter().enumerate() {
             let comma = if index == 0 { "" } else { "; " };
-            write!(f, "{comma}{addr}: {}", with_causes(error))?;
+            let reason = other_protocol(error).map_or_else(|| with_causes(error), String::from);
+            write!(f, "{comma}{addr}: {}", reason.replacen(&format!(" at {addr}:"), ":", 1))?;
         }
         Ok(())
+    }
+}
+
+/// Names the server that has replied, if the first four bytes of its text were taken for a length.
+fn other_protocol(error: &ConnectAttemptError) -> Option<&'static str> {
+    let ConnectAttemptError::Carrier(TransportError::TooLarge { len, .. }) = error else {
+        return None;
+    };
+    match &u32::try_from(*len).ok()?.to_be_bytes() {
+        b"INFO" => Some("this port is for NATS clients; use another address of the broker"),
+        b"HTTP" => Some("an HTTP server answers there; for WebSocket, write ws://"),
+        text if text.iter().all(|byte| (b' '..=b'~').contains(byte)) => {
+            Some("the server there speaks another protocol, and is no broker")
+        }
+        _ => None,
     }
 }
 

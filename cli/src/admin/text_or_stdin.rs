@@ -37,5 +37,5 @@ impl TextOrStdin {
     }
 }
 
-/// The limit of standard input, which is above the largest message that a node takes by default.
-const MAX_STDIN_BYTES: usize = 64 << 20;
+/// The limit of standard input, which is the highest value of `endpoint.max_message`.
+const MAX_STDIN_BYTES: usize = 1 << 30;

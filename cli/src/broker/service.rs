@@ -51,7 +51,8 @@ try `rumormill broker --topic events`";
         let config = &settings.config;
         let certificates =
             settings.broker.certificates.clone().map(|files| [files.ca, files.cert, files.key]);
-        config.admin.token.iter().cloned().chain(certificates.into_iter().flatten()).collect()
+        let tokens = config.admin.token.iter().chain(&settings.admin_read_token);
+        tokens.cloned().chain(certificates.into_iter().flatten()).collect()
     }
 }
 

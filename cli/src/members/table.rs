@@ -20,7 +20,11 @@ pub(super) fn table(members: &[&Member], names: &HashMap<&str, &str>, style: Sty
             let head = HEADS.iter().chain(&["WHY"]).map(|head| (*head).to_owned()).collect();
             let cells = rows.iter().map(|row| {
                 let mut cells = row.cells.to_vec();
-                cells.push(or_dash(row.reasons.clone()));
+                // The only address is in the column before.
+                let address = format!("{}: ", cells[HEADS.len() - 1]);
+                cells.push(or_dash(
+                    row.reasons.strip_prefix(&address).unwrap_or(&row.reasons).into(),
+                ));
                 cells
             });
             align(&[head].into_iter().chain(cells).collect::<Vec<_>>(), HEADS.len() + 1)

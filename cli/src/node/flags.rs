@@ -77,6 +77,9 @@ struct KeyFlags {
     /// The file of the token for --admin-tcp (admin.token)
     #[arg(long, value_name = "FILE")]
     admin_token: Option<String>,
+    /// The file of a token that can only read, for Prometheus (admin.read_token)
+    #[arg(long, value_name = "FILE")]
+    admin_read_token: Option<String>,
     /// Data for applications, which all members receive (node.metadata)
     #[arg(long, value_name = "TEXT")]
     metadata: Option<String>,
@@ -110,6 +113,7 @@ impl KeyFlags {
             ("--admin", "admin.socket", self.admin),
             ("--admin-tcp", "admin.tcp", self.admin_tcp.map(|addr| addr.to_string())),
             ("--admin-token", "admin.token", self.admin_token),
+            ("--admin-read-token", "admin.read_token", self.admin_read_token),
             ("--metadata", "node.metadata", self.metadata),
             ("--log", "log.level", log.map(|level| level.to_string())),
             ("--log-format", "log.format", self.log_format),

@@ -2,11 +2,11 @@
 
 use rumormill_endpoint::Message;
 use rumormill_gossip::{Event, Gap, MemberInfo, Rumor, RumorEvent};
-use rumormill_node::json::{EventKind, MemberEvent, NameConflict};
+use rumormill_node::json::EventKind;
 use rumormill_transport_api::{Addr, NodeId, json_line};
 use serde_json::{Value, json};
 
-use crate::{quantity::counted, timestamp};
+use crate::{event_text::EventText, quantity::counted, timestamp};
 
 /// The format of printed lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,22 +60,17 @@ impl OutputFormat {
 impl PrintedEvent<'_> {
     /// Returns one printable line, whatever peers have sent.
     fn text(&self) -> String {
+        let of_rumor = |event| event_text(&EventKind::of_rumor(&event, MAX_PAYLOAD_BYTES));
         match self {
-            Self::Gap(gap) => {
-                let Gap { origin, from, to, .. } = gap;
-                format!("gap in the rumors from {origin}: {from} to {to} are lost")
-            }
+            Self::Gap(gap) => of_rumor(RumorEvent::Gap(**gap)),
             Self::Listening(addr) => format!("listening on {addr}"),
-            Self::Member(event, members) => membership_text(&membership(event, members)),
-            Self::Message(Message { from, bytes, question, .. }) => {
-                let what = if question.is_some() { "question" } else { "message" };
-                format!("{what} from {from}: {}", payload_text(bytes))
+            Self::Member(event, members) => event_text(&membership(event, members)),
+            Self::Message(message) => {
+                event_text(&EventKind::of_message(message, MAX_PAYLOAD_BYTES))
             }
             Self::Missed(count) => format!("missed {}", counted(*count, "line")),
             Self::Ready => "ready".into(),
-            Self::Rumor(Rumor { origin, bytes, .. }) => {
-                format!("rumor from {origin}: {}", payload_text(bytes))
-            }
+            Self::Rumor(rumor) => of_rumor(RumorEvent::Rumor((*rumor).clone())),
             Self::Started { node, name, cluster } => {
                 let name = if name.is_empty() { "".into() } else { format!(" {name:?}") };
                 format!("node {node}{name} of cluster {cluster:?}")
@@ -108,16 +103,10 @@ fn membership(event: &Event, members: &[MemberInfo]) -> EventKind {
     })
 }
 
-fn membership_text(event: &EventKind) -> String {
-    if let EventKind::NameConflict(NameConflict { name, holder, rival, .. }) = event {
-        return format!("conflict of the name {name:?}: {holder} has it, and {rival} uses it, too");
-    }
-    let what = json!(event)["event"].as_str().unwrap_or_default().to_owned();
-    let Some(MemberEvent { node, name, by, .. }) = event.member() else { return what };
-    let name = name.as_ref().filter(|name| !name.is_empty());
-    let name = name.map(|name| format!(" {name:?}")).unwrap_or_default();
-    let by = by.as_ref().map(|by| format!(" by {by}")).unwrap_or_default();
-    format!("{what} {node}{name}{by}")
+fn event_text(event: &EventKind) -> String {
+    let what = event.member().map(|_| json!(event)["event"].take()).unwrap_or_default();
+    let text = EventText { id: &str::to_owned, name: &|_| None, max_payload: usize::MAX };
+    text.of(what.as_str().unwrap_or_default(), event)
 }
 
 /// Returns an event of the admin API in the released form of `rumormill node --json`, which differs in
@@ -137,26 +126,6 @@ fn printed_object(event: &EventKind) -> Value {
         _ => (),
     }
     fields.into()
-}
-
-/// Returns the beginning of a payload, escaped, so that it can neither control a terminal nor begin
-/// a line.
-fn payload_text(bytes: &[u8]) -> String {
-    let (start, _) = bytes.split_at(bytes.len().min(MAX_PAYLOAD_BYTES));
-    let is_whole = start.len() == bytes.len();
-    let text = match std::str::from_utf8(start) {
-        Ok(text) => Some(text),
-        // `start` ends within a character.
-        Err(error) if !is_whole && error.error_len().is_none() => {
-            std::str::from_utf8(&start[..error.valid_up_to()]).ok()
-        }
-        Err(_) => None,
-    };
-    match (text, is_whole) {
-        (Some(text), true) => format!("{text:?}"),
-        (Some(text), false) => format!("{text:?}… ({} bytes)", bytes.len()),
-        (None, _) => format!("{} of binary data", counted(bytes.len() as u64, "byte")),
-    }
 }
 
 /// Bytes of a payload that are shown in text.
@@ -250,7 +219,7 @@ mod tests {
         let request = Message { question: Some(1), ..message("?") };
         let object = parse(&PrintedEvent::Message(&request));
         assert_eq!((&object["event"], &object["question"]), (&json!("question"), &json!(true)));
-        assert!(PrintedEvent::Message(&request).text().starts_with("question from node1"));
+        assert!(PrintedEvent::Message(&request).text().starts_with("request from node1"));
         let object = parse(&PrintedEvent::Message(&message(vec![0xff; 3])));
         assert_eq!((&object["base64"], &object["text"]), (&json!("////"), &Value::Null));
         let node = NodeId([7; 32]);

@@ -1,15 +1,80 @@
-//! Checks whether a request shows the token.
+//! Checks which token a request shows, and what that allows.
 
 use std::hint::black_box;
 
-use crate::config::Token;
+use hyper::{
+    Method,
+    header::{AUTHORIZATION, HeaderMap, HeaderValue},
+};
+use tokio::sync::watch;
 
-/// Whether this value of the header `Authorization` has the token. The time that the check takes
-/// reveals only the length of the token.
-pub(super) fn is_authorized(header: Option<&[u8]>, token: Option<&Token>) -> bool {
-    let (Some(header), Some(token)) = (header, token) else { return false };
-    let (scheme, shown) = header.split_at_checked(BEARER.len()).unwrap_or_default();
-    scheme.eq_ignore_ascii_case(BEARER) && are_equal(shown, token.reveal().as_bytes())
+use super::response::HttpError;
+use crate::config::{AdminTokens, Token};
+
+/// What a client may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    /// Health checks, and the files of the page.
+    None,
+    /// Requests that change nothing. Events come without their payloads.
+    Read,
+    Full,
+}
+
+/// The access of one request, which lasts until its token is replaced.
+#[derive(Clone, Debug)]
+pub(super) struct Grant {
+    pub(super) access: Access,
+    /// The header that the client has shown, and the tokens in force. `None` if it needs no token.
+    shown: Option<(HeaderValue, watch::Receiver<AdminTokens>)>,
+}
+
+impl Grant {
+    /// The access of the user of the process.
+    pub(super) const OWNER: Self = Self { access: Access::Full, shown: None };
+    pub(super) const NONE: Self = Self { access: Access::None, shown: None };
+
+    /// Returns the access of a request over TCP.
+    pub(super) fn of(headers: &HeaderMap, tokens: watch::Receiver<AdminTokens>) -> Self {
+        let Some(header) = headers.get(AUTHORIZATION) else { return Self::NONE };
+        let access = access(header, &tokens.borrow());
+        Self { access, shown: Some((header.clone(), tokens)) }
+    }
+
+    /// Checks that the client may send a request with this method to a path that needs a token.
+    pub(super) fn check(&self, method: &Method) -> Result<(), HttpError> {
+        match self.access {
+            Access::None => Err(HttpError::unauthorized()),
+            Access::Read if !method.is_safe() => Err(HttpError::forbidden()),
+            Access::Read | Access::Full => Ok(()),
+        }
+    }
+
+    /// Waits until the token no longer gives this access. Cancel-safe.
+    pub(super) async fn revoked(&mut self) {
+        let granted = self.access;
+        if let Some((header, tokens)) = &mut self.shown
+            && tokens.wait_for(|tokens| access(header, tokens) != granted).await.is_ok()
+        {
+            return;
+        }
+        std::future::pending().await
+    }
+}
+
+/// Returns what this value of the header `Authorization` allows. The time that the check takes reveals
+/// only the lengths of the tokens.
+fn access(header: &HeaderValue, tokens: &AdminTokens) -> Access {
+    let (scheme, shown) = header.as_bytes().split_at_checked(BEARER.len()).unwrap_or_default();
+    let is_shown = |token: Option<&Token>| {
+        scheme.eq_ignore_ascii_case(BEARER)
+            && token.is_some_and(|token| are_equal(shown, token.reveal().as_bytes()))
+    };
+    match (is_shown(tokens.full.as_ref()), is_shown(tokens.read.as_ref())) {
+        (true, _) => Access::Full,
+        (false, true) => Access::Read,
+        (false, false) => Access::None,
+    }
 }
 
 /// Whether both are equal. The time that this takes reveals only their lengths.
@@ -32,6 +97,7 @@ mod tests {
         {
             assert!(!are_equal(wrong, b"0123456789abcdef"));
         }
-        assert!(!is_authorized(None, None) && !is_authorized(Some(b"Bearer x"), None));
+        let empty = HeaderValue::from_static("Bearer ");
+        assert_eq!(access(&empty, &AdminTokens::default()), Access::None);
     }
 }

@@ -1,11 +1,13 @@
 //! Accepts and serves the conns of the admin server, and bounds their number and duration.
 //!
-//! Each connection serves one request, so no idle one keeps a slot. The oldest one without a
-//! request makes room for a new one, so attackers cannot keep out a probe.
+//! Each connection serves one request, so no idle one keeps a slot. The oldest one that has
+//! sent no request, or one without a token, makes room for a new one, so attackers cannot keep out a probe.
 
 use std::{collections::BTreeMap, convert::Infallible, io, sync::Arc, time::Duration};
 
-use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
+use hyper::{
+    HeaderMap, Request, Response, body::Incoming, server::conn::http1, service::service_fn,
+};
 use hyper_util::rt::TokioIo;
 use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
@@ -44,6 +46,15 @@ pub(super) enum Ingress {
 }
 
 impl Ingress {
+    /// Conns at a time. A further one replaces the oldest idle conn.
+    pub(super) fn max_conns(self) -> usize {
+        match self {
+            Self::Socket => 64,
+            // So many conns of a flood are replaced in each grace, ahead of a probe in the backlog.
+            Self::Tcp => 256,
+        }
+    }
+
     /// How long a conn without a request keeps its permit while a further conn waits for one.
     fn grace(self) -> Duration {
         match self {
@@ -73,6 +84,10 @@ impl AdminListener for TcpListener {
 /// Answers the requests of all conns.
 pub(super) trait RequestHandler: Send + Sync + 'static {
     fn counters(&self) -> &AdminCounters;
+    /// Whether the conn of a request keeps its permit while further conns wait for one.
+    fn is_trusted(&self, _ingress: Ingress, _headers: &HeaderMap) -> bool {
+        true
+    }
     /// Returns the response to a request. Sets `conn_deadline` to when the client has to have sent
     /// or read the next part, or to `None` while it may wait.
     fn handle(
@@ -90,7 +105,7 @@ pub(super) async fn serve<L: AdminListener, H: RequestHandler>(
     handler: Arc<H>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let permits = Arc::new(Semaphore::new(MAX_CONNS));
+    let permits = Arc::new(Semaphore::new(L::INGRESS.max_conns()));
     let idle_conns = Arc::<IdleConns>::default();
     let mut conns = JoinSet::new();
     let accepting = async {
@@ -137,8 +152,10 @@ async fn serve_conn<S: AsyncRead + AsyncWrite + Unpin, H: RequestHandler>(
     let _gauge = handler.counters().conn();
     let conn_deadline = watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT));
     let (handler, conn_deadline) = (&handler, &conn_deadline);
-    let service = service_fn(|request| {
-        idle_conn.mark_active();
+    let service = service_fn(|request: Request<Incoming>| {
+        if handler.is_trusted(ingress, request.headers()) {
+            idle_conn.mark_active();
+        }
         async move { Ok::<_, Infallible>(handler.handle(ingress, request, conn_deadline).await) }
     });
     let mut http = http1::Builder::new();
@@ -170,7 +187,7 @@ async fn deadline_passed(mut deadline: watch::Receiver<Option<Instant>>) {
     }
 }
 
-/// Conns that have not sent a request yet, oldest first. A further conn may take their permits.
+/// Conns that have not sent a trusted request, oldest first. A further conn may take their permits.
 #[derive(Debug, Default)]
 struct IdleConns(Mutex<IdleConnTable>);
 
@@ -248,8 +265,6 @@ impl Drop for IdleConn {
     }
 }
 
-/// Conns at a time for each listener. A further one replaces the oldest idle conn.
-const MAX_CONNS: usize = 64;
 /// How long the headers of a request may take, from when its conn was accepted.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of the headers of a request.

@@ -14,6 +14,7 @@ use hyper::body::{Body, Frame};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::{
+    auth::Grant,
     counters::{AdminCounters, GaugeGuard, add},
     event_log::{EventLog, Position},
     response::line,
@@ -36,6 +37,8 @@ pub(super) struct StreamState {
     pub(super) position: Position,
     /// The bytes of a payload that the client wants.
     pub(super) max_payload: usize,
+    /// The stream ends when this is revoked.
+    pub(super) grant: Grant,
     pub(super) counters: Arc<AdminCounters>,
     pub(super) _permits: (OwnedSemaphorePermit, GaugeGuard),
     pub(super) is_over: bool,
@@ -76,27 +79,34 @@ impl StreamState {
         if self.is_over {
             return (None, self);
         }
-        let value = match self.head.take() {
-            Some(head) => Some(now(EventKind::Node(head))),
+        let next = match self.head.take() {
+            Some(head) => Ok(now(EventKind::Node(head))),
             None => self.next_event().await,
         };
-        self.is_over = value.is_none();
-        let end = || now(EventKind::End(End { reason: "the node has left".into() }));
-        (Some(value.unwrap_or_else(end)), self)
+        self.is_over = next.is_err();
+        let end = |reason: &str| now(EventKind::End(End { reason: reason.into() }));
+        (Some(next.unwrap_or_else(end)), self)
     }
 
-    /// Waits for the next event. Returns `None` once the log has ended and all events were taken.
-    async fn next_event(&mut self) -> Option<Event> {
-        let event = {
-            let position = self.position;
-            let log = self.log.wait_for(|log| log.end() != position).await.ok()?;
-            log.take(&mut self.position)?
+    /// Waits for the next event. Returns why there is none, once the token was replaced, or the log has
+    /// ended and all events were taken.
+    async fn next_event(&mut self) -> Result<Event, &'static str> {
+        let position = self.position;
+        let event = tokio::select! {
+            biased;
+            () = self.grant.revoked() => return Err(TOKEN_REPLACED),
+            log = self.log.wait_for(|log| log.end() != position) => {
+                log.ok().and_then(|log| log.take(&mut self.position)).ok_or(NODE_LEFT)?
+            }
         };
         add(&self.counters.missed, event.missed().unwrap_or_default());
-        Some(event.json(self.max_payload))
+        Ok(event.json(self.max_payload))
     }
 }
 
 fn now(kind: EventKind) -> Event {
     Event { kind, at: SystemTime::now().into() }
 }
+
+const NODE_LEFT: &str = "the node has left";
+const TOKEN_REPLACED: &str = "the token was replaced";

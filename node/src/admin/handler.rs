@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::{Body as _, Incoming},
-    header::{AUTHORIZATION, EXPECT, HeaderMap, HeaderValue},
+    header::{EXPECT, HeaderMap, HeaderValue},
     http::request::Parts,
 };
 use rumormill_endpoint::{RequestFailure, SendError};
@@ -22,7 +22,8 @@ use tokio::{
 #[cfg(feature = "broker")]
 use super::broker_json;
 use super::{
-    auth,
+    auth::{Access, Grant},
+    call::call,
     conns::{Ingress, RequestHandler},
     cors,
     counters::AdminCounters,
@@ -61,6 +62,10 @@ impl<A: AdminTarget> RequestHandler for Handler<A> {
         &self.counters
     }
 
+    fn is_trusted(&self, ingress: Ingress, headers: &HeaderMap) -> bool {
+        self.grant(ingress, headers).access != Access::None
+    }
+
     async fn handle(
         &self,
         ingress: Ingress,
@@ -70,10 +75,11 @@ impl<A: AdminTarget> RequestHandler for Handler<A> {
         let (head, mut body) = request.into_parts();
         conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
         let origin = self.allowed_origin(ingress, &head.headers);
+        let grant = self.grant(ingress, &head.headers);
         let result = if origin.is_some() && head.method == Method::OPTIONS {
             Ok(cors::preflight())
         } else {
-            self.dispatch(ingress, &head, &mut body, conn_deadline).await
+            self.dispatch(&grant, &head, &mut body, conn_deadline).await
         };
         if result.is_err() {
             conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
@@ -86,6 +92,9 @@ impl<A: AdminTarget> RequestHandler for Handler<A> {
         self.counters.count_response(response.status());
         let is_endless = response.body().size_hint().upper().is_none();
         conn_deadline.send_replace((!is_endless).then(|| Instant::now() + RESPONSE_TIMEOUT));
+        if is_endless {
+            drop(tokio::spawn(close_when_revoked(grant, conn_deadline.clone())));
+        }
         response
     }
 }
@@ -107,6 +116,15 @@ impl<A: AdminTarget> Handler<A> {
         }
     }
 
+    fn grant(&self, ingress: Ingress, headers: &HeaderMap) -> Grant {
+        match ingress {
+            Ingress::Socket => Grant::OWNER,
+            Ingress::Tcp => {
+                (self.target)().map_or(Grant::NONE, |target| Grant::of(headers, target.tokens()))
+            }
+        }
+    }
+
     /// Returns the origin of the page that sends a request, if it is of another host and may do so.
     fn allowed_origin(&self, ingress: Ingress, headers: &HeaderMap) -> Option<HeaderValue> {
         let origins = || (self.target)().as_ref().map(AdminTarget::origins).unwrap_or_default();
@@ -115,7 +133,7 @@ impl<A: AdminTarget> Handler<A> {
 
     async fn dispatch(
         &self,
-        ingress: Ingress,
+        grant: &Grant,
         head: &Parts,
         body: &mut Incoming,
         conn_deadline: &watch::Sender<Option<Instant>>,
@@ -125,10 +143,8 @@ impl<A: AdminTarget> Handler<A> {
         if let Some(file) = page::file(path).filter(|_| head.method == Method::GET) {
             return Ok(file);
         }
-        if ingress == Ingress::Tcp && !is_open(path) {
-            let header = head.headers.get(AUTHORIZATION).map(|value| value.as_bytes());
-            let is_authorized = auth::is_authorized(header, target.token().as_ref());
-            is_authorized.then_some(()).ok_or_else(HttpError::unauthorized)?;
+        if !is_open(path) {
+            grant.check(&head.method)?;
         }
         let route = route(&head.method, path, head.uri.query().unwrap_or_default());
         match route.map_err(route_error)? {
@@ -150,7 +166,7 @@ impl<A: AdminTarget> Handler<A> {
             }
             route => {
                 let node = target.node().ok_or_else(no_node)?;
-                self.dispatch_to_node(node, route, body, conn_deadline).await
+                self.dispatch_to_node(node, route, grant, body, conn_deadline).await
             }
         }
     }
@@ -160,6 +176,7 @@ impl<A: AdminTarget> Handler<A> {
         &self,
         node: &A::Node,
         route: Route,
+        grant: &Grant,
         body: &mut Incoming,
         conn_deadline: &watch::Sender<Option<Instant>>,
     ) -> Result<Response<Body>, HttpError> {
@@ -171,7 +188,9 @@ impl<A: AdminTarget> Handler<A> {
                 self.page(|| json_response(&broker_json::brokers(&node.brokers()))).await
             }
             Route::Status => self.page(|| json_response(&node_json::status(node))).await,
-            Route::Events { history, max_payload } => self.events(node, history, max_payload),
+            Route::Events { history, max_payload } => {
+                self.events(node, grant, history, max_payload)
+            }
             Route::Join(addr) => {
                 let _permit = self.acquire_action().await?;
                 join(node, &addr, conn_deadline).await
@@ -202,9 +221,34 @@ impl<A: AdminTarget> Handler<A> {
                 let reply = node.request(to, request, deadline).await.map_err(request_error)?;
                 Ok(bytes_response(StatusCode::OK, BYTES, reply))
             }
+            Route::Call { to, protocol, deadline } => {
+                self.call(node, &to, &protocol, deadline, body, conn_deadline).await
+            }
             // `dispatch` serves all other routes.
             _ => Err(no_node()),
         }
+    }
+
+    /// Calls a protocol of a member, or of the node itself.
+    async fn call(
+        &self,
+        node: &A::Node,
+        to: &str,
+        protocol: &str,
+        deadline: Duration,
+        body: &mut Incoming,
+        conn_deadline: &watch::Sender<Option<Instant>>,
+    ) -> Result<Response<Body>, HttpError> {
+        let _permit = self.acquire_action().await?;
+        let info = node.info();
+        let id = match resolve::find(to, (info.node, &info.name), &node.members()) {
+            Err(ResolveError::Myself { .. }) => info.node,
+            found => found.map_err(resolve_error)?,
+        };
+        let request = read(body, node.max_message()).await?;
+        conn_deadline.send_replace(None);
+        let reply = call(node, (id, to), protocol, request, deadline).await?;
+        Ok(bytes_response(StatusCode::OK, BYTES, reply))
     }
 
     /// Acquires the permit for a request that has a body or waits for other nodes.
@@ -244,6 +288,7 @@ impl<A: AdminTarget> Handler<A> {
     fn events(
         &self,
         node: &A::Node,
+        grant: &Grant,
         history: usize,
         max_payload: usize,
     ) -> Result<Response<Body>, HttpError> {
@@ -259,7 +304,8 @@ impl<A: AdminTarget> Handler<A> {
             head: Some(head),
             log,
             position,
-            max_payload,
+            max_payload: if grant.access == Access::Full { max_payload } else { 0 },
+            grant: grant.clone(),
             counters: self.counters.clone(),
             _permits: (permit, self.counters.stream()),
             is_over: false,
@@ -293,6 +339,17 @@ impl<A: AdminTarget> Handler<A> {
     }
 }
 
+/// Cuts off the conn of an event stream soon after its token was replaced. The stream ends by itself, but
+/// only if its client reads. Ends with the conn.
+async fn close_when_revoked(mut grant: Grant, conn_deadline: watch::Sender<Option<Instant>>) {
+    tokio::select! {
+        () = grant.revoked() => {
+            conn_deadline.send_replace(Some(Instant::now() + END_TIMEOUT));
+        }
+        () = conn_deadline.closed() => (),
+    }
+}
+
 fn ready(is_ready: bool) -> Result<Response<Body>, HttpError> {
     if is_ready {
         Ok(bytes_response(StatusCode::OK, TEXT, "ready\n"))
@@ -313,7 +370,7 @@ async fn leave<A: AdminTarget>(
 }
 
 fn no_node() -> HttpError {
-    let text = "this is a broker, and no node of a cluster; ask it for /topics or /conns";
+    let text = "this is a broker, and no node of a cluster; `rumormill topics` shows what it does";
     HttpError::new(StatusCode::NOT_FOUND, text)
 }
 
@@ -473,6 +530,8 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the client may take to read a response, unless it is an event stream.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a client whose token was replaced may take to read the end of its stream.
+const END_TIMEOUT: Duration = Duration::from_secs(2);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much of an unused body is read.

@@ -7,12 +7,13 @@ use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestFailure, SendError};
 use rumormill_gossip::{
     BroadcastError, Event, ForgetError, JoinError, MemberInfo, RumorId, RumorReceiver,
 };
+use rumormill_protocol::Protocols;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, AddrUse, HostPort, NodeId};
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
 use crate::{
-    config::Token,
+    config::AdminTokens,
     node::{JoinAttempt, LastReload, Metrics, Node, ShutdownReport},
 };
 
@@ -28,8 +29,8 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     fn last_reload(&self) -> Option<LastReload>;
     fn join_attempts(&self) -> Vec<JoinAttempt>;
     fn refusals(&self) -> Vec<RecentRefusal>;
-    /// The token that clients show over TCP.
-    fn token(&self) -> Option<Token>;
+    /// The tokens that clients show over TCP.
+    fn tokens(&self) -> watch::Receiver<AdminTokens>;
     /// The origins of web pages that may use the API over TCP.
     fn origins(&self) -> Vec<Box<str>>;
     /// The longest message in bytes.
@@ -48,6 +49,7 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
         bytes: Bytes,
         deadline: Duration,
     ) -> impl Future<Output = Result<Bytes, RequestFailure>> + Send;
+    fn protocols(&self) -> &Protocols;
     /// The broker that the node hosts.
     #[cfg(feature = "broker")]
     fn broker(&self) -> Option<rumormill_broker::Broker> {
@@ -146,8 +148,8 @@ impl NodeApi for Node {
         self.endpoint().recent_refusals()
     }
 
-    fn token(&self) -> Option<Token> {
-        self.token()
+    fn tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.admin_tokens()
     }
 
     fn origins(&self) -> Vec<Box<str>> {
@@ -186,6 +188,10 @@ impl NodeApi for Node {
     #[cfg(feature = "broker")]
     fn broker(&self) -> Option<rumormill_broker::Broker> {
         self.broker().cloned()
+    }
+
+    fn protocols(&self) -> &Protocols {
+        self.protocols()
     }
 
     fn check_addr(&self, addr: &Addr) -> Result<(), RegistryError> {

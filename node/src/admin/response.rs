@@ -87,9 +87,15 @@ impl HttpError {
     }
 
     pub(super) fn unauthorized() -> Self {
-        let text = "say who you are: Authorization: Bearer TOKEN, as in the file admin.token names";
+        let text = "the token is missing or wrong; use the one in the file that admin.token names \
+                    (--token FILE, or the header Authorization: Bearer TOKEN)";
         let bearer = HeaderValue::from_static("Bearer");
         Self::new(StatusCode::UNAUTHORIZED, text).with(WWW_AUTHENTICATE, bearer)
+    }
+
+    pub(super) fn forbidden() -> Self {
+        let text = "this token can only read; use the one in the file that admin.token names";
+        Self::new(StatusCode::FORBIDDEN, text)
     }
 
     fn with(self, name: HeaderName, value: HeaderValue) -> Self {

@@ -12,6 +12,11 @@ pub(super) enum Route {
     Broadcast,
     #[cfg(feature = "broker")]
     Brokers,
+    Call {
+        to: String,
+        protocol: String,
+        deadline: Duration,
+    },
     #[cfg(feature = "broker")]
     Conns,
     /// The last events, as many as `history` says, and those to come, each with at most so many
@@ -85,6 +90,10 @@ const ROUTES: &[Row] = &[
     ("/send", "POST", "?to=NODE", |query| Ok(Route::Send { to: query.required("to")? })),
     ("/request", "POST", "?to=NODE&deadline=5s", |query| {
         Ok(Route::Request { to: query.required("to")?, deadline: query.deadline()? })
+    }),
+    ("/call", "POST", "?to=NODE&protocol=NAME&deadline=5s", |query| {
+        let (to, protocol) = (query.required("to")?, query.required("protocol")?);
+        Ok(Route::Call { to, protocol, deadline: query.deadline()? })
     }),
     ("/join", "POST", "?addr=ADDR", |query| {
         let addr = query.required("addr")?;

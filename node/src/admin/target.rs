@@ -1,9 +1,10 @@
 //! What an admin server serves: a node, or a broker that is no node.
 
 use serde::Serialize;
+use tokio::sync::watch;
 
 use super::node_api::NodeApi;
-use crate::{config::Token, json};
+use crate::{config::AdminTokens, json};
 
 /// A node or a broker, as its admin server needs it.
 pub(crate) trait AdminTarget: Send + Sync + 'static {
@@ -15,8 +16,8 @@ pub(crate) trait AdminTarget: Send + Sync + 'static {
     /// The broker itself, or the one that the node hosts.
     #[cfg(feature = "broker")]
     fn broker(&self) -> Option<rumormill_broker::Broker>;
-    /// The token that clients show over TCP.
-    fn token(&self) -> Option<Token>;
+    /// The tokens that clients show over TCP.
+    fn tokens(&self) -> watch::Receiver<AdminTokens>;
     /// The origins of web pages that may use the API over TCP.
     fn origins(&self) -> Vec<Box<str>>;
     fn is_ready(&self) -> bool;
@@ -39,8 +40,8 @@ impl<N: NodeApi> AdminTarget for N {
         NodeApi::broker(self)
     }
 
-    fn token(&self) -> Option<Token> {
-        NodeApi::token(self)
+    fn tokens(&self) -> watch::Receiver<AdminTokens> {
+        NodeApi::tokens(self)
     }
 
     fn origins(&self) -> Vec<Box<str>> {
@@ -91,8 +92,8 @@ impl AdminTarget for crate::broker_server::BrokerServer {
         Some(Self::broker(self).clone())
     }
 
-    fn token(&self) -> Option<Token> {
-        Self::token(self)
+    fn tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.admin_tokens()
     }
 
     fn origins(&self) -> Vec<Box<str>> {

@@ -1,6 +1,8 @@
 //! The admin API of a fake node, over real sockets.
 
+mod calls;
 mod released_bytes;
+mod tokens;
 
 use std::{
     path::{Path, PathBuf},
@@ -17,7 +19,11 @@ use rumormill_gossip::{
 use rumormill_transport_api::{Addr, NodeId};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::{sync::broadcast, task::JoinSet, time::timeout};
+use tokio::{
+    sync::{broadcast, watch},
+    task::JoinSet,
+    time::timeout,
+};
 
 use super::{
     AdminAddr, AdminServer, Client, ClientError, ListeningServer,
@@ -25,7 +31,7 @@ use super::{
 };
 use crate::{
     Node, config,
-    config::{Admission, Config, Token},
+    config::{AdminTokens, Admission, Config},
     node::{JoinAttempt, LastReload, Metrics, ShutdownReport, StartError},
 };
 
@@ -88,8 +94,8 @@ impl NodeApi for FakeNode {
         self.refusal.get().cloned().into_iter().collect()
     }
 
-    fn token(&self) -> Option<Token> {
-        None
+    fn tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.node.admin_tokens()
     }
 
     fn origins(&self) -> Vec<Box<str>> {
@@ -135,6 +141,10 @@ impl NodeApi for FakeNode {
                 .unwrap_or(Err(RequestFailure::Timeout)),
             _ => Ok(bytes),
         }
+    }
+
+    fn protocols(&self) -> &rumormill_protocol::Protocols {
+        self.node.protocols()
     }
 
     fn check_addr(&self, addr: &Addr) -> Result<(), rumormill_registry::Error> {

@@ -43,6 +43,9 @@ pub struct Settings {
     /// The origins of web pages that may use the admin API over TCP, with its token, as in
     /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
     pub admin_origins: Vec<Box<str>>,
+    /// The file of a second token for the admin API over TCP, which allows only requests that change
+    /// nothing. The default is none.
+    pub admin_read_token: Option<PathBuf>,
     /// Further settings of the broker.
     pub broker: BrokerSettings,
 }

@@ -6,7 +6,7 @@ mod admission;
 mod listeners;
 mod transports;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use rumormill_registry::Registry;
 use rumormill_transport_api::excerpt;
@@ -43,7 +43,9 @@ impl Checks<'_, Draft> {
         self.check_gossip();
         self.check_endpoint();
         self.check_members_max();
-        self.check_admin(&self.draft.admin.clone(), !self.draft.settings.admin_origins.is_empty());
+        let (admin, settings) = (self.draft.admin.clone(), &self.draft.settings);
+        let read_token = settings.admin_read_token.clone();
+        self.check_admin(&admin, read_token.as_deref(), !settings.admin_origins.is_empty());
         self.check_addresses();
         self.check_transports();
         self.check_topics();
@@ -138,19 +140,24 @@ impl Checks<'_, Draft> {
 
 impl<K: ConfigKind> Checks<'_, K> {
     /// Checks the keys of the admin API. `has_origins` tells whether pages of other origins may use it.
-    pub(super) fn check_admin(&mut self, admin: &Admin, has_origins: bool) {
+    pub(super) fn check_admin(
+        &mut self,
+        admin: &Admin,
+        read_token: Option<&Path>,
+        has_origins: bool,
+    ) {
         let path = admin.socket.as_ref().map(|path| path.as_os_str().len());
-        match (admin.tcp.is_some(), admin.token.is_some()) {
-            (true, false) => {
-                let problem =
-                    "where every client could use it; name the file of a token by admin.token";
-                self.reject_beside("admin.tcp", "admin.token", problem);
-            }
-            (false, true) => {
+        if admin.tcp.is_some() && admin.token.is_none() && read_token.is_none() {
+            let problem =
+                "where every client could use it; name the file of a token by admin.token";
+            self.reject_beside("admin.tcp", "admin.token", problem);
+        }
+        let tokens = [("admin.token", admin.token.as_deref()), ("admin.read_token", read_token)];
+        for (key, file) in tokens {
+            if file.is_some() && admin.tcp.is_none() {
                 let problem = "but is asked for nowhere; set admin.tcp, or leave it out";
-                self.reject_beside("admin.token", "admin.tcp", problem);
+                self.reject_beside(key, "admin.tcp", problem);
             }
-            (true, true) | (false, false) => (),
         }
         if has_origins && admin.tcp.is_none() {
             let problem = "but pages reach no other port; set admin.tcp, or leave it out";

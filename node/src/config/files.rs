@@ -18,6 +18,7 @@ use rumormill_transport_api::with_causes;
 use super::{
     Admission, Config, Identity,
     diagnostics::Diagnostics,
+    foreign_ticket,
     input::{self, read_bounded},
     origin::{KeyLocation, KeyLocations, SourceLocation, whole_path},
     problem::Fault,
@@ -181,7 +182,7 @@ impl FileLoader<'_> {
         admission: &endpoint::Admission,
         cluster: &str,
     ) {
-        let cluster = Cluster::named(cluster);
+        let (name, cluster) = (cluster, Cluster::named(cluster));
         let now = SystemClock.nanos() / 1_000_000_000;
         let checked = match admission {
             endpoint::Admission::Tickets(_) => admission.admit(&cluster, key.node(), ticket, now),
@@ -193,8 +194,10 @@ impl FileLoader<'_> {
                 Denied::Malformed => format!(", {OR_COPY_AGAIN}"),
                 _ => String::new(),
             };
-            let problem =
-                format!("members will refuse this node: {denied}; have one issued{or_copy}");
+            let reason = foreign_ticket::explain(ticket, key.node(), admission, name)
+                .filter(|_| denied == Denied::Foreign)
+                .unwrap_or_else(|| format!("{denied}; have one issued{or_copy}"));
+            let problem = format!("members will refuse this node: {reason}");
             let value = path.map(|path| format!("\"{}\"", whole_path(path)).into());
             let fault = Fault::File { problem: problem.into() };
             self.diagnostics.push(&location, "node.ticket", value, fault);

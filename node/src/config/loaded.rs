@@ -3,13 +3,15 @@
 use rumormill_registry::Registry;
 use tracing::warn;
 
+#[cfg(feature = "broker")]
+use super::table::certificates::OF_NODE;
 use super::{
-    Config, Identity, Preset, ProgramValues, Settings,
+    AdminTokens, Config, Identity, Preset, ProgramValues, Settings,
     checks::{Checks, Trials},
     diagnostics::Diagnostics,
     draft::Draft,
     entry::Entry,
-    files::Files,
+    files::{FileLoader, Files, Token},
     merge::{Merger, entries_of, settings},
     origin::{KeyLocations, Origin},
     pasted,
@@ -18,8 +20,6 @@ use super::{
     sources::{Completeness, Setting, Sources},
     table::PRESETS,
 };
-#[cfg(feature = "broker")]
-use super::{files::FileLoader, table::certificates::OF_NODE};
 #[cfg(feature = "broker")]
 use crate::live_certificates::LiveCertificates;
 
@@ -33,6 +33,8 @@ pub struct Loaded {
     /// The certificates of the hosted broker, read and checked.
     #[cfg(feature = "broker")]
     pub(crate) certificates: Option<LiveCertificates>,
+    /// The token of `admin.read_token`.
+    read_token: Option<Token>,
     /// All settings as they were read. A program may have changed `config` since.
     read: Settings,
     warnings: Vec<Problem>,
@@ -139,18 +141,20 @@ impl Loaded {
         let read = draft.finish();
         let config = read.to_released();
         let files = Files::read(&config, identity, &locations, &invalid_keys, &mut diagnostics);
-        #[cfg(feature = "broker")]
-        let certificates = FileLoader {
+        let mut loader = FileLoader {
             locations: &locations,
             invalid_keys: &invalid_keys,
             diagnostics: &mut diagnostics,
-        }
-        .certificates(OF_NODE, &certificates, &files.key);
+        };
+        let read_token = loader.read_token(read.admin_read_token.as_deref(), files.token.as_ref());
+        #[cfg(feature = "broker")]
+        let certificates = loader.certificates(OF_NODE, &certificates, &files.key);
         let warnings = diagnostics.finish()?.into_warnings();
         warn_of_names(&config);
         Ok(Self {
             config,
             files,
+            read_token,
             read,
             #[cfg(feature = "broker")]
             certificates,
@@ -168,6 +172,11 @@ impl Loaded {
     /// Returns all settings, with the present values of [`config`](Self::config).
     pub fn to_settings(&self) -> Settings {
         self.read.clone().with_released(self.config.clone())
+    }
+
+    /// Returns the tokens of the admin API.
+    pub(crate) fn admin_tokens(&self) -> AdminTokens {
+        AdminTokens { full: self.files.token.clone(), read: self.read_token.clone() }
     }
 
     /// Returns all keys with their values, in the order of the table.

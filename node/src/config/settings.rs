@@ -11,6 +11,7 @@
 
 #[cfg(feature = "broker")]
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 #[cfg(feature = "broker")]
 use rumormill_broker::{Retention, TopicName};
@@ -33,6 +34,9 @@ pub struct Settings {
     /// The origins of web pages that may use the admin API over TCP, with its token, as in
     /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
     pub admin_origins: Vec<Box<str>>,
+    /// The file of a second token for the admin API over TCP, which allows only requests that change
+    /// nothing. The default is none.
+    pub admin_read_token: Option<PathBuf>,
     /// Further settings of the hosted broker.
     #[cfg(feature = "broker")]
     pub broker: BrokerSettings,
@@ -57,6 +61,7 @@ impl Settings {
             config,
             relay: true,
             admin_origins: Vec::new(),
+            admin_read_token: None,
             #[cfg(feature = "broker")]
             broker: BrokerSettings::default(),
         }

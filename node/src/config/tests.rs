@@ -171,6 +171,22 @@ pub(super) fn write_certificate(folder: &std::path::Path, year: i32) {
 const VALUES: &str = include_str!("tests/values.txt");
 
 #[test]
+fn a_file_has_room_for_the_longest_list_of_nodes() {
+    let line = |number: u64| {
+        let mut id = [0; 32];
+        id[..8].copy_from_slice(&number.to_be_bytes());
+        let node = rumormill_identity::SecretKey::from_bytes(&id).node();
+        format!("    \"{node}\", # db-{number}.eu-west.example.com\r\n")
+    };
+    let nodes: String = (1..16_384).map(line).collect();
+    let files = KeyFiles::new();
+    let node = files.named("node.cluster = 'c'\nnode.identity = 'FOLDER/key'");
+    let own = files.named("'ALICE'");
+    let loaded = load(&format!("{node}\nadmission.nodes = [\n{nodes}{own}]\n")).unwrap();
+    assert!(matches!(loaded.config.admission, Admission::Nodes(nodes) if nodes.len() == 16_384));
+}
+
+#[test]
 fn flags_override_the_environment_which_overrides_the_file() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("node.toml");

@@ -257,5 +257,5 @@ fn join(above: &str, name: &str) -> String {
     if above.is_empty() { name } else { format!("{above}.{name}") }
 }
 
-/// The maximum size of a configuration file: enough for a list of 10,000 nodes.
-const MAX_FILE_BYTES: usize = 1 << 20;
+/// The maximum size of a configuration file: enough for the longest list of nodes, with a comment on each.
+const MAX_FILE_BYTES: usize = 4 << 20;

@@ -2,8 +2,13 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use tokio::sync::watch;
+
 use super::Node;
-use crate::admin_server::{AdminHandle, Hooks};
+use crate::{
+    admin_server::{AdminHandle, Hooks},
+    config::AdminTokens,
+};
 
 impl Node {
     /// Connects the program to the admin API of the node; `None` if the API is off.
@@ -20,6 +25,10 @@ impl Node {
     /// The TCP address of the node's admin API, as bound, if it has one.
     pub fn admin_tcp(&self) -> Option<SocketAddr> {
         self.0.admin.tcp()
+    }
+
+    pub(crate) fn admin_tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.0.tokens.subscribe()
     }
 
     pub(crate) fn admin(&self) -> &AdminHandle {

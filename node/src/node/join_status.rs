@@ -82,6 +82,7 @@ impl JoinStatus {
     /// Notes why no node was joined at `address`, and warns: once for each reason, and later ever
     /// more rarely.
     pub(super) fn failed(&self, address: &Addr, reason: &str) {
+        let reason = &*without_address(reason, address);
         let mut attempts = self.attempts();
         attempts.record(address, Err(reason.into()));
         let kind = (address.clone(), kind_of(reason));
@@ -132,6 +133,12 @@ impl Attempts {
     }
 }
 
+/// Returns a reason without the address, which is shown beside it.
+fn without_address(reason: &str, address: &Addr) -> String {
+    let reason = reason.strip_prefix(&format!("{address} is no peer: ")).unwrap_or(reason);
+    reason.replacen(&format!(" at {address}:"), ":", 1)
+}
+
 /// Returns the reason without its numbers, such as times, which differ each time.
 fn kind_of(reason: &str) -> Box<str> {
     reason.chars().filter(|letter| !letter.is_ascii_digit()).collect()
@@ -143,6 +150,18 @@ const MAX_ATTEMPTS: usize = 256;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reason_does_not_repeat_the_address() {
+        let address = "tcp://a:1".parse().unwrap();
+        for (reason, expected) in [
+            ("no peer answers at tcp://a:1: refused", "no peer answers: refused"),
+            ("tcp://a:1 is no peer: it is of another cluster", "it is of another cluster"),
+            ("no peer answers at tcp://a:12: refused", "no peer answers at tcp://a:12: refused"),
+        ] {
+            assert_eq!(without_address(reason, &address), expected);
+        }
+    }
 
     #[test]
     fn the_last_attempt_at_each_address_is_kept_within_bounds() {

@@ -78,7 +78,7 @@ impl Node {
         self.0.endpoint.set_ticket(files.ticket.clone());
         self.0.endpoint.set_admission(files.admission.clone());
         self.0.gossip.set_relaying(settings.relay);
-        *self.0.token.write() = files.token.clone();
+        self.0.tokens.send_replace(loaded.admin_tokens());
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *self.0.settings() = settings.clone();
         self.0.join_addrs.send_if_modified(|addrs| {

@@ -18,10 +18,7 @@ use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
 use rumormill_protocol::{Protocol, Protocols};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{
-    Addr,
-    sync::{Mutex, RwLock},
-};
+use rumormill_transport_api::{Addr, sync::Mutex};
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 
@@ -94,7 +91,7 @@ impl Node {
     ) -> Result<(Self, Inbox), StartError> {
         let (protocols, seed) = options.apply(&endpoint)?;
         let settings = loaded.to_settings();
-        let (config, files) = (&settings.config, &loaded.files);
+        let config = &settings.config;
         let addresses = listen(&endpoint, &config.listen).await?;
         #[cfg(feature = "broker")]
         let (broker, broker_addresses) = start_hosted_broker(&registry, loaded).await?;
@@ -139,7 +136,7 @@ impl Node {
             advertised,
             announced: watch::Sender::new(own.broker_addresses()),
             profile: tokio::sync::Mutex::new(own),
-            token: RwLock::new(files.token.clone()),
+            tokens: watch::Sender::new(loaded.admin_tokens()),
             join_addrs,
             is_ready,
             join_status,

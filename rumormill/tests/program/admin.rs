@@ -120,7 +120,10 @@ async fn a_broadcast_arrives_as_rumor_and_as_event() {
     let events = events.await.unwrap();
     let mut rumors = second.node.rumors();
     let sent = first.run(&["broadcast", "caf\u{e9} \u{1b}[2J"]).await;
-    assert_eq!((sent.code, &*sent.stdout), (Some(0), &[format!("{} 1", first.node.id())][..]));
+    assert_eq!(
+        (sent.code, &*sent.stdout),
+        (Some(0), &[format!("broadcast rumor 1 from {}", first.node.id())][..])
+    );
     let received = timeout(DEADLINE, rumors.recv()).await.unwrap();
     assert!(
         matches!(received, Some(RumorEvent::Rumor(rumor)) if rumor.bytes == "caf\u{e9} \u{1b}[2J")
@@ -199,7 +202,7 @@ async fn events_print_history_with_times() {
     });
     let lines = lines.await.unwrap();
     let id = second.node.id().to_string();
-    assert!(lines[0].contains(" node ") && lines[0].ends_with("of cluster 'administered'"));
+    assert!(lines[0].contains(" node ") && lines[0].ends_with("of cluster \"administered\""));
     let (time, event) = lines[1].split_once(' ').unwrap();
     assert!(event.starts_with("joined") && event.contains(&id[..13]), "{lines:?}");
     assert!(time.len() == 24 && time.as_bytes()[10] == b'T' && time.ends_with('Z'), "{lines:?}");
@@ -230,6 +233,28 @@ async fn send_and_request_take_an_id_a_prefix_or_a_name() {
         assert_eq!(refused.code, Some(code), "{to}: {refused:?}");
         assert!(refused.stderr.contains(expected), "{to}: {refused:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn call_prints_the_reply_of_a_protocol_or_the_reason() {
+    let (first, second) = pair().await;
+    let length =
+        rumormill::protocol::Protocol::bytes("length/1", (), |(), _, request| async move {
+            Ok(request.len().to_string().into())
+        });
+    second.node.serve(length).unwrap();
+    for (data, expected) in [(&["four"][..], "4"), (&[], "0")] {
+        let args = [&["call", "second", "length/1", "--deadline", "25s"], data].concat();
+        let reply = first.run(&args).await;
+        assert_eq!(
+            (reply.code, &*reply.stdout),
+            (Some(0), &[expected.to_owned()][..]),
+            "{reply:?}"
+        );
+    }
+    let refused = first.run(&["call", "first", "length/1", "--deadline", "25s"]).await;
+    let expected = "error: the call of 'length/1' at first failed: the node does not serve this";
+    assert!(refused.code == Some(1) && refused.stderr.starts_with(expected), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,7 +306,7 @@ async fn leave_prints_the_confirmations_and_ends_the_node() {
     let socket = second.socket.to_str().unwrap().to_owned();
     let events = spawn_blocking(move || {
         let events = Process::start(&["events", "--admin", &socket]);
-        assert!(events.line().contains("of cluster 'administered'"));
+        assert!(events.line().contains("of cluster \"administered\""));
         events
     });
     let events = events.await.unwrap();
@@ -314,7 +339,7 @@ async fn admin_over_tcp_needs_the_token() {
     write_private(&other, "0123456789abcdef-tokem");
     let wrong = run_at(&["members", "--token", other.to_str().unwrap()], &addr).await;
     assert_eq!(wrong.code, Some(1), "{wrong:?}");
-    assert!(wrong.stderr.contains("say who you are"), "{wrong:?}");
+    assert!(wrong.stderr.contains("the token is missing or wrong"), "{wrong:?}");
 
     // Another token takes the place of the first without a restart.
     write_private(&path, "0123456789abcdef-tokem");
@@ -400,6 +425,7 @@ fn help_has_an_example() {
         "broadcast",
         "send",
         "request",
+        "call",
         "join",
         "forget",
         "leave",

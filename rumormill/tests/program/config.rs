@@ -140,7 +140,7 @@ fn a_file_that_is_no_configuration_is_refused() {
     check(&folder.path("no.toml"), ": cannot be read: No such file or directory (os error 2)");
     check("/dev/zero", ": is no file; copy what it holds into one");
     let long = folder.write("long.toml", "# long\n".repeat(1_500_000));
-    check(&long, ": is longer than 1MiB; name the right file");
+    check(&long, ": is longer than 4MiB; name the right file");
     let bytes = folder.write("bytes.toml", b"a = 1\nb = \"\xff\"\n");
     check(&bytes, ":2: this is not UTF-8; save the file as UTF-8");
 }
@@ -192,7 +192,7 @@ fn a_configuration_is_read_from_a_pipe() {
     check("$0 config check <(cat $1) --against <(cat $1)", "nothing is different\n");
     let unknown = "error: -:3: gossip.paket is not known; did you mean gossip.packet?\n";
     check("(cat $1; echo gossip.paket=1) | $0 config check -", unknown);
-    let long = "error: -: is longer than 1MiB; name the right file\n";
+    let long = "error: -: is longer than 4MiB; name the right file\n";
     check("yes '# long' | $0 config check -", long);
 }
 

@@ -67,14 +67,9 @@ fn every_command_has_a_page_and_the_internal_one_has_none() {
     assert_eq!(sorted(printed), files, "what is printed is what was written");
     let has = |name: &str| files.contains(&Path::new("share").join(name));
     let help = run(&["--help"]).stdout;
-    let commands = help.iter().skip_while(|line| *line != "Commands:").skip(1);
-    let commands = commands.take_while(|line| !line.is_empty());
-    // Further lines of a description are indented more.
-    let commands =
-        commands.filter_map(|line| line.strip_prefix("  ").filter(|it| !it.starts_with(' ')));
-    let commands: Vec<_> = commands.filter_map(|line| line.split(' ').next()).collect();
+    let commands = crate::program::usage::commands(help.iter().map(String::as_str));
     assert!(commands.contains(&"install-docs"), "{commands:?}");
-    for command in commands.iter().filter(|command| **command != "help") {
+    for command in commands {
         assert!(has(&format!("man/man1/rumormill-{command}.1")), "{command}");
     }
     assert_eq!(has("man/man1/rumormill-ticket-issue.1"), cfg!(feature = "node"));

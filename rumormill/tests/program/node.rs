@@ -104,7 +104,7 @@ fn requests_are_echoed_and_printed_in_one_line() {
     let (alice, addr) = listening("alice", "tcp://127.0.0.1:0");
     let ping = run(&["ping", &addr, "--cluster", "c", "-c", "2", "-i", "1ms"]);
     assert_eq!(ping.code, Some(0), "{ping:?}");
-    let line = alice.wait_for_stdout(|line| line.starts_with("question from node1"));
+    let line = alice.wait_for_stdout(|line| line.starts_with("request from node1"));
     assert!(line.contains(": \"\\0") && line.chars().all(|c| !c.is_control()), "{line}");
 }
 

@@ -1,17 +1,24 @@
 //! The output of commands in a pipe, on terminals of two widths, and as JSON.
 
 use std::{
-    os::unix::net::UnixListener,
+    fs,
+    io::Write,
+    os::{
+        fd::OwnedFd,
+        unix::net::{UnixListener, UnixStream},
+    },
     process::{Command, Stdio},
+    thread,
+    time::Duration,
 };
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::program::{
     broker::Folder,
     node::daemon::{Daemon, DaemonCommand},
-    process::run,
+    process::{DEADLINE, Process, run},
 };
 
 /// A broker with many messages, and a node that has another member.
@@ -132,6 +139,41 @@ fn a_signal_ends_commands_at_once_although_nothing_replies() {
         assert_eq!((output.code, &*output.stderr), (Some(0), ""), "{command}");
         drop(conn);
     }
+}
+
+#[test]
+fn a_signal_ends_commands_whose_output_is_not_read() {
+    let fixture = Fixture::start();
+    let (_server, addrs) = Process::serve(&["tcp://127.0.0.1:0"]);
+    let socket = fixture.folder.path("first");
+    for args in [["events", "--admin", &socket], ["ping", &addrs[0], "--interval=1ms"]] {
+        let (_reader, full) = UnixStream::pair().unwrap();
+        full.set_nonblocking(true).unwrap();
+        while (&full).write(&[0; 4096]).is_ok() {}
+        full.set_nonblocking(false).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_rumormill"));
+        command.args(args).stdout(OwnedFd::from(full)).stderr(Stdio::null());
+        let mut child = command.spawn().unwrap();
+        // The kernel names the function in which the main thread sleeps, if it knows its symbols.
+        let wchan = format!("/proc/{}/wchan", child.id());
+        let is_blocked =
+            || fs::read_to_string(&wchan).is_ok_and(|name| name.contains("sock_alloc"));
+        poll(Duration::from_secs(3), is_blocked);
+        kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
+        let has_ended = poll(DEADLINE, || child.try_wait().unwrap().is_some());
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(has_ended, "{args:?}");
+    }
+}
+
+/// Returns whether a condition came true within `time`.
+fn poll(time: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let pause = Duration::from_millis(20);
+    (0..time.as_millis() / pause.as_millis()).any(|_| {
+        thread::sleep(pause);
+        condition()
+    })
 }
 
 const TOPIC: &str = "orders.created.europe";

@@ -10,6 +10,15 @@ fn check(args: &[&str], expected: &str) {
     assert!(output.stderr.contains(expected), "{args:?}: {}", output.stderr);
 }
 
+/// Returns the commands that the help of the program lists.
+pub(crate) fn commands<'a>(help: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let groups = help.skip_while(|line| !line.starts_with("Usage: "));
+    let groups = groups.take_while(|line| *line != "Options:");
+    // Further lines of a description are indented more.
+    let names = groups.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    names.filter(|name| !name.is_empty()).collect()
+}
+
 #[test]
 fn usage_errors_exit_with_2() {
     check(&[], "Usage: ");
@@ -75,15 +84,11 @@ fn help_is_wrapped_between_words() {
         String::from_utf8(command.output().expect("the program runs").stdout).expect("UTF-8")
     };
     let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let commands = help(&[], "80");
-    let commands = commands.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let commands = commands.take_while(|line| !line.is_empty());
-    let names = commands
-        .filter(|line| !line.starts_with("   "))
-        .flat_map(|line| line.split_whitespace().next());
-    let names: Vec<_> = names.map(str::to_owned).collect();
-    assert!(names.contains(&"ping".to_owned()), "{names:?}");
-    for name in names.iter().filter(|name| *name != "help") {
+    let overview = help(&[], "80");
+    assert_eq!(overview.lines().find(|line| line.chars().count() > 80), None);
+    let names = commands(overview.lines());
+    assert!(names.contains(&"ping"), "{names:?}");
+    for name in names {
         let (narrow, wide) = (help(&[name], "80"), help(&[name], "200"));
         assert_eq!(words(&narrow), words(&wide));
         for (text, width) in [(&narrow, 80), (&wide, 100)] {

@@ -20,7 +20,8 @@ impl Checks<'_, Draft> {
         );
         self.check_topics();
         let has_origins = !self.draft.settings.admin_origins.is_empty();
-        self.check_admin(&self.draft.config.admin.clone(), has_origins);
+        let read_token = self.draft.settings.admin_read_token.clone();
+        self.check_admin(&self.draft.config.admin.clone(), read_token.as_deref(), has_origins);
         self.check_transports();
         if self.draft.topics.is_empty() && !self.invalid_keys.contains("topics") {
             let remedy = "add a table [[topics]] with a name, or --topic NAME";

@@ -6,7 +6,7 @@ use rumormill_registry::Registry;
 use super::{Config, Draft, Settings};
 use crate::{
     config::{
-        Change,
+        AdminTokens, Change,
         checks::{Checks, Trials},
         diagnostics::Diagnostics,
         entry::Entry,
@@ -30,6 +30,8 @@ pub struct Loaded {
     pub files: Files,
     /// The certificates, read and checked.
     pub(crate) certificates: Option<LiveCertificates>,
+    /// The token of `admin.read_token`.
+    read_token: Option<Token>,
     /// All settings as they were read. A program may have changed `config` since.
     read: Settings,
     warnings: Vec<Problem>,
@@ -150,10 +152,12 @@ impl Loaded {
         let key =
             loader.load("server.identity", config.server.identity.as_deref(), files::load_key);
         let token = loader.load("admin.token", config.admin.token.as_deref(), files::load_token);
+        let read_token = loader.read_token(read.admin_read_token.as_deref(), token.as_ref());
         let node = key.clone().unwrap_or_else(SecretKey::generate);
         let certificates = loader.certificates(OF_BROKER, &certificates, &node);
         let warnings = diagnostics.finish()?.into_warnings();
-        Ok(Self { config, files: Files { key, token }, certificates, read, warnings, locations })
+        let files = Files { key, token };
+        Ok(Self { config, files, certificates, read_token, read, warnings, locations })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
@@ -165,6 +169,11 @@ impl Loaded {
     /// Returns all settings, with the present values of [`config`](Self::config).
     pub fn to_settings(&self) -> Settings {
         self.read.clone().with_released(self.config.clone())
+    }
+
+    /// Returns the tokens of the admin API.
+    pub(crate) fn admin_tokens(&self) -> AdminTokens {
+        AdminTokens { full: self.files.token.clone(), read: self.read_token.clone() }
     }
 
     /// Returns all keys with their values, in the order of the table.

@@ -7,14 +7,14 @@ use crate::config::{
     draft::{Draft, OpenAdmission},
     key::{Key, keys},
     page_origins::page_origin,
-    rule::{Letters, NoDefault, OneOf, OrKeyword, Text, address, file, node, socket},
+    rule::{Letters, ListOf, NoDefault, OneOf, OrKeyword, Text, address, file, node, socket},
 };
 
 pub(in crate::config) const TOP: &[Key<Draft>] = keys! {
     Draft:
     "listen", Restart list(address()), |c| c.listen,
         "The addresses at which the node accepts conns, over any transports. Empty: it only dials.";
-    "advertise", Live list(address()), |c| c.advertise,
+    "advertise", Live ListOf { max: rumormill_gossip::MAX_ADDRESSES, ..list(address()) }, |c| c.advertise,
         "The addresses that the node advertises, best first. Empty: those of `listen`; 0.0.0.0 and [::] stand for up to 8 addresses of the machine, and change with them.";
     "join", Live list(address()), |c| c.join,
         "The addresses of members to join. One that replies is enough, and the node ignores its own. Empty: other nodes join this one.";
@@ -56,6 +56,8 @@ pub(in crate::config) const ADMIN: &[Key<Draft>] = keys! {
         "The address and port at which the admin API listens over TCP, for clients with the token.";
     "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.admin.token,
         "The file of that token: 16 to 256 letters, digits and signs. Only the user of the process may read it.";
+    "admin.read_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/read.token")), |c| c.settings.admin_read_token,
+        "The file of a second token, for Prometheus for example. It allows only requests that change nothing, and shows no payloads.";
     "admin.origins", Live list(page_origin()), |c| c.settings.admin_origins,
         "Web pages of other origins that may use the admin API over TCP, with the token. Empty: only the page that it serves itself.";
 };

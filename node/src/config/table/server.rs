@@ -76,6 +76,8 @@ const ADMIN_AND_LOG: &[Key<Draft>] = keys! {
         "The address and port at which the admin API listens over TCP, for clients with the token.";
     "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.config.admin.token,
         "The file of that token: 16 to 256 letters, digits and signs. Only the user of the process may read it.";
+    "admin.read_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/read.token")), |c| c.settings.admin_read_token,
+        "The file of a second token, for Prometheus for example. It allows only requests that change nothing, and shows no payloads.";
     "admin.origins", Live list(page_origin()), |c| c.settings.admin_origins,
         "Web pages of other origins that may use the admin API over TCP, with the token. Empty: only the page that it serves itself.";
     "log.level", Live OneOf(LEVELS), |c| c.config.log.level,

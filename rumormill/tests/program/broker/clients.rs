@@ -56,6 +56,18 @@ fn a_node_is_no_broker() {
     assert!(refused.code == Some(1) && refused.stderr.contains(&expected), "{refused:?}");
 }
 
+#[cfg(feature = "nats")]
+#[test]
+fn the_port_for_nats_clients_is_named_as_such() {
+    let folder = Folder::new();
+    let (_broker, nats) = folder.broker(&["--listen", "nats://127.0.0.1:0", "--topic", "a"]);
+    let addr = nats.replace("nats://", "tcp://");
+    let refused = publish(&addr, &["a", "x"]);
+    assert!(refused.stderr.contains(&format!("{addr}: this port is for NATS")), "{refused:?}");
+    let ping = run(&["ping", &addr, "-c", "1"]);
+    assert!(ping.stderr.contains("the peer speaks another protocol"), "{ping:?}");
+}
+
 #[test]
 fn a_topic_is_subscribed_once() {
     let refused = run(&["sub", "events", "other", "events"]);

@@ -85,7 +85,7 @@ impl DaemonCommand {
     pub(crate) fn start(mut self) -> Daemon {
         let mut child = self.0.spawn().expect("the program starts");
         let stdout = Stream::of(child.stdout.take(), without_time);
-        let stderr = Stream::of(child.stderr.take(), |line| line);
+        let stderr = Stream::of(child.stderr.take(), without_time);
         Daemon { child, stdout, stderr }
     }
 }
