@@ -55,6 +55,8 @@ mod reload;
 mod reply;
 #[cfg(feature = "admin")]
 mod request;
+#[cfg(feature = "node")]
+mod secret;
 #[cfg(feature = "admin")]
 mod send;
 mod serve;
@@ -218,6 +220,9 @@ enum Command {
     /// Send a request to a member, and print its reply
     #[cfg(feature = "admin")]
     Request(request::Args),
+    /// Print a new secret for a cluster
+    #[cfg(feature = "node")]
+    Secret(secret::Args),
     /// Send a message to a member
     #[cfg(feature = "admin")]
     Send(send::Args),
@@ -399,6 +404,8 @@ impl Command {
             Self::Request(args) => request::run(args).await,
             #[cfg(feature = "admin")]
             Self::Send(args) => send::run(args).await,
+            #[cfg(feature = "node")]
+            Self::Secret(args) => secret::run(&args),
             Self::Serve(args) => serve::run(args).await,
             #[cfg(feature = "admin")]
             Self::Status(args) => status::run(args).await,

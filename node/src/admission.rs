@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use rumormill_transport_api::NodeId;
 
-use crate::config::{self, ProgramValues};
+use crate::{
+    config::{self, ProgramValues},
+    tickets::Secret,
+};
 
 /// Which nodes may be members of a cluster. There is no default, and later versions add variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +17,9 @@ pub enum Admission {
     Open,
     /// These nodes and no others.
     Nodes(BTreeSet<NodeId>),
+    /// Nodes that have one of these secrets. This node shows that it has the first. There are two while
+    /// one replaces the other.
+    Secrets(Vec<Secret>),
     /// Nodes that have a ticket.
     Tickets {
         /// The nodes whose keys sign tickets.
@@ -24,6 +30,11 @@ pub enum Admission {
 }
 
 impl Admission {
+    /// Admits the nodes that have this secret.
+    pub fn secret(secret: Secret) -> Self {
+        Self::Secrets(vec![secret])
+    }
+
     /// Admits these nodes and no others.
     pub fn nodes(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         Self::Nodes(nodes.into_iter().collect())
@@ -41,6 +52,9 @@ impl Admission {
             Self::Nodes(nodes) => {
                 into.extend("admission.nodes", nodes.iter().map(NodeId::to_string))
             }
+            Self::Secrets(secrets) => {
+                into.extend("admission.secrets", secrets.iter().map(Secret::reveal))
+            }
             Self::Tickets { issuers, revocations } => {
                 into.extend("admission.issuers", issuers.iter().map(NodeId::to_string));
                 // An empty list would override the lists that a file names.
@@ -50,6 +64,12 @@ impl Admission {
                 }
             }
         }
+    }
+}
+
+impl From<Secret> for Admission {
+    fn from(secret: Secret) -> Self {
+        Self::secret(secret)
     }
 }
 

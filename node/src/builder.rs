@@ -116,6 +116,12 @@ impl NodeBuilder {
         self.set_text("node.identity", path.as_ref().display().to_string())
     }
 
+    /// Sets the directory in which the node keeps its key and what it learns, so that it is the same node
+    /// after a restart. The start creates it. By default the node writes no files.
+    pub fn state_dir(self, path: impl AsRef<Path>) -> Self {
+        self.set_text("node.state_dir", path.as_ref().display().to_string())
+    }
+
     /// Sets the transports, none of which may have been built yet. The default is all that the program
     /// links.
     pub fn registry(mut self, registry: Registry) -> Self {
@@ -131,7 +137,7 @@ impl NodeBuilder {
     }
 
     /// Reads the variables of this process that begin with `RUMORMILL__`: `RUMORMILL__GOSSIP__PACKET`
-    /// sets `gossip.packet`. By default the environment is not read.
+    /// sets `gossip.packet`, and `RUMORMILL_SECRET` sets `admission.secrets`. By default the environment is not read.
     pub fn environment(mut self) -> Self {
         self.sources.environment = env::vars_os().collect();
         self

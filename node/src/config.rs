@@ -49,6 +49,7 @@ mod checks;
 mod files;
 mod foreign_ticket;
 mod identity;
+mod issuing;
 
 mod draft;
 mod key;
@@ -100,6 +101,7 @@ pub use change::{Change, NeedsRestart};
 pub use difference::Difference;
 pub use files::{Files, Token};
 pub use identity::Identity;
+pub(crate) use issuing::Issuing;
 pub use loaded::Loaded;
 pub use origin::Origin;
 pub use problem::{Error, Fault, Problem};

@@ -24,6 +24,7 @@ pub mod node;
 #[cfg(feature = "broker")]
 mod running_broker;
 mod startup;
+pub mod tickets;
 
 mod deprecated;
 
@@ -39,6 +40,8 @@ pub use node::{Node, StartError};
 pub use rumormill_endpoint::{Inbox, Message};
 #[doc(no_inline)]
 pub use rumormill_gossip::{Event, MemberInfo, MemberStatus, Rumor, RumorEvent};
+#[doc(inline)]
+pub use tickets::Secret;
 
 // Unit tests need the transports that it links.
 #[cfg(test)]

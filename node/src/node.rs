@@ -4,6 +4,7 @@ mod address_conflicts;
 mod address_watcher;
 #[cfg(feature = "admin")]
 mod admin;
+mod admitter;
 mod advertise;
 #[cfg(feature = "broker")]
 mod brokers;
@@ -133,6 +134,7 @@ struct Inner {
     endpoint: Arc<Endpoint>,
     gossip: Arc<Gossip>,
     protocols: Protocols,
+    admitter: Arc<admitter::Admitter>,
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
     addresses: Vec<Addr>,
@@ -150,7 +152,7 @@ struct Inner {
     is_ready: watch::Receiver<bool>,
     join_status: Arc<JoinStatus>,
     join_task: AbortHandle,
-    /// The tasks that watch the addresses of this machine and of the members.
+    /// The tasks that watch the addresses of this machine and of the members, and the admission.
     address_tasks: Mutex<JoinSet<()>>,
     reload_status: ReloadStatus,
     is_leaving: AtomicBool,

@@ -252,7 +252,7 @@ pub use rumormill_node::hub;
 #[doc(inline)]
 pub use rumormill_node::{
     Admission, Event, Inbox, MemberInfo, MemberStatus, Message, Node, NodeBuilder, Preset, Rumor,
-    RumorEvent, Settings, StartError, config, node,
+    RumorEvent, Secret, Settings, StartError, config, node, tickets,
 };
 #[cfg(feature = "node")]
 #[doc(inline)]

@@ -47,6 +47,13 @@ struct KeyFlags {
     /// The file of its ticket, from `ticket issue` (node.ticket)
     #[arg(long, value_name = "FILE")]
     ticket: Option<String>,
+    /// The directory in which it keeps its key and what it learns (node.state_dir)
+    #[arg(long, value_name = "DIR")]
+    state_dir: Option<String>,
+    /// Admit nodes that have the secret in this file, from `secret` (admission.secret_file) [default: the
+    /// secret in RUMORMILL_SECRET]
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<String>,
     /// Admit every node that knows the name of the cluster (admission = "open")
     #[arg(long)]
     open: bool,
@@ -103,6 +110,8 @@ impl KeyFlags {
             ("--name", "node.name", self.name),
             ("--identity", "node.identity", self.identity),
             ("--ticket", "node.ticket", self.ticket),
+            ("--state-dir", "node.state_dir", self.state_dir),
+            ("--secret-file", "admission.secret_file", self.secret_file),
             ("--open", "admission", self.open.then(|| "open".into())),
             ("--allow", "admission.nodes", list(&self.allow)),
             ("--issuer", "admission.issuers", list(&self.issuer)),

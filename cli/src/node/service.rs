@@ -51,7 +51,12 @@ no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config
             config::Admission::Tickets { revocations, .. } => &**revocations,
             config::Admission::Nodes(_) | config::Admission::Open => &[],
         };
-        let named = [&config.node.ticket, &config.admin.token, &settings.admin_read_token];
+        let named = [
+            &config.node.ticket,
+            &config.admin.token,
+            &settings.admin_read_token,
+            &settings.secret_file,
+        ];
         let named = named.into_iter().flatten().chain(revocations).cloned();
         #[cfg(feature = "broker")]
         let named = {

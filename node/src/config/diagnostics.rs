@@ -4,6 +4,7 @@ use super::{
     origin::{Layer, SourceLocation},
     problem::{Error, Fault, Problem},
 };
+use crate::tickets::has_secret;
 
 /// The problems that were found, each with its position in the order of the sources.
 #[derive(Debug, Default)]
@@ -35,6 +36,7 @@ impl Diagnostics {
             return;
         }
         let problem = Problem { origin: location.origin.clone(), key: key.into(), value, fault };
+        let problem = without_secrets(problem);
         self.found.push((location.order, problem));
     }
 
@@ -84,5 +86,18 @@ impl Diagnostics {
     }
 }
 
+/// Hides secrets, also those that were written in the wrong place.
+fn without_secrets(mut problem: Problem) -> Problem {
+    if has_secret(&problem.key) {
+        problem.key = "a secret".into();
+    }
+    let is_hidden = |value: &&mut Box<str>| &*problem.key == SECRETS || has_secret(value);
+    if let Some(value) = problem.value.as_mut().filter(is_hidden) {
+        *value = "(hidden)".into();
+    }
+    problem
+}
+
+pub(super) const SECRETS: &str = "admission.secrets";
 /// Problems that are listed. More are only counted, since a file may have 100,000.
 const MAX_PROBLEMS: usize = 100;

@@ -10,7 +10,8 @@ use rumormill_transport_api::NodeId;
 
 #[cfg(feature = "broker")]
 use super::certificates::Certificates;
-use super::{Admission, Config, Identity, Preset, Settings, topic_keys};
+use super::{Admission, Config, Identity, Preset, Settings, origin::KeyLocations, topic_keys};
+use crate::tickets::StateDir;
 
 /// A node's configuration while its sources are merged. Several keys set parts of admission and
 /// topics.
@@ -62,7 +63,8 @@ impl Draft {
             }
             Admission::Tickets { issuers, revocations } => {
                 let revocations = (!revocations.is_empty()).then_some(revocations);
-                AdmissionDraft { issuers: Some(issuers), revocations, ..AdmissionDraft::default() }
+                let issuers = Some(issuers).filter(|it| !it.is_empty() || !settings.can_issue());
+                AdmissionDraft { issuers, revocations, ..AdmissionDraft::default() }
             }
         };
         Self {
@@ -80,10 +82,27 @@ impl Draft {
         }
     }
 
+    /// Names the files of the state directory for the keys that no source sets.
+    pub(super) fn with_state_files(mut self, locations: &KeyLocations) -> Self {
+        let Some(dir) = self.settings.state_dir.clone().map(StateDir::new) else { return self };
+        let is_unset = |key: &str| !locations.contains_key(key);
+        if is_unset("node.identity") && self.identity.is_none() {
+            self.node.identity = Some(dir.key_file());
+            if is_unset("node.ticket") && self.admission.issuers.is_some() {
+                self.node.ticket = Some(dir.ticket_file()).filter(|file| file.exists());
+            }
+        }
+        if is_unset("admission.issuer_key") && self.admission.issuers.is_some() {
+            self.settings.issuer_key = Some(dir.issuer_key_file()).filter(|file| file.exists());
+        }
+        self
+    }
+
     /// Returns the settings, once their checks have found no problem.
     pub(super) fn finish(self) -> Settings {
         let Self { mut settings, admission, .. } = self;
         let AdmissionDraft { nodes, issuers, revocations, .. } = admission;
+        let issuers = issuers.or_else(|| settings.can_issue().then(BTreeSet::new));
         settings.config.admission = match (nodes, issuers) {
             (Some(nodes), _) => Admission::Nodes(nodes),
             (None, Some(issuers)) => {

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use rumormill_transport_api::excerpt;
 
 use super::{
-    diagnostics::Diagnostics,
+    diagnostics::{Diagnostics, SECRETS},
     key,
     origin::{Layer, Origin, SourceLocation},
     problem::Fault,
@@ -44,7 +44,10 @@ pub(super) fn from_environment(
     diagnostics: &mut Diagnostics,
 ) -> Vec<Entry> {
     let is_ours = |name: &OsString| name.as_encoded_bytes().starts_with(PREFIX.as_bytes());
-    let mut variables: Vec<_> = variables.iter().filter(|(name, _)| is_ours(name)).collect();
+    let mut variables: Vec<_> = variables
+        .iter()
+        .filter(|(name, text)| is_ours(name) || name == SECRET && !text.is_empty())
+        .collect();
     variables.sort();
     variables.dedup_by(|(later, _), (name, _)| later == name);
     let mut entries = Vec::new();
@@ -81,6 +84,9 @@ pub(super) fn from_flags(flags: &[String], diagnostics: &mut Diagnostics) -> Vec
 
 /// Returns the key that a variable sets.
 fn path(name: &str) -> String {
+    if name == SECRET {
+        return SECRETS.into();
+    }
     let path = name.strip_prefix(PREFIX).unwrap_or_default().to_ascii_lowercase();
     topic_keys::canonical(path.replace("__", "."))
 }
@@ -95,3 +101,5 @@ fn no_value() -> Fault {
 
 /// How the names of variables begin that set keys.
 pub(super) const PREFIX: &str = "RUMORMILL__";
+/// The short name of the variable for `admission.secrets`.
+const SECRET: &str = "RUMORMILL_SECRET";

@@ -23,6 +23,7 @@ use super::{
     origin::{KeyLocation, KeyLocations, SourceLocation, whole_path},
     problem::Fault,
 };
+use crate::tickets::{is_ticket_text, ticket_from_text};
 
 /// The contents of the files that a node's configuration names, read and checked.
 #[derive(Clone, Debug)]
@@ -229,6 +230,11 @@ pub(super) fn load_key(path: &Path) -> Result<SecretKey, String> {
 }
 
 fn load_ticket(path: &Path) -> Result<Bytes, String> {
+    let in_file = || input::decode(read_bounded(path, MAX_TOKEN_FILE_BYTES).ok()?).ok();
+    let pasted = path.to_str().map(String::from).filter(|text| is_ticket_text(text));
+    if let Some(text) = pasted.or_else(in_file).filter(|text| is_ticket_text(text)) {
+        return ticket_from_text(&text).map_err(|error| error.to_string());
+    }
     match read_bounded(path, MAX_TICKET)? {
         ticket if ticket.is_empty() => Err("is empty; have a ticket issued".into()),
         ticket => Ok(ticket.into()),

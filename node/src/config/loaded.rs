@@ -8,10 +8,11 @@ use super::table::certificates::OF_NODE;
 use super::{
     AdminTokens, Config, Identity, Preset, ProgramValues, Settings,
     checks::{Checks, Trials},
-    diagnostics::Diagnostics,
+    diagnostics::{Diagnostics, SECRETS},
     draft::Draft,
     entry::Entry,
     files::{FileLoader, Files, Token},
+    issuing::Issuing,
     merge::{Merger, entries_of, settings},
     origin::{KeyLocations, Origin},
     pasted,
@@ -22,6 +23,7 @@ use super::{
 };
 #[cfg(feature = "broker")]
 use crate::live_certificates::LiveCertificates;
+use crate::tickets::Secret;
 
 /// A checked configuration of a node, and where each value comes from.
 #[derive(Debug)]
@@ -30,6 +32,7 @@ pub struct Loaded {
     pub config: Config,
     /// The contents of the files that it names.
     pub files: Files,
+    pub(crate) issuing: Issuing,
     /// The certificates of the hosted broker, read and checked.
     #[cfg(feature = "broker")]
     pub(crate) certificates: Option<LiveCertificates>,
@@ -103,11 +106,18 @@ impl Loaded {
         registry: &Registry,
     ) -> Result<Self, Error> {
         let mut default = Draft::new(settings.config.node.preset);
-        let entries =
+        let mut entries =
             entries_of(&mut Draft::of(settings.clone()), &mut default, |path| path == PRESET);
+        // Those entries have only the fingerprints of secrets.
+        let mut secrets = ProgramValues::default();
+        secrets.extend(SECRETS, settings.secrets.iter().map(Secret::reveal));
+        entries.retain(|entry| entry.path != SECRETS);
+        entries.extend(secrets.entries().filter(|_| !settings.secrets.is_empty()));
         let (completeness, diagnostics) = (Completeness::Whole, Diagnostics::default());
         let read = Self::read(entries, completeness, diagnostics, identity, registry)?;
         // The values that were read back may be rounded.
+        let mut settings = settings;
+        settings.config.node.name.clone_from(&read.config.node.name);
         Ok(Self { config: settings.to_released(), read: settings, ..read })
     }
 
@@ -126,7 +136,7 @@ impl Loaded {
             diagnostics = diagnostics.finish()?;
         }
         let mut checks = Checks {
-            draft: Draft { identity, ..draft },
+            draft: Draft { identity, ..draft }.with_state_files(&locations),
             locations,
             invalid_keys,
             diagnostics,
@@ -138,23 +148,24 @@ impl Loaded {
         #[cfg(feature = "broker")]
         let certificates = draft.certificates.clone();
         let identity = draft.identity.clone();
-        let read = draft.finish();
-        let config = read.to_released();
-        let files = Files::read(&config, identity, &locations, &invalid_keys, &mut diagnostics);
+        let mut read = draft.finish();
         let mut loader = FileLoader {
             locations: &locations,
             invalid_keys: &invalid_keys,
             diagnostics: &mut diagnostics,
         };
+        let (files, issuing) = loader.node_files(&mut read, identity);
         let read_token = loader.read_token(read.admin_read_token.as_deref(), files.token.as_ref());
         #[cfg(feature = "broker")]
         let certificates = loader.certificates(OF_NODE, &certificates, &files.key);
+        let config = read.to_released();
         let warnings = diagnostics.finish()?.into_warnings();
         warn_of_names(&config);
         Ok(Self {
             config,
             files,
             read_token,
+            issuing,
             read,
             #[cfg(feature = "broker")]
             certificates,

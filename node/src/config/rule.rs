@@ -3,6 +3,7 @@
 #[cfg(feature = "broker")]
 mod millis;
 mod number;
+mod secrets;
 mod text;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,7 @@ use super::{
 #[cfg(feature = "broker")]
 pub(super) use millis::MillisRange;
 pub(super) use number::{DurationRange, FloatRange, IntegerRange, SizeRange};
+pub(super) use secrets::{MAX_SECRETS, Secrets};
 pub(super) use text::{
     Letters, OneOf, Text, ValueParser, address, directory, file, network, node, scheme, socket,
 };

@@ -11,7 +11,7 @@
 
 #[cfg(feature = "broker")]
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 #[cfg(feature = "broker")]
 use rumormill_broker::{Retention, TopicName};
@@ -19,6 +19,7 @@ use rumormill_broker::{Retention, TopicName};
 use rumormill_identity::PkiFiles;
 
 use super::Config;
+use crate::tickets::Secret;
 
 /// All settings of a node. Later versions add fields.
 ///
@@ -28,6 +29,17 @@ use super::Config;
 pub struct Settings {
     /// The settings that version 0.1 has.
     pub config: Config,
+    /// The directory in which the node keeps its key and what it learns. The default is none.
+    pub state_dir: Option<PathBuf>,
+    /// The secrets of the cluster; the first issues the node's ticket. With any of them, `config.admission`
+    /// is by tickets, and lists further issuers or none.
+    pub secrets: Vec<Secret>,
+    /// A file with further secrets, one in each line.
+    pub secret_file: Option<PathBuf>,
+    /// The file of an issuer's key, with which this node invites, renews and removes members.
+    pub issuer_key: Option<PathBuf>,
+    /// For how long the tickets that this node issues are valid; 90 days by default.
+    pub ticket_lifetime: Duration,
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
     pub relay: bool,
@@ -55,10 +67,20 @@ pub struct BrokerSettings {
 }
 
 impl Settings {
+    /// Whether the node has a key with which it issues tickets.
+    pub(super) fn can_issue(&self) -> bool {
+        !self.secrets.is_empty() || self.secret_file.is_some() || self.issuer_key.is_some()
+    }
+
     /// Returns `config` with the defaults of all newer settings.
     pub(super) fn new(config: Config) -> Self {
         Self {
             config,
+            state_dir: None,
+            secrets: Vec::new(),
+            secret_file: None,
+            issuer_key: None,
+            ticket_lifetime: Duration::from_secs(90 * 24 * 3600),
             relay: true,
             admin_origins: Vec::new(),
             admin_read_token: None,

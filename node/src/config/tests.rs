@@ -62,7 +62,8 @@ fn printed_settings_load_again() {
 fn every_key_can_be_set_by_file_environment_and_flag() {
     let folder = KeyFiles::new();
     let rows: Vec<_> = VALUES.lines().filter_map(|line| line.split_once(" = ")).collect();
-    for key in key_search::all::<Draft>() {
+    // Secrets are not shown, and have tests of their own.
+    for key in key_search::all::<Draft>().filter(|key| key.path != diagnostics::SECRETS) {
         let row = rows.iter().find(|(path, _)| *path == key.path);
         let (_, row) = row.unwrap_or_else(|| panic!("tests/values.txt lacks {}", key.path));
         let is_missing = |scheme| row.contains(scheme) && !registry().contains(scheme);
@@ -125,6 +126,7 @@ impl KeyFiles {
         // The file of a key has the permissions that a token needs, too.
         SecretKey::generate().save(files.path("token")).expect("a file");
         fs::write(files.path("token"), "0123456789abcdef").expect("a token");
+        fs::write(files.path("secret"), crate::Secret::generate().reveal()).expect("a secret");
         let ticket = Ticket { node, name: "a".into(), not_after: u64::MAX, serial: 1 };
         fs::write(files.path("ticket"), ticket.sign(&cluster, &alice)).expect("a ticket");
         let list = Revocations { issuer: node, version: 1, serials: [2].into() };

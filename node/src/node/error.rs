@@ -61,6 +61,9 @@ pub enum StartError {
     /// A transport refused its configuration, or two transports have the same scheme.
     #[error(transparent)]
     Registry(Box<RegistryError>),
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] crate::tickets::StateError),
 }
 
 impl From<EndpointError> for StartError {

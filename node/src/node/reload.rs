@@ -47,7 +47,7 @@ impl Node {
 
     async fn try_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let settings = loaded.to_settings();
-        let (config, files) = (&settings.config, &loaded.files);
+        let config = &settings.config;
         let mut current = self.0.profile.lock().await;
         if self.0.is_leaving.load(Relaxed) {
             return Err(ReloadError::Over);
@@ -73,10 +73,7 @@ impl Node {
             }
         }
         // The node's record has the ticket, too.
-        let is_record_changed =
-            profile != current.profile || files.ticket != self.0.endpoint.ticket();
-        self.0.endpoint.set_ticket(files.ticket.clone());
-        self.0.endpoint.set_admission(files.admission.clone());
+        let is_record_changed = self.0.admitter.reload(loaded) || profile != current.profile;
         self.0.gossip.set_relaying(settings.relay);
         self.0.tokens.send_replace(loaded.admin_tokens());
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));

@@ -26,6 +26,7 @@ use tracing::warn;
 use super::HostedBroker;
 use super::{
     Inner, Node, StartError,
+    admitter::Admitter,
     advertise::{self, is_loopback},
     interfaces::{self, InterfaceAddress},
     join_loop::{JoinLoop, Lookups},
@@ -34,7 +35,10 @@ use super::{
     own_profile::{Bound, OwnProfile},
     reload_status::ReloadStatus,
 };
-use crate::config::{Config, Loaded, Settings};
+use crate::{
+    config::{Config, Loaded, Settings},
+    tickets::StateDir,
+};
 
 /// What a builder passes to the start beside the settings.
 #[derive(Default)]
@@ -64,6 +68,7 @@ impl Node {
         let (Settings { config, .. }, files) = (loaded.to_settings(), &loaded.files);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         config.configure(&registry)?;
+        create_state_dir(loaded)?;
         let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
         let mut of_endpoint = config.endpoint(files);
         if let Some((seed, clock)) = options.simulation {
@@ -90,7 +95,7 @@ impl Node {
         options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
         let (protocols, seed) = options.apply(&endpoint)?;
-        let settings = loaded.to_settings();
+        let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
         let config = &settings.config;
         let addresses = listen(&endpoint, &config.listen).await?;
         #[cfg(feature = "broker")]
@@ -127,6 +132,7 @@ impl Node {
             endpoint,
             gossip,
             protocols,
+            admitter,
             #[cfg(feature = "broker")]
             broker,
             addresses,
@@ -151,8 +157,19 @@ impl Node {
         };
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
+        node.keep_admitted();
         Ok((node, bulk))
     }
+}
+
+/// Creates the state directory, if there is one, and saves the key of a first start there.
+fn create_state_dir(loaded: &Loaded) -> Result<(), StartError> {
+    let Some(dir) = loaded.to_settings().state_dir.map(StateDir::new) else { return Ok(()) };
+    dir.create()?;
+    if loaded.config.node.identity == Some(dir.key_file()) {
+        dir.keep_key(&loaded.files.key)?;
+    }
+    Ok(())
 }
 
 /// Listens at all addresses. Returns them as bound.

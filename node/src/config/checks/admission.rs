@@ -17,7 +17,10 @@ impl Checks<'_, Draft> {
             }
         }
         let admission = &self.draft.admission;
-        if admission.revocations.is_some() && admission.issuers.is_none() {
+        if admission.revocations.is_some()
+            && admission.issuers.is_none()
+            && !self.draft.settings.can_issue()
+        {
             self.reject("admission.revocations", "but tickets count only with admission.issuers");
         }
         if self.draft.identity.is_some() {
@@ -44,8 +47,15 @@ impl Checks<'_, Draft> {
         let admission = &self.draft.admission;
         let open = admission.open.map(|_| OPEN);
         let nodes = admission.nodes.as_ref().map(|_| NODES);
-        let issuers = admission.issuers.as_ref().map(|_| ISSUERS);
-        [open, nodes, issuers].into_iter().flatten().collect()
+        let settings = &self.draft.settings;
+        let tickets = [
+            (!settings.secrets.is_empty()).then_some("admission.secrets"),
+            settings.secret_file.as_ref().map(|_| "admission.secret_file"),
+            settings.issuer_key.as_ref().map(|_| "admission.issuer_key"),
+            admission.issuers.as_ref().map(|_| ISSUERS),
+        ];
+        // All of these mean tickets, so they go together.
+        [open, nodes, tickets.into_iter().flatten().next()].into_iter().flatten().collect()
     }
 
     fn reject_both(&mut self, key: &'static str, other: &'static str) {
@@ -80,5 +90,5 @@ const OPEN: &str = "admission";
 const NODES: &str = "admission.nodes";
 const ISSUERS: &str = "admission.issuers";
 const IDENTITY: &str = "node.identity";
-const REMEDY: &str = "choose which nodes may join: admission.nodes, admission.issuers, or \
-                      admission = \"open\" for all";
+const REMEDY: &str = "choose which nodes may join: admission.secret_file, admission.nodes, \
+                      admission.issuers, or admission = \"open\" for all";

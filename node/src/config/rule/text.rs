@@ -10,7 +10,10 @@ use rumormill_identity::PublicKey;
 use rumormill_transport_api::{self as api, Addr, NodeId};
 
 use super::{InvalidValue, Rule};
-use crate::config::{pasted, problem::Fault, raw_value::RawValue, value::Value};
+use crate::{
+    config::{pasted, problem::Fault, raw_value::RawValue, value::Value},
+    tickets::has_secret,
+};
 
 /// One of some keywords in any case, each of which stands for a value.
 pub(in crate::config) struct OneOf<T: 'static>(pub(in crate::config) &'static [(&'static str, T)]);
@@ -133,7 +136,12 @@ pub(in crate::config) const fn address() -> ValueParser<Addr> {
         one: "an address",
         many: "addresses",
         example: "tcp://192.0.2.1:7946",
-        parse: |text| text.parse().map_err(problem),
+        parse: |text| match text.parse() {
+            Err(_) if has_secret(text) => {
+                Err("is a secret or an invitation, and no address".into())
+            }
+            parsed => parsed.map_err(problem),
+        },
         show: Addr::to_string,
     }
 }

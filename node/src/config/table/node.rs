@@ -1,13 +1,15 @@
 //! The keys of a node before all sections, and of `[node]`, `[admission]`, `[admin]`, `[log]` and
 //! `[leave]`.
 
-use super::{DAY, MS, duration, list, set};
+use super::{DAY, MS, S, YEAR, duration, list, set};
 use crate::config::{
     Format, Level, Preset,
     draft::{Draft, OpenAdmission},
     key::{Key, keys},
     page_origins::page_origin,
-    rule::{Letters, ListOf, NoDefault, OneOf, OrKeyword, Text, address, file, node, socket},
+    rule::{
+        Letters, ListOf, NoDefault, OneOf, OrKeyword, Secrets, Text, address, file, node, socket,
+    },
 };
 
 pub(in crate::config) const TOP: &[Key<Draft>] = keys! {
@@ -19,7 +21,7 @@ pub(in crate::config) const TOP: &[Key<Draft>] = keys! {
     "join", Live list(address()), |c| c.join,
         "The addresses of members to join. One that replies is enough, and the node ignores its own. Empty: other nodes join this one.";
     "admission", Live NoDefault(OneOf(&[("open", OpenAdmission)])), |c| c.admission.open,
-        "Which nodes may be members; there is no default. \"open\": all that know the cluster's name, for tests and trusted networks. Otherwise set admission.nodes or admission.issuers.";
+        "Which nodes may be members; there is no default. \"open\": all that know the cluster's name, for tests and trusted networks. Otherwise set admission.secret_file, admission.nodes or admission.issuers.";
 };
 
 pub(in crate::config) const NODE: &[Key<Draft>] = keys! {
@@ -31,7 +33,11 @@ pub(in crate::config) const NODE: &[Key<Draft>] = keys! {
     "node.identity", Restart OrKeyword(OFF, file("the path of a key's file", "/etc/rumormill/node.key")), |c| c.node.identity,
         "The file of the node's key, which `rumormill keygen` makes; only its owner may read it. \"off\": a fresh key at each start, which makes it a new node each time.";
     "node.ticket", Restart OrKeyword(OFF, file("the path of a ticket's file", "/etc/rumormill/node.ticket")), |c| c.node.ticket,
-        "The file of the node's ticket, signed by a key of the cluster for the key of node.identity.";
+        "The file of the node's ticket, signed by a key of the cluster for the key of node.identity; or the ticket itself, as text. A name in it is the node's name.";
+    "node.state_dir", Restart OrKeyword(OFF, file("the path of a directory", "/var/lib/rumormill")), |c| c.settings.state_dir,
+        "The directory in which the node keeps what it needs for its next start. Its files node.key, node.ticket and issuer.key are the defaults of node.identity, node.ticket and admission.issuer_key. The first start creates the key.";
+    "node.ticket_lifetime", Live duration(S.saturating_mul(10), YEAR.saturating_mul(10)), |c| c.settings.ticket_lifetime,
+        "For how long the tickets that this node issues are valid. A node renews its ticket when half of this time is left.";
     "node.metadata", Live METADATA, |c| c.node.metadata,
         "Data for applications, which all members receive.";
     "node.preset", Restart OneOf(PRESETS), |c| c.node.preset,
@@ -40,12 +46,18 @@ pub(in crate::config) const NODE: &[Key<Draft>] = keys! {
 
 pub(in crate::config) const ADMISSION: &[Key<Draft>] = keys! {
     Draft:
+    "admission.secrets", Live Secrets, |c| c.settings.secrets,
+        "Secrets from `rumormill secret`: a node that has one of them may be a member. This node uses the first. The variable RUMORMILL_SECRET sets this, too. Only a fingerprint is ever shown.";
+    "admission.secret_file", Live NoDefault(file("the path of a file", "/etc/rumormill/secret")), |c| c.settings.secret_file,
+        "A file with such secrets, one in each line. It is read again at every reload.";
     "admission.nodes", Live NoDefault(set(node())), |c| c.admission.nodes,
         "The ids of the nodes that may be members.";
     "admission.issuers", Live NoDefault(set(node())), |c| c.admission.issuers,
         "The ids of the keys that sign tickets. A node with a valid ticket may be a member. List two keys while one replaces the other.";
     "admission.revocations", Live NoDefault(list(file("the path of a file", "/etc/rumormill/revoked"))), |c| c.admission.revocations,
         "Files with lists of revoked tickets, signed by an issuer. They are read again at every reload.";
+    "admission.issuer_key", Live NoDefault(file("the path of a key's file", "/etc/rumormill/issuer.key")), |c| c.settings.issuer_key,
+        "The file of an issuer's key. With it this node issues its own ticket, and invites, renews and removes members.";
 };
 
 pub(in crate::config) const ADMIN: &[Key<Draft>] = keys! {

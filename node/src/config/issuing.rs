@@ -1,0 +1,247 @@
+//! The keys with which a node issues tickets: those of the cluster's secrets, or an issuer's.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use rumormill_endpoint::Ticket;
+use rumormill_identity::{SecretKey, Timestamp};
+use rumormill_transport_api::NodeId;
+use tracing::warn;
+
+use super::{
+    Admission, Config, Identity, Settings,
+    files::{FileLoader, Files, load_key},
+    input::{self, read_bounded},
+    rule::MAX_SECRETS,
+};
+use crate::tickets::{IssuerKey, Secret, StateDir};
+
+/// The keys with which a node can issue tickets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Issuing {
+    /// The key of `admission.issuer_key`.
+    pub(crate) issuer: Option<IssuerKey>,
+    /// The keys that are derived from the secrets, in their order.
+    pub(crate) of_secrets: Vec<IssuerKey>,
+    /// Whether the node was given no ticket, and issues its own.
+    is_self_issued: bool,
+}
+
+impl Issuing {
+    /// Returns the ticket that the node issues for itself, unless it was given one. A holder of the
+    /// secret could claim any name, so its ticket has none.
+    pub(crate) fn own_ticket(&self, node: NodeId, name: &str, not_after: u64) -> Option<Bytes> {
+        let key = self.keys().next().filter(|_| self.is_self_issued)?;
+        let name = if self.issuer.is_some() { name } else { "" };
+        Some(key.sign(&IssuerKey::ticket_for(node, name, not_after)))
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &IssuerKey> {
+        self.issuer.iter().chain(&self.of_secrets)
+    }
+
+    /// Adds the keys to the issuers that a configuration lists.
+    fn admitted_in(&self, mut config: Config) -> Config {
+        if let Admission::Tickets { issuers, .. } = &mut config.admission {
+            issuers.extend(self.keys().map(IssuerKey::id));
+        }
+        config
+    }
+}
+
+impl FileLoader<'_> {
+    /// Reads the files of a node. The name in its ticket becomes its name.
+    pub(super) fn node_files(
+        &mut self,
+        settings: &mut Settings,
+        identity: Option<Identity>,
+    ) -> (Files, Issuing) {
+        let mut issuing = self.issuing(settings);
+        let config = issuing.admitted_in(settings.to_released());
+        let identity = identity.or_else(|| first_identity(settings));
+        let mut files =
+            Files::read(&config, identity, self.locations, self.invalid_keys, self.diagnostics);
+        issuing.is_self_issued = files.ticket.is_empty();
+        if matches!(config.admission, Admission::Tickets { .. }) {
+            take_name(&mut settings.config.node.name, &files.ticket);
+        }
+        let not_after = Timestamp::now().0 + settings.ticket_lifetime.as_secs();
+        if let Some(ticket) = issuing.own_ticket(files.key.node(), &config.node.name, not_after) {
+            files.ticket = ticket;
+        }
+        (files, issuing)
+    }
+
+    fn issuing(&mut self, settings: &Settings) -> Issuing {
+        let cluster = &*settings.config.node.cluster;
+        let issuer = self.load("admission.issuer_key", settings.issuer_key.as_deref(), load_key);
+        let file = settings.secret_file.as_deref();
+        let of_file = self.load("admission.secret_file", file, load_secrets);
+        let secrets = settings.secrets.iter().chain(of_file.iter().flatten());
+        Issuing {
+            issuer: issuer.map(|key| IssuerKey::new(key, cluster)),
+            of_secrets: secrets.map(|it| IssuerKey::new(it.issuer(cluster), cluster)).collect(),
+            is_self_issued: false,
+        }
+    }
+}
+
+/// Returns a new key if the state directory has none yet. The start of the node saves it.
+fn first_identity(settings: &Settings) -> Option<Identity> {
+    let file = StateDir::new(settings.state_dir.as_ref()?).key_file();
+    let is_missing = matches!(file.try_exists(), Ok(false));
+    let is_named = settings.config.node.identity == Some(file);
+    (is_named && is_missing).then(|| SecretKey::generate().into())
+}
+
+fn take_name(name: &mut Box<str>, ticket: &[u8]) {
+    let Ok((ticket, _)) = Ticket::unverified(ticket) else { return };
+    if ticket.name.is_empty() || ticket.name.contains(char::is_control) {
+        return;
+    }
+    if !name.is_empty() && *name != ticket.name {
+        warn!(
+            "node.name is {name:?}, but the ticket names this node {:?}, which counts",
+            ticket.name
+        );
+    }
+    *name = ticket.name;
+}
+
+/// Reads a file with a secret in each line. Empty lines and comments are skipped.
+fn load_secrets(path: &Path) -> Result<Vec<Secret>, String> {
+    let text = input::decode(read_bounded(path, MAX_SECRET_FILE_BYTES)?);
+    let text = text.map_err(|_| "is not UTF-8; save it as plain text")?;
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let secrets = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+    let parse = |(line, number): (&str, u32)| {
+        line.parse().map_err(|error| format!("in line {number}, {error}"))
+    };
+    let secrets: Vec<Secret> = secrets.map(parse).collect::<Result<_, _>>()?;
+    warn_if_public(path);
+    match secrets.len() {
+        0 => Err("is empty; write the line into it that `rumormill secret` prints".into()),
+        1..=MAX_SECRETS => Ok(secrets),
+        _ => Err(format!("has more than {MAX_SECRETS} secrets; remove those that were replaced")),
+    }
+}
+
+/// Only warns, since shells and container runtimes create such files.
+#[cfg(unix)]
+fn warn_if_public(path: &Path) {
+    use std::os::unix::fs::PermissionsExt;
+
+    if path.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o006 != 0) {
+        warn!(
+            ?path,
+            "all users of this machine can read the cluster's secret; run `chmod 600` on it"
+        );
+    }
+}
+
+#[cfg(not(unix))]
+fn warn_if_public(_: &Path) {}
+
+const MAX_SECRET_FILE_BYTES: usize = 16 << 10;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use rumormill_endpoint::seal::Cluster;
+    use rumormill_registry::Registry;
+
+    use super::*;
+    use crate::{
+        Node,
+        config::{Error, Loaded, Sources},
+        tickets::ticket_to_text,
+    };
+
+    fn load(flags: &[String], environment: &[(&str, &str)]) -> Result<Loaded, Error> {
+        let flags = [flags, &["node.cluster=c".into()]].concat();
+        let environment = environment.iter().map(|(name, it)| (name.into(), it.into())).collect();
+        Sources { file: None, environment, flags }.load_whole(&Registry::linked().unwrap())
+    }
+
+    fn admits(one: &Loaded, other: &Loaded) -> bool {
+        let Files { key, ticket, .. } = &other.files;
+        one.files.admission.admit(&Cluster::named("c"), key.node(), ticket, 0).is_ok()
+    }
+
+    #[test]
+    fn a_secret_comes_from_a_key_a_variable_a_file_or_the_builder() {
+        let (secret, folder) = (Secret::generate(), tempfile::tempdir().unwrap());
+        let (text, file) = (secret.reveal(), folder.path().join("secret"));
+        let second = Secret::generate();
+        fs::write(&file, format!("\u{feff}# new\r\n{text}\r\n\r\n{}", second.reveal())).unwrap();
+        let builder = |secret| Node::builder("c", crate::Admission::secret(secret));
+        let all = [
+            load(&[format!("admission.secret_file={}", file.display())], &[]).unwrap(),
+            load(&[format!("admission.secrets={text}")], &[]).unwrap(),
+            load(&[], &[("RUMORMILL_SECRET", &text)]).unwrap(),
+            builder(secret.clone()).load().unwrap(),
+            builder(secret).settings(|settings| settings.relay = false).load().unwrap(),
+        ];
+        let of_second = builder(second).load().unwrap();
+        for (index, one) in all.iter().enumerate() {
+            assert!(all.iter().all(|other| admits(one, other)), "{index}");
+            assert_eq!(admits(one, &of_second), index == 0);
+            assert!(!format!("{one:?}{:?}", one.settings()).contains(&text[9..30]));
+        }
+    }
+
+    #[test]
+    fn errors_show_no_secret() {
+        let text = Secret::generate().reveal();
+        for (flag, expected) in [
+            (format!("admission.secrets={}", &text[..50]), "cut short or mistyped"),
+            ("admission.secrets=hunter2".into(), "`rumormill secret` prints one"),
+            (format!("admission.secret_file={text}"), "cannot be read"),
+            (format!("admission={text}"), "write \"open\""),
+            (format!("join={text}"), "is a secret or an invitation"),
+            (text.clone(), "has no value"),
+        ] {
+            let error = load(&[flag], &[]).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+            assert!(!error.contains(&text[9..20]) && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_secret_excludes_open_admission() {
+        let secret = [("RUMORMILL_SECRET", &*Secret::generate().reveal())];
+        let error = load(&["admission=open".into()], &secret).unwrap_err().to_string();
+        assert!(error.contains("but admission.secrets is set, too"), "{error}");
+    }
+
+    #[test]
+    fn a_pasted_ticket_names_its_node() {
+        let (issuer, key) = (IssuerKey::new(SecretKey::generate(), "c"), SecretKey::generate());
+        let ticket = issuer.sign(&IssuerKey::ticket_for(key.node(), "web", u64::MAX));
+        let (text, folder) = (ticket_to_text(&ticket).unwrap(), tempfile::tempdir().unwrap());
+        let file = folder.path().join("ticket");
+        fs::write(&file, format!("{text}\r\n")).unwrap();
+        for value in [text, file.display().to_string()] {
+            let builder = Node::builder("c", crate::Admission::tickets([issuer.id()]));
+            let builder = builder.identity(key.clone()).name("db").set("node.ticket", value);
+            let loaded = builder.load().unwrap();
+            assert_eq!((&loaded.files.ticket, &*loaded.config.node.name), (&ticket, "web"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_state_directory_keeps_the_key() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = folder.path().join("new/state");
+        let builder = || Node::builder("c", crate::Admission::Open).state_dir(&dir);
+        builder().load().unwrap();
+        assert!(!dir.exists(), "loading writes nothing");
+        let first = builder().start().await.unwrap();
+        assert_eq!(first.reload(&builder().load().unwrap()).await.unwrap(), []);
+        assert_eq!(builder().start().await.unwrap().id(), first.id());
+        fs::write(dir.join("version"), "2\n").unwrap();
+        let error = builder().start().await.unwrap_err().to_string();
+        assert!(error.contains("has the format '2'"), "{error}");
+    }
+}

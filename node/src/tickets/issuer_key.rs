@@ -1,0 +1,35 @@
+//! A key that signs the tickets of a cluster.
+
+use bytes::Bytes;
+use rumormill_endpoint::{Ticket, seal::Cluster};
+use rumormill_identity::SecretKey;
+use rumormill_transport_api::NodeId;
+
+/// A key that signs tickets, and its cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct IssuerKey {
+    key: SecretKey,
+    cluster: Cluster,
+}
+
+impl IssuerKey {
+    pub(crate) fn new(key: SecretKey, cluster: &str) -> Self {
+        Self { key, cluster: Cluster::named(cluster) }
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.key.node()
+    }
+
+    /// Returns a ticket whose serial follows from the node's id. So a node has one serial, however often
+    /// it gets a ticket, and one revocation ends them all.
+    pub(crate) fn ticket_for(node: NodeId, name: &str, not_after: u64) -> Ticket {
+        let [a, b, c, d, e, f, g, h, ..] = blake3::derive_key("rumormill 1 serial", &node.0);
+        let serial = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
+        Ticket { node, name: name.into(), not_after, serial }
+    }
+
+    pub(crate) fn sign(&self, ticket: &Ticket) -> Bytes {
+        ticket.sign(&self.cluster, &self.key)
+    }
+}

@@ -1,0 +1,143 @@
+//! The directory in which a node keeps what it needs for its next start.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use rumormill_identity::SecretKey;
+use rumormill_transport_api::excerpt;
+
+/// The directory in which a node keeps its key, its ticket, revocations and its configuration.
+///
+/// Each file is replaced in one step, so a crash or a full disk leaves the old file or the new one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateDir(PathBuf);
+
+/// Why a state directory cannot be used. Each of its files is whole.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StateError {
+    /// A file could not be read or written.
+    #[error("{doing} {path} failed")]
+    Io {
+        /// What was attempted, for example "writing".
+        doing: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// A key could not be read or written.
+    #[error(transparent)]
+    Key(#[from] rumormill_identity::Error),
+    /// A newer version has written the directory.
+    #[error("{path} has the format '{found}', and this version reads 1; update this program")]
+    Version {
+        /// The directory.
+        path: PathBuf,
+        /// The contents of its file `version`, shortened and escaped.
+        found: Box<str>,
+    },
+}
+
+impl StateDir {
+    /// Names a directory, which need not exist yet.
+    pub fn new(path: impl Into<PathBuf>) -> Self {
+        Self(path.into())
+    }
+
+    /// The path of the directory.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// The file of the node's configuration.
+    pub fn config_file(&self) -> PathBuf {
+        self.0.join("node.toml")
+    }
+
+    pub(crate) fn key_file(&self) -> PathBuf {
+        self.0.join("node.key")
+    }
+
+    pub(crate) fn ticket_file(&self) -> PathBuf {
+        self.0.join("node.ticket")
+    }
+
+    pub(crate) fn issuer_key_file(&self) -> PathBuf {
+        self.0.join("issuer.key")
+    }
+
+    /// Creates the directory for its owner alone, unless it exists, and checks its version.
+    pub(crate) fn create(&self) -> Result<(), StateError> {
+        let mut builder = DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        builder.recursive(true).create(&self.0).map_err(StateError::io("creating", &self.0))?;
+        let path = self.0.join("version");
+        match read_file(&path)?.as_deref().map(String::from_utf8_lossy) {
+            Some(found) if found.trim() == "1" => Ok(()),
+            Some(found) => {
+                let found = excerpt(found.trim()).into();
+                Err(StateError::Version { path: self.0.clone(), found })
+            }
+            None => replace_file(&path, b"1\n"),
+        }
+    }
+
+    /// Writes the key of the node, unless the directory has one.
+    pub(crate) fn keep_key(&self, key: &SecretKey) -> Result<(), StateError> {
+        let path = self.key_file();
+        if path.exists() { Ok(()) } else { replace_key(&path, key) }
+    }
+}
+
+impl StateError {
+    pub(super) fn io(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        let path = path.to_owned();
+        move |source| Self::Io { doing, path, source }
+    }
+}
+
+/// Returns the contents of a file; `None` if there is no such file.
+pub(crate) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, StateError> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(StateError::io("reading", path)),
+    }
+}
+
+/// Replaces a file in one step, or creates it.
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StateError> {
+    replace_with(path, |temporary| {
+        let write = |mut file: File| file.write_all(bytes).and_then(|()| file.sync_all());
+        File::create_new(temporary).and_then(write).map_err(StateError::io("writing", path))
+    })
+}
+
+pub(super) fn replace_key(path: &Path, key: &SecretKey) -> Result<(), StateError> {
+    replace_with(path, |temporary| Ok(key.save(temporary)?))
+}
+
+fn replace_with(
+    path: &Path,
+    write: impl FnOnce(&Path) -> Result<(), StateError>,
+) -> Result<(), StateError> {
+    // Always the same name, so that crashes leave at most one behind.
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".tmp");
+    let temporary = PathBuf::from(temporary);
+    fs::remove_file(&temporary).unwrap_or_default();
+    let rename = || fs::rename(&temporary, path).and_then(|()| sync_directory(path));
+    let replaced =
+        write(&temporary).and_then(|()| rename().map_err(StateError::io("writing", path)));
+    replaced.inspect_err(|_| fs::remove_file(&temporary).unwrap_or_default())
+}
+
+/// Syncs the directory of a file, so that its name survives a crash of the machine.
+fn sync_directory(file: &Path) -> io::Result<()> {
+    let parent = file.parent().filter(|parent| cfg!(unix) && !parent.as_os_str().is_empty());
+    parent.map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+}
