@@ -10,9 +10,11 @@ use std::{
     time::Duration,
 };
 
-use rumormill::{Admission, Node, NodeBuilder, Preset};
+use rumormill::{Admission, Node, NodeBuilder, Preset, Protocol, Stream};
 use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
     runtime::Runtime,
+    sync::mpsc,
     time::{interval, timeout},
 };
 
@@ -75,13 +77,13 @@ async fn check_cluster(
             Node::builder("proxied", Admission::Open).preset(Preset::Lan).advertise(url(name));
         let builder =
             builder.set("reach.names", true).set("reach.loopback", true).set("gossip.relay", false);
-        let (node, inbox) = node(builder, name).start_with_inbox().await.expect("a node");
+        let node = node(builder, name).start().await.expect("a node");
         backends.push((name, node.addresses()[0].rest().replace(&format!("/{name}"), "")));
-        nodes.push((node, inbox));
+        nodes.push(node);
     }
     drop(reserved);
     let Some(_proxy) = Proxy::start(proxy(folder, front, &backends)) else { return };
-    let Ok([(_a, _), (b, _), (c, mut inbox)]) = <[_; 3]>::try_from(nodes) else { unreachable!() };
+    let Ok([_a, b, c]) = <[_; 3]>::try_from(nodes) else { unreachable!() };
     let first = url("a").parse().expect("an address");
     let mut ticks = interval(Duration::from_millis(100));
     let join = async {
@@ -93,19 +95,32 @@ async fn check_cluster(
         }
     };
     timeout(TIMEOUT, join).await.expect("a cluster");
+    timeout(TIMEOUT, transfer(&b, &c)).await.expect("100 MB");
+}
+
+/// Uses a stream, since messages keep their order only on one connection. Two members that have just met
+/// may dial each other at once, and then change to the other connection.
+async fn transfer(from: &Node, to: &Node) {
+    let (sender, mut accepted) = mpsc::channel(1);
+    let accept =
+        async |sender: mpsc::Sender<Stream>, stream| sender.send(stream).await.expect("it waits");
+    to.serve(Protocol::streams("blocks/1", sender, accept)).expect("a new name");
     let send = async {
-        let sender = b.sender(c.id()).expect("a member");
-        for number in 0..MESSAGES {
-            sender.send(vec![number as u8; MESSAGE_LEN]).await.expect("sending");
+        let mut stream = from.open(to.id(), "blocks/1").timeout(TIMEOUT).await.expect("a stream");
+        for number in 0..BLOCKS {
+            stream.write_all(&vec![number as u8; BLOCK_LEN]).await.expect("writing");
         }
+        stream
     };
     let receive = async {
-        for number in 0..MESSAGES {
-            let message = inbox.recv().await.expect("a message");
-            assert!(message.bytes == vec![number as u8; MESSAGE_LEN], "message {number}");
+        let (mut stream, mut block) =
+            (accepted.recv().await.expect("a stream"), vec![0; BLOCK_LEN]);
+        for number in 0..BLOCKS {
+            stream.read_exact(&mut block).await.expect("reading");
+            assert!(block == vec![number as u8; BLOCK_LEN], "block {number}");
         }
     };
-    timeout(TIMEOUT, async { tokio::join!(send, receive) }).await.expect("100 MB");
+    tokio::join!(send, receive);
 }
 
 /// Writes a certificate for `localhost` that is its own authority, and its key.
@@ -192,6 +207,6 @@ impl Drop for Proxy {
 }
 
 const FOLDER: &str = "FOLDER_OF_PROXY";
-const MESSAGES: usize = 2000;
-const MESSAGE_LEN: usize = 50_000;
+const BLOCKS: usize = 2000;
+const BLOCK_LEN: usize = 50_000;
 const TIMEOUT: Duration = Duration::from_secs(120);
