@@ -9,6 +9,7 @@ pub(crate) mod peer_sender;
 mod peer_table;
 pub(crate) mod request;
 pub(crate) mod send;
+mod task_gate;
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 

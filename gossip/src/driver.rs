@@ -225,7 +225,7 @@ impl Gossip {
         };
         let span = debug_span!(parent: None, "gossip", local = %endpoint.node());
         let run = driver.run(inboxes, command_receiver, endpoint_events, rng);
-        let task = tokio::spawn(run.instrument(span));
+        let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
         let task = Mutex::new(Some(task));
         Ok(Self {
             endpoint,

@@ -86,17 +86,32 @@ impl Cluster {
 
     /// Stops a node without informing the others, even if the test still has handles of it.
     pub async fn crash(&mut self, name: &str) {
-        let node = self.running.remove(name).unwrap_or_else(|| panic!("no node '{name}' runs"));
-        node.crash().await;
+        self.remove(name).crash().await;
     }
 
     /// Lets a node leave the cluster in order.
     pub async fn leave(&mut self, name: &str) {
-        self.running.remove(name).unwrap_or_else(|| panic!("no node '{name}' runs")).leave().await;
+        self.remove(name).leave().await;
     }
 
-    /// Blocks all traffic between these nodes and the others, until [`heal`](Self::heal). For the others, a
-    /// single node is then like one that is paused.
+    /// Stops a node until [`resume`](Self::resume), as a long garbage collection or SIGSTOP would. It
+    /// sends, receives and suspects nothing, while its clock goes on. The test's own tasks and handlers
+    /// that have begun are not stopped.
+    pub fn pause(&self, name: &str) {
+        self.node(name).endpoint().pause_tasks();
+    }
+
+    /// Lets a paused node go on.
+    pub fn resume(&self, name: &str) {
+        self.node(name).endpoint().resume_tasks();
+    }
+
+    /// Returns a running node.
+    pub fn node(&self, name: &str) -> &Node {
+        self.running.get(name).unwrap_or_else(|| panic!("no node '{name}' runs"))
+    }
+
+    /// Blocks all traffic between these nodes and the others, until [`heal`](Self::heal).
     pub fn partition(&self, side: &[&str]) {
         for one in side {
             assert!(self.keys.contains_key(*one), "no node '{one}' was started");
@@ -132,6 +147,11 @@ impl Cluster {
             assert!(Instant::now() < deadline, "{name} still sees {:?}", node.live_members());
             sleep_until(Instant::now() + POLL_INTERVAL).await;
         }
+    }
+
+    fn remove(&mut self, name: &str) -> Node {
+        self.resume(name);
+        self.running.remove(name).expect("invariant: it was resumed")
     }
 
     fn builder(&mut self, name: &str) -> Result<NodeBuilder, StartError> {

@@ -38,6 +38,21 @@ async fn a_partition_holds_although_an_option_of_mem_is_set() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_paused_node_is_reported_failed_and_suspects_no_other() {
+    let mut cluster = Cluster::new(1);
+    for name in ["a", "b", "c"] {
+        cluster.start(name).await.unwrap();
+    }
+    cluster.converged().await;
+    cluster.pause("c");
+    pause(60 * SECOND).await;
+    let live = |name| cluster.node(name).live_members().len();
+    assert_eq!(["a", "b", "c"].map(live), [1, 1, 2]);
+    cluster.resume("c");
+    cluster.converged().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_and_streams_end_when_their_member_fails() {
     let mut cluster = Cluster::new(1);
     let a = cluster.start("a").await.unwrap();

@@ -38,7 +38,10 @@ use crate::{
         limit::ConnLimiter,
     },
     dial::retry::RetryBudget,
-    endpoint::error::{Error, RequestFailure},
+    endpoint::{
+        error::{Error, RequestFailure},
+        task_gate::TaskGate,
+    },
     frame::{Class, Lane},
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
     inbox::{self, named_receiver::NamedReceiver, reassembly::StalledMessages},
@@ -77,6 +80,8 @@ pub(crate) struct EndpointInner {
     listeners: Mutex<Vec<Addr>>,
     /// `None` once the endpoint is aborted.
     tasks: Mutex<Option<JoinSet<()>>>,
+    /// Only a simulated endpoint can be paused.
+    pub(super) task_gate: Option<Arc<TaskGate>>,
     cookies: CookieKey,
     runtime: Handle,
     is_closed: AtomicBool,
@@ -115,6 +120,7 @@ impl EndpointInner {
             rules_version: AtomicU64::new(0),
             admission: RwLock::new(config.admission.clone()),
             ticket: RwLock::new(config.ticket.clone()),
+            task_gate: config.seed.map(|_| Arc::default()),
             config,
             key,
             counters,
@@ -290,7 +296,10 @@ impl EndpointInner {
     fn spawn_in(&self, runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(tasks) = &mut *self.tasks() {
             while tasks.try_join_next().is_some() {}
-            tasks.spawn_on(task, runtime);
+            match &self.task_gate {
+                Some(gate) => tasks.spawn_on(gate.clone().wrap(Box::pin(task)), runtime),
+                None => tasks.spawn_on(task, runtime),
+            };
         }
     }
 
