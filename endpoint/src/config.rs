@@ -40,7 +40,8 @@ pub struct Config {
     pub max_message: usize,
     /// The limits of each queue of messages to a peer. There is one for each class.
     pub outbox: QueueLimits,
-    /// The limits of each inbox, for all peers together.
+    /// The limits of each inbox, for all peers together. While that of bulk messages is full and slowly
+    /// read, as many bytes again may wait before it, so that replies and named protocols pass.
     pub inbox: QueueLimits,
     /// The maximum number of known peers. Peers that this node has not asked for get at most half
     /// of it. To make room, [members](crate::Endpoint::set_member) that have failed or left are

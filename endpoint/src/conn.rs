@@ -10,6 +10,7 @@ pub(crate) mod input_limiter;
 pub(crate) mod limit;
 pub(crate) mod link;
 pub(crate) mod pacer;
+mod read_ahead;
 pub(crate) mod read_loop;
 pub(crate) mod sent_frames;
 mod stall;

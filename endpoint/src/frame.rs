@@ -147,6 +147,11 @@ pub const MAX_PAYLOADS: usize = 4096;
 /// The ids of replies that carry the requests and the messages of named protocols.
 pub(crate) const NAMED_REQUEST: u64 = u64::MAX;
 pub(crate) const NAMED_MESSAGE: u64 = u64::MAX - 1;
+/// The ids of replies that concern the inbox: its owner asks for a pause and ends it, and a caller
+/// cancels a request.
+pub(crate) const INBOX_PAUSE: u64 = u64::MAX - 2;
+pub(crate) const INBOX_RESUME: u64 = u64::MAX - 3;
+pub(crate) const INBOX_CANCEL: u64 = u64::MAX - 4;
 
 const SEALED: u8 = 0x10;
 const PLAIN: u8 = 0x11;

@@ -1,5 +1,6 @@
 //! The inboxes: queues of received messages that the application has not taken yet.
 
+pub(crate) mod backlog;
 pub(crate) mod message_batch;
 pub(crate) mod named_receiver;
 pub(crate) mod reassembly;
@@ -7,15 +8,22 @@ pub(crate) mod reassembly;
 #[cfg(feature = "stream")]
 use std::pin::Pin;
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     future::poll_fn,
     mem,
     sync::Arc,
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use rumormill_transport_api::{
+    NodeId,
+    sync::{Mutex, MutexGuard},
+};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
 
 use crate::{
     frame::Class,
@@ -38,7 +46,17 @@ pub(crate) struct InboxSender {
     queue: Mutex<InboxQueue>,
     taken: Notify,
     limits: QueueLimits,
+    /// The bytes that the [backlogs](backlog) of all peers may still take.
+    backlog_room: Arc<Semaphore>,
     counters: Arc<EndpointCounters>,
+}
+
+/// Messages that were not delivered yet. They are counted if they never are.
+#[derive(Debug)]
+pub(crate) struct Undelivered {
+    class: Class,
+    counters: Arc<EndpointCounters>,
+    messages: MessageBatch,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +67,14 @@ struct InboxQueue {
     len: usize,
     /// Their length with [`OVERHEAD`], in bytes.
     cost: usize,
+    /// The number of messages that were ever added.
+    pushed: u64,
+    /// A moment at which the queue was full, and `pushed` at that moment.
+    full_at: Option<(Instant, u64)>,
+    /// Requests whose callers have stopped waiting, by sender and id. They are not handed out.
+    cancelled: BTreeSet<(NodeId, u64)>,
+    /// How many of those were removed since the last count.
+    skipped: u64,
     is_closed: bool,
     /// Wakes the task that waits for a message. There is at most one, since the inbox has one owner.
     reader: Option<Waker>,
@@ -64,6 +90,7 @@ pub(crate) fn inbox(
         queue: Mutex::default(),
         taken: Notify::new(),
         limits,
+        backlog_room: Arc::new(Semaphore::new(limits.bytes.min(MAX_BACKLOG_BYTES))),
         counters,
     });
     (sender.clone(), Inbox(sender))
@@ -104,9 +131,14 @@ impl Inbox {
         take: impl FnOnce(&mut InboxQueue) -> Option<T>,
     ) -> Poll<Option<T>> {
         let mut queue = self.0.lock();
-        if !queue.batches.is_empty() {
-            self.0.taken.notify_one();
-            return Poll::Ready(take(&mut queue));
+        let before = queue.len;
+        queue.skip_cancelled();
+        let taken = if queue.len == 0 { None } else { take(&mut queue) };
+        if queue.len < before {
+            self.0.on_taken(&mut queue);
+        }
+        if taken.is_some() {
+            return Poll::Ready(taken);
         }
         if queue.is_closed {
             return Poll::Ready(None);
@@ -135,16 +167,83 @@ impl Drop for Inbox {
 }
 
 impl InboxSender {
-    /// Delivers `messages`. Bulk messages wait for room, and their conn is not read meanwhile; of
-    /// the other classes, the oldest messages are dropped.
-    ///
-    /// If the future is dropped, the remaining messages are lost with their conn, and counted.
-    pub(crate) async fn deliver(&self, messages: MessageBatch) {
-        let mut pending = CountOnDrop { inbox: self, messages };
-        while !pending.messages.is_empty() {
-            if !self.deliver_some(&mut pending.messages) {
-                self.taken.notified().await;
-            }
+    pub(crate) fn undelivered(&self, messages: MessageBatch) -> Undelivered {
+        Undelivered { class: self.class, counters: self.counters.clone(), messages }
+    }
+
+    /// Delivers `messages`. Bulk messages wait for room; of the other classes, the oldest messages are
+    /// dropped.
+    pub(crate) async fn deliver(&self, mut messages: Undelivered) {
+        while !self.offer(&mut messages) {
+            self.taken().await;
+        }
+    }
+
+    /// Delivers as many of `messages` as there is room for. Returns whether none is left.
+    pub(crate) fn offer(&self, Undelivered { messages, .. }: &mut Undelivered) -> bool {
+        while !messages.is_empty() && self.deliver_some(messages) {}
+        messages.is_empty()
+    }
+
+    /// Waits until there may be room. Cancel-safe.
+    pub(crate) async fn taken(&self) {
+        self.taken.notified().await;
+    }
+
+    /// Whether a message that was in the full queue [`SLOW_INTERVAL`] ago is still there.
+    pub(crate) fn is_slow(&self) -> bool {
+        let (mut queue, now) = (self.lock(), Instant::now());
+        let (pushed, taken) = (queue.pushed, queue.pushed - queue.len as u64);
+        queue.full_at.take_if(|(_, end)| *end <= taken);
+        now >= queue.full_at.get_or_insert((now, pushed)).0 + SLOW_INTERVAL
+    }
+
+    /// Waits for room for `messages` in the backlogs. Cancel-safe.
+    pub(crate) async fn reserve_backlog(
+        &self,
+        messages: &Undelivered,
+    ) -> Option<OwnedSemaphorePermit> {
+        self.backlog_room.clone().acquire_many_owned(self.backlog_cost(messages)).await.ok()
+    }
+
+    pub(crate) fn try_reserve_backlog(
+        &self,
+        messages: &Undelivered,
+    ) -> Option<OwnedSemaphorePermit> {
+        self.backlog_room.clone().try_acquire_many_owned(self.backlog_cost(messages)).ok()
+    }
+
+    /// A batch keeps its whole frame alive, so that is what it costs.
+    fn backlog_cost(&self, Undelivered { messages, .. }: &Undelivered) -> u32 {
+        let cost = messages.buffer_len() + size_of::<backlog::Waiting>() + OVERHEAD;
+        cost.min(self.limits.bytes).min(MAX_BACKLOG_BYTES) as u32
+    }
+
+    fn has_backlogs(&self) -> bool {
+        self.backlog_room.available_permits() < self.limits.bytes.min(MAX_BACKLOG_BYTES)
+    }
+
+    /// Notes that the caller of a request has stopped waiting. The request may have been handed out.
+    pub(crate) fn cancel(&self, from: NodeId, id: u64) {
+        let mut queue = self.lock();
+        if queue.cancelled.len() >= MAX_CANCELLED {
+            queue.cancelled.clear();
+        }
+        if queue.len > 0 || self.has_backlogs() {
+            queue.cancelled.insert((from, id));
+        }
+    }
+
+    fn on_taken(&self, queue: &mut InboxQueue) {
+        // A conn that is woken for each single message would cost more than the message.
+        if queue.len <= self.limits.messages - self.limits.messages / 16 {
+            self.taken.notify_one();
+        }
+        if queue.skipped > 0 {
+            self.counters.overflowed(self.class, mem::take(&mut queue.skipped));
+        }
+        if queue.len == 0 && !queue.cancelled.is_empty() && !self.has_backlogs() {
+            queue.cancelled.clear();
         }
     }
 
@@ -213,6 +312,7 @@ impl InboxQueue {
 
     fn push(&mut self, batch: MessageBatch) {
         self.len += batch.len();
+        self.pushed += batch.len() as u64;
         self.cost += cost(&batch);
         self.batches.push_back(batch);
     }
@@ -228,16 +328,45 @@ impl InboxQueue {
         Some(message)
     }
 
+    /// Removes the first batch, up to a cancelled request. It must not begin with one.
     fn pop_batch(&mut self) -> Option<MessageBatch> {
-        let batch = self.batches.pop_front()?;
+        let first = self.batches.front_mut()?;
+        let is_cancelled = |message: MessageRef<'_>| {
+            message.question.is_some_and(|id| self.cancelled.contains(&(first.from(), id)))
+        };
+        let end =
+            if self.cancelled.is_empty() { None } else { first.iter().position(is_cancelled) };
+        let batch = match end {
+            Some(end) => first.split_to(end),
+            None => self.batches.pop_front()?,
+        };
         self.len -= batch.len();
         self.cost -= cost(&batch);
         Some(batch)
     }
 
     fn take_all(&mut self) -> VecDeque<MessageBatch> {
-        (self.len, self.cost) = (0, 0);
-        mem::take(&mut self.batches)
+        if self.cancelled.is_empty() {
+            (self.len, self.cost) = (0, 0);
+            return mem::take(&mut self.batches);
+        }
+        let next = || {
+            self.skip_cancelled();
+            self.pop_batch()
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    /// Removes the cancelled requests at the front.
+    fn skip_cancelled(&mut self) {
+        while !self.cancelled.is_empty()
+            && let Some(first) = self.batches.front()
+            && let Some(id) = first.first_request()
+            && self.cancelled.remove(&(first.from(), id))
+        {
+            self.pop();
+            self.skipped += 1;
+        }
     }
 }
 
@@ -245,23 +374,22 @@ fn cost(messages: &MessageBatch) -> usize {
     messages.bytes() + messages.len() * OVERHEAD
 }
 
-/// Messages that were not delivered yet. They are counted if they never are.
-struct CountOnDrop<'a> {
-    inbox: &'a InboxSender,
-    messages: MessageBatch,
-}
-
-impl Drop for CountOnDrop<'_> {
+impl Drop for Undelivered {
     fn drop(&mut self) {
-        self.inbox.counters.overflowed(self.inbox.class, self.messages.len() as u64);
+        self.counters.overflowed(self.class, self.messages.len() as u64);
     }
 }
+
+/// An inbox is slow if its reader takes longer than this for one filling.
+pub(crate) const SLOW_INTERVAL: Duration = Duration::from_millis(50);
+/// The backlogs take as many bytes as their inbox, up to this. Beyond it, conns are not read.
+const MAX_BACKLOG_BYTES: usize = 256 << 20;
+/// The number of cancelled requests that are remembered. Beyond it, all are forgotten, and so handed out.
+const MAX_CANCELLED: usize = 65_536;
 
 #[cfg(test)]
 mod tests {
     use std::task::{Context, Waker};
-
-    use rumormill_transport_api::NodeId;
 
     use super::*;
     use crate::frame::{Kind, Lane, encoded_payloads::EncodedPayloads, opened_frame::OpenedFrame};
@@ -289,10 +417,10 @@ mod tests {
     async fn bytes_are_bounded_too() {
         let counters = Arc::new(EndpointCounters::default());
         let (sender, mut inbox) = inbox(Class::Gossip, limits(99, 3 * OVERHEAD), counters.clone());
-        sender.deliver(messages(1, 5)).await;
+        sender.deliver(sender.undelivered(messages(1, 5))).await;
         let gossip = counters.snapshot().class(Class::Gossip).clone();
         assert_eq!((gossip.delivered, gossip.overflowed), (5, 2), "the oldest gave way");
-        sender.deliver(batch([(Kind::Message, 9999)].into_iter())).await;
+        sender.deliver(sender.undelivered(batch([(Kind::Message, 9999)].into_iter()))).await;
         assert_eq!(inbox.recv().await.map(|message| message.bytes.len()), Some(9999));
         let queue = inbox.0.lock();
         assert_eq!((queue.len, queue.cost), (0, 0));
@@ -305,7 +433,7 @@ mod tests {
         let (mut sent, mut taken, mut total) = (0_u64, Vec::new(), Vec::new());
         for count in [3, 2, 5, 1, 4] {
             for _ in 0..3 {
-                sender.deliver(messages(sent, count)).await;
+                sender.deliver(sender.undelivered(messages(sent, count))).await;
                 sent += count as u64;
             }
             total.extend(inbox.recv().await);
@@ -317,11 +445,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn cancelled_requests_are_skipped_however_messages_are_taken() {
+        let counters = Arc::new(EndpointCounters::default());
+        let (sender, mut inbox) = inbox(Class::Bulk, limits(99, 9999), counters.clone());
+        sender.deliver(sender.undelivered(messages(0, 10))).await;
+        [0, 2, 5, 7, 9].into_iter().for_each(|id| sender.cancel(NodeId([1; 32]), id));
+        sender.cancel(NodeId([2; 32]), 1);
+        let mut taken = Vec::from_iter(inbox.recv().await);
+        taken.extend(inbox.recv_batch().await.into_iter().flatten());
+        assert_eq!(inbox.recv_many(&mut taken).await, Some(2));
+        assert!(taken.iter().filter_map(|message| message.question).eq([1, 3, 4, 6, 8]));
+        assert_eq!(counters.snapshot().class(Class::Bulk).overflowed, 5);
+        assert!(inbox.0.lock().cancelled.is_empty());
+    }
+
+    #[tokio::test]
     async fn undelivered_messages_are_counted_when_their_conn_ends() {
         let counters = Arc::new(EndpointCounters::default());
         let (sender, mut inbox) = inbox(Class::Bulk, limits(2, 9999), counters.clone());
         {
-            let mut delivery = std::pin::pin!(sender.deliver(messages(1, 5)));
+            let mut delivery = std::pin::pin!(sender.deliver(sender.undelivered(messages(1, 5))));
             assert!(delivery.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         }
         let bulk = counters.snapshot().class(Class::Bulk).clone();

@@ -18,6 +18,7 @@ use crate::{
     features::Features,
     frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload},
     peer::{Peer, RequestOutcome},
+    stats::Dropped,
 };
 
 pub use crate::inbox::named_receiver::NamedReceiver;
@@ -92,12 +93,23 @@ impl NamedSender {
         self.endpoint.queue(&self.peer, Lane::Bulk, what, |outbox| outbox.push(Lane::Bulk, payload))
     }
 
+    /// Queues a payload that is not worth waiting for. If the queue is full, it is counted as displaced.
+    pub fn send_or_drop(&self, kind: NamedKind, bytes: Bytes) {
+        if self.try_send(kind, bytes) == Err(SendError::Full) {
+            self.endpoint.counters.sent(Class::Bulk, 1);
+            self.endpoint.counters.dropped(Class::Bulk, Dropped::Displaced, 1);
+        }
+    }
+
     /// Waits as [`PeerSender::send`](crate::PeerSender::send) does. Cancel-safe.
     ///
     /// # Errors
     /// [`SendError`] for all reasons but [`SendError::Full`].
     pub async fn wait_for_room(&self, len: usize) -> Result<(), SendError> {
         self.endpoint.check(&self.peer, len)?;
+        if self.peer.outbox.is_ready_for(len)? {
+            return Ok(());
+        }
         self.until_closed(self.peer.outbox.wait_for_room(len)).await
     }
 

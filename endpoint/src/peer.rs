@@ -4,6 +4,7 @@ pub(crate) mod conns;
 mod features;
 pub(crate) mod member;
 pub(crate) mod outbox;
+pub(crate) mod pause;
 pub(crate) mod requests;
 pub(crate) mod retransmits;
 pub(crate) mod route;
@@ -35,10 +36,12 @@ use crate::{
     dial::retry::Retry,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
+    inbox::backlog::Backlog,
     peer::{
         conns::{ConnRole, Declined, PeerConns},
         member::{Membership, Presence},
         outbox::{Outbox, QueueLimits},
+        pause::Pause,
         requests::Requests,
         retransmits::Retransmits,
         route::{Route, Routes},
@@ -58,6 +61,8 @@ pub(crate) struct Peer {
     pub(crate) outbox: Outbox,
     pub(crate) counters: Arc<EndpointCounters>,
     pub(crate) requests: Requests,
+    pub(crate) pause: Pause,
+    pub(crate) backlog: Backlog,
     state: Mutex<PeerState>,
     retransmits: Mutex<Retransmits>,
     /// Failed attempts to reach the peer, in a row; an attempt tries all routes.
@@ -137,6 +142,8 @@ impl Peer {
             counters,
             state: Mutex::new(PeerState { session, ..PeerState::default() }),
             requests: Requests::default(),
+            pause: Pause::default(),
+            backlog: Backlog::default(),
             retransmits: Mutex::default(),
             failures: AtomicU32::new(0),
             is_wanted: AtomicBool::new(false),

@@ -44,7 +44,7 @@ pub(crate) struct LinkCounters {
 pub enum Dropped {
     /// The endpoint was closed before the message was sent.
     Closed,
-    /// A newer message of its class has displaced it.
+    /// Other messages have displaced it, or it is a request whose caller has stopped waiting.
     Displaced,
     /// Its peer was removed.
     Forgotten,
@@ -114,8 +114,8 @@ pub struct ClassSnapshot {
     pub dropped: Vec<(Dropped, u64)>,
     /// Received messages that were put into an inbox.
     pub delivered: u64,
-    /// Received messages that the application did not take: they were displaced, or found no room
-    /// before their conn ended.
+    /// Received messages that the application did not take: they were displaced, found no room
+    /// before their conn ended, or were requests that their callers had cancelled.
     pub overflowed: u64,
 }
 

@@ -180,7 +180,7 @@ struct CancelOnDrop {
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.link.send(Message::Cancel { id }.encode()).unwrap_or_default();
+            self.link.send_or_drop(Message::Cancel { id }.encode());
         }
     }
 }

@@ -222,7 +222,7 @@ impl NamedReceiver for Dispatcher {
             Some(Message::Data { stream: id, data }) => match (stream(id), self.link(from)) {
                 (Some(stream), _) => stream.on_data(data),
                 (None, Ok(link)) => {
-                    link.send(self.streams.reply_for_ended(from, id).encode()).unwrap_or_default();
+                    link.send_or_drop(self.streams.reply_for_ended(from, id).encode())
                 }
                 (None, Err(_)) => (),
             },

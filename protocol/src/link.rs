@@ -39,6 +39,14 @@ impl Link {
         }
     }
 
+    /// Queues a message whose loss its receiver survives. If there is no room, it is dropped and counted.
+    pub(crate) fn send_or_drop(&self, message: Bytes) {
+        match self {
+            Self::Local(node, receiver) => receiver.on_message(*node, message),
+            Self::Remote(sender) => sender.send_or_drop(NamedKind::Message, message),
+        }
+    }
+
     /// The length of the longest message.
     pub(crate) fn max_message(&self) -> usize {
         match self {
@@ -61,9 +69,7 @@ impl ReplyTo {
     pub(crate) fn send_now(self, reply: Bytes) {
         match self {
             Self::Local(sender) => sender.send(reply).unwrap_or_default(),
-            Self::Remote(sender, id) => {
-                sender.try_send(NamedKind::Reply(id), reply).unwrap_or_default();
-            }
+            Self::Remote(sender, id) => sender.send_or_drop(NamedKind::Reply(id), reply),
         }
     }
 

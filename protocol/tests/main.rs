@@ -1,6 +1,7 @@
 //! The integration tests of this crate: endpoints on a simulated network, in virtual time.
 
 mod calls;
+mod inbox;
 mod overload;
 mod queries;
 mod streams;

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rumormill_endpoint::{Admission, Clock, Config, Endpoint};
+use rumormill_endpoint::{Admission, Clock, Config, Endpoint, Inbox};
 use rumormill_identity::SecretKey;
 use rumormill_protocol::{Protocol, Protocols};
 use rumormill_registry::Registry;
@@ -20,6 +20,7 @@ pub(crate) struct Peer {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) protocols: Protocols,
     pub(crate) addr: Addr,
+    pub(crate) inbox: Option<Inbox>,
 }
 
 impl Peer {
@@ -33,9 +34,10 @@ impl Peer {
         registry.configure("mem", context).unwrap();
         let key = SecretKey::from_bytes(&[n; 32]);
         let config = Config { clock: Clock::at(0), ..Config::new("test", Admission::Open) };
-        let endpoint = Arc::new(Endpoint::start(registry.into(), key, config).unwrap().0);
+        let (endpoint, inboxes) = Endpoint::start(registry.into(), key, config).unwrap();
+        let (endpoint, inbox) = (Arc::new(endpoint), Some(inboxes.bulk));
         let addr = endpoint.listen(&format!("mem://h{n}:1").parse().unwrap()).await.unwrap();
-        Self { id: endpoint.node(), protocols: Protocols::start(&endpoint), endpoint, addr }
+        Self { id: endpoint.node(), protocols: Protocols::start(&endpoint), endpoint, addr, inbox }
     }
 
     pub(crate) fn add(&self, other: &Self) {

@@ -78,19 +78,34 @@ async fn all_bytes_arrive_over_datagrams_that_are_lost_repeated_and_reordered() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_goes_on_over_another_route() {
+async fn a_gibibyte_arrives_whole_while_another_route_takes_over() {
     let network = network();
-    let bandwidth = NonZeroU64::new(1_000_000);
-    network.set_default_link(Link { latency: 2 * MS, bandwidth, ..Link::default() });
     let (a, b) = pair(&network, "stream").await;
-    let (from, to) = open(&a, &b).await;
-    let block = async {
-        pause(SECOND).await;
-        network.partition_both("h1", "h2");
-        let other = b.endpoint.listen(&"mem://other:1".parse().unwrap()).await.unwrap();
-        a.endpoint.set_peer_addrs(b.id, vec![b.addr.clone(), other]).unwrap();
+    let (mut from, mut to) = open(&a, &b).await;
+    // Each block begins with its number, so none can stand for another.
+    let mut block: Vec<u8> = (0..=250).cycle().take(1 << 16).collect();
+    let (mut expected, mut received) = (block.clone(), block.clone());
+    let write = async {
+        for number in 0..1_u32 << 14 {
+            if number == 5000 {
+                network.partition_both("h1", "h2");
+                let other = b.endpoint.listen(&"mem://other:1".parse().unwrap()).await.unwrap();
+                a.endpoint.set_peer_addrs(b.id, vec![b.addr.clone(), other]).unwrap();
+            }
+            block[..4].copy_from_slice(&number.to_be_bytes());
+            from.write_all(&block).await.unwrap();
+        }
+        from.shutdown().await.unwrap();
     };
-    tokio::join!(transfer(from, to, 5_000_000), block);
+    let read = async {
+        for number in 0..1_u32 << 14 {
+            expected[..4].copy_from_slice(&number.to_be_bytes());
+            to.read_exact(&mut received).await.unwrap();
+            assert!(received == expected, "block {number}");
+        }
+        assert_eq!(to.read(&mut received).await.unwrap(), 0);
+    };
+    timeout(3600 * SECOND, async { tokio::join!(write, read) }).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,13 +7,14 @@ use std::{
     task::Poll,
 };
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::context::ConnContext,
     frame::{
-        Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, opened_frame::OpenedFrame, piece::Piece,
+        Class, INBOX_CANCEL, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST,
+        opened_frame::OpenedFrame, piece::Piece,
     },
     inbox::{message_batch::MessageBatch, reassembly::Reassembled},
     peer::RequestOutcome,
@@ -53,16 +54,28 @@ impl ConnContext<'_> {
     }
 
     /// Completes a request, or passes on what a reserved id carries.
-    fn deliver_reply(&self, id: u64, bytes: Bytes) {
-        if id >= NAMED_MESSAGE {
-            let receiver = self.endpoint.named_receiver.read().as_ref().and_then(Weak::upgrade);
-            match receiver {
-                Some(receiver) if id == NAMED_REQUEST => receiver.on_request(self.peer.node, bytes),
-                Some(receiver) => receiver.on_message(self.peer.node, bytes),
-                None => self.endpoint.counters.overflowed(Class::Bulk, 1),
+    fn deliver_reply(&self, id: u64, mut bytes: Bytes) {
+        let ConnContext { endpoint, peer, .. } = self;
+        match id {
+            NAMED_MESSAGE | NAMED_REQUEST => {
+                let receiver = endpoint.named_receiver.read().as_ref().and_then(Weak::upgrade);
+                match receiver {
+                    Some(receiver) if id == NAMED_REQUEST => receiver.on_request(peer.node, bytes),
+                    Some(receiver) => receiver.on_message(peer.node, bytes),
+                    None => endpoint.counters.overflowed(Class::Bulk, 1),
+                }
             }
-        } else if let Some(sent_at) = self.peer.complete_request(id, RequestOutcome::Reply(bytes)) {
-            self.counters.record_latency(Latency::RoundTrip, sent_at.elapsed());
+            INBOX_PAUSE => peer.pause.begin(endpoint.config.outbox),
+            INBOX_RESUME => peer.pause.end(),
+            INBOX_CANCEL => match bytes.try_get_u64() {
+                Ok(id) => endpoint.inbox(Class::Bulk).cancel(peer.node, id),
+                Err(_) => endpoint.counters.rejected(Rejected::Malformed),
+            },
+            _ => {
+                if let Some(sent_at) = peer.complete_request(id, RequestOutcome::Reply(bytes)) {
+                    self.counters.record_latency(Latency::RoundTrip, sent_at.elapsed());
+                }
+            }
         }
     }
 
@@ -82,7 +95,7 @@ impl ConnContext<'_> {
     /// Delivers messages of one class. If that takes long, the peer is told that this side is
     /// alive. Its acks are not read meanwhile.
     async fn deliver_messages(&self, class: Class, messages: MessageBatch) {
-        let mut delivery = pin!(self.endpoint.inbox(class).deliver(messages));
+        let mut delivery = pin!(self.deliver_or_defer(class, messages));
         let delivered = poll_fn(|context| Poll::Ready(delivery.as_mut().poll(context)));
         if delivered.await.is_ready() {
             return;

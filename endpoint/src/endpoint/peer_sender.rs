@@ -73,7 +73,7 @@ impl PeerSender {
     pub fn try_send(&self, message: impl Into<Bytes>) -> Result<(), TrySendError> {
         let message = message.into();
         let payload = Payload::message(Class::Bulk, message.clone());
-        let queued = self.queue(message.len(), |outbox| outbox.push(Lane::Bulk, payload));
+        let queued = self.queue_one(message.len(), |outbox| outbox.push(Lane::Bulk, payload));
         queued.map_err(|reason| TrySendError { message, reason })
     }
 
@@ -82,7 +82,7 @@ impl PeerSender {
     /// # Errors
     /// [`SendError`].
     pub fn try_send_slice(&self, message: &[u8]) -> Result<(), SendError> {
-        self.queue(message.len(), |outbox| outbox.push_slice(message))
+        self.queue_one(message.len(), |outbox| outbox.push_slice(message))
     }
 
     /// Queues the messages of `batch`, and removes them from it. Never waits.
@@ -96,6 +96,7 @@ impl PeerSender {
         }
         let mut count = 0;
         self.queue(batch.largest(), |outbox| {
+            self.peer.pause.admit(batch.len(), batch.bytes())?;
             let pushed = outbox.push_all(batch)?;
             count = pushed.count as usize;
             Ok(pushed)
@@ -177,11 +178,27 @@ impl PeerSender {
 
     async fn wait_for_room(&self, len: usize) -> Result<(), SendError> {
         self.endpoint.check(&self.peer, len)?;
+        let Peer { pause, outbox, .. } = &*self.peer;
+        if pause.until().is_none() && outbox.is_ready_for(len)? {
+            return Ok(());
+        }
+        let has_room = async {
+            pause.wait().await;
+            outbox.wait_for_room(len).await
+        };
         tokio::select! {
             biased;
             () = self.endpoint.closed() => Err(SendError::Closed),
-            has_room = self.peer.outbox.wait_for_room(len) => has_room,
+            has_room = has_room => has_room,
         }
+    }
+
+    fn queue_one(
+        &self,
+        len: usize,
+        push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
+    ) -> Result<(), SendError> {
+        self.queue(len, |outbox| self.peer.pause.admit(1, len).and_then(|()| push(outbox)))
     }
 
     fn queue(

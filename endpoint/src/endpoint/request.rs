@@ -4,7 +4,7 @@
 //! one. A request is repeated only if the caller allows it, since it may be the reply that was
 //! lost.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{Delivery, NodeId};
@@ -21,7 +21,7 @@ use crate::{
         error::{RequestError, RequestFailure, SendError},
         inner::EndpointInner,
     },
-    frame::{Class, Kind, Lane, Payload},
+    frame::{Class, INBOX_CANCEL, Kind, Lane, Payload},
     inbox::message_batch::Message,
     peer::{Peer, RequestOutcome},
 };
@@ -37,7 +37,8 @@ impl Endpoint {
     /// [`RequestError`].
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the wait; the request may still be sent.
+    /// Dropping the future cancels the request, as its deadline does. If it is still queued, it is not sent.
+    /// Between two nodes of this version, it is not handed out of the peer's inbox either.
     pub async fn request(
         &self,
         to: NodeId,
@@ -102,7 +103,7 @@ impl Endpoint {
     ) -> Result<Bytes, RequestFailure> {
         let (endpoint, deadline) = (&self.inner, saturating_add(Instant::now(), within));
         let peer = endpoint.peer(to).ok_or(SendError::UnknownPeer)?;
-        let guard = CancelOnDrop { peer: &peer, id: endpoint.next_request_id() };
+        let guard = CancelOnDrop { endpoint, peer: &peer, id: endpoint.next_request_id() };
         // By then it is known whether a frame was lost over datagrams, be it the request or the reply.
         let reply_timeout = AckTimeouts::of(Delivery::Datagram, endpoint.config.timeouts).silence();
         let mut attempt = 1;
@@ -117,7 +118,7 @@ impl Endpoint {
                 Err(SendError::Closed) if attempt > 1 => return Err(RequestFailure::Closed),
                 // The request was sent before, and its reply may still arrive.
                 Err(_) if attempt > 1 => (),
-                sent => sent?,
+                sent => sent.inspect_err(|_| peer.requests.cancel(guard.id))?,
             }
             let until = if attempt < attempts {
                 deadline.min(Instant::now() + reply_timeout)
@@ -169,14 +170,18 @@ fn may_retry(endpoint: &EndpointInner) -> bool {
     endpoint.retry_budget.lock().spend()
 }
 
-/// Removes a pending request when it is dropped.
+/// Cancels a pending request when it is dropped.
 struct CancelOnDrop<'a> {
-    peer: &'a Peer,
+    endpoint: &'a Arc<EndpointInner>,
+    peer: &'a Arc<Peer>,
     id: u64,
 }
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        self.peer.requests.cancel(self.id);
+        if self.peer.requests.abandon(self.id) && self.endpoint.has_protocols() {
+            let id = Bytes::copy_from_slice(&self.id.to_be_bytes());
+            self.endpoint.signal(self.peer, INBOX_CANCEL, id);
+        }
     }
 }

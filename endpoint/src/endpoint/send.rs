@@ -7,7 +7,8 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     endpoint::{Endpoint, error::SendError, inner::EndpointInner},
-    frame::{Class, Lane, Payload, piece::MAX_SHORT_MESSAGE},
+    features::Features,
+    frame::{Class, Kind, Lane, Payload, piece::MAX_SHORT_MESSAGE},
     peer::{
         Peer,
         outbox::{Outbox, Pushed},
@@ -58,11 +59,32 @@ impl Endpoint {
         self.inner.check_open()?;
         let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
         let (class, len) = (payload.class, payload.bytes.len());
-        self.inner.queue(&peer, lane, (class, len), |outbox| outbox.push(lane, payload))
+        self.inner.queue(&peer, lane, (class, len), |outbox| {
+            if class == Class::Bulk && !matches!(payload.kind, Kind::Reply(_)) {
+                peer.pause.admit(1, len)?;
+            }
+            outbox.push(lane, payload)
+        })
     }
 }
 
 impl EndpointInner {
+    /// Sends a reply with a reserved id that concerns an inbox, if the peer is connected and knows it.
+    /// Nothing depends on its arrival.
+    pub(crate) fn signal(self: &Arc<Self>, peer: &Arc<Peer>, id: u64, bytes: Bytes) {
+        let knows_it = |features: Features| features.contains(Features::PROTOCOLS);
+        if peer.is_connected() && peer.features().is_some_and(knows_it) {
+            let what = (Class::Bulk, bytes.len());
+            let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes };
+            self.queue(peer, Lane::Bulk, what, |outbox| outbox.push(Lane::Bulk, payload)).ok();
+        }
+    }
+
+    /// Whether the endpoint belongs to a node with named protocols.
+    pub(crate) fn has_protocols(&self) -> bool {
+        self.named_receiver.read().is_some()
+    }
+
     /// Queues a message of this class and length with `push`, and requests a conn if none carries
     /// the lane.
     pub(crate) fn queue(

@@ -120,6 +120,16 @@ impl MessageBatch {
         })
     }
 
+    /// Returns the length of the buffer that the batch keeps alive, from its first message on.
+    pub(crate) fn buffer_len(&self) -> usize {
+        self.payloads.len()
+    }
+
+    /// Returns the id of the first message, if that is a request.
+    pub(crate) fn first_request(&self) -> Option<u64> {
+        self.first()?.1
+    }
+
     /// Removes and returns the first `count` messages.
     pub(crate) fn split_to(&mut self, count: usize) -> Self {
         let mut first = self.clone();

@@ -210,22 +210,23 @@ impl Outbox {
             let mut taken = pin!(self.room.notified());
             // What is taken from here on is not missed.
             taken.as_mut().enable();
-            {
-                let queue = &self.lock()[Class::Bulk as usize];
-                if self.is_closed.load(Relaxed) {
-                    return Err(SendError::UnknownPeer);
-                }
-                // Short messages pass long ones, so they do not wait for them here either.
-                let is_short = (1..=MAX_SHORT_MESSAGE).contains(&len);
-                let long = if is_short { 0 } else { queue.long_size().1 };
-                if queue.is_relaxed(long, self.limits)
-                    && queue.has_room(len + OVERHEAD, self.limits)
-                {
-                    return Ok(());
-                }
+            if self.is_ready_for(len)? {
+                return Ok(());
             }
             taken.await;
         }
+    }
+
+    /// Whether [`wait_for_room`](Self::wait_for_room) would return at once, or its error.
+    pub(crate) fn is_ready_for(&self, len: usize) -> Result<bool, SendError> {
+        let queue = &self.lock()[Class::Bulk as usize];
+        if self.is_closed.load(Relaxed) {
+            return Err(SendError::UnknownPeer);
+        }
+        // Short messages pass long ones, so they do not wait for them here either.
+        let is_short = (1..=MAX_SHORT_MESSAGE).contains(&len);
+        let long = if is_short { 0 } else { queue.long_size().1 };
+        Ok(queue.is_relaxed(long, self.limits) && queue.has_room(len + OVERHEAD, self.limits))
     }
 
     /// Returns the position behind the last bulk message.

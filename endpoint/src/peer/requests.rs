@@ -1,6 +1,6 @@
 //! The requests to a peer that wait for their replies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
@@ -10,7 +10,11 @@ use crate::endpoint::error::RequestFailure;
 
 /// The requests to a peer that wait for their replies, by id.
 #[derive(Debug, Default)]
-pub(crate) struct Requests(Mutex<BTreeMap<u64, PendingRequest>>);
+pub(crate) struct Requests {
+    pending: Mutex<BTreeMap<u64, PendingRequest>>,
+    /// Requests that may still be queued, and whose callers have stopped waiting.
+    abandoned: Mutex<BTreeSet<u64>>,
+}
 
 #[derive(Debug)]
 struct PendingRequest {
@@ -36,18 +40,20 @@ impl Requests {
     /// Adds a request with this id, and returns the receiver of its outcome.
     pub(crate) fn add(&self, id: u64) -> oneshot::Receiver<RequestOutcome> {
         let (reply, receiver) = oneshot::channel();
-        self.0.lock().insert(id, PendingRequest { sent_at: Instant::now(), session: None, reply });
+        self.pending
+            .lock()
+            .insert(id, PendingRequest { sent_at: Instant::now(), session: None, reply });
         receiver
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
+        self.pending.lock().is_empty()
     }
 
     /// Notes that requests are sealed for this session of the peer. `ids` are read only if any request
     /// is pending.
     pub(crate) fn on_sealed(&self, ids: impl IntoIterator<Item = u64>, session: u64) {
-        let mut requests = self.0.lock();
+        let mut requests = self.pending.lock();
         if !requests.is_empty() {
             for id in ids {
                 requests.entry(id).and_modify(|request| request.session = Some(session));
@@ -57,18 +63,46 @@ impl Requests {
 
     /// Resolves a request, if it is still pending. Returns when it was sent.
     pub(crate) fn complete(&self, id: u64, outcome: RequestOutcome) -> Option<Instant> {
-        let request = self.0.lock().remove(&id)?;
+        let request = self.pending.lock().remove(&id)?;
         request.reply.send(outcome).ok().map(|()| request.sent_at)
     }
 
     /// Removes a request whose caller has stopped waiting.
     pub(crate) fn cancel(&self, id: u64) {
-        self.0.lock().remove(&id);
+        self.pending.lock().remove(&id);
+    }
+
+    /// Like [`cancel`](Self::cancel), and keeps a queued request from being sent. Returns whether it
+    /// has left already, and has no reply yet.
+    pub(crate) fn abandon(&self, id: u64) -> bool {
+        let Some(request) = self.pending.lock().remove(&id) else { return false };
+        if request.session.is_none() {
+            let mut abandoned = self.abandoned.lock();
+            abandoned.insert(id);
+            if abandoned.len() > MAX_ABANDONED {
+                abandoned.pop_first();
+            }
+        }
+        request.session.is_some()
+    }
+
+    pub(crate) fn has_abandoned(&self) -> bool {
+        !self.abandoned.lock().is_empty()
+    }
+
+    /// Returns whether a request that was taken out of the queue is abandoned.
+    pub(crate) fn take_abandoned(&self, id: u64) -> bool {
+        self.abandoned.lock().remove(&id)
+    }
+
+    /// Forgets the abandoned requests, since the queue is empty.
+    pub(crate) fn clear_abandoned(&self) {
+        self.abandoned.lock().clear();
     }
 
     /// Ends all requests.
     pub(crate) fn end_all(&self, why: RequestFailure) {
-        let all = std::mem::take(&mut *self.0.lock());
+        let all = std::mem::take(&mut *self.pending.lock());
         all.into_values().for_each(|request| drop(request.reply.send(RequestOutcome::Ended(why))));
     }
 
@@ -78,9 +112,13 @@ impl Requests {
         let is_over = |(id, request): &(&u64, &PendingRequest)| {
             request.session.is_some_and(|session| session != current) && !unopened.contains(id)
         };
-        let over: Vec<u64> = self.0.lock().iter().filter(is_over).map(|(id, _)| *id).collect();
+        let over: Vec<u64> =
+            self.pending.lock().iter().filter(is_over).map(|(id, _)| *id).collect();
         for id in over {
             self.complete(id, RequestOutcome::Ended(RequestFailure::PeerRestarted));
         }
     }
 }
+
+/// The number of abandoned requests that are remembered. Beyond it, the oldest one is sent after all.
+const MAX_ABANDONED: usize = 8192;

@@ -133,7 +133,7 @@ impl Driver {
 
     /// Sends a short message. One that is dropped is made up for by a probe.
     pub(crate) fn send(&self, message: &Message) {
-        self.link.send(message.encode()).unwrap_or_default();
+        self.link.send_or_drop(message.encode());
     }
 
     /// Lets the window grow, if it is due and both the peer and the node have the memory.

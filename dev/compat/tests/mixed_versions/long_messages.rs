@@ -59,7 +59,7 @@ fn exchange(nodes: [&Node; 3], label: &str) -> Outcome {
 }
 
 /// Checks the counters whose names begin with `prefix`.
-fn check_nothing_is_malformed(node: &Node, prefix: &str) -> Outcome {
+pub(crate) fn check_nothing_is_malformed(node: &Node, prefix: &str) -> Outcome {
     let metrics = node.ask(&["status", "--metrics"])?;
     let is_fault = |line: &&str| {
         ["malformed", "forged"].iter().any(|why| line.contains(&format!("reason=\"{why}\"")))

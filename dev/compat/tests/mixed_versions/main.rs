@@ -7,6 +7,7 @@
 mod brokers;
 mod clusters;
 mod long_messages;
+mod protocols;
 
 mod node;
 mod process;
@@ -28,6 +29,11 @@ macro_rules! tests {
             #[test]
             fn long_messages_cross_a_cluster_in_which_a_node_is_rolled_back() -> Outcome {
                 long_messages::check(&Programs::of($release)?, $release)
+            }
+
+            #[test]
+            fn calls_fail_with_their_reason_when_a_node_is_rolled_back_under_load() -> Outcome {
+                crate::protocols::check(&Programs::of($release)?)
             }
 
             #[test]

@@ -8,7 +8,7 @@ use crate::{
     conn::{context::ConnContext, link::OPEN},
     features::Features,
     frame::{
-        HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
+        HEAD, Kind, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
         piece::{MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
     peer::{
@@ -79,7 +79,7 @@ impl WriteLoop<'_> {
             }
         }
         let has_taken = !taken.is_empty();
-        self.add(taken.into_iter());
+        self.add(lane, taken.into_iter());
         has_taken
     }
 
@@ -145,12 +145,13 @@ impl WriteLoop<'_> {
         if self.is_lossy() { self.max_frame } else { usize::MAX }
     }
 
-    /// Adds messages to the next frame, except those that are too long for it.
-    fn add(&mut self, taken: impl Iterator<Item = Queued>) {
-        let max_len = self.max_message();
+    /// Adds messages to the next frame, except those that are too long for it and abandoned requests.
+    fn add(&mut self, lane: Lane, taken: impl Iterator<Item = Queued>) {
+        let (peer, max_len) = (self.context.peer, self.max_message());
+        let has_abandoned = lane == Lane::Bulk && peer.requests.has_abandoned();
         for queued in taken {
             match queued {
-                Queued::Encoded(mut encoded) if max_len < encoded.largest() => {
+                Queued::Encoded(mut encoded) if has_abandoned || encoded.largest() > max_len => {
                     std::iter::from_fn(|| encoded.pop())
                         .for_each(|payload| self.add_payload(&payload, max_len));
                 }
@@ -158,13 +159,19 @@ impl WriteLoop<'_> {
                 Queued::Single(payload) => self.add_payload(&payload, max_len),
             }
         }
+        if has_abandoned && peer.outbox.is_empty(lane) {
+            peer.requests.clear_abandoned();
+        }
     }
 
     fn add_payload(&mut self, payload: &Payload, max_len: usize) {
-        if payload.bytes.len() <= max_len {
+        let peer = self.context.peer;
+        if matches!(payload.kind, Kind::Request(id) if peer.requests.take_abandoned(id)) {
+            peer.drop_payload(payload, Dropped::Displaced);
+        } else if payload.bytes.len() <= max_len {
             self.payloads.push(payload.class, payload.kind, &payload.bytes);
         } else {
-            self.context.peer.drop_payload(payload, Dropped::TooLarge);
+            peer.drop_payload(payload, Dropped::TooLarge);
         }
     }
 
