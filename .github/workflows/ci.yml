@@ -32,7 +32,7 @@ jobs:
         stages:
           - lint scripts licences features docs
           - test linking releases
-          - web nats own-transport
+          - web nats own-transport integrations
           - pages benches
           - packages minimal-rust
     steps:

@@ -1,0 +1,135 @@
+//! The network of openraft over a node: votes and entries are calls, and a snapshot is a stream.
+
+use std::{io::Cursor, sync::Arc};
+
+use openraft::{
+    AnyError, RaftNetwork, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote,
+    error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
+    network::RPCOption,
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    },
+};
+use openraft_memstore::TypeConfig;
+use rumormill::{Call, Node, NodeId, Protocol, Stream, protocol::Protocols};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::Error;
+
+pub type Raft = openraft::Raft<TypeConfig>;
+type Reply<T> = Result<T, RPCError<u64, (), RaftError<u64>>>;
+
+/// Finds the node of a replica, whose id in Raft is its index.
+pub struct Network(Protocols, Arc<[NodeId]>);
+
+/// The way to one replica.
+pub struct Replica(Protocols, NodeId);
+
+#[derive(Serialize, Deserialize)]
+struct Append(AppendEntriesRequest<TypeConfig>);
+
+impl Call for Append {
+    const NAME: &str = "raft/append/1";
+    type Reply = AppendEntriesResponse<u64>;
+    type Error = RaftError<u64>;
+}
+
+#[derive(Serialize, Deserialize)]
+struct RequestVote(VoteRequest<u64>);
+
+impl Call for RequestVote {
+    const NAME: &str = "raft/vote/1";
+    type Reply = VoteResponse<u64>;
+    type Error = RaftError<u64>;
+}
+
+/// Serves the requests of the other replicas.
+pub fn serve(node: &Node, raft: &Raft) -> Result<(), Error> {
+    let append = async |raft: Raft, _, Append(request)| raft.append_entries(request).await;
+    let vote = async |raft: Raft, _, RequestVote(request)| raft.vote(request).await;
+    node.serve(Protocol::calls(raft.clone(), append))?;
+    node.serve(Protocol::calls(raft.clone(), vote))?;
+    // After an error the stream is reset, and the leader tries again.
+    let install = async |raft, stream| receive_snapshot(raft, stream).await.unwrap_or_default();
+    Ok(node.serve(Protocol::streams(SNAPSHOT, raft.clone(), install))?)
+}
+
+impl Network {
+    pub fn new(node: &Node, replicas: Arc<[NodeId]>) -> Self {
+        Self(node.protocols().clone(), replicas)
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Replica;
+
+    async fn new_client(&mut self, target: u64, (): &()) -> Replica {
+        Replica(self.0.clone(), self.1[target as usize])
+    }
+}
+
+impl RaftNetwork<TypeConfig> for Replica {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Reply<AppendEntriesResponse<u64>> {
+        let reply = self.0.call(self.1, Append(request)).timeout(option.hard_ttl()).await;
+        Ok(reply.map_err(|error| Unreachable::new(&error))?)
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<u64>,
+        option: RPCOption,
+    ) -> Reply<VoteResponse<u64>> {
+        let reply = self.0.call(self.1, RequestVote(request)).timeout(option.hard_ttl()).await;
+        Ok(reply.map_err(|error| Unreachable::new(&error))?)
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote<u64>,
+        snapshot: Snapshot<TypeConfig>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            sent = self.send_snapshot(vote, snapshot) => {
+                Ok(sent.map_err(|error| Unreachable::new(&AnyError::error(error)))?)
+            }
+        }
+    }
+}
+
+impl Replica {
+    async fn send_snapshot(
+        &self,
+        vote: Vote<u64>,
+        Snapshot { meta, snapshot }: Snapshot<TypeConfig>,
+    ) -> Result<SnapshotResponse<u64>, Error> {
+        let (mut stream, mut reply) = (self.0.open(self.1, SNAPSHOT).await?, Vec::new());
+        stream.write_all(&postcard::to_stdvec(&(vote, meta))?).await?;
+        stream.write_all(snapshot.get_ref()).await?;
+        stream.shutdown().await?;
+        stream.take(MAX_REPLY).read_to_end(&mut reply).await?;
+        Ok(postcard::from_bytes(&reply)?)
+    }
+}
+
+/// A stream that was cut ends with an error, so half a snapshot is never installed.
+async fn receive_snapshot(raft: Raft, mut stream: Stream) -> Result<(), Error> {
+    let mut bytes = Vec::new();
+    stream.read_to_end(&mut bytes).await?;
+    let ((vote, meta), data): ((Vote<u64>, SnapshotMeta<u64, ()>), _) =
+        postcard::take_from_bytes(&bytes)?;
+    let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(data.to_vec())) };
+    let reply = raft.install_full_snapshot(vote, snapshot).await?;
+    stream.write_all(&postcard::to_stdvec(&reply)?).await?;
+    Ok(stream.shutdown().await?)
+}
+
+const SNAPSHOT: &str = "raft/snapshot/1";
+const MAX_REPLY: u64 = 1024;
