@@ -52,7 +52,7 @@ fn heading(program: &Command, title: &str) -> String {
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run a cluster", &["init", "node", "invite", "remove", "demo"]),
     ("Watch a running node", &["members", "status", "events", "dashboard"]),
-    ("Change a running node", &["join", "leave", "forget", "reload"]),
+    ("Change a running node", &["join", "leave", "forget", "tags", "reload"]),
     ("Send to members", &["broadcast", "send", "request", "call"]),
     ("Use topics", &["broker", "pub", "sub", "reply", "topics"]),
     ("Manage keys and configurations", &["secret", "keygen", "id", "ticket", "config"]),

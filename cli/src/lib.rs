@@ -66,6 +66,8 @@ mod service;
 mod status;
 #[cfg(feature = "broker")]
 mod subscribe;
+#[cfg(feature = "admin")]
+mod tags;
 #[cfg(feature = "node")]
 mod ticket;
 #[cfg(all(feature = "admin", feature = "broker"))]
@@ -234,6 +236,9 @@ enum Command {
     /// Subscribe to topics of a broker, and print their messages
     #[cfg(feature = "broker")]
     Sub(subscribe::Args),
+    /// Print or change the tags of a running node
+    #[cfg(feature = "admin")]
+    Tags(tags::Args),
     /// Issue, revoke and show tickets, which admit nodes to a cluster
     #[cfg(feature = "node")]
     Ticket(ticket::Args),
@@ -382,6 +387,8 @@ impl Command {
             Self::Events(args) => events::run(args).await,
             #[cfg(feature = "admin")]
             Self::Forget(args) => forget::run(args).await,
+            #[cfg(feature = "admin")]
+            Self::Tags(args) => tags::run(args).await,
             #[cfg(feature = "keys")]
             Self::Id(args) => id::run(&args),
             Self::InstallDocs(args) => install_docs::run(&args),

@@ -18,7 +18,7 @@ use rumormill_transport_api::NodeId;
 /// use rumormill_endpoint::Features;
 ///
 /// assert!(Features::SUPPORTED.contains(Features::PIECES));
-/// assert_eq!(Features::SUPPORTED.to_string(), "pieces, sequence, protocols");
+/// assert_eq!(Features::PIECES.union(Features::SEQUENCE).to_string(), "pieces, sequence");
 /// ```
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Features(u64);
@@ -43,6 +43,8 @@ impl Features {
     pub const SEQUENCE: Self = Self(1 << 1);
     /// Named protocols: calls and streams.
     pub const PROTOCOLS: Self = Self(1 << 2);
+    /// The state of members: signed keys and values, and tags.
+    pub const STATE: Self = Self(1 << 5);
     /// All features of this version.
     pub const SUPPORTED: Self = {
         let (mut all, mut index) = (Self::NONE, 0);
@@ -104,6 +106,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::PIECES, "pieces"),
     (Features::SEQUENCE, "sequence"),
     (Features::PROTOCOLS, "protocols"),
+    (Features::STATE, "state"),
 ];
 
 #[cfg(test)]
@@ -113,7 +116,7 @@ mod tests {
     #[test]
     fn a_set_is_as_short_as_possible_and_unknown_bits_are_ignored() {
         assert_eq!(Features::NONE.to_bytes(), [0; 0]);
-        assert_eq!(Features::SUPPORTED.to_bytes(), [7]);
+        assert_eq!(Features::PIECES.union(Features::STATE).to_bytes(), [33]);
         assert_eq!(Features(1 << 8).to_bytes(), [0, 1]);
         assert_eq!(Features::from_bytes(&[]), Features::NONE);
         assert_eq!(Features::from_bytes(&[0x81, 0xff]), Features::PIECES);

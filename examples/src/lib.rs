@@ -139,6 +139,21 @@ struct LibraryPage;
 #[doc = include_str!("../../docs/guide/broker.md")]
 struct BrokerPage;
 
+/// Compiles and runs the code in docs/guide/recipes.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/recipes.md")]
+struct RecipesPage;
+
+/// Compiles and runs the code in docs/guide/state.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/state.md")]
+struct StatePage;
+
+/// Compiles and runs the code in docs/guide/tutorial.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/tutorial.md")]
+struct TutorialPage;
+
 /// Compiles and runs the code in docs/guide/protocols.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/protocols.md")]

@@ -6,6 +6,7 @@ mod event_stream;
 mod former_members;
 mod member_list;
 mod outputs;
+mod own_member;
 mod peers;
 mod reachability;
 mod relay;
@@ -64,6 +65,7 @@ pub struct Gossip {
     endpoint: Arc<Endpoint>,
     commands: mpsc::Sender<Command>,
     members: watch::Receiver<Vec<MemberInfo>>,
+    own_member: watch::Receiver<MemberInfo>,
     /// Since when each member has its status, by id.
     status_times: watch::Receiver<Vec<(NodeId, Time)>>,
     brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
@@ -204,6 +206,7 @@ impl Gossip {
         let (rumor_channel, (counters_sender, counters)) =
             (Arc::<RumorChannel>::default(), watch::channel(swim.counters()));
         let (key_conflict_sender, key_conflict) = watch::channel(None);
+        let (own_member_sender, own_member) = watch::channel(own_member::info(&swim));
         let endpoint_events = endpoint.events();
         let relay = Relay::start(endpoint.clone(), members.clone());
         let relay_handle = relay.handle();
@@ -213,6 +216,7 @@ impl Gossip {
             clock,
             swim,
             member_list,
+            own_member_sender,
             former_members: FormerMembers::default(),
             events: events.clone(),
             rumor_sender: RumorSender(Arc::clone(&rumor_channel)),
@@ -231,6 +235,7 @@ impl Gossip {
             endpoint,
             commands,
             members,
+            own_member,
             status_times,
             brokers,
             events,
@@ -424,6 +429,7 @@ struct Driver {
     clock_offset: i64,
     swim: Swim<EndpointSigner>,
     member_list: MemberList,
+    own_member_sender: watch::Sender<MemberInfo>,
     former_members: FormerMembers,
     events: broadcast::Sender<Event>,
     rumor_sender: RumorSender,

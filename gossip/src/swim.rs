@@ -253,6 +253,10 @@ impl<S: Signer> Swim<S> {
         self.table.get(node)
     }
 
+    pub(crate) fn own_metadata(&self) -> Bytes {
+        self.profile.metadata.clone()
+    }
+
     /// The metadata of a member; `None` until the first ones have arrived. After a change, the former
     /// ones are returned until [`Event::Described`] reports the new ones.
     pub fn metadata(&self, node: NodeId) -> Option<Bytes> {

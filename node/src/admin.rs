@@ -42,6 +42,7 @@ mod resolve;
 mod response;
 mod route;
 mod status_reports;
+mod tags;
 mod target;
 
 use std::sync::Arc;

@@ -9,6 +9,7 @@ use std::{
 use rumormill_endpoint::{Clock, Inbox};
 use rumormill_protocol::Protocol;
 use rumormill_registry::Registry;
+use rumormill_state::Readiness;
 
 use crate::{
     admission::Admission,
@@ -96,6 +97,19 @@ impl NodeBuilder {
     /// Sets the name of the node for humans. The default is none.
     pub fn name(self, name: impl Into<String>) -> Self {
         self.set_text("node.name", name)
+    }
+
+    /// Adds a tag, by which [`Node::select`] finds the node on all members.
+    pub fn tag(mut self, name: &str, value: impl Display) -> Self {
+        self.values.extend("node.tags", [format!("{name}={value}")]);
+        self
+    }
+
+    /// Sets whether the node wants work from its start, which is the default. With
+    /// [`Readiness::Starting`] it owns no keys until the program calls `node.state().set_readiness`.
+    pub fn readiness(mut self, readiness: Readiness) -> Self {
+        self.options.readiness = readiness;
+        self
     }
 
     /// Sets the kind of network, which decides the defaults of other keys. The default is

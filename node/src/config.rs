@@ -59,6 +59,7 @@ mod kind;
 mod page_origins;
 mod rule;
 mod table;
+mod tags;
 
 #[cfg(feature = "broker")]
 pub mod broker;

@@ -21,6 +21,7 @@ mod protocols;
 mod reload;
 mod reload_status;
 mod start;
+mod state;
 mod steady;
 mod steady_interfaces;
 
@@ -47,6 +48,7 @@ use rumormill_gossip::{
 };
 use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
+use rumormill_state::{ClusterState, Readiness};
 use rumormill_transport_api::{
     Addr, NodeId,
     sync::{Mutex, MutexGuard},
@@ -135,6 +137,7 @@ struct Inner {
     gossip: Arc<Gossip>,
     protocols: Protocols,
     admitter: Arc<admitter::Admitter>,
+    state: ClusterState,
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
     addresses: Vec<Addr>,
@@ -346,13 +349,14 @@ impl Node {
         self.0.gossip.join(addr).await
     }
 
-    /// Whether the node takes part in the cluster: it listens, has not left, and has joined if its
-    /// configuration has addresses to join.
+    /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
+    /// configuration has addresses to join, and its [`Readiness`] is neither starting nor draining.
     pub fn is_ready(&self) -> bool {
         *self.0.is_ready.borrow()
             && !self.0.join_status.is_cut_off()
             && !self.0.is_leaving.load(Relaxed)
             && !self.0.gossip.is_over()
+            && self.readiness() == Readiness::Ready
     }
 
     /// Waits until the node has joined, if its configuration has addresses to join. Never returns
@@ -377,7 +381,9 @@ impl Node {
 
     /// Returns the [`metrics`](Self::metrics) and those of the protocols in the text format of Prometheus.
     pub fn prometheus(&self) -> String {
-        self.metrics().prometheus() + &metrics::protocols_page(&self.0.protocols.stats())
+        self.metrics().prometheus()
+            + &metrics::protocols_page(&self.0.protocols.stats())
+            + &metrics::state_page(&self.0.state.stats())
     }
 
     /// Ends the node as dropping all of its handles would.

@@ -26,6 +26,7 @@ pub struct Protocol {
     allow: Option<Allow>,
     concurrency: usize,
     queue: usize,
+    is_reserved: bool,
 }
 
 /// The node that makes a call, and how long it waits.
@@ -98,6 +99,13 @@ impl Protocol {
         self
     }
 
+    /// Allows a name that begins with `rumormill/`. Only the crates of rumormill call this.
+    #[doc(hidden)]
+    pub fn reserved(mut self) -> Self {
+        self.is_reserved = true;
+        self
+    }
+
     /// The name.
     pub fn name(&self) -> &str {
         &self.name
@@ -118,10 +126,10 @@ impl Protocol {
     }
 
     pub(crate) fn start(self, dispatcher: &Dispatcher) -> Result<(), ServeError> {
-        let Self { name, handler, allow, concurrency, queue } = self;
+        let Self { name, handler, allow, concurrency, queue, is_reserved } = self;
         let is_text =
             (1..=MAX_NAME).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_graphic());
-        if !is_text || name.starts_with(RESERVED) {
+        if !is_text || name.starts_with(RESERVED) != is_reserved {
             return Err(ServeError::InvalidName { name: excerpt(&name).into() });
         }
         let handler = match handler {
@@ -137,7 +145,14 @@ impl Protocol {
     }
 
     fn new(name: &str, handler: Unstarted) -> Self {
-        Self { name: name.into(), handler, allow: None, concurrency: 256, queue: 4096 }
+        Self {
+            name: name.into(),
+            handler,
+            allow: None,
+            concurrency: 256,
+            queue: 4096,
+            is_reserved: false,
+        }
     }
 }
 

@@ -30,7 +30,8 @@
 //! ```
 //!
 //! A node also serves named protocols: calls with handlers, streams and queries, which the module
-//! `protocol` describes. The feature `testing` has a cluster in virtual time for the tests of a program.
+//! `protocol` describes. The module `state` has views of the members, their tags and state, and the owners
+//! of keys. The feature `testing` has a cluster in virtual time for the tests of a program.
 //!
 //! The feature `stream` makes `Stream`s of messages, rumors, events and subscriptions, and `serde`
 //! serializes [`NodeId`] and [`Addr`] as strings.
@@ -264,6 +265,12 @@ pub use rumormill_protocol::{Call, Never};
 #[doc(no_inline)]
 pub use rumormill_protocol::{CallError, Caller, Protocol, Stream};
 pub use rumormill_registry::{Error as RegistryError, Registry};
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use rumormill_state as state;
+#[cfg(feature = "node")]
+#[doc(no_inline)]
+pub use rumormill_state::{Member, MemberChange, Owners, Placement, Readiness, Selector, View};
 #[doc(inline)]
 pub use rumormill_transport_api as transport;
 pub use rumormill_transport_api::{

@@ -14,6 +14,7 @@ mod program;
 mod relay;
 mod reverse_proxies;
 mod started_programs;
+mod state;
 mod streams;
 mod testing;
 mod transport_options;

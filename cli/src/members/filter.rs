@@ -1,6 +1,7 @@
 //! Filters of `rumormill members`.
 
 use rumormill_node::json::Member;
+use rumormill_state::Selector;
 
 /// Which members are listed. Each filter that is given has to match.
 #[derive(Debug, Default, clap::Args)]
@@ -15,11 +16,17 @@ pub(super) struct Filter {
     /// Only members that are reached by one of these transports, or advertise such an address
     #[arg(long, value_name = "SCHEME", value_delimiter = ',')]
     transport: Vec<String>,
+    /// Only members whose tags match, as in role=search,zone!=b; NAME and !NAME ask whether a tag is there
+    #[arg(long, value_name = "SELECTOR")]
+    tag: Vec<Selector>,
 }
 
 impl Filter {
     pub(super) fn matches(&self, member: &Member) -> bool {
-        self.has_status(member) && self.has_name(member) && self.has_transport(member)
+        self.has_status(member)
+            && self.has_name(member)
+            && self.has_transport(member)
+            && self.has_tags(member)
     }
 
     /// Returns why no member is listed.
@@ -32,6 +39,10 @@ impl Filter {
                 .then(|| format!("is called {}", quoted(&self.name))),
             is_unmatched(&|it| self.has_transport(it))
                 .then(|| format!("is reached by {} or advertises it", quoted(&self.transport))),
+            is_unmatched(&|it| self.has_tags(it)).then(|| {
+                let selectors: Vec<_> = self.tag.iter().map(Selector::to_string).collect();
+                format!("has tags that match {:?}", selectors.join(","))
+            }),
         ];
         let problems: Vec<_> = problems.into_iter().flatten().collect();
         if problems.is_empty() {
@@ -50,6 +61,11 @@ impl Filter {
         let is_match =
             |pattern: &String| matches_pattern(&pattern.chars().collect::<Vec<_>>(), &name);
         self.name.is_empty() || self.name.iter().any(is_match)
+    }
+
+    fn has_tags(&self, member: &Member) -> bool {
+        let tag = |name: &str| member.tags.get(name).map(String::as_str);
+        self.tag.iter().all(|selector| selector.matches_tags(tag))
     }
 
     fn has_transport(&self, member: &Member) -> bool {
@@ -129,6 +145,7 @@ mod tests {
             status: texts(status),
             name: texts(name),
             transport: texts(transport),
+            tag: Vec::new(),
         };
         let count =
             |filter: &Filter| members.iter().filter(|member| filter.matches(member)).count();

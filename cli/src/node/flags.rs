@@ -90,6 +90,9 @@ struct KeyFlags {
     /// Data for applications, which all members receive (node.metadata)
     #[arg(long, value_name = "TEXT")]
     metadata: Option<String>,
+    /// A tag, by which selectors find the node (node.tags); repeatable
+    #[arg(long, value_name = "NAME=VALUE")]
+    tag: Vec<String>,
     /// The format of messages: text or json (log.format)
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
@@ -124,6 +127,7 @@ impl KeyFlags {
             ("--admin-token", "admin.token", self.admin_token),
             ("--admin-read-token", "admin.read_token", self.admin_read_token),
             ("--metadata", "node.metadata", self.metadata),
+            ("--tag", "node.tags", list(&self.tag)),
             ("--log", "log.level", log.map(|level| level.to_string())),
             ("--log-format", "log.format", self.log_format),
         ]

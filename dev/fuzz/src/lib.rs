@@ -19,6 +19,7 @@ mod nats_ops;
 mod protocols;
 mod proxy_headers;
 mod relay;
+mod states;
 mod tickets;
 mod web_sockets;
 
@@ -39,6 +40,7 @@ pub use nats_ops::nats_ops;
 pub use protocols::protocols;
 pub use proxy_headers::proxy_headers;
 pub use relay::relay;
+pub use states::states;
 pub use tickets::tickets;
 pub use web_sockets::web_sockets;
 
@@ -67,6 +69,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "protocols", run: protocols },
     Target { name: "proxy_headers", run: proxy_headers },
     Target { name: "relay", run: relay },
+    Target { name: "states", run: states },
     Target { name: "tickets", run: tickets },
     Target { name: "web_sockets", run: web_sockets },
 ];

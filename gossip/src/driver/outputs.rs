@@ -48,6 +48,7 @@ impl Driver {
             }
         }
         self.member_list.update(&self.swim, &changed);
+        super::own_member::update(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {
             let (addresses, session) = (unpack_all(&record.addresses), record.session);
             self.key_conflict_sender.send_replace(Some(KeyConflict { addresses, session }));

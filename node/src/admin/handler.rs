@@ -35,6 +35,7 @@ use super::{
     resolve::{self, ResolveError},
     response::{Body, HttpError, body_response, bytes_response, json_response},
     route::{Route, RouteError, is_open, route},
+    tags,
     target::AdminTarget,
 };
 use crate::{
@@ -199,6 +200,7 @@ impl<A: AdminTarget> Handler<A> {
                 let _permit = self.acquire_action().await?;
                 forget(node, &text).await
             }
+            Route::Tags => tags::patch(node.state(), &read(body, tags::MAX_PATCH).await?),
             Route::Broadcast => {
                 let _permit = self.acquire_action().await?;
                 let rumor = read(body, node.max_message()).await?;
@@ -282,7 +284,8 @@ impl<A: AdminTarget> Handler<A> {
         // Copied, so that no event has to wait.
         let reports = self.log.borrow().reports().clone();
         let reach = |id| MemberReach { reported_by: reports.reporter(id), ..node.reach(id) };
-        members_json::members(&node.info(), &node.members(), reach)
+        let members = members_json::members(&node.info(), &node.members(), reach);
+        members_json::with_states(members, |id| node.state().known_state(id))
     }
 
     fn events(
@@ -354,7 +357,7 @@ fn ready(is_ready: bool) -> Result<Response<Body>, HttpError> {
     if is_ready {
         Ok(bytes_response(StatusCode::OK, TEXT, "ready\n"))
     } else {
-        let text = "not ready: it has not joined yet, or has left\n";
+        let text = "not ready: it has not joined yet, is starting or draining, or has left\n";
         Ok(bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, text))
     }
 }

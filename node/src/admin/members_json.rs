@@ -1,9 +1,10 @@
 //! The members and how the node reaches them, as JSON.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_endpoint::PeerStatus;
 use rumormill_gossip::{MemberInfo, MemberStatus};
+use rumormill_state::MemberState;
 use rumormill_transport_api::{Addr, NodeId};
 
 use super::node_api::{MemberReach, NodeInfo};
@@ -29,6 +30,24 @@ pub(super) fn members(
     let other = |it: &MemberInfo| member(it, &reach(it.node));
     let rows = before.iter().map(other).chain([own]).chain(after.iter().map(other));
     rows.collect()
+}
+
+/// Adds the tags and the readiness to the rows of [`members`].
+pub(super) fn with_states(
+    mut members: Vec<Member>,
+    state_of: impl Fn(NodeId) -> Option<MemberState>,
+) -> Vec<Member> {
+    for member in &mut members {
+        let state = member.node.parse().ok().and_then(&state_of);
+        member.tags = tags_of(state.as_ref());
+        member.readiness = state.map(|state| state.readiness().to_string());
+    }
+    members
+}
+
+pub(super) fn tags_of(state: Option<&MemberState>) -> BTreeMap<String, String> {
+    let tags = state.into_iter().flat_map(MemberState::tags);
+    tags.map(|(name, value)| (name.into(), value.into())).collect()
 }
 
 /// Returns the number of live members that this node cannot reach.
@@ -70,6 +89,8 @@ fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
         addresses: texts(&member.addresses),
         advertised: None,
         metadata: member.metadata.as_deref().map(Payload::new),
+        tags: BTreeMap::new(),
+        readiness: None,
         started_ms: Some(member.version.epoch),
         version: Some(member.version.n.into()),
         status_seconds: seconds(reach.status_age),

@@ -9,6 +9,7 @@ use rumormill_gossip::{
 };
 use rumormill_protocol::Protocols;
 use rumormill_registry::Error as RegistryError;
+use rumormill_state::ClusterState;
 use rumormill_transport_api::{Addr, AddrUse, HostPort, NodeId};
 use tokio::sync::{broadcast, watch};
 
@@ -22,6 +23,7 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     fn info(&self) -> NodeInfo;
     fn members(&self) -> Vec<MemberInfo>;
     fn reach(&self, member: NodeId) -> MemberReach;
+    fn state(&self) -> &ClusterState;
     fn metrics(&self) -> Metrics;
     fn prometheus(&self) -> String {
         self.metrics().prometheus()
@@ -116,6 +118,10 @@ impl NodeApi for Node {
 
     fn members(&self) -> Vec<MemberInfo> {
         self.members()
+    }
+
+    fn state(&self) -> &ClusterState {
+        self.state()
     }
 
     fn reach(&self, member: NodeId) -> MemberReach {

@@ -47,6 +47,7 @@ pub(super) enum Route {
         to: String,
     },
     Status,
+    Tags,
     #[cfg(feature = "broker")]
     Topics,
 }
@@ -100,6 +101,7 @@ const ROUTES: &[Row] = &[
         addr.parse().map(Route::Join).map_err(|error| format!("addr: {error}"))
     }),
     ("/forget", "POST", "?node=NODE", |query| Ok(Route::Forget { node: query.required("node")? })),
+    ("/tags", "POST", "", |_| Ok(Route::Tags)),
     ("/leave", "POST", "", |_| Ok(Route::Leave)),
     ("/reload", "POST", "?dry_run=true", |query| {
         Ok(Route::Reload { is_dry_run: query.boolean("dry_run")? })

@@ -53,6 +53,10 @@ impl NodeApi for FakeNode {
         self.members.to_vec()
     }
 
+    fn state(&self) -> &rumormill_state::ClusterState {
+        self.node.state()
+    }
+
     fn reach(&self, member: NodeId) -> MemberReach {
         let mut peer = PeerStatus::default();
         let addr = |text: &str| text.parse().unwrap();
@@ -321,6 +325,8 @@ async fn errors_have_an_http_status_and_a_hint() {
         ("POST", "/join?addr=carrier-pigeon://roof", "", 400, "carrier-pigeon"),
         ("POST", "/join?addr=stdio:///bin/sh", "", 400, "stdio"),
         ("POST", "/forget?node=member%201", "", 409, "the member is alive; only members that"),
+        ("POST", "/tags", "role=db", 400, "the body is no object of strings"),
+        ("POST", "/tags", r#"{"a b":"c"}"#, 400, "'a b=c' is no tag"),
         ("POST", "/forget?node=nobody", "", 404, "no member is called 'nobody'"),
         ("POST", &*format!("/forget?node={unknown}"), "", 404, "no member has this id"),
         ("POST", "/reload", "", 501, "does not read its configuration again"),

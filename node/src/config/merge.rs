@@ -15,6 +15,7 @@ use super::{
     raw_value::{RawValue, RawValueKind},
     rule::InvalidValue,
     sources::Setting,
+    tags,
     value::Value,
 };
 
@@ -46,7 +47,10 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
     }
 
     fn merge(&mut self, entry: Entry) {
-        let Some(entry) = self.merge_topic(entry) else { return };
+        let Some(mut entry) = self.merge_topic(entry) else { return };
+        if key_search::find::<K>(tags::KEY).is_some() {
+            tags::to_list(&mut entry);
+        }
         match (KeyRef::find(&entry.path), key::split_option_path(&entry.path)) {
             (Some(key), _) => self.set(&key, entry),
             (None, Some((Some(scheme), Some(option)))) if !entry.is_section => {

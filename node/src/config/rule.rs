@@ -29,6 +29,10 @@ pub(super) trait Rule: Sync {
     fn takes(&self) -> String;
     /// Returns the value, or the valid items of a list. Adds all others to `invalid`.
     fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Self::Value>;
+    /// Sets the value of a later source.
+    fn assign(&self, value: Self::Value, into: &mut Self::Value) {
+        *into = value;
+    }
     /// Returns `None` if the key has no value.
     fn show(&self, value: &Self::Value) -> Option<Value>;
 }
@@ -64,7 +68,7 @@ impl<R: Rule, K> ErasedField<K> for Field<R, K> {
     fn read(&self, from: &RawValue, into: &mut K) -> Vec<InvalidValue> {
         let mut invalid = Vec::new();
         if let Some(value) = self.rule.read(from, &mut invalid) {
-            *(self.of)(into) = value;
+            self.rule.assign(value, (self.of)(into));
         }
         invalid
     }

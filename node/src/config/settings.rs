@@ -9,7 +9,6 @@
 //!    the differences of a reload follow from the row.
 //! 3. Apply it where the node or broker starts and, if the key is live, where it reloads.
 
-#[cfg(feature = "broker")]
 use std::collections::BTreeMap;
 use std::{path::PathBuf, time::Duration};
 
@@ -40,6 +39,8 @@ pub struct Settings {
     pub issuer_key: Option<PathBuf>,
     /// For how long the tickets that this node issues are valid; 90 days by default.
     pub ticket_lifetime: Duration,
+    /// The tags with which the node starts, by name. The default is none.
+    pub tags: BTreeMap<Box<str>, Box<str>>,
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
     pub relay: bool,
@@ -81,6 +82,7 @@ impl Settings {
             secret_file: None,
             issuer_key: None,
             ticket_lifetime: Duration::from_secs(90 * 24 * 3600),
+            tags: BTreeMap::new(),
             relay: true,
             admin_origins: Vec::new(),
             admin_read_token: None,

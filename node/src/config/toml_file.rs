@@ -16,7 +16,7 @@ use super::{
     pasted,
     problem::Fault,
     raw_value::{RawValue, RawValueKind},
-    topic_keys,
+    tags, topic_keys,
 };
 
 /// The text of a TOML file, and the offsets of its lines.
@@ -162,7 +162,9 @@ impl TomlFile {
         for (name, value) in table {
             let path = join(above, name.get_ref());
             match value.get_ref() {
-                DeValue::Table(below) if key_search::is_section::<K>(&path) => {
+                DeValue::Table(below)
+                    if key_search::is_section::<K>(&path) || path == tags::KEY =>
+                {
                     self.gather::<K>(&path, below, into);
                 }
                 DeValue::Array(items) if topic_keys::is_list(&path) && all_tables(items) => {

@@ -1,11 +1,13 @@
 //! The members of a cluster, as one node sees them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::value::Payload;
 
-/// A member, and how the node reaches it. The node itself has only an id, a name, a status and
-/// addresses.
+/// A member, and how the node reaches it. The node itself has only an id, a name, a status,
+/// addresses, tags and a readiness.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -26,6 +28,10 @@ pub struct Member {
     pub advertised: Option<Vec<String>>,
     /// Its metadata, once they are known.
     pub metadata: Option<Payload>,
+    /// Its tags; none if it is not live, or they have not arrived yet.
+    pub tags: BTreeMap<String, String>,
+    /// `starting`, `ready` or `draining`, if its state is known.
+    pub readiness: Option<String>,
     /// When it started, in milliseconds since 1970 by its own clock.
     pub started_ms: Option<u64>,
     /// The number of its record since that start.

@@ -64,6 +64,9 @@ pub enum StartError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] crate::tickets::StateError),
+    /// The state of the node cannot hold its tags.
+    #[error(transparent)]
+    Tags(#[from] rumormill_state::StateError),
 }
 
 impl From<EndpointError> for StartError {
@@ -106,6 +109,9 @@ pub enum ReloadError {
     /// The node cannot advertise its new name, addresses or metadata.
     #[error("nothing was changed")]
     Profile(#[from] StartError),
+    /// The state of the node cannot hold its new tags.
+    #[error("nothing was changed")]
+    Tags(#[from] rumormill_state::StateError),
 }
 
 impl From<ProfileError> for ReloadError {

@@ -6,6 +6,7 @@ mod families;
 mod histogram;
 mod process;
 mod protocols;
+mod state;
 
 use std::fmt::Display;
 
@@ -75,8 +76,8 @@ struct Series<'a> {
 
 /// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
 pub fn metrics_reference() -> String {
-    let page =
-        format!("{HEAD}{}{}{PROCESS_HEAD}{}{TAIL}", rows(FAMILIES), rows(PROTOCOLS), rows(PROCESS));
+    let of_node = rows(FAMILIES) + &rows(PROTOCOLS) + &rows(state::STATE);
+    let page = format!("{HEAD}{of_node}{PROCESS_HEAD}{}{TAIL}", rows(PROCESS));
     #[cfg(feature = "broker")]
     let page = page + BROKER_HEAD + &rows(broker::BROKER) + &rows(broker::DISCARDED);
     page
@@ -116,6 +117,10 @@ pub(crate) fn build_page() -> String {
 
 pub(super) fn protocols_page(stats: &rumormill_protocol::Stats) -> String {
     page(PROTOCOLS, stats)
+}
+
+pub(super) fn state_page(stats: &rumormill_state::Stats) -> String {
+    page(state::STATE, stats)
 }
 
 impl Metrics {

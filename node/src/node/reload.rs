@@ -61,6 +61,7 @@ impl Node {
         };
         let ips = current.usable_ips.clone();
         let OwnProfile { profile, .. } = OwnProfile::new(config, self.bound(), ips, metadata)?;
+        self.reload_tags(&settings)?;
         #[cfg(feature = "broker")]
         if let Some(HostedBroker { broker, certificates, .. }) = &self.0.broker {
             broker.reload(crate::running_broker::keep_publish_window(

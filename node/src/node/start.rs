@@ -18,6 +18,7 @@ use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
 use rumormill_protocol::{Protocol, Protocols};
 use rumormill_registry::Registry;
+use rumormill_state::Readiness;
 use rumormill_transport_api::{Addr, sync::Mutex};
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
@@ -34,6 +35,7 @@ use super::{
     own_addresses::OwnAddressReader,
     own_profile::{Bound, OwnProfile},
     reload_status::ReloadStatus,
+    state,
 };
 use crate::{
     config::{Config, Loaded, Settings},
@@ -45,6 +47,7 @@ use crate::{
 pub(crate) struct StartOptions {
     /// The protocols that are served before the node listens.
     pub(crate) protocols: Vec<Protocol>,
+    pub(crate) readiness: Readiness,
     /// The seed of all random choices and the clock, in a simulation.
     pub(crate) simulation: Option<(u64, Clock)>,
 }
@@ -94,7 +97,7 @@ impl Node {
         loaded: &Loaded,
         options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
-        let (protocols, seed) = options.apply(&endpoint)?;
+        let (readiness, (protocols, seed)) = (options.readiness, options.apply(&endpoint)?);
         let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
         let config = &settings.config;
         let addresses = listen(&endpoint, &config.listen).await?;
@@ -111,6 +114,8 @@ impl Node {
         gossip.set_relaying(settings.relay);
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
         let (ready_sender, is_ready) = watch::channel(false);
+        let layers = (&endpoint, &*gossip, &protocols);
+        let state = state::start(layers, is_ready.clone(), &settings, (readiness, seed))?;
         let (join_status, timeout) = (Arc::<JoinStatus>::default(), config.endpoint.timeouts.dial);
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
@@ -133,6 +138,7 @@ impl Node {
             gossip,
             protocols,
             admitter,
+            state,
             #[cfg(feature = "broker")]
             broker,
             addresses,

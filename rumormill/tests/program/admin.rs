@@ -442,3 +442,21 @@ fn help_has_an_example() {
 }
 
 pub(crate) const TOKEN: &str = "0123456789abcdef-token";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tags_are_changed_by_a_command_and_select_members() {
+    let (first, second) = pair().await;
+    second.node.state().set_tag("old", "1").unwrap();
+    let changed = second.run(&["tags", "role=search", "zone=b", "--remove", "old"]).await;
+    assert_eq!(changed.stdout, ["role=search", "zone=b"], "{changed:?}");
+    assert_eq!(second.run(&["tags", "--json"]).await.stdout, [r#"{"role":"search","zone":"b"}"#]);
+
+    let has_tag = |view: &rumormill::View| view.iter().any(|member| member.tag("role").is_some());
+    timeout(DEADLINE, first.node.state().wait_for(has_tag)).await.unwrap();
+    let json = first.run(&["members", "--tag", "role=search,zone!=a", "--json"]).await;
+    let members: Vec<Value> = serde_json::from_str(&json.stdout.concat()).unwrap();
+    assert!(members.iter().map(|member| &member["name"]).eq(["second"]), "{members:?}");
+    for args in [&["tags", "role"][..], &["members", "--tag", "role~search"]] {
+        assert_eq!(first.run(args).await.code, Some(2));
+    }
+}

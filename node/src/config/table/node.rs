@@ -10,6 +10,7 @@ use crate::config::{
     rule::{
         Letters, ListOf, NoDefault, OneOf, OrKeyword, Secrets, Text, address, file, node, socket,
     },
+    tags::Tags,
 };
 
 pub(in crate::config) const TOP: &[Key<Draft>] = keys! {
@@ -40,6 +41,8 @@ pub(in crate::config) const NODE: &[Key<Draft>] = keys! {
         "For how long the tickets that this node issues are valid. A node renews its ticket when half of this time is left.";
     "node.metadata", Live METADATA, |c| c.node.metadata,
         "Data for applications, which all members receive.";
+    "node.tags", Live Tags, |c| c.settings.tags,
+        "What the node says about itself, so that selectors find it, as in `rumormill members --tag role=search`. The environment and flags add to the tags of the file.";
     "node.preset", Restart OneOf(PRESETS), |c| c.node.preset,
         "The kind of network, which sets defaults: \"lan\" for a data centre, \"wan\" for several continents, \"satellite\" for round trips of more than half a second, \"local\" for one machine.";
 };

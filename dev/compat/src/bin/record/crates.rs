@@ -49,6 +49,7 @@ pub(crate) const CRATES: &[Crate] = &[
     Crate::new("rumormill-node", "admin,broker,identity,nats,stream", Reach::Under("rumormill")),
     Crate::new("rumormill-protocol", "tower", Reach::Direct),
     Crate::new("rumormill-registry", "", Reach::Direct),
+    Crate::new("rumormill-state", "typed", Reach::Direct),
     Crate::new("rumormill-transport-api", "serde", Reach::Direct),
     Crate::new("rumormill-transport-conformance", "", Reach::Direct),
     Crate::new("rumormill-transport-dtls", "", Reach::Direct),

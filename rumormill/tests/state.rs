@@ -1,0 +1,267 @@
+//! Views, states, owners and shared values of whole nodes, in virtual time.
+#![cfg(feature = "testing")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::{collections::BTreeSet, time::Duration};
+
+use rumormill::{
+    Admission, MemberChange, Node, NodeBuilder, Placement, Preset, Readiness, View,
+    state::{MAX_STATE, MemberChanges, Removal, StateError},
+    testing::{Cluster, Link},
+};
+use tokio::time::{Instant, sleep_until, timeout};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[tokio::test(start_paused = true)]
+async fn a_view_has_the_own_node_and_changes_say_why() {
+    let mut cluster = Cluster::new(1);
+    let a = cluster.start("a").await.unwrap();
+    let (view, mut changes) = a.watch_members();
+    assert!(view.iter().map(|member| (member.name(), member.is_local())).eq([("a", true)]));
+
+    let b = cluster.start_with("b", |node| node.tag("role", "db")).await.unwrap();
+    next(&mut changes, |it| matches!(it, MemberChange::Added(member) if member.id() == b.id()))
+        .await;
+    assert_eq!(soon(a.state().wait_for(|view| view.ready().len() == 2)).await.unwrap().len(), 2);
+    b.state().set_tag("role", "web").unwrap();
+    next(&mut changes, |change| change.member().tag("role") == Some("web")).await;
+
+    cluster.start("b").await.unwrap();
+    let restart = next(&mut changes, |it| matches!(it, MemberChange::Restarted { .. })).await;
+    assert_eq!(restart.member().tag("role"), None);
+    cluster.crash("b").await;
+    assert_eq!(removal(&mut changes).await, Removal::Failed);
+
+    cluster.start("c").await.unwrap();
+    next(&mut changes, |it| matches!(it, MemberChange::Added(_))).await;
+    cluster.leave("c").await;
+    assert_eq!(removal(&mut changes).await, Removal::Left);
+
+    cluster.leave("a").await;
+    soon(async { while changes.next().await.is_some() {} }).await;
+    assert_eq!(a.state().set("key", "value"), Err(StateError::Closed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_synced_joiner_selects_by_the_tags_of_all() {
+    let mut cluster = Cluster::new(2);
+    start(&mut cluster, 2, |node| node.tag("role", "db")).await;
+    let plain = cluster.start("plain").await.unwrap();
+    cluster.converged().await;
+    let joiner = cluster.start("joiner").await.unwrap();
+    soon(joiner.synced()).await;
+    assert_eq!(names(&joiner.select(&"role=db".parse().unwrap())), ["n0", "n1"]);
+    assert_eq!(names(&joiner.select(&"!role".parse().unwrap())), ["joiner", "plain"]);
+
+    let (_, mut changes) = joiner.state().watch_selected(&"!role".parse().unwrap());
+    plain.state().set_tag("role", "web").unwrap();
+    assert_eq!(removal(&mut changes).await, Removal::Deselected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_reader_of_keys_gets_the_present_values() {
+    let mut cluster = Cluster::new(3);
+    let nodes = start(&mut cluster, 2, |node| node).await;
+    nodes[1].state().update(|edit| _ = edit.set("shard/1", "a").set("other", "b")).unwrap();
+    pause(MINUTE).await;
+    let mut keys = nodes[0].state().watch_keys("shard/");
+    let mut next = async || {
+        let change = soon(keys.next()).await.unwrap();
+        (change.node, change.key.into_string(), change.value)
+    };
+    let change =
+        |key: &str, value: Option<&'static str>| (nodes[1].id(), key.into(), value.map(Into::into));
+    assert_eq!(next().await, change("shard/1", Some("a")));
+
+    for step in 0..=100 {
+        nodes[1].state().set("shard/2", step.to_string()).unwrap();
+        pause(Duration::from_millis(30)).await;
+    }
+    pause(MINUTE).await;
+    assert_eq!(next().await, change("shard/2", Some("100")));
+    cluster.crash("n1").await;
+    assert_eq!([next().await, next().await], [change("shard/1", None), change("shard/2", None)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_use_no_state_send_nothing_for_it() {
+    let mut cluster = Cluster::new(4);
+    let nodes = start(&mut cluster, 3, |node| node).await;
+    pause(MINUTE).await;
+    let bulk = |node: &Node| node.metrics().endpoint.class(rumormill::endpoint::Class::Bulk).sent;
+    assert!(nodes.iter().all(|node| node.is_ready() && bulk(node) == 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_largest_state_crosses_a_network_of_lossy_datagrams() {
+    let mut cluster = Cluster::new(5);
+    let datagrams = |node: NodeBuilder| {
+        node.set("transports.mem.delivery", "datagram").set("transports.mem.max_message", 1400)
+    };
+    let nodes = start(&mut cluster, 3, datagrams).await;
+    let latency = Duration::from_millis(1);
+    cluster.network().set_default_link(Link { latency, loss: 0.05, ..Link::default() });
+    let value = vec![7; MAX_STATE - 6];
+    nodes[0].state().set("key", &value).unwrap();
+    assert!(matches!(nodes[0].state().set("more", ""), Err(StateError::TooLarge { .. })));
+    let joiner = cluster.start_with("joiner", datagrams).await.unwrap();
+    let has_it = |view: &View| view.get(nodes[0].id())?.state()?.get("key").map(|it| it == value);
+    for node in nodes.iter().chain([&joiner]) {
+        soon(node.state().wait_for(|view| has_it(view) == Some(true))).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_changes_the_configured_tags_and_keeps_the_others() {
+    let builder = || Node::builder("tags", Admission::Open).preset(Preset::Local).tag("kept", 1);
+    let node = builder().tag("role", "db").tag("old", 1).start().await.unwrap();
+    node.state().update(|edit| _ = edit.set_tag("kept", "2").set_tag("own", "3")).unwrap();
+    node.reload(&builder().tag("role", "web").load().unwrap()).await.unwrap();
+    assert!(node.state().local().tags().eq([("kept", "2"), ("own", "3"), ("role", "web")]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn owners_agree_and_follow_readiness() {
+    let mut cluster = Cluster::new(6);
+    let mut nodes = start(&mut cluster, 2, |node| node).await;
+    let late =
+        cluster.start_with("late", |node| node.readiness(Readiness::Starting)).await.unwrap();
+    nodes.push(late.clone());
+    let placement = Placement::new("test").partitions(64);
+    let mut owners: Vec<_> = nodes.iter().map(|node| node.owners(placement.clone())).collect();
+    assert_eq!(owners[2].current().owner("key"), None);
+    assert_eq!(soon(owners[2].changed()).await.unwrap().gained().count(), 0);
+    assert!(!late.is_ready());
+
+    late.state().set_readiness(Readiness::Ready).unwrap();
+    let gained: Vec<_> = soon(owners[2].changed()).await.unwrap().gained().collect();
+    pause(MINUTE).await;
+    let all: Vec<_> = owners.iter().map(rumormill::Owners::current).collect();
+    assert!(late.is_ready() && all.iter().all(|one| one.fingerprint() == all[0].fingerprint()));
+    assert_eq!(all.iter().map(|one| one.my_partitions().count()).sum::<usize>(), 64);
+
+    late.state().set_readiness(Readiness::Draining).unwrap();
+    let change = soon(owners[2].changed()).await.unwrap();
+    assert!(!gained.is_empty() && change.lost().eq(gained) && !late.is_ready());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_is_a_change_of_owners_and_a_minority_owns_nothing() {
+    let mut cluster = Cluster::new(7);
+    let nodes = start(&mut cluster, 3, |node| node).await;
+    let mut owners =
+        nodes[0].owners(Placement::new("test").partitions(1).replicas(3).min_members(2));
+    assert_eq!(soon(owners.changed()).await.unwrap().new.owners("key").len(), 3);
+
+    cluster.start("n2").await.unwrap();
+    assert!(soon(owners.changed()).await.unwrap().new_owners(0).eq([nodes[2].id()]));
+    cluster.partition(&["n0"]);
+    soon(owners.wait_for(|owners| owners.owner("key").is_none())).await.unwrap();
+}
+
+#[cfg(feature = "typed")]
+mod shared {
+    use rumormill::state::{Merge, Shared, SharedError};
+
+    use super::*;
+
+    #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+    struct Set(BTreeSet<u32>);
+
+    impl Merge for Set {
+        fn merge(&mut self, other: Self) -> bool {
+            let before = self.0.len();
+            self.0.extend(other.0);
+            self.0.len() > before
+        }
+    }
+
+    async fn have(values: &[Shared<Set>], len: usize) {
+        for value in values {
+            soon(value.subscribe().wait_for(|set| set.0.len() == len)).await.unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_value_reaches_all_holders_joiners_and_both_sides_of_a_partition() {
+        let mut cluster = Cluster::new(8);
+        let nodes = start(&mut cluster, 7, |node| node).await;
+        let hold = |node: &Node| node.state().shared::<Set>("set/1").unwrap();
+        let values: Vec<_> = nodes[..6].iter().map(hold).collect();
+        pause(MINUTE).await;
+        let begin = Instant::now();
+        (0..1000).for_each(|number| values[0].merge(Set([number].into())).unwrap());
+        have(&values, 1000).await;
+        assert!(begin.elapsed() < Duration::from_millis(100), "pushed, not repaired");
+
+        cluster.partition(&["n0", "n1"]);
+        values[0].merge(Set([1000].into())).unwrap();
+        values[5].merge(Set([1001].into())).unwrap();
+        pause(MINUTE).await;
+        assert_eq!(values[1].read(|set| set.0.last().copied()), Some(1000));
+        cluster.heal();
+        have(&values, 1002).await;
+
+        let joiner = hold(&cluster.start("joiner").await.unwrap());
+        soon(joiner.synced()).await;
+        assert_eq!(joiner.read(|set| set.0.len()), 1002);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_is_held_once_and_until_its_handle_is_dropped() {
+        let node = Cluster::new(9).start("a").await.unwrap();
+        let hold = |name| node.state().shared::<Set>(name);
+        let value = hold("set/1").unwrap();
+        assert!(matches!(hold("set/1"), Err(SharedError::Duplicate { .. })));
+        assert!(matches!(hold("a set"), Err(SharedError::InvalidName { .. })));
+        soon(value.synced()).await;
+        drop(value);
+        assert!(node.state().local().is_empty() && hold("set/1").is_ok());
+    }
+}
+
+async fn start(
+    cluster: &mut Cluster,
+    len: usize,
+    configure: impl Fn(NodeBuilder) -> NodeBuilder,
+) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for index in 0..len {
+        nodes.push(cluster.start_with(&format!("n{index}"), &configure).await.unwrap());
+    }
+    cluster.converged().await;
+    nodes
+}
+
+/// Skips changes up to the first one for which `is_it` holds.
+async fn next(changes: &mut MemberChanges, is_it: impl Fn(&MemberChange) -> bool) -> MemberChange {
+    loop {
+        let change = soon(changes.next()).await.unwrap();
+        if is_it(&change) {
+            return change;
+        }
+    }
+}
+
+async fn removal(changes: &mut MemberChanges) -> Removal {
+    loop {
+        if let MemberChange::Removed { reason, .. } = soon(changes.next()).await.unwrap() {
+            return reason;
+        }
+    }
+}
+
+fn names(view: &View) -> Vec<&str> {
+    view.iter().map(|member| member.name()).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+#[track_caller]
+fn soon<T>(future: impl Future<Output = T>) -> impl Future<Output = T> {
+    let caller = std::panic::Location::caller();
+    async move { timeout(3 * MINUTE, future).await.unwrap_or_else(|_| panic!("{caller} timed out")) }
+}
+
+async fn pause(duration: Duration) {
+    sleep_until(Instant::now() + duration).await;
+}

@@ -1,0 +1,202 @@
+//! The handle with which a program writes the state of its node, and reads that of all members.
+
+use std::{fmt, future::pending, sync::Arc, time::Duration};
+
+use rand::{SeedableRng, rngs::StdRng};
+use rumormill_endpoint::Endpoint;
+use rumormill_gossip::Gossip;
+use rumormill_protocol::{Protocols, ServeError};
+use rumormill_transport_api::NodeId;
+use tokio::sync::watch;
+
+#[cfg(feature = "typed")]
+use crate::shared::{Merge, Shared, SharedError};
+use crate::{
+    changes::{KeyChanges, MemberChanges},
+    driver::Driver,
+    edit::Edit,
+    error::StateError,
+    member_state::{MemberState, Readiness},
+    owners::Owners,
+    placement::Placement,
+    selector::Selector,
+    stats::Stats,
+    view::View,
+};
+
+/// Writes the state of this node, and reads that of all live members.
+///
+/// It is cheap to clone and does not keep its node running, so it suits the state of a handler. The state
+/// of a member belongs to one start of it: after a restart it is empty, but for the configured tags.
+#[derive(Clone)]
+pub struct ClusterState {
+    driver: Arc<Driver>,
+}
+
+impl ClusterState {
+    /// Starts the state of a node. A member has `timeout` to reply before the next one takes over.
+    ///
+    /// # Errors
+    /// [`ServeError`] if `protocols` serves it already.
+    #[doc(hidden)]
+    pub fn start(
+        (endpoint, gossip, protocols): (&Arc<Endpoint>, &Gossip, &Protocols),
+        has_joined: watch::Receiver<bool>,
+        timeout: Duration,
+        seed: Option<u64>,
+    ) -> Result<Self, ServeError> {
+        let rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
+        let driver = Driver::start(endpoint, gossip, protocols, has_joined, (timeout, rng))?;
+        Ok(Self { driver })
+    }
+
+    /// Changes several keys of this node. Other members see all of the changes or none.
+    ///
+    /// This node's own views have them at once, and the others within a few hops. Beyond ten updates a
+    /// second, members get the latest state and not each step. Setting a key to its value sends nothing.
+    ///
+    /// ```
+    /// # fn example(state: rumormill_state::ClusterState) -> Result<(), rumormill_state::StateError> {
+    /// state.update(|edit| {
+    ///     edit.remove("loading/7").set("shard/7", "1500 documents");
+    /// })
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`StateError`]; nothing has changed.
+    pub fn update(&self, change: impl FnOnce(&mut Edit)) -> Result<(), StateError> {
+        let mut edit = Edit::default();
+        change(&mut edit);
+        if self.driver.is_closed() {
+            return Err(StateError::Closed);
+        }
+        if self.driver.peek(|replica| edit.apply(replica.local()).as_ref() == Ok(replica.local())) {
+            return Ok(());
+        }
+        self.driver.with(|replica, _| replica.update(&edit))
+    }
+
+    /// Sets one key of this node: see [`Edit::set`].
+    ///
+    /// # Errors
+    /// [`StateError`]; nothing has changed.
+    pub fn set(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), StateError> {
+        self.update(|edit| _ = edit.set(key, value))
+    }
+
+    /// Removes one key of this node.
+    ///
+    /// # Errors
+    /// [`StateError`]; nothing has changed.
+    pub fn remove(&self, key: &str) -> Result<(), StateError> {
+        self.update(|edit| _ = edit.remove(key))
+    }
+
+    /// Sets one tag of this node.
+    ///
+    /// # Errors
+    /// [`StateError`]; nothing has changed.
+    pub fn set_tag(&self, name: &str, value: &str) -> Result<(), StateError> {
+        self.update(|edit| _ = edit.set_tag(name, value))
+    }
+
+    /// Sets whether this node wants work.
+    ///
+    /// # Errors
+    /// [`StateError`]; nothing has changed.
+    pub fn set_readiness(&self, readiness: Readiness) -> Result<(), StateError> {
+        self.update(|edit| _ = edit.set_readiness(readiness))
+    }
+
+    /// The state of this node.
+    pub fn local(&self) -> MemberState {
+        self.driver.peek(|replica| replica.local().clone())
+    }
+
+    /// Returns the state of a live member; `None` if it is none, or its state has not arrived yet.
+    pub fn of(&self, node: NodeId) -> Option<MemberState> {
+        self.view().get(node)?.state().cloned()
+    }
+
+    /// Returns all live members with their state, including this node.
+    pub fn view(&self) -> View {
+        self.driver.view()
+    }
+
+    /// Returns the live members that match a selector. This node may be one of them.
+    pub fn select(&self, selector: &Selector) -> View {
+        self.view().select(selector)
+    }
+
+    /// Returns the present view, and all changes since it.
+    pub fn watch_members(&self) -> (View, MemberChanges) {
+        self.watch_selected(&Selector::default())
+    }
+
+    /// Returns the live members that match a selector, and all changes among those.
+    pub fn watch_selected(&self, selector: &Selector) -> (View, MemberChanges) {
+        MemberChanges::start(self.driver.views(), selector.clone())
+    }
+
+    /// Returns the keys of all live members that begin with `prefix`: those that are there, and then
+    /// their changes.
+    pub fn watch_keys(&self, prefix: &str) -> KeyChanges {
+        KeyChanges::start(self.driver.views(), prefix)
+    }
+
+    /// Waits until a view satisfies `is_enough`, and returns it. Returns `None` if the node leaves first.
+    /// Cancel-safe.
+    pub async fn wait_for(&self, mut is_enough: impl FnMut(&View) -> bool) -> Option<View> {
+        let mut views = self.driver.views();
+        let mut view = views.current();
+        while !is_enough(&view) {
+            view = views.changed().await?;
+        }
+        Some(view)
+    }
+
+    /// Waits until the node has joined, and has a state of each member that it knows to be live. Later
+    /// changes may still be on their way. Never returns if the node leaves before that. Cancel-safe.
+    pub async fn synced(&self) {
+        if !self.driver.synced().await {
+            pending().await
+        }
+    }
+
+    /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
+    /// Must be called inside a tokio runtime.
+    pub fn owners(&self, placement: Placement) -> Owners {
+        Owners::start(self.driver.clone(), placement)
+    }
+
+    /// Holds a value that all members write, beginning with its default. The name has up to 40 ASCII
+    /// characters, and should end with a version. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// [`SharedError`].
+    #[cfg(feature = "typed")]
+    pub fn shared<T: Merge>(&self, name: &str) -> Result<Shared<T>, SharedError> {
+        Shared::start(self.driver.clone(), name)
+    }
+
+    /// The counters at this moment.
+    pub fn stats(&self) -> Stats {
+        self.driver.peek(|replica| replica.stats())
+    }
+
+    /// Returns the states that have arrived, and asks no member for one.
+    #[doc(hidden)]
+    pub fn known_state(&self, node: NodeId) -> Option<MemberState> {
+        if node == self.driver.node {
+            return Some(self.local());
+        }
+        self.driver.peek(|replica| replica.view().get(node)?.state().cloned())
+    }
+}
+
+impl fmt::Debug for ClusterState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ClusterState({})", self.driver.node)
+    }
+}

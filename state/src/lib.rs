@@ -1,0 +1,61 @@
+//! What the members of a cluster know of each other: views, state, tags, owners of keys and shared values.
+//!
+//! Each member has a [`MemberState`]: keys and values that only it writes. It signs them as a whole, so
+//! a reader always sees a state that the member really had. Tags and [`Readiness`] are a part of it. A
+//! [`View`] has all live members with their state, a [`Selector`] chooses members by their tags, and
+//! [`Owners`] assigns keys to them. `node.state()` returns the [`ClusterState`], which has all calls.
+//!
+//! ```
+//! # async fn example(state: rumormill_state::ClusterState) -> Result<(), Box<dyn std::error::Error>> {
+//! state.update(|edit| {
+//!     edit.set_tag("role", "search").set("shard/7", "loaded");
+//! })?;
+//!
+//! state.synced().await;
+//! for member in &state.select(&"role=search,zone!=b".parse()?) {
+//!     println!("{} has {:?}", member.id(), member.state().and_then(|state| state.text("shard/7")));
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A cluster that uses none of this sends nothing for it. Members of older releases have no state.
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+mod cluster_state;
+
+mod changes;
+mod edit;
+mod member_state;
+mod owners;
+mod ownership;
+mod placement;
+mod selector;
+#[cfg(feature = "typed")]
+mod shared;
+mod view;
+
+mod error;
+mod stats;
+
+mod driver;
+mod exchange;
+mod replica;
+mod ring;
+mod wire;
+
+pub use changes::{KeyChange, KeyChanges, MemberChange, MemberChanges, Removal};
+pub use cluster_state::ClusterState;
+pub use edit::{Edit, parse_tag};
+pub use error::{SelectorError, StateError};
+pub use member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE, MemberState, Readiness};
+pub use owners::Owners;
+pub use ownership::{Ownership, OwnershipChange};
+pub use placement::Placement;
+pub use selector::Selector;
+#[cfg(feature = "typed")]
+pub use shared::{MAX_SHARED, Merge, Shared, SharedError};
+pub use stats::Stats;
+pub use view::{Member, View};
+#[doc(hidden)]
+pub use wire::recode;

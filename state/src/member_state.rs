@@ -1,0 +1,279 @@
+//! The keys and values of one member, and the differences between two versions of them. Pure.
+
+use std::{cmp::Ordering, fmt, iter, sync::Arc};
+
+use bytes::BufMut;
+
+/// The most bytes of a member's state: all keys and values, and three more for each key.
+pub const MAX_STATE: usize = 56 << 10;
+/// The longest key, in bytes.
+pub const MAX_KEY: usize = 255;
+/// The longest name of a tag, in characters.
+pub const MAX_TAG_NAME: usize = 64;
+/// The longest value of a tag, in bytes.
+pub const MAX_TAG_VALUE: usize = 255;
+
+/// The keys and values of one member, as it had them at one moment. Cheap to clone.
+///
+/// Tags are the keys that begin with `tag/`. A tag is what a member says about itself, so it is no
+/// permission.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct MemberState(Arc<Encoded>);
+
+/// Whether a member wants work. Only ready members own keys, and `/readyz` follows it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Readiness {
+    /// It takes no work yet, for example while it loads its data.
+    Starting,
+    /// It takes work.
+    #[default]
+    Ready,
+    /// It takes no new work, and hands over what it has before it leaves.
+    Draining,
+}
+
+/// A key with its value, or with `None` if a delta removes it.
+pub(crate) type Entry<'a> = (&'a str, Option<&'a [u8]>);
+
+/// The entries as they are on the wire, in the order of their keys, and the offset of each.
+#[derive(Default, PartialEq, Eq)]
+struct Encoded {
+    bytes: Box<[u8]>,
+    offsets: Box<[u16]>,
+}
+
+impl MemberState {
+    /// Returns the value of a key.
+    pub fn get(&self, key: &str) -> Option<&[u8]> {
+        self.entries_from(key).next().filter(|(found, _)| *found == key).map(|(_, value)| value)
+    }
+
+    /// Returns the value of a key, if it is UTF-8.
+    pub fn text(&self, key: &str) -> Option<&str> {
+        str::from_utf8(self.get(key)?).ok()
+    }
+
+    /// Returns all keys with their values, in the order of the keys.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.entries_from("")
+    }
+
+    /// Returns the keys that begin with `prefix`, with their values, in the order of the keys.
+    pub fn with_prefix<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        self.entries_from(prefix).take_while(move |(key, _)| key.starts_with(prefix))
+    }
+
+    /// Returns the value of a tag.
+    pub fn tag(&self, name: &str) -> Option<&str> {
+        self.tags().find(|(found, _)| *found == name).map(|(_, value)| value)
+    }
+
+    /// Returns the names and values of all tags, in the order of the names.
+    pub fn tags(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.with_prefix(TAG_PREFIX).filter_map(|(key, value)| as_tag(key, value))
+    }
+
+    /// Whether the member wants work. A value of a later release counts as [`Readiness::Starting`].
+    pub fn readiness(&self) -> Readiness {
+        match self.get(READINESS_KEY) {
+            None => Readiness::Ready,
+            Some(b"draining") => Readiness::Draining,
+            Some(_) => Readiness::Starting,
+        }
+    }
+
+    /// The number of keys.
+    pub fn len(&self) -> usize {
+        self.0.offsets.len()
+    }
+
+    /// Whether there is no key.
+    pub fn is_empty(&self) -> bool {
+        self.0.offsets.is_empty()
+    }
+
+    /// Returns `None` unless the keys are in ascending order, so that a state has one encoding.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let entries = decode_entries(bytes).filter(|_| bytes.len() <= MAX_STATE)?;
+        let is_state = entries.iter().all(|(_, value)| value.is_some());
+        is_state.then(|| Self::default().changed(&entries).ok())?
+    }
+
+    pub(crate) fn encoded(&self) -> &[u8] {
+        &self.0.bytes
+    }
+
+    /// Applies changes that are in the order of their keys. The error is a length beyond [`MAX_STATE`].
+    pub(crate) fn changed(&self, changes: &[Entry<'_>]) -> Result<Self, usize> {
+        let merged = || {
+            join(self.iter(), changes.iter().copied())
+                .filter_map(|(key, old, new)| Some((key, new.unwrap_or(old)?)))
+        };
+        let len = merged().map(|(key, value)| 3 + key.len() + value.len()).sum();
+        if len > MAX_STATE {
+            return Err(len);
+        }
+        let (mut bytes, mut offsets) = (Vec::with_capacity(len), Vec::new());
+        for (key, value) in merged() {
+            offsets.push(bytes.len() as u16);
+            encode_entry((key, Some(value)), &mut bytes);
+        }
+        Ok(Self(Arc::new(Encoded { bytes: bytes.into(), offsets: offsets.into() })))
+    }
+
+    /// Returns the encoded changes that make `new` of this state.
+    pub(crate) fn delta_to(&self, new: &Self) -> Vec<u8> {
+        let mut delta = Vec::new();
+        self.changes_to(new, "").for_each(|entry| encode_entry(entry, &mut delta));
+        delta
+    }
+
+    /// Returns the keys with a prefix that differ in `new`, with their new values.
+    pub(crate) fn changes_to<'a>(
+        &'a self,
+        new: &'a Self,
+        prefix: &str,
+    ) -> impl Iterator<Item = Entry<'a>> {
+        join(self.with_prefix(prefix), new.with_prefix(prefix))
+            .filter(|(_, old, new)| old != new)
+            .map(|(key, _, new)| (key, new))
+    }
+
+    fn entries_from<'a>(
+        &'a self,
+        key: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
+        let Encoded { bytes, offsets } = &*self.0;
+        let entry = move |offset: &u16| {
+            let (key, value) = decode_entry(&mut bytes.get(usize::from(*offset)..)?)?;
+            Some((key, value?))
+        };
+        let first = offsets.partition_point(|offset| entry(offset).is_some_and(|at| at.0 < key));
+        offsets[first..].iter().filter_map(entry)
+    }
+}
+
+impl fmt::Debug for MemberState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let entries = self.iter().map(|(key, value)| (key, String::from_utf8_lossy(value)));
+        f.debug_map().entries(entries).finish()
+    }
+}
+
+impl fmt::Display for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Starting => "starting",
+            Self::Ready => "ready",
+            Self::Draining => "draining",
+        })
+    }
+}
+
+/// Decodes entries whose keys are in ascending order.
+pub(crate) fn decode_entries(mut bytes: &[u8]) -> Option<Vec<Entry<'_>>> {
+    let mut entries: Vec<Entry<'_>> = Vec::new();
+    while !bytes.is_empty() {
+        let previous = entries.last().map_or("", |(key, _)| key);
+        entries.push(decode_entry(&mut bytes).filter(|(key, _)| *key > previous)?);
+    }
+    Some(entries)
+}
+
+/// Returns the name and the value of a tag, if an entry is a valid one.
+pub(crate) fn as_tag<'a>(key: &'a str, value: &'a [u8]) -> Option<(&'a str, &'a str)> {
+    let (name, value) = (key.strip_prefix(TAG_PREFIX)?, str::from_utf8(value).ok()?);
+    (is_tag_name(name) && is_tag_value(value)).then_some((name, value))
+}
+
+pub(crate) fn is_tag_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte);
+    (1..=MAX_TAG_NAME).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+pub(crate) fn is_tag_value(value: &str) -> bool {
+    value.len() <= MAX_TAG_VALUE && !value.contains(char::is_control)
+}
+
+/// Joins two lists that are in the order of their keys. Returns each key with its item in either.
+pub(crate) fn join<K: Ord + Copy, A, B>(
+    left: impl Iterator<Item = (K, A)>,
+    right: impl Iterator<Item = (K, B)>,
+) -> impl Iterator<Item = (K, Option<A>, Option<B>)> {
+    let (mut left, mut right) = (left.peekable(), right.peekable());
+    iter::from_fn(move || {
+        let (key, order) = match (left.peek(), right.peek()) {
+            (Some((a, _)), Some((b, _))) => (*a.min(b), a.cmp(b)),
+            (Some((key, _)), None) => (*key, Ordering::Less),
+            (None, Some((key, _))) => (*key, Ordering::Greater),
+            (None, None) => return None,
+        };
+        let (a, b) = (left.next_if(|_| order.is_le()), right.next_if(|_| order.is_ge()));
+        Some((key, a.map(|(_, item)| item), b.map(|(_, item)| item)))
+    })
+}
+
+fn encode_entry((key, value): Entry<'_>, into: &mut Vec<u8>) {
+    into.put_u8(key.len() as u8);
+    into.put_slice(key.as_bytes());
+    into.put_u16(value.map_or(REMOVED, |value| value.len() as u16));
+    into.put_slice(value.unwrap_or_default());
+}
+
+fn decode_entry<'a>(from: &mut &'a [u8]) -> Option<Entry<'a>> {
+    let key_len = usize::from(*from.split_off_first()?);
+    let key = str::from_utf8(from.split_off(..key_len)?).ok()?;
+    match u16::from_be_bytes(from.split_off(..2)?.try_into().ok()?) {
+        REMOVED => Some((key, None)),
+        len => Some((key, Some(from.split_off(..usize::from(len))?))),
+    }
+}
+
+pub(crate) const TAG_PREFIX: &str = "tag/";
+pub(crate) const READINESS_KEY: &str = "rumormill/readiness";
+/// The length of the value of a key that a delta removes.
+const REMOVED: u16 = u16::MAX;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state(entries: &[(&str, &str)]) -> MemberState {
+        let entries: Vec<_> =
+            entries.iter().map(|(key, value)| (*key, Some(value.as_bytes()))).collect();
+        MemberState::default().changed(&entries).unwrap()
+    }
+
+    #[test]
+    fn a_delta_makes_one_state_of_another() {
+        let old = state(&[("a", "1"), ("b", "2"), ("c/1", "3")]);
+        let new = state(&[("b", ""), ("c/1", "3"), ("c/2", "4"), ("d", "5")]);
+        let delta = old.delta_to(&new);
+        let changes = decode_entries(&delta).unwrap();
+        assert_eq!(changes.iter().map(|(key, _)| *key).collect::<Vec<_>>(), ["a", "b", "c/2", "d"]);
+        assert_eq!(old.changed(&changes), Ok(new.clone()));
+        assert_eq!((new.get("a"), new.text("b"), new.text("c/2")), (None, Some(""), Some("4")));
+        assert_eq!(new.with_prefix("c/").count(), 2);
+    }
+
+    #[test]
+    fn a_state_has_one_encoding() {
+        assert_eq!(MemberState::decode(b"\x01a\0\x011"), Some(state(&[("a", "1")])));
+        let wrong: [&[u8]; 6] = [
+            b"\x01b\0\0\x01a\0\0",
+            b"\x01a\0\0\x01a\0\0",
+            b"\0\0\0",
+            b"\x01a\xff\xff",
+            b"\x01\xff\0\0",
+            b"\x01a\0\x021",
+        ];
+        wrong.iter().for_each(|bytes| assert_eq!(MemberState::decode(bytes), None, "{bytes:?}"));
+    }
+
+    #[test]
+    fn invalid_tags_of_other_members_are_not_shown() {
+        let state = state(&[("tag/a b", "1"), ("tag/role", "db"), ("tag/title", "\u{1b}[2J")]);
+        assert_eq!(state.tags().collect::<Vec<_>>(), [("role", "db")]);
+    }
+}

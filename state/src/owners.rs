@@ -1,0 +1,104 @@
+//! Follows the members, and computes the owners of keys when they have settled.
+
+use std::sync::Arc;
+
+use tokio::{sync::watch, time::Instant};
+
+use crate::{
+    driver::{Driver, sleep_until_some},
+    ownership::{Ownership, OwnershipChange},
+    placement::Placement,
+};
+
+/// Which members are responsible for a key. It follows the members until its last clone is dropped.
+///
+/// **This is no lock.** Each node computes the owners from its own view. Views differ for some seconds
+/// after a change, and for as long as a partition lasts, so a key can have two first owners or none. Use
+/// it for caches and for spreading work, and a system with consensus where two owners would do harm.
+///
+/// There are no owners until the node is [synced](crate::ClusterState::synced), or a starting node would
+/// own everything.
+///
+/// ```
+/// # use rumormill_state::{ClusterState, Placement};
+/// # async fn example(state: ClusterState) {
+/// let mut owners = state.owners(Placement::new("feeds").partitions(64));
+/// while let Some(change) = owners.changed().await {
+///     change.lost().for_each(|partition| println!("stop {partition}"));
+///     change.gained().for_each(|partition| println!("start {partition}"));
+/// }
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Owners {
+    current: watch::Receiver<Ownership>,
+    /// What [`changed`](Self::changed) has last returned.
+    reported: Ownership,
+}
+
+impl Owners {
+    pub(crate) fn start(driver: Arc<Driver>, placement: Placement) -> Self {
+        let reported = Ownership::among(Vec::new(), &placement, driver.node);
+        let (sender, current) = watch::channel(reported.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => (),
+                () = follow(&driver, &placement, &sender) => (),
+            }
+        });
+        Self { current, reported }
+    }
+
+    /// The present owners. Keep the result for many look-ups, or to use one view for all of them.
+    pub fn current(&self) -> Ownership {
+        self.current.borrow().clone()
+    }
+
+    /// Waits until the owners differ from what the last call has returned, or a candidate has restarted.
+    /// The first call reports all partitions of this node as gained. A slow reader gets one change for
+    /// many. Returns `None` once the node has left. Cancel-safe.
+    pub async fn changed(&mut self) -> Option<OwnershipChange> {
+        let new = self.wait_for(|new| new.candidates() != self.reported.candidates()).await?;
+        Some(OwnershipChange { old: std::mem::replace(&mut self.reported, new.clone()), new })
+    }
+
+    /// Waits until the owners satisfy `is_enough`, and returns them. Returns `None` if the node leaves
+    /// first. Cancel-safe.
+    pub async fn wait_for(&self, is_enough: impl FnMut(&Ownership) -> bool) -> Option<Ownership> {
+        let mut current = self.current.clone();
+        current.wait_for(is_enough).await.ok().map(|ownership| ownership.clone())
+    }
+}
+
+async fn follow(driver: &Arc<Driver>, placement: &Placement, sender: &watch::Sender<Ownership>) {
+    if !driver.synced().await {
+        return;
+    }
+    let mut views = driver.views();
+    let mut candidates = placement.candidates(&views.current());
+    // When the candidates count as settled, and when they are taken in any case.
+    let mut due = Some((Instant::now(), Instant::now()));
+    loop {
+        tokio::select! {
+            biased;
+            () = sleep_until_some(due.map(|(settled, latest)| settled.min(latest))) => {
+                due = None;
+                if sender.borrow().candidates() != candidates {
+                    sender.send_replace(Ownership::among(candidates.clone(), placement, driver.node));
+                }
+            }
+            view = views.changed() => {
+                let Some(view) = view else { return };
+                let (new, now) = (placement.candidates(&view), Instant::now());
+                if new != candidates {
+                    let latest = due.map_or(now + placement.settle * MAX_SETTLES, |due| due.1);
+                    (candidates, due) = (new, Some((now + placement.settle, latest)));
+                }
+            }
+        }
+    }
+}
+
+/// How many times as long as it should settle a change waits at most.
+const MAX_SETTLES: u32 = 5;

@@ -1,0 +1,262 @@
+//! One node's copy of the states of all members, and how it keeps that current. Pure.
+//!
+//! A member signs a *head*: its version and the hash of its whole state. A change is pushed over the tree
+//! of `ring.rs` as the head and an unsigned delta, and a receiver takes the result only if it has the
+//! hash. A key that is missing from the state is deleted, so there are no tombstones. Repair compares
+//! sums of heads with a neighbour, and pulls whole states.
+
+mod members;
+mod push;
+mod repair;
+
+mod quota;
+mod store;
+
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rand::rngs::StdRng;
+use rumormill_identity::SIGNATURE_LEN;
+use rumormill_transport_api::NodeId;
+
+use self::{quota::Quota, repair::Repair, store::Store};
+use crate::{
+    edit::Edit,
+    error::StateError,
+    member_state::MemberState,
+    ring::Ring,
+    stats::Stats,
+    view::View,
+    wire::{Head, Message, Version},
+};
+
+/// The state machine. Its times count from any fixed moment.
+pub(crate) struct Replica {
+    own: NodeId,
+    cluster: Box<str>,
+    sign: Sign,
+    rng: StdRng,
+    /// The present state of this node, which may be ahead of what it has signed.
+    local: MemberState,
+    has_unsigned: bool,
+    signing_quota: Quota,
+    /// Whether the program reads states, so that members are asked for those that are missing.
+    is_wanted: bool,
+    view: View,
+    has_view_changed: bool,
+    ring: Ring,
+    /// The live members whose state is missing.
+    missing: BTreeSet<NodeId>,
+    store: Store,
+    repair: Repair,
+    calls: Vec<(Call, Message)>,
+    stats: Stats,
+}
+
+pub(crate) type Sign = Box<dyn Fn(&[u8; 32]) -> [u8; SIGNATURE_LEN] + Send>;
+
+/// A request that the driver makes. It returns this with the reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Call {
+    pub(crate) to: NodeId,
+    pub(crate) step: Step,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Push {
+        origin: NodeId,
+        bound: NodeId,
+        is_delta: bool,
+    },
+    Sum,
+    Versions,
+    /// A fetch of the states that the other node has shown to have.
+    Fetch,
+    /// A fetch of a missing state from its member.
+    Ask,
+}
+
+impl Replica {
+    pub(crate) fn new(own: NodeId, cluster: &str, sign: Sign, rng: StdRng) -> Self {
+        Self {
+            own,
+            cluster: cluster.into(),
+            sign,
+            rng,
+            local: MemberState::default(),
+            has_unsigned: false,
+            signing_quota: Quota::default(),
+            is_wanted: false,
+            view: View::default(),
+            has_view_changed: false,
+            ring: Ring::new(own, [].into_iter()),
+            missing: BTreeSet::new(),
+            store: Store::new(MAX_TOTAL),
+            repair: Repair::default(),
+            calls: Vec::new(),
+            stats: Stats::default(),
+        }
+    }
+
+    pub(crate) fn view(&self) -> &View {
+        &self.view
+    }
+
+    pub(crate) fn local(&self) -> &MemberState {
+        &self.local
+    }
+
+    pub(crate) fn is_synced(&self) -> bool {
+        self.missing.is_empty()
+    }
+
+    pub(crate) fn stats(&self) -> Stats {
+        Stats { bytes: self.store.bytes(), skipped: self.store.skipped(), ..self.stats }
+    }
+
+    pub(crate) fn count_malformed(&mut self) {
+        self.stats.malformed += 1;
+    }
+
+    pub(crate) fn count_overflow(&mut self) {
+        self.stats.overflowed += 1;
+    }
+
+    /// Returns a random item, by the seed of the node.
+    #[cfg(feature = "typed")]
+    pub(crate) fn choose<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+        rand::seq::IndexedRandom::choose(items, &mut self.rng).copied()
+    }
+
+    /// Returns whether the view, or what is missing from it, has changed since the last call.
+    pub(crate) fn take_view_change(&mut self) -> bool {
+        mem::take(&mut self.has_view_changed)
+    }
+
+    pub(crate) fn take_calls(&mut self) -> Vec<(Call, Message)> {
+        mem::take(&mut self.calls)
+    }
+
+    /// Changes the state of this node. The next [`wake`](Self::wake) signs it.
+    pub(crate) fn update(&mut self, edit: &Edit) -> Result<(), StateError> {
+        let state = edit.apply(&self.local)?;
+        if state != self.local {
+            (self.local, self.has_unsigned) = (state.clone(), true);
+            self.show(self.own, Some(state));
+        }
+        Ok(())
+    }
+
+    /// Notes that the program reads states. Other members probably run the same program, so this node
+    /// signs even an empty state, and spares them the request for it.
+    pub(crate) fn want(&mut self) {
+        if !mem::replace(&mut self.is_wanted, true) {
+            self.has_unsigned |= self.store.get(self.own).is_none();
+        }
+    }
+
+    /// When [`wake`](Self::wake) has something to do.
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        let calls = (!self.calls.is_empty()).then_some(Duration::ZERO);
+        let signing =
+            self.has_unsigned.then(|| self.signing_quota.next(SIGNING_INTERVAL, SIGNING_BURST));
+        [calls, signing, self.round_due(), self.asks_due(), self.store.next_expiry()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    pub(crate) fn wake(&mut self, now: Duration) {
+        self.sign_if_due(now);
+        self.store.expire(now, |node| self.view.departed(node).is_some());
+        if self.round_due().is_some_and(|due| due <= now) {
+            self.start_round();
+        }
+        if self.asks_due().is_some_and(|due| due <= now) {
+            self.ask_members();
+        }
+    }
+
+    /// Handles a request, and returns its reply; `None` if the message is no request.
+    pub(crate) fn on_request(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        request: Message,
+    ) -> Option<Message> {
+        match request {
+            Message::Push { bound, head, contents } => {
+                Some(self.on_push(now, bound, head, contents))
+            }
+            Message::Sum(sum) => Some(self.on_sum(sum)),
+            Message::Versions { ranges, versions } => {
+                Some(self.on_versions(from, ranges, &versions))
+            }
+            Message::Fetch(nodes) => Some(self.on_fetch(now, nodes)),
+            _ => None,
+        }
+    }
+
+    /// Handles the reply to a call, or its failure.
+    pub(crate) fn on_reply(&mut self, now: Duration, call: Call, reply: Option<Message>) {
+        match (call.step, reply) {
+            (Step::Push { .. }, Some(Message::Done)) => (),
+            (Step::Push { origin, bound, is_delta: true }, Some(Message::Behind)) => {
+                self.push_whole(origin, call.to, bound);
+            }
+            (Step::Push { origin, bound, .. }, _) => {
+                self.push_to_substitute(origin, call.to, bound)
+            }
+            (Step::Sum, Some(Message::Ranges(sums))) => self.on_ranges(now, call.to, &sums),
+            (_, Some(Message::States { has_more, states })) => {
+                self.on_states(now, call, has_more, states);
+            }
+            (_, reply) => self.on_no_states(now, call, reply.is_some()),
+        }
+    }
+
+    /// Signs the state of this node and pushes it, if it has changed and the quota allows.
+    fn sign_if_due(&mut self, now: Duration) {
+        let Some(epoch) = self.view.get(self.own).map(|member| member.epoch()) else { return };
+        if !self.has_unsigned || !self.signing_quota.take(now, SIGNING_INTERVAL, SIGNING_BURST) {
+            return;
+        }
+        self.has_unsigned = false;
+        self.stats.signed += 1;
+        let version = Version { epoch, number: self.stats.signed };
+        let mut head = Head::unsigned(self.own, version, &self.local);
+        head.signature = (self.sign)(&head.digest(&self.cluster));
+        let previous = self.store.state(self.own);
+        let delta = previous.map(|previous| Bytes::from(previous.delta_to(&self.local)));
+        self.keep(now, head, self.local.clone(), delta);
+        self.push_to_children(self.own, self.own);
+    }
+
+    /// Stores a version that is genuine and newer than the known one.
+    fn keep(&mut self, now: Duration, head: Head, state: MemberState, delta: Option<Bytes>) {
+        let node = head.node;
+        let displaced = self.store.insert(head, state, delta, self.own);
+        displaced.into_iter().chain([node]).for_each(|node| self.reconcile(now, node));
+        self.repair.hurry(now);
+    }
+
+    /// Puts the state of a live member into the view.
+    fn show(&mut self, node: NodeId, state: Option<MemberState>) {
+        if let Some(index) =
+            self.view.index(node).filter(|at| self.view.members[*at].state != state)
+        {
+            Arc::make_mut(&mut self.view.members)[index].state = state;
+            self.has_view_changed = true;
+        }
+    }
+}
+
+/// The bytes of all states. Beyond it the largest are not held, which [`Stats::skipped`] shows.
+const MAX_TOTAL: usize = 64 << 20;
+/// A node signs ten versions a second, and as many at once. Changes in between are merged.
+const SIGNING_INTERVAL: Duration = Duration::from_millis(100);
+const SIGNING_BURST: u32 = 10;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,280 @@
+//! The messages by which states spread. docs/reference/wire.md specifies them, with test vectors.
+
+use bytes::{Buf, BufMut, Bytes};
+use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN};
+use rumormill_transport_api::NodeId;
+
+use crate::member_state::{MAX_STATE, MemberState};
+
+/// A request, or the reply to one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Message {
+    /// A new version, which the receiver passes on to the members before `bound`.
+    Push { bound: NodeId, head: Head, contents: Contents },
+    /// The sum of the fingerprints of all heads.
+    Sum(u64),
+    /// The sender's versions in some ranges, which are the bits of `ranges`.
+    Versions { ranges: u64, versions: Vec<(NodeId, Version)> },
+    /// Asks for the states of these members.
+    Fetch(Vec<NodeId>),
+    /// Nothing is left to do.
+    Done,
+    /// The delta does not fit what the receiver has.
+    Behind,
+    /// The receiver cannot pass the version on.
+    Declined,
+    /// The sum of each range.
+    Ranges(Box<[u64; RANGES]>),
+    /// Whole states. `has_more` says that others did not fit.
+    States { has_more: bool, states: Vec<(Head, Bytes)> },
+}
+
+/// What a member signs: the result of its changes, not the changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    pub(crate) node: NodeId,
+    pub(crate) version: Version,
+    pub(crate) len: u16,
+    pub(crate) hash: [u8; 32],
+    pub(crate) signature: [u8; SIGNATURE_LEN],
+}
+
+/// The order of a member's states: by start first, then by number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version {
+    pub(crate) epoch: u64,
+    pub(crate) number: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Contents {
+    Whole(Bytes),
+    /// The changes since the previous version.
+    Delta(Bytes),
+}
+
+impl Head {
+    /// Returns a head whose signature is still to be set.
+    pub(crate) fn unsigned(node: NodeId, version: Version, state: &MemberState) -> Self {
+        let (len, hash) = (state.encoded().len() as u16, blake3::hash(state.encoded()).into());
+        Self { node, version, len, hash, signature: [0; SIGNATURE_LEN] }
+    }
+
+    /// Returns what is signed. Its context differs from that of records, which have the same purpose.
+    pub(crate) fn digest(&self, cluster: &str) -> [u8; 32] {
+        let mut signed = Vec::new();
+        self.encode(&mut signed);
+        signed.truncate(signed.len() - SIGNATURE_LEN);
+        signed.put_slice(cluster.as_bytes());
+        blake3::derive_key("rumormill state head 1", &signed)
+    }
+
+    pub(crate) fn is_genuine(&self, cluster: &str) -> bool {
+        PublicKey::of(self.node)
+            .is_some_and(|key| key.verifies(PURPOSE, &self.digest(cluster), &self.signature))
+    }
+
+    pub(crate) fn describes(&self, state: &MemberState) -> bool {
+        let encoded = state.encoded();
+        encoded.len() == usize::from(self.len) && blake3::hash(encoded) == self.hash
+    }
+
+    /// The first 8 bytes of the hash of its member and version.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let mut bytes = Vec::new();
+        encode_version(self.node, self.version, &mut bytes);
+        blake3::hash(&bytes).as_bytes().as_slice().get_u64()
+    }
+
+    fn encode(&self, into: &mut Vec<u8>) {
+        encode_version(self.node, self.version, into);
+        into.put_u16(self.len);
+        into.put_slice(&self.hash);
+        into.put_slice(&self.signature);
+    }
+
+    fn decode(from: &mut Bytes) -> Option<Self> {
+        let (node, version) = decode_version(from)?;
+        let len = from.try_get_u16().ok().filter(|len| usize::from(*len) <= MAX_STATE)?;
+        Some(Self { node, version, len, hash: array(from)?, signature: array(from)? })
+    }
+}
+
+impl Message {
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut bytes = vec![self.kind()];
+        match self {
+            Self::Push { bound, head, contents } => {
+                bytes.put_slice(&bound.0);
+                head.encode(&mut bytes);
+                let (Contents::Whole(contents) | Contents::Delta(contents)) = contents;
+                bytes.put_slice(contents);
+            }
+            Self::Sum(sum) => bytes.put_u64(*sum),
+            Self::Versions { ranges, versions } => {
+                bytes.put_u64(*ranges);
+                versions.iter().for_each(|(node, at)| encode_version(*node, *at, &mut bytes));
+            }
+            Self::Fetch(nodes) => nodes.iter().for_each(|node| bytes.put_slice(&node.0)),
+            Self::Done | Self::Behind | Self::Declined => (),
+            Self::Ranges(sums) => sums.iter().for_each(|sum| bytes.put_u64(*sum)),
+            Self::States { has_more, states } => {
+                bytes.put_u8(u8::from(*has_more));
+                for (head, state) in states {
+                    head.encode(&mut bytes);
+                    bytes.put_slice(state);
+                }
+            }
+        }
+        bytes.into()
+    }
+
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
+        let from = &mut bytes;
+        let message = match from.try_get_u8().ok()? {
+            0 => decode_push(from, Contents::Whole)?,
+            1 => decode_push(from, Contents::Delta)?,
+            2 => Self::Sum(from.try_get_u64().ok()?),
+            3 => {
+                let ranges = from.try_get_u64().ok()?;
+                Self::Versions { ranges, versions: list(from, MAX_VERSIONS, decode_version)? }
+            }
+            4 => Self::Fetch(list(from, MAX_STATES, |from| array(from).map(NodeId))?),
+            0x80 => Self::Done,
+            0x81 => Self::Behind,
+            0x82 => Self::Declined,
+            0x83 => {
+                let sums = list(from, RANGES, |from| from.try_get_u64().ok())?;
+                Self::Ranges(sums.into_boxed_slice().try_into().ok()?)
+            }
+            0x84 => {
+                let has_more = from.try_get_u8().ok().filter(|flag| *flag <= 1)? == 1;
+                Self::States { has_more, states: list(from, MAX_STATES, decode_state)? }
+            }
+            _ => return None,
+        };
+        bytes.is_empty().then_some(message)
+    }
+
+    fn kind(&self) -> u8 {
+        match self {
+            Self::Push { contents: Contents::Whole(_), .. } => 0,
+            Self::Push { contents: Contents::Delta(_), .. } => 1,
+            Self::Sum(_) => 2,
+            Self::Versions { .. } => 3,
+            Self::Fetch(_) => 4,
+            Self::Done => 0x80,
+            Self::Behind => 0x81,
+            Self::Declined => 0x82,
+            Self::Ranges(_) => 0x83,
+            Self::States { .. } => 0x84,
+        }
+    }
+}
+
+/// Decodes the input as a message and as a state, and encodes each again. For the fuzzer.
+pub fn recode(input: &Bytes) -> [Option<Bytes>; 2] {
+    let state = MemberState::decode(input).map(|state| Bytes::copy_from_slice(state.encoded()));
+    [Message::decode(input.clone()).as_ref().map(Message::encode), state]
+}
+
+/// Returns the range of a member: the first six bits of its id.
+pub(crate) fn range_of(node: NodeId) -> usize {
+    usize::from(node.0[0] >> 2)
+}
+
+fn encode_version(node: NodeId, version: Version, into: &mut Vec<u8>) {
+    into.put_slice(&node.0);
+    into.put_u64(version.epoch);
+    into.put_u64(version.number);
+}
+
+fn decode_version(from: &mut Bytes) -> Option<(NodeId, Version)> {
+    let node = NodeId(array(from)?);
+    Some((node, Version { epoch: from.try_get_u64().ok()?, number: from.try_get_u64().ok()? }))
+}
+
+fn decode_push(from: &mut Bytes, contents: fn(Bytes) -> Contents) -> Option<Message> {
+    let (bound, head) = (NodeId(array(from)?), Head::decode(from)?);
+    let rest = (from.len() <= usize::from(head.len)).then(|| std::mem::take(from))?;
+    Some(Message::Push { bound, head, contents: contents(rest) })
+}
+
+fn decode_state(from: &mut Bytes) -> Option<(Head, Bytes)> {
+    let head = Head::decode(from)?;
+    let len = usize::from(head.len);
+    (from.len() >= len).then(|| (head, from.split_to(len)))
+}
+
+/// Decodes items up to the end, or until there are `max` of them.
+fn list<T>(from: &mut Bytes, max: usize, item: fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
+    let mut items = Vec::new();
+    while !from.is_empty() && items.len() < max {
+        items.push(item(from)?);
+    }
+    Some(items)
+}
+
+fn array<const N: usize>(from: &mut Bytes) -> Option<[u8; N]> {
+    let mut array = [0; N];
+    from.try_copy_to_slice(&mut array).ok().map(|()| array)
+}
+
+/// The released purposes cannot grow, so heads share one, with a digest that no record has.
+pub(crate) const PURPOSE: Purpose = Purpose::Record;
+pub(crate) const RANGES: usize = 64;
+/// The states in one message, each of which costs its receiver the check of a signature.
+pub(crate) const MAX_STATES: usize = 128;
+/// The versions in one message. A node that has more compares its ranges in several rounds.
+pub(crate) const MAX_VERSIONS: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use rumormill_identity::SecretKey;
+
+    use super::*;
+
+    #[test]
+    fn the_page_has_a_vector_of_each_message() {
+        let (key, state) = (SecretKey::from_bytes(&[1; 32]), &b"\x08tag/role\0\x02db"[..]);
+        let (node, version) = (key.node(), Version { epoch: 7, number: 2 });
+        let mut head = Head::unsigned(node, version, &MemberState::decode(state).unwrap());
+        head.signature = key.sign(PURPOSE, &head.digest("docs"));
+        assert!(head.is_genuine("docs") && !head.is_genuine("other"));
+        let push =
+            |contents| Message::Push { bound: NodeId([2; 32]), head: head.clone(), contents };
+        let vectors = [
+            ("push", push(Contents::Whole(state.into()))),
+            ("delta", push(Contents::Delta(Bytes::from_static(b"\x01a\xff\xff")))),
+            ("sum", Message::Sum(head.fingerprint())),
+            ("versions", Message::Versions { ranges: 1 << 34, versions: vec![(node, version)] }),
+            ("fetch", Message::Fetch(vec![node])),
+            ("done", Message::Done),
+            ("behind", Message::Behind),
+            ("declined", Message::Declined),
+            (
+                "states",
+                Message::States { has_more: false, states: vec![(head.clone(), state.into())] },
+            ),
+        ];
+        let (page, mut missing) = (include_str!("../../docs/reference/wire.md"), String::new());
+        for (name, message) in vectors {
+            let hex: String = message.encode().iter().map(|byte| format!("{byte:02x}")).collect();
+            let line = format!("state {name}: {hex}\n");
+            missing.extend((!page.contains(line.trim_end())).then_some(line));
+            assert_eq!(Message::decode(message.encode()), Some(message));
+        }
+        assert!(missing.is_empty(), "the page lacks:\n{missing}");
+    }
+
+    #[test]
+    fn lists_are_bounded_and_whole() {
+        let fetch = |len| Message::Fetch(vec![NodeId([1; 32]); len]).encode();
+        assert!(Message::decode(fetch(MAX_STATES)).is_some());
+        assert_eq!(Message::decode(fetch(MAX_STATES + 1)), None);
+        assert_eq!(Message::decode(fetch(2).slice(..40)), None);
+        let ranges = Message::Ranges(Box::new([7; RANGES]));
+        assert_eq!(Message::decode(ranges.encode().slice(..505)), None);
+        assert_eq!(Message::decode(ranges.encode()), Some(ranges));
+    }
+}
