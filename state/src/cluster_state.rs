@@ -68,13 +68,19 @@ impl ClusterState {
     pub fn update(&self, change: impl FnOnce(&mut Edit)) -> Result<(), StateError> {
         let mut edit = Edit::default();
         change(&mut edit);
-        if self.driver.is_closed() {
-            return Err(StateError::Closed);
-        }
         if self.driver.peek(|replica| edit.apply(replica.local()).as_ref() == Ok(replica.local())) {
             return Ok(());
         }
+        if self.driver.is_closed() {
+            return Err(StateError::Closed);
+        }
         self.driver.with(|replica, _| replica.update(&edit))
+    }
+
+    /// Returns the error that [`update`](Self::update) would, and changes nothing.
+    #[doc(hidden)]
+    pub fn check(&self, edit: &Edit) -> Result<(), StateError> {
+        edit.apply(&self.local()).map(drop)
     }
 
     /// Sets one key of this node: see [`Edit::set`].

@@ -20,6 +20,7 @@ impl Node {
         let (config, files) = (&settings.config, &loaded.files);
         self.check_key(config, files)?;
         let change = self.settings().change_to(&settings).into_live()?;
+        self.state().check(&self.tag_changes(&settings))?;
         #[cfg(feature = "broker")]
         if let Some(broker) = self.broker() {
             crate::running_broker::keep_publish_window(broker, config.broker.config.clone())?;
@@ -61,7 +62,6 @@ impl Node {
         };
         let ips = current.usable_ips.clone();
         let OwnProfile { profile, .. } = OwnProfile::new(config, self.bound(), ips, metadata)?;
-        self.reload_tags(&settings)?;
         #[cfg(feature = "broker")]
         if let Some(HostedBroker { broker, certificates, .. }) = &self.0.broker {
             broker.reload(crate::running_broker::keep_publish_window(
@@ -73,6 +73,8 @@ impl Node {
                 current.replace_by(new);
             }
         }
+        let tags = self.tag_changes(&settings);
+        self.state().update(|edit| *edit = tags)?;
         // The node's record has the ticket, too.
         let is_record_changed = self.0.admitter.reload(loaded) || profile != current.profile;
         self.0.gossip.set_relaying(settings.relay);

@@ -6,7 +6,7 @@ use rumormill_endpoint::{Clock, Endpoint};
 use rumormill_gossip::Gossip;
 use rumormill_protocol::Protocols;
 use rumormill_state::{
-    ClusterState, MemberChanges, Owners, Placement, Readiness, Selector, StateError, View,
+    ClusterState, Edit, MemberChanges, Owners, Placement, Readiness, Selector, View,
 };
 use tokio::sync::watch;
 
@@ -61,20 +61,16 @@ impl Node {
         self.state().local().readiness()
     }
 
-    /// Applies what differs between the configured tags. Those that the program has set stay.
-    pub(super) fn reload_tags(&self, new: &Settings) -> Result<(), StateError> {
-        let (old, new) = (self.settings().tags, &new.tags);
-        if old == *new {
-            return Ok(());
+    /// Returns what differs between the configured tags. Those that the program has set stay.
+    pub(super) fn tag_changes(&self, new: &Settings) -> Edit {
+        let (old, new, mut edit) = (self.settings().tags, &new.tags, Edit::default());
+        for name in old.keys().filter(|name| !new.contains_key(*name)) {
+            edit.remove_tag(name);
         }
-        self.state().update(|edit| {
-            for name in old.keys().filter(|name| !new.contains_key(*name)) {
-                edit.remove_tag(name);
-            }
-            for (name, value) in new.iter().filter(|(name, value)| old.get(*name) != Some(value)) {
-                edit.set_tag(name, value);
-            }
-        })
+        for (name, value) in new.iter().filter(|(name, value)| old.get(*name) != Some(value)) {
+            edit.set_tag(name, value);
+        }
+        edit
     }
 }
 
