@@ -82,6 +82,51 @@ impl Broker {
         self.inner().listen(addr).await
     }
 
+    /// Attaches the broker to a NATS server or cluster, the hub, as a leaf node. Its clients then share
+    /// messages with those of the hub and of other leaves, and can use the hub's JetStream.
+    ///
+    /// `hubs` are the ports for leaf nodes, as in `nats://hub:7422?auth=/etc/rumormill/hub.creds`. The options
+    /// are `auth`, `ca`, `cert`, `key`, `tls_first`, `import`, `export`, `deny_import`, `deny_export`, `name`
+    /// and `ping_interval`, and hold for all addresses.
+    ///
+    /// This returns when the first attempt has a result, or after 2 s. A hub that is away is no error: the
+    /// broker tries again until it stops, and [`uplink`](Self::uplink) has the state.
+    ///
+    /// ```no_run
+    /// # async fn attach(broker: rumormill_broker::Broker) -> Result<(), Box<dyn std::error::Error>> {
+    /// broker.attach(&["nats://hub:7422".parse()?]).await?;
+    /// if let Some(problem) = broker.uplink().and_then(|uplink| uplink.problem) {
+    ///     println!("messages stay local for now: {problem}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`AttachError`](crate::nats::AttachError).
+    ///
+    /// # Cancel safety
+    /// If the future is dropped after its first poll, the broker attaches all the same.
+    #[cfg(feature = "nats")]
+    pub async fn attach(&self, hubs: &[Addr]) -> Result<(), crate::nats::AttachError> {
+        self.0.nats.attach(hubs).await
+    }
+
+    /// Returns the state of the uplink, or `None` without [`attach`](Self::attach).
+    #[cfg(feature = "nats")]
+    pub fn uplink(&self) -> Option<crate::nats::UplinkStats> {
+        self.0.nats.uplink.get().map(|uplink| uplink.stats())
+    }
+
+    /// Watches the keys of the other brokers that share all subjects with this one through the hub. While
+    /// the hub is away, these are the last ones that were known.
+    #[cfg(feature = "nats")]
+    pub fn uplink_peers(
+        &self,
+    ) -> tokio::sync::watch::Receiver<std::collections::BTreeSet<rumormill_transport_api::NodeId>> {
+        self.0.nats.peers.subscribe()
+    }
+
     /// Tells NATS clients at which brokers they may connect when they have lost this one: at those of
     /// the addresses that begin with `nats://`, up to 64.
     #[cfg(feature = "nats")]

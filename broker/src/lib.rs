@@ -34,7 +34,7 @@
 //! # }
 //! ```
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![cfg_attr(not(feature = "nats"), expect(dead_code, reason = "only NATS clients have sinks"))]
+#![cfg_attr(not(feature = "nats"), expect(dead_code, reason = "only NATS has sinks and bridges"))]
 
 mod broker;
 mod client;

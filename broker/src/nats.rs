@@ -52,6 +52,7 @@ mod stream;
 mod subscription;
 mod subscriptions;
 mod traffic;
+mod uplink;
 mod websocket;
 mod write_loop;
 
@@ -62,11 +63,12 @@ pub use secrets::check_addr;
 pub(crate) use server::Server;
 pub(crate) use settings::Protocol;
 pub use settings::{OPTIONS, SCHEME};
+pub use uplink::{AttachError, UPLINK_NAME, UplinkDropped, UplinkStats, check_uplink};
 
 /// What the fuzz targets call.
 #[doc(hidden)]
 pub mod __fuzz {
-    use super::{certificate::CertificateName, http::Request, monitor, websocket::Decoder};
+    use super::{certificate::CertificateName, headers, http::Request, monitor, uplink, websocket::Decoder};
 
     /// Parses bytes as a request of HTTP, and as a certificate.
     pub fn parse_handshake(bytes: &[u8]) {
@@ -74,6 +76,22 @@ pub mod __fuzz {
             drop(monitor::Query::of(&request));
         }
         CertificateName::all_in(bytes);
+    }
+
+    /// Parses the first operation of a hub, with its JSON. Returns its length, `Some(0)` if it is not complete,
+    /// and `None` if it is malformed.
+    pub fn parse_hub_op(bytes: &[u8]) -> Option<usize> {
+        let Some((op, len)) = uplink::op::parse(bytes).ok()? else { return Some(0) };
+        match op {
+            uplink::op::Op::Info(json) => uplink::HubInfo::default().merge(json)?,
+            uplink::op::Op::Message(message) => {
+                let reply_to = headers::reply_of_hub(message.reply_to);
+                headers::split_reply(&reply_to);
+                headers::annotation("a", &reply_to, message.headers);
+            }
+            _ => (),
+        }
+        Some(len)
     }
 
     /// Returns the payloads of frames of WebSocket that arrive in chunks of `len` bytes.

@@ -7,6 +7,7 @@
 
 mod accept;
 mod backlog;
+mod bridge;
 mod by_name;
 mod close_reason;
 mod conn;
@@ -16,6 +17,7 @@ mod created_topics;
 mod current_config;
 mod deferred;
 mod direct;
+mod exclusions;
 mod fragment;
 mod handshake;
 mod inner;
@@ -47,12 +49,15 @@ mod write_loop;
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,
+    bridge::{Bridge, Forwarded, Outgoing, Receivers},
     by_name::{ByName, Named, is_sparse},
     close_reason::CloseReason,
     conn::ClientConn,
     conn_guard::ConnGuard,
     deferred::Deferred,
+    direct::Audience,
     outbox::WriteAction,
+    pattern_index::PatternIndex,
     ready_topic::ReadyTopic,
     session::LINGER_TIMEOUT,
     shared_topic::SharedTopic,

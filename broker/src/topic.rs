@@ -430,6 +430,15 @@ impl Topic {
         self.router.subscribers()
     }
 
+    pub(crate) fn is_queue(&self) -> bool {
+        self.context.config.routing == Routing::Queue
+    }
+
+    /// Returns the number that a message gets if it is published now.
+    pub(crate) fn next_after_parked(&self) -> u64 {
+        self.context.next + self.publishers.parked_size().messages
+    }
+
     /// Returns the number of subscribers for the receipt of a block.
     fn receivers(&self, block: &Block) -> usize {
         self.subscribers().max(self.holds_request(block).into())

@@ -14,4 +14,6 @@ mod reload_and_stop;
 mod subscriptions;
 #[cfg(all(unix, feature = "nats-tls"))]
 mod tls;
+#[cfg(target_os = "linux")]
+mod uplink;
 mod websocket;

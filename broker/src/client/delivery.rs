@@ -60,7 +60,8 @@ pub struct Gap {
     pub to: u64,
     /// The reason. After a [restart](GapReason::Restarted) of the topic, `from` and `to` are the
     /// new numbers that were missed, or 0 if there are none. How many messages with old numbers are
-    /// missing is not known.
+    /// missing is not known. The same reason, with 0 for both, stands for the messages that a broker
+    /// has missed while its uplink was lost.
     pub reason: GapReason,
 }
 

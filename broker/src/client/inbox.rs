@@ -289,6 +289,10 @@ impl Inbox {
     /// Handles a Gap. It starts at the expected number, whatever the broker says.
     pub(super) fn gap(&self, gap: Gap) {
         let mut state = self.lock();
+        if gap == matched::UNKNOWN_GAP && matches!(state.phase, Phase::Open) {
+            // The broker has lost its uplink.
+            return state.gap(gap);
+        }
         // `subscribed` has already shown a restart.
         if !matches!(state.phase, Phase::Open) || gap.reason == GapReason::Restarted {
             return;

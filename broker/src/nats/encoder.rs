@@ -117,10 +117,11 @@ impl Head<'_> {
             into.extend_from_slice(argument);
             into.push(b' ');
         };
-        push_argument(self.subject.as_bytes());
+        let (reply_to, of_stream) = headers::split_reply(self.reply_to);
+        push_argument(of_stream.unwrap_or(self.subject.as_bytes()));
         push_argument(self.sid);
-        if !self.reply_to.is_empty() {
-            push_argument(self.reply_to);
+        if !reply_to.is_empty() {
+            push_argument(reply_to);
         }
         if headers_len != 0 {
             push_argument(digits.format(headers_len).as_bytes());

@@ -1,5 +1,7 @@
 //! Converts headers and subjects for replies between NATS clients and our own.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 use crate::{
@@ -14,6 +16,7 @@ pub(super) fn annotation(subject: &str, reply_to: &[u8], headers: &[u8]) -> Anno
         reply_to: Bytes::copy_from_slice(reply_to),
         headers: Bytes::copy_from_slice(headers),
     };
+    let reply_to = split_reply(reply_to).0;
     let is_ours = |reply_to: &&str| {
         subject.len() + reply_to.len() < TopicName::MAX_LEN && TopicName::is_topic(reply_to)
     };
@@ -39,9 +42,38 @@ pub(super) fn for_nats(annotation: &Annotation) -> (&[u8], [&[u8]; 3]) {
     }
 }
 
+/// Returns the subject for replies of a message from a hub.
+///
+/// JetStream delivers a message to an inbox, and appends `@` and the subject that clients are to see. This
+/// puts a space in place of the `@`. No client can send one there, so none can forge a subject.
+pub(super) fn reply_of_hub(reply_to: &[u8]) -> Cow<'_, [u8]> {
+    let mut reply_to = Cow::Borrowed(reply_to);
+    if reply_to.starts_with(ACK_PREFIX) {
+        // The names of the stream and the consumer come first, and may have an `@`, too.
+        let numbers = memchr::memchr_iter(b'.', &reply_to).nth(MIN_ACK_DOTS - 1);
+        let at = numbers.and_then(|dot| Some(dot + memchr::memchr(b'@', &reply_to[dot..])?));
+        if let Some(at) = at.filter(|at| at + 1 < reply_to.len()) {
+            reply_to.to_mut()[at] = b' ';
+        }
+    }
+    reply_to
+}
+
+/// Returns the subject for replies, and the subject that [`reply_of_hub`] has left after it.
+#[inline]
+pub(super) fn split_reply(reply_to: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let space = reply_to.starts_with(b"$").then(|| memchr::memchr(b' ', reply_to)).flatten();
+    space.map_or((reply_to, None), |at| (&reply_to[..at], Some(&reply_to[at + 1..])))
+}
+
 /// Returns headers without their first line, which has the version and a status, and without the
 /// empty last one.
 fn lines(headers: &[u8]) -> &[u8] {
     let lines = headers.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
     lines.strip_suffix(b"\r\n").unwrap_or(lines)
 }
+
+/// What the subjects for the acks of JetStream begin with.
+pub(super) const ACK_PREFIX: &[u8] = b"$JS.ACK.";
+/// Such a subject has at least so many dots.
+const MIN_ACK_DOTS: usize = 8;

@@ -46,6 +46,18 @@ impl Info {
         if !state.connect_urls.is_empty() && settings.protocol == Protocol::Tcp {
             info["connect_urls"] = state.connect_urls.iter().map(|url| &**url).collect();
         }
+        if let Some(hub) = &state.hub {
+            // Clients choose the features of JetStream by the version.
+            if !hub.version.is_empty() {
+                info["version"] = hub.version.as_str().into();
+            }
+            if (1..state.max_payload).contains(&hub.max_payload) {
+                info["max_payload"] = hub.max_payload.into();
+            }
+            if hub.has_jetstream {
+                info["jetstream"] = true.into();
+            }
+        }
         if state.is_lame_duck {
             info["ldm"] = true.into();
         }

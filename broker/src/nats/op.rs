@@ -210,7 +210,7 @@ fn split(mut arguments: &[u8]) -> Result<([&[u8]; 4], usize), ParseError> {
 
 /// Parses one to nine digits, as nats-server does.
 #[inline]
-fn number(digits: &[u8]) -> Result<usize, ParseError> {
+pub(super) fn number(digits: &[u8]) -> Result<usize, ParseError> {
     if !(1..=9).contains(&digits.len()) || !digits.iter().all(u8::is_ascii_digit) {
         return Err(ParseError::Arguments);
     }

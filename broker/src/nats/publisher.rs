@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     TopicName,
-    server::{Deferred, DirectMessage, SharedTopic, TopicLookup},
+    server::{Audience, Deferred, DirectMessage, Outgoing, SharedTopic, TopicLookup},
     topic::TakenBlock,
     wire::{Block, BlockBuilder, RefusedWhy},
 };
@@ -178,15 +178,16 @@ impl Publisher {
         }
         let receivers = &mut [0; MAX_RUN_MESSAGES][..run.len()];
         let (conn, deferred) = (&self.conn, &mut self.deferred);
-        if conn.server.inner.publish_direct(&conn.client, &run, receivers, deferred).is_none() {
+        let Some(has_crossed) = publish_direct(conn, &run, receivers, deferred) else {
             self.singles = run.len();
             return false;
-        }
+        };
+        let wants_status = options.no_responders && !has_crossed;
         let later_len: usize = run[1..].iter().map(|it| it.headers.len() + it.payload.len()).sum();
         conn.received.add(run.len() as u64 - 1, later_len as u64);
         for (message, receivers) in run.iter().zip(receivers) {
             self.extra_cost += (DIRECT_COST + message.payload.len()) * *receivers as usize;
-            if *receivers == 0 && options.no_responders && !message.reply_to.is_empty() {
+            if *receivers == 0 && wants_status && !message.reply_to.is_empty() {
                 self.extra_cost += no_responders(conn, message.reply_to);
             }
         }
@@ -199,14 +200,10 @@ impl Publisher {
         let (direct, mut receivers) = (direct(&self.subject, message), [0]);
         let DirectMessage { reply_to, headers, payload, .. } = direct;
         let (conn, run) = (&self.conn, slice::from_ref(&direct));
-        if conn
-            .server
-            .inner
-            .publish_direct(&conn.client, run, &mut receivers, &mut self.deferred)
-            .is_some()
-        {
-            self.extra_cost += (DIRECT_COST + payload.len()) * receivers[0] as usize;
-            return Ok(receivers[0] as usize);
+        if let Some(has_crossed) = publish_direct(conn, run, &mut receivers, &mut self.deferred) {
+            let receivers = receivers[0] as usize + usize::from(has_crossed);
+            self.extra_cost += (DIRECT_COST + payload.len()) * receivers;
+            return Ok(receivers);
         }
         if is_plain(message) {
             return self.publish_block(Block::of(payload));
@@ -219,9 +216,10 @@ impl Publisher {
     /// Returns the number of subscribers that get the messages.
     fn publish_block(&mut self, block: Block) -> Result<usize, RefusedWhy> {
         let Self { conn, topics, deferred, subject, parked_in, .. } = self;
+        let (crossing, mut forwarded) = (conn.server.inner.crossing(subject), None);
         let conn = &conn.client;
         deferred.unwanted = 0;
-        let (subscribers, is_held) =
+        let published =
             topics.with_block(subject, block, deferred, |topic, state, now, mut block, out| {
                 if !state.publish.admits(conn.identities()) {
                     state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
@@ -230,14 +228,23 @@ impl Publisher {
                 let is_held = state.topic.holds_request(&block);
                 // A message that is too long ends the conn, but takes no earlier ones along.
                 let earlier = block.split_before_longer(state.max_message);
-                let mut publish = |block| state.topic.publish(now, conn.id, None, block, out);
+                let mut publish = |block: Block| {
+                    let copy = crossing.as_ref().map(|crossing| (crossing, block.clone()));
+                    state.topic.publish(now, conn.id, None, block, out)?;
+                    let queued = copy.and_then(|(to, block)| to.forward(Outgoing::Block(&block)));
+                    forwarded = forwarded.or(queued);
+                    Ok(())
+                };
                 let published = earlier.map_or(Ok(()), &mut publish);
                 let published = publish(block).and(published);
                 *parked_in = state.topic.has_parked_from(conn.id).then(|| topic.clone());
                 published.map(|()| (state.topic.subscribers(), is_held))
-            })?;
+            });
+        let has_crossed = deferred.on_forwarded(forwarded);
+        let (subscribers, is_held) = published?;
         self.extra_cost += BLOCK_COST * (1 + subscribers);
-        Ok(subscribers.saturating_sub(mem::take(&mut self.deferred.unwanted)).max(is_held.into()))
+        let wanting = subscribers.saturating_sub(mem::take(&mut self.deferred.unwanted));
+        Ok(wanting.max((is_held || has_crossed).into()))
     }
 
     /// Tells the client, as far as its protocol can, that messages were refused.
@@ -257,6 +264,21 @@ impl Publisher {
         }
         Ok(())
     }
+}
+
+/// Gives messages of one subject directly to their subscribers. Returns whether they have gone to the hub, too,
+/// or `None` if nothing was done.
+#[inline]
+fn publish_direct(
+    conn: &NatsConn,
+    run: &[DirectMessage<'_>],
+    receivers: &mut [u32],
+    deferred: &mut Deferred,
+) -> Option<bool> {
+    let inner = &conn.server.inner;
+    let crossing = inner.crossing(run.first()?.topic);
+    inner.publish_direct(&conn.client, (run, Audience::All), receivers, deferred)?;
+    Some(deferred.on_forwarded(crossing.and_then(|to| to.forward(Outgoing::Direct(run)))))
 }
 
 /// Sends the status 503 to the client's own subscription for the reply. Returns what that has cost.

@@ -1,15 +1,15 @@
 //! What all NATS listeners and conns of a broker share.
 
-use std::{fmt::Display, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt::Display, sync::{Arc, OnceLock}, time::Duration};
 
 use data_encoding::BASE32_NOPAD;
-use rumormill_transport_api::{Addr, LogLimiter, sync::Mutex};
+use rumormill_transport_api::{Addr, LogLimiter, NodeId, sync::Mutex};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
 
-use super::settings::SCHEME;
+use super::{settings::SCHEME, uplink::Uplink};
 use crate::server::{BrokerInner, ClientConn};
 
 /// What all NATS listeners and conns of a broker share.
@@ -20,6 +20,9 @@ pub(crate) struct Server {
     pub(super) started: Instant,
     /// Each listener for clients and each conn has a receiver.
     pub(super) state: watch::Sender<State>,
+    pub(crate) uplink: OnceLock<Arc<Uplink>>,
+    /// The other brokers that share all subjects with this one.
+    pub(crate) peers: watch::Sender<BTreeSet<NodeId>>,
     warnings: Mutex<LogLimiter<(&'static str, String)>>,
 }
 
@@ -32,6 +35,16 @@ pub(super) struct State {
     pub(super) connect_urls: Vec<Box<str>>,
     /// The broker is about to stop.
     pub(super) is_lame_duck: bool,
+    /// Of the last hub to which the broker has attached.
+    pub(super) hub: Option<HubTraits>,
+}
+
+/// What clients need to know of a hub.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct HubTraits {
+    pub(super) version: String,
+    pub(super) max_payload: usize,
+    pub(super) has_jetstream: bool,
 }
 
 impl Server {
@@ -41,6 +54,8 @@ impl Server {
             id: BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()),
             started: Instant::now(),
             state: watch::Sender::default(),
+            uplink: OnceLock::new(),
+            peers: watch::Sender::default(),
             warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
         };
         server.read_config();
@@ -59,6 +74,10 @@ impl Server {
     pub(crate) fn set_connect_urls(&self, addrs: &[Addr]) {
         let of_nats = addrs.iter().filter(|addr| addr.scheme() == SCHEME).take(MAX_CONNECT_URLS);
         self.change(|state| state.connect_urls = of_nats.map(|addr| addr.rest().into()).collect());
+    }
+
+    pub(super) fn set_hub(&self, hub: HubTraits) {
+        self.change(|state| state.hub = Some(hub));
     }
 
     /// Closes the listeners and tells the clients that the broker will stop. Serves them until they

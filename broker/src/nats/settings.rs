@@ -146,7 +146,7 @@ impl TlsStart {
 }
 
 /// An empty path is an error: a variable that is not set must not open a listener to all clients.
-fn path(options: &Options, key: &str) -> Result<Option<PathBuf>> {
+pub(super) fn path(options: &Options, key: &str) -> Result<Option<PathBuf>> {
     match options.get(key) {
         Some("") => Err(Error::option(key, "is empty; name a file, or leave it out")),
         path => Ok(path.map(PathBuf::from)),

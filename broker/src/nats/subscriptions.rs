@@ -78,7 +78,10 @@ impl Subscriptions {
             .unwrap_or_else(|| Subscription::new(&name, routing, request.echo, &self.outbox));
         subscription.add(sid.clone(), permit);
         let topics = match known {
-            Some(_) => 0,
+            Some(_) => {
+                self.on_weight(&subscription);
+                0
+            }
             None => self.begin(&name, &subscription, deferred)?,
         };
         self.by_name.insert(subscription.clone());
@@ -103,6 +106,9 @@ impl Subscriptions {
     pub(super) fn remove_expired(&mut self, subscription: &Subscription, deferred: &mut Deferred) {
         let (expired, are_others_left) = subscription.take_expired();
         self.remove_sids(&expired);
+        if !expired.is_empty() {
+            self.on_weight(subscription);
+        }
         if !are_others_left && !subscription.has_ended() {
             self.remove(subscription, deferred);
         }
@@ -137,6 +143,13 @@ impl Subscriptions {
         let covering = topics.subscriptions.find(subject.as_str());
         let mut own = covering.iter().filter_map(|it| self.by_name.get(&it.name));
         (own.find_map(|it| it.any_sid()), covering.len())
+    }
+
+    /// Notes that a subscription has more or fewer sids, each of which counts in a group.
+    fn on_weight(&self, subscription: &Subscription) {
+        if subscription.group().is_some() {
+            self.inner.on_interest(Some(&subscription.name));
+        }
     }
 
     /// Returns whether a subject is the name of a queue.

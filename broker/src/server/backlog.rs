@@ -52,6 +52,13 @@ impl Backlog {
         max < bytes || max / 16 < bytes && memory.is_short()
     }
 
+    /// Returns whether `bytes` more would still leave publishers with the short wait. An empty backlog has
+    /// room for anything.
+    pub(crate) fn has_room_without_long_wait(&self, bytes: usize, memory: &MemoryLimiter) -> bool {
+        let waiting = self.bytes();
+        waiting == 0 || waiting + bytes <= max_bytes(memory) / 2
+    }
+
     /// Returns how long a publisher waits for it, at most.
     pub(crate) fn max_wait(&self, memory: &MemoryLimiter) -> Option<Duration> {
         let lag = self.lag(memory);

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use self::serve::LockedTopic;
 use super::{
     BrokerInner,
+    bridge::Forwarded,
     close_reason::CloseReason,
     conn::ClientConn,
     conn_table::ConnTableView,
@@ -107,6 +108,11 @@ impl Deferred {
     pub(crate) fn on_pushed(&mut self, conn: ConnId, pushed: Pushed) {
         self.woken.extend(pushed.must_wake.then_some(conn));
         self.congested.extend(pushed.must_wait.then_some(conn));
+    }
+
+    /// Does the same for messages that were to go to a remote broker. Returns whether they were queued.
+    pub(crate) fn on_forwarded(&mut self, forwarded: Forwarded) -> bool {
+        forwarded.map(|(conn, pushed)| self.on_pushed(conn, pushed)).is_some()
     }
 
     /// Publishes the dead letters, and wakes the write loops.

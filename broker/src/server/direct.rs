@@ -12,7 +12,22 @@ use super::{
     pattern_subscription::{PatternSubscription, by_group, in_random_turn},
     sink::{DirectMessage, Sink},
 };
-use crate::{Access, Routing, TopicName};
+use crate::{Access, ConnId, Routing, TopicName};
+
+/// The groups that are to get a message. All other subscribers get it in any case.
+#[derive(Clone, Copy)]
+pub(crate) enum Audience<'a> {
+    All,
+    /// Their names, with white space between them. The others have got it at a remote broker.
+    Groups(&'a [u8]),
+}
+
+impl Audience<'_> {
+    fn includes(self, subscription: &PatternSubscription) -> bool {
+        let (Self::Groups(names), Some(group)) = (self, &subscription.group) else { return true };
+        names.split(u8::is_ascii_whitespace).any(|name| name == group.as_bytes())
+    }
+}
 
 /// What a topic, or the entry of the configuration that it would have, allows.
 struct Rules<'a> {
@@ -29,7 +44,7 @@ impl BrokerInner {
     pub(crate) fn publish_direct(
         &self,
         conn: &ClientConn,
-        messages: &[DirectMessage<'_>],
+        (messages, audience): (&[DirectMessage<'_>], Audience<'_>),
         receivers: &mut [u32],
         deferred: &mut Deferred,
     ) -> Option<()> {
@@ -42,7 +57,8 @@ impl BrokerInner {
         // While this is locked, no topic and no subscription begins.
         let topics = self.topics.read();
         let mut deliver = |rules| {
-            let covering = topics.subscriptions.find(name);
+            let mut covering = topics.subscriptions.find(name);
+            covering.retain(|subscription| audience.includes(subscription));
             self.deliver(conn, (messages, receivers), &rules, covering, deferred)
         };
         if let Some(topic) = topics.by_name.get(name) {
@@ -73,6 +89,13 @@ impl BrokerInner {
             }
         });
         Some(())
+    }
+
+    /// Returns the groups that cover a topic and are not in the audience.
+    pub(crate) fn groups_outside(&self, topic: &str, audience: Audience<'_>) -> Vec<ConnId> {
+        let topics = self.topics.read();
+        let covering = topics.subscriptions.find(topic).into_iter();
+        covering.filter(|it| !audience.includes(it)).map(|it| it.id).collect()
     }
 
     /// Gives messages to all subscriptions that cover them and want them, or returns `None`.

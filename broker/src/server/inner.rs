@@ -5,7 +5,7 @@ use std::{
     future::Future,
     mem,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -23,6 +23,7 @@ use tokio::{
 };
 
 use super::{
+    bridge::Bridge,
     conn_table::ConnTable,
     current_config::CurrentConfig,
     kept_topics::KeptTopics,
@@ -46,6 +47,8 @@ pub(crate) struct BrokerInner {
     pub(crate) reloading: Mutex<()>,
     pub(crate) topics: TopicTable,
     pub(crate) patterns: PatternSubscriptions,
+    /// The way to a remote broker, if there is one.
+    pub(crate) bridge: OnceLock<Arc<dyn Bridge>>,
     /// Identifies this run of the broker to subscriptions to patterns.
     pub(crate) epoch: u64,
     next_id: AtomicU64,
@@ -84,6 +87,7 @@ impl BrokerInner {
             reloading: Mutex::default(),
             topics: TopicTable::default(),
             patterns: PatternSubscriptions::default(),
+            bridge: OnceLock::new(),
             epoch: rand::random(),
             next_id: AtomicU64::new(0),
             addresses: Mutex::default(),
@@ -150,6 +154,10 @@ impl BrokerInner {
     pub(crate) fn after_topic_change(&self, topic: &Arc<SharedTopic>, state: &mut TopicState) {
         self.timer.schedule(topic, state);
         self.kept.update(topic, state);
+        let subscribers = state.topic.subscribers();
+        if mem::replace(&mut state.known_subscribers, subscribers) != subscribers {
+            self.on_interest(Some(topic.name.as_str()));
+        }
         if let unrouted @ 1.. = state.topic.take_unrouted() {
             self.counters.without_subscribers.add(unrouted);
         }

@@ -151,6 +151,7 @@ impl BrokerInner {
         } else if self.check_pattern(&name.pattern, conn) == Err(RefusedWhy::NotAllowed) {
             self.unsubscribe_pattern(conn, name.text, EndReason::NotAllowed, deferred)?;
         }
+        self.on_interest(Some(name.text));
         Ok(topics.len())
     }
 
@@ -195,10 +196,12 @@ impl BrokerInner {
             for topic in self.topics.unsubscribe(subscription) {
                 deferred.with(&topic, |state, now, out| {
                     state.topic.remove_conn(now, subscription.id, out);
+                    state.exclusions.remove(subscription.id);
                 });
             }
-            return;
+            return self.on_interest(Some(&subscription.name));
         };
+        self.on_interest(Some(&subscription.name));
         for (topic, messages) in unacked {
             deferred.with(&topic, |state, _, _| state.topic.forget_sent(subscription.id, messages));
         }

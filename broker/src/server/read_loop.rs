@@ -11,6 +11,7 @@ use tokio::{
 
 use super::{
     BrokerInner,
+    bridge::{Outgoing, add_to_receipt},
     close_reason::CloseReason,
     conn::ClientConn,
     deferred::Deferred,
@@ -189,6 +190,7 @@ impl<'a> ReadLoop<'a> {
         self.blocks = self.blocks.wrapping_add(1);
         let started = self.blocks.is_multiple_of(Stats::SAMPLE_INTERVAL).then(Instant::now);
         let (topics, deferred) = (&mut self.topics, &mut self.deferred);
+        let (crossing, mut forwarded) = (self.inner.crossing(name), None);
         let published =
             topics.with_block(name, block, deferred, |topic, state, now, block, out| {
                 let version = (topic.id, state.version);
@@ -200,7 +202,13 @@ impl<'a> ReadLoop<'a> {
                 limit = state.max_message;
                 let why = match is_allowed {
                     true if len <= max_frame => {
-                        return state.topic.publish(now, conn.id, receipt, block, out);
+                        let copy = crossing.as_ref().map(|crossing| (crossing, block.clone()));
+                        state.topic.publish(now, conn.id, receipt, block, out)?;
+                        forwarded = copy.and_then(|(to, block)| to.forward(Outgoing::Block(&block)));
+                        if let Some(receipt) = forwarded.and(receipt) {
+                            add_to_receipt(out, conn.id, receipt);
+                        }
+                        return Ok(());
                     }
                     true => RefusedWhy::TooLarge,
                     false => RefusedWhy::NotAllowed,
@@ -209,6 +217,7 @@ impl<'a> ReadLoop<'a> {
                 Err(why)
             });
         self.may_publish = cached;
+        self.deferred.on_forwarded(forwarded);
         if let Some(started) = started {
             self.inner.counters.routed(started.elapsed());
         }

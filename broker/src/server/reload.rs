@@ -51,6 +51,7 @@ impl BrokerInner {
         }
         self.end_disallowed_patterns(&mut deferred);
         self.add_configured_topics();
+        self.on_interest(None);
         Ok(changes)
     }
 
@@ -62,7 +63,9 @@ impl BrokerInner {
             let retention = self.current_config().retention(&topic.name);
             deferred.with(&topic, |state, now, _| state.topic.set_retention(now, retention));
         }
+        self.on_interest(None);
     }
+
     /// Ends a topic that was removed from the table of topics. Returns its undelivered messages.
     pub(crate) fn end_topic(
         &self,

@@ -9,6 +9,7 @@ use std::{
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
+use super::exclusions::Exclusions;
 use crate::{
     Access, TopicConfig, TopicName,
     memory::MemoryPermit,
@@ -41,6 +42,9 @@ pub(crate) struct TopicState {
     pub(crate) scheduled: Option<Instant>,
     /// Its place among the topics that keep messages.
     pub(crate) kept_rank: Option<u32>,
+    /// The number of subscribers after the last change.
+    pub(crate) known_subscribers: usize,
+    pub(crate) exclusions: Exclusions,
     /// A bit for each [`Trouble`] that was reported.
     troubles: u8,
 }
@@ -54,6 +58,8 @@ impl SharedTopic {
         permit: Option<MemoryPermit>,
     ) -> Self {
         let state = TopicState {
+            known_subscribers: topic.subscribers(),
+            exclusions: Exclusions::default(),
             topic,
             publish: config.publish.clone(),
             subscribe: config.subscribe.clone(),

@@ -76,12 +76,22 @@ impl RawClient {
         line
     }
 
+    /// nats-server sends its first `PING` after two seconds.
+    async fn line_after_pings(&mut self) -> String {
+        loop {
+            match self.line().await {
+                line if line == "PING\r\n" => (),
+                line => return line,
+            }
+        }
+    }
+
     /// Sends operations and a `PING`. Returns all that comes before the `PONG`.
     pub(crate) async fn exchange(&mut self, ops: &str) -> String {
         self.send(&format!("{ops}PING\r\n")).await;
         let mut all = String::new();
         loop {
-            match self.line().await {
+            match self.line_after_pings().await {
                 line if line == "PONG\r\n" => return all,
                 line if line.is_empty() => panic!("the conn is closed after {all:?}"),
                 line => all += &line,
@@ -91,7 +101,7 @@ impl RawClient {
 
     /// Returns the subject, the sid and the payload of the next `MSG`.
     pub(crate) async fn message(&mut self) -> (String, String, String) {
-        let line = self.line().await;
+        let line = self.line_after_pings().await;
         let words: Vec<_> = line.split_whitespace().collect();
         let ["MSG", subject, sid, .., len] = *words else { panic!("no message: {line:?}") };
         let mut payload = vec![0; len.parse::<usize>().expect("a length") + 2];

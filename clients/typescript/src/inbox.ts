@@ -146,7 +146,11 @@ export class Inbox {
   }
 
   /** Takes a Gap in. It begins at the expected number, whatever the broker says. */
-  onGap({ to, reason }: Gap): void {
+  onGap({ from, to, reason }: Gap): void {
+    if (reason === "restarted" && from === 0 && to === 0) {
+      // The broker has lost its uplink.
+      this.#addGap(UNKNOWN_GAP);
+    }
     // `onSubscribed` has already shown a restart.
     if (reason !== "restarted" && this.#routing === "fanout" && this.#expected <= to) {
       this.#addGap({ from: this.#expected, to, reason });

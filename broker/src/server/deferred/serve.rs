@@ -63,7 +63,7 @@ impl Deferred {
         }
         let size = members.weight();
         loop {
-            let next = topic.state.topic.peek(id, &mut self.outputs)?;
+            let next = topic.state.peek(topic.now, id, &mut self.outputs)?;
             let wants = |intake: &Intake<Arc<dyn Sink>>| match intake {
                 Intake::Window(_) => !is_foreign,
                 Intake::Sink(sink) => 0 < sink.wanted(next.publisher),
@@ -98,7 +98,7 @@ impl Deferred {
         let size = groups.iter().map(|group| group.members().weight()).sum::<usize>().max(1);
         let access = topic.state.subscribe.clone();
         loop {
-            let mut all = groups.iter().map(|it| topic.state.topic.peek(it.id, &mut self.outputs));
+            let mut all = groups.iter().map(|it| topic.state.peek(topic.now, it.id, &mut self.outputs));
             let next = all.next()??;
             if all.any(|other| other != Some(next)) {
                 return None;

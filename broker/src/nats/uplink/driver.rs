@@ -1,0 +1,201 @@
+//! The task that keeps a broker attached to one of its hubs.
+
+use std::{collections::HashSet, mem, sync::Arc, time::Duration};
+
+use rand::seq::SliceRandom;
+use rumormill_endpoint::{Jitter, Retry};
+use rumormill_transport_api::with_causes;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::{
+    Uplink,
+    error::HubError,
+    handshake::{self, Accepted},
+    hub_info::HubInfo,
+    read_loop::ReadLoop,
+    settings::Hub,
+    write_loop::WriteLoop,
+};
+use crate::{
+    TopicName,
+    nats::{Server, server::HubTraits},
+    server::{ConnGuard, LINGER_TIMEOUT},
+};
+
+struct Driver {
+    server: Arc<Server>,
+    uplink: Arc<Uplink>,
+    /// The other servers that the last hub has named.
+    siblings: Vec<Hub>,
+    /// What was logged since the last conn that has lasted.
+    logged: HashSet<String>,
+    /// The last permissions that were logged.
+    permissions: String,
+    /// Rounds over all hubs since the last conn that has lasted.
+    failed_rounds: u32,
+    /// Dropped when the first round has a result.
+    first_round: Option<oneshot::Sender<()>>,
+}
+
+/// Attaches the broker, and again whenever its conn is lost, until the broker stops.
+pub(super) async fn run(server: Arc<Server>, uplink: Arc<Uplink>, tried: oneshot::Sender<()>) {
+    let mut driver = Driver {
+        server,
+        uplink,
+        siblings: Vec::new(),
+        logged: HashSet::new(),
+        permissions: String::new(),
+        failed_rounds: 0,
+        first_round: Some(tried),
+    };
+    let mut stopping = driver.server.inner.stopping.subscribe();
+    loop {
+        let (hub, accepted) = tokio::select! {
+            biased;
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
+            connected = Box::pin(driver.connect()) => connected,
+        };
+        let began = Instant::now();
+        let ended = driver.serve(&hub, accepted).await;
+        driver.uplink.status.lock().hub = None;
+        let Err(error) = ended else { return };
+        if began.elapsed() >= MIN_STABLE_TIME {
+            driver.logged.clear();
+            driver.failed_rounds = 0;
+        }
+        driver.failed_rounds = driver.failed_rounds.saturating_add(1);
+        driver.fail(&hub, &error, "the uplink is lost; local traffic goes on");
+        driver.server.inner.report_gap(|name| driver.uplink.imports(&driver.server, name));
+    }
+}
+
+impl Driver {
+    /// Tries all hubs in a random order, until one accepts the broker.
+    async fn connect(&mut self) -> (Hub, Accepted) {
+        loop {
+            let wait = RETRY.wait(self.failed_rounds, &mut rand::rng());
+            sleep_until(Instant::now() + wait).await;
+            let mut hubs = self.uplink.settings.hubs.clone();
+            hubs.extend(self.siblings.iter().cloned());
+            hubs.shuffle(&mut rand::rng());
+            for hub in hubs {
+                let limit = self.server.inner.limits().handshake;
+                let attempt = handshake::connect(&self.server, &self.uplink.settings, &hub);
+                match timeout(limit, attempt).await.unwrap_or(Err(HubError::Timeout(limit))) {
+                    Ok(accepted) => return (hub, accepted),
+                    Err(error) => self.fail(&hub, &error, "the broker cannot attach to the hub"),
+                }
+            }
+            self.failed_rounds = self.failed_rounds.saturating_add(1);
+            self.first_round = None;
+        }
+    }
+
+    /// Runs both loops of a conn. Returns `Ok` if the broker has closed it, because it stops.
+    async fn serve(&mut self, hub: &Hub, accepted: Accepted) -> Result<(), HubError> {
+        let Accepted { mut input, writer, info, demand } = accepted;
+        let (server, uplink) = (self.server.clone(), self.uplink.clone());
+        let inner = &server.inner;
+        let conn = inner.conns.insert(hub.addr.clone(), usize::MAX, Instant::now());
+        let guard = ConnGuard { inner: inner.clone(), conn: conn.ok_or(HubError::Memory)? };
+        guard.conn.set_identities(uplink.identities.clone().into());
+        if inner.is_stopping() {
+            return Ok(());
+        }
+        uplink.outbox.open(&guard.conn, &info);
+        let earlier = mem::replace(&mut *uplink.demand.write(), demand);
+        drop(earlier);
+        uplink.report_peers(&server);
+        self.take_over(&info);
+        let write_loop = WriteLoop::new(&server, &uplink, &guard.conn, &info, writer);
+        let mut read_loop = ReadLoop::new(&server, &uplink, &guard.conn, info);
+        let ended = tokio::select! {
+            biased;
+            error = read_loop.run(&mut input, || self.on_attached(hub)) => Err(error),
+            ended = write_loop.run() => ended,
+        };
+        uplink.outbox.close();
+        let urls = read_loop.into_info().urls.unwrap_or_default();
+        self.siblings = urls.iter().filter_map(|url| hub.sibling(url)).collect();
+        self.siblings.retain(|it| !uplink.settings.hubs.iter().any(|hub| hub.addr == it.addr));
+        if ended.is_ok() {
+            drop(timeout(LINGER_TIMEOUT, input.discard_rest()).await);
+        }
+        ended
+    }
+
+    /// Lets clients know what the hub can do, and logs what it does not permit.
+    fn take_over(&mut self, info: &HubInfo) {
+        let HubInfo { version, max_payload, has_jetstream, import, export, .. } = info.clone();
+        self.uplink.status.lock().hub_version = Some(version.clone());
+        self.server.set_hub(HubTraits { version, max_payload, has_jetstream });
+        let permissions = format!("subscribe to {import}, and publish to {export}");
+        if !(import.is_open() && export.is_open()) && permissions != self.permissions {
+            tracing::warn!(
+                "the hub lets this broker {permissions}; for other subjects to cross, change the \
+                 permissions of its user there"
+            );
+        }
+        self.permissions = permissions;
+    }
+
+    /// Called when the hub has the broker's subscriptions, before its first message.
+    fn on_attached(&mut self, hub: &Hub) {
+        if self.first_round.take().is_none() {
+            // Requests in flight were published after the loss, so they have missed no reply.
+            let (uplink, server) = (&self.uplink, &self.server);
+            let is_affected =
+                |it: &TopicName| !it.as_str().starts_with("_INBOX.") && uplink.imports(server, it);
+            server.inner.report_gap(is_affected);
+        }
+        let mut status = self.uplink.status.lock();
+        (status.hub, status.problem) = (Some(hub.addr.clone()), None);
+        status.attachments += 1;
+        drop(status);
+        tracing::info!(hub = %hub.addr, "the broker is attached to the hub");
+    }
+
+    fn fail(&mut self, hub: &Hub, error: &HubError, what: &str) {
+        let reason = with_causes(error);
+        let problem = format!("{}: {reason}", hub.addr);
+        if self.logged.len() < MAX_LOGGED && self.logged.insert(problem.clone()) {
+            tracing::warn!(hub = %hub.addr, reason, "{what}");
+        }
+        let mut status = self.uplink.status.lock();
+        status.problem = Some(problem);
+        status.failures += 1;
+    }
+}
+
+impl Uplink {
+    /// Returns whether messages of a name or a pattern can come from the hub.
+    fn imports(&self, server: &Server, name: &TopicName) -> bool {
+        !self.settings.import.narrow(name).is_empty() && server.inner.is_open_to(name, &self.identities)
+    }
+
+    /// Reports the brokers that share all subjects with this one.
+    pub(super) fn report_peers(&self, server: &Server) {
+        if self.settings.shares_all() {
+            let demand = self.demand.read();
+            server.peers.send_if_modified(|peers| {
+                let has_changed = *peers != demand.peers;
+                peers.clone_from(&demand.peers);
+                has_changed
+            });
+        }
+    }
+}
+
+const RETRY: Retry = Retry {
+    attempts: u32::MAX,
+    base: Duration::from_millis(50),
+    cap: Duration::from_secs(2),
+    jitter: Jitter::Half,
+};
+/// After a conn that has lasted so long, the back-off begins again, and so does the log of problems.
+const MIN_STABLE_TIME: Duration = Duration::from_secs(5);
+/// Further problems are not logged until a conn has lasted.
+const MAX_LOGGED: usize = 256;

@@ -1,0 +1,137 @@
+//! The beginning of a conn to a hub: TLS, the credentials, and the hub's subscriptions.
+
+use rumormill_tcp_socket::{Settings as TcpSettings, dial};
+use rumormill_transport_api::with_causes;
+use serde_json::json;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::{
+    demand::Demand,
+    error::HubError,
+    hub_info::HubInfo,
+    login::Login,
+    op::{Op, parse},
+    settings::{Hub, Settings},
+    tls::Connector,
+};
+use crate::nats::{
+    Server,
+    input::Input,
+    op::ParseError,
+    stream::{Stream, WriteHalf},
+};
+
+/// A conn that the hub has accepted.
+pub(super) struct Accepted {
+    pub(super) input: Input,
+    pub(super) writer: WriteHalf,
+    pub(super) info: HubInfo,
+    pub(super) demand: Demand,
+}
+
+/// Connects to a hub. The files of the options are read again. The caller sets a deadline.
+pub(super) async fn connect(
+    server: &Server,
+    settings: &Settings,
+    hub: &Hub,
+) -> Result<Accepted, HubError> {
+    let login = Login::load(settings.auth.as_deref())?;
+    let dialled = dial(&hub.addr, TcpSettings::default()).await;
+    let tcp = dialled.map_err(|error| HubError::Dial(with_causes(&error)))?.stream;
+    let (Stream { reader, mut writer, .. }, info) = open(tcp, settings, hub).await?;
+    let name = settings.name.clone().unwrap_or_else(|| format!("rumormill-{}", server.id));
+    // With `lang` the hub would take this for a client. The protocol is that of any version, and a hub may
+    // require a minimum. With the account, a new conn of this name replaces a stale one.
+    let mut connect =
+        json!({ "name": name, "version": info.version, "headers": true, "remote_account": "$G" });
+    login.add_to(&mut connect, &info.nonce);
+    writer.write_all(format!("CONNECT {connect}\r\nPING\r\n").as_bytes()).await?;
+    writer.flush().await?;
+    let mut accepted = Accepted { input: Input::new(reader), writer, info, demand: Demand::default() };
+    accepted.read_until_pong(server).await?;
+    if accepted.info.has_jetstream {
+        accepted.demand.add_jetstream();
+    }
+    Ok(accepted)
+}
+
+impl Accepted {
+    /// Reads the permissions and the subscriptions, which the hub sends before it handles the `PING`.
+    async fn read_until_pong(&mut self, server: &Server) -> Result<(), HubError> {
+        loop {
+            let Some((op, len)) = parse(self.input.bytes())? else {
+                if self.input.read().await? == 0 {
+                    return Err(HubError::Closed);
+                }
+                continue;
+            };
+            match op {
+                Op::Error(text) => return Err(HubError::reported(text)),
+                Op::Info(json) => self.info.update(json)?,
+                Op::Interest(it) => self.demand.apply(it, &server.inner.subscription_memory)?,
+                Op::Ping => {
+                    self.writer.write_all(b"PONG\r\n").await?;
+                    self.writer.flush().await?;
+                }
+                Op::Pong => {
+                    self.input.consume(len);
+                    return Ok(());
+                }
+                // No subscription is announced yet.
+                Op::Message(_) | Op::Ok => (),
+            }
+            self.input.consume(len);
+        }
+    }
+}
+
+/// Reads the first `INFO`, and begins TLS if either side wants it.
+async fn open(
+    mut tcp: TcpStream,
+    settings: &Settings,
+    hub: &Hub,
+) -> Result<(Stream, HubInfo), HubError> {
+    let secure = async |tcp| {
+        let connector = Connector::load(&settings.tls)?;
+        connector.connect(&hub.host, tcp).await.map_err(HubError::Tls)
+    };
+    if settings.tls.is_first {
+        let mut stream = secure(tcp).await?;
+        let info = first_info(&mut stream.reader).await?;
+        return Ok((stream, info));
+    }
+    let info = first_info(&mut tcp).await?;
+    if info.offers_tls {
+        Ok((secure(tcp).await?, info))
+    } else if settings.tls.is_required {
+        Err(HubError::NoTls)
+    } else {
+        Ok((tcp.into(), info))
+    }
+}
+
+/// Reads no more than the first line, so that nothing from before TLS is taken for a part of it.
+async fn first_info(reader: &mut (impl AsyncRead + Unpin)) -> Result<HubInfo, HubError> {
+    let (mut line, mut byte) = (Vec::new(), [0]);
+    while byte != *b"\n" {
+        if reader.read(&mut byte).await? == 0 {
+            return Err(HubError::Closed);
+        }
+        line.extend(byte);
+        if line.len() > MAX_FIRST_LINE_LEN {
+            return Err(HubError::NoHub(ParseError::LineTooLong));
+        }
+    }
+    let mut info = HubInfo::default();
+    match parse(&line).map_err(HubError::NoHub)? {
+        Some((Op::Info(json), _)) => info.update(json)?,
+        Some((Op::Error(text), _)) => return Err(HubError::reported(text)),
+        _ => return Err(HubError::NoHub(ParseError::Unknown)),
+    }
+    if info.urls.is_some() { Ok(info) } else { Err(HubError::ClientPort) }
+}
+
+const MAX_FIRST_LINE_LEN: usize = 32 << 10;

@@ -1,0 +1,198 @@
+//! The addresses of hubs, and their options.
+
+use std::{path::PathBuf, time::Duration};
+
+use rumormill_transport_api::{
+    Addr, AddrUse, Error, HostPort, OptionSpec, Options, Result, excerpt,
+};
+
+use super::{filter::Filter, login::Login, tls::Connector};
+use crate::nats::{settings::path, subscriptions::subject};
+
+/// Checks the addresses for [`Broker::attach`](crate::Broker::attach), and reads the files that their options
+/// name. Opens no socket.
+///
+/// # Errors
+/// [`Error::Address`] or [`Error::Option`].
+pub fn check_uplink(hubs: &[Addr]) -> Result<()> {
+    Settings::of(hubs)?.check_files()
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    pub(super) hubs: Vec<Hub>,
+    pub(super) auth: Option<PathBuf>,
+    pub(super) tls: TlsSettings,
+    pub(super) import: Filter,
+    pub(super) export: Filter,
+    pub(super) name: Option<String>,
+    pub(super) ping_interval: Duration,
+}
+
+/// An address to dial.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Hub {
+    /// Without options.
+    pub(super) addr: Addr,
+    /// What its certificate has to be for.
+    pub(super) host: String,
+}
+
+#[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "nats-tls"), expect(dead_code, reason = "this build has no TLS"))]
+pub(super) struct TlsSettings {
+    /// Otherwise the hub decides.
+    pub(super) is_required: bool,
+    pub(super) is_first: bool,
+    pub(super) ca: Option<PathBuf>,
+    /// The files of a certificate and its key.
+    pub(super) certificate: Option<(PathBuf, PathBuf)>,
+}
+
+impl Settings {
+    pub(super) fn of(addrs: &[Addr]) -> Result<Self> {
+        let hubs = addrs.iter().map(Hub::of).collect::<Result<Vec<_>>>()?;
+        let options = shared_options(addrs)?;
+        options.check(OPTIONS)?;
+        let ping_interval = options.duration_within("ping_interval", MIN_PING..=MAX_PING)?;
+        Ok(Self {
+            hubs,
+            auth: path(options, "auth")?,
+            tls: TlsSettings::of(options, addrs.iter().any(|addr| addr.scheme() == "tls"))?,
+            import: filter(options, "import", "deny_import")?,
+            export: filter(options, "export", "deny_export")?,
+            name: options.get("name").filter(|name| !name.is_empty()).map(String::from),
+            ping_interval: ping_interval.unwrap_or(Duration::from_secs(10)),
+        })
+    }
+
+    pub(super) fn check_files(&self) -> Result<()> {
+        Login::load(self.auth.as_deref())?;
+        if self.tls.is_required {
+            Connector::load(&self.tls)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether all subjects cross in both directions.
+    pub(super) fn shares_all(&self) -> bool {
+        self.import.is_open() && self.export.is_open()
+    }
+}
+
+impl Hub {
+    fn of(addr: &Addr) -> Result<Self> {
+        if let Some((_, host)) = addr.rest().rsplit_once('@') {
+            return Err(Error::address(format!("{}://…@{host}", addr.scheme()), HAS_SECRET));
+        }
+        if !matches!(addr.scheme(), "nats" | "nats-leaf" | "tls") {
+            return Err(addr.malformed("is no address of a NATS server; write nats://HOST:7422"));
+        }
+        let host = HostPort::parse_for_stream(addr, AddrUse::Dial)?.certificate_name();
+        Ok(Self { addr: addr.clone().without_options(), host })
+    }
+
+    /// Returns another server of this one's cluster. Those are mostly named by their IP addresses, and have a
+    /// certificate for the name of this one.
+    pub(super) fn sibling(&self, host_and_port: &str) -> Option<Self> {
+        let sibling = Self::of(&Addr::new(self.addr.scheme(), host_and_port).ok()?).ok()?;
+        let is_ip = |hub: &Self| hub.host.parse::<std::net::IpAddr>().is_ok();
+        let host = if is_ip(&sibling) && !is_ip(self) { &self.host } else { &sibling.host }.clone();
+        Some(Self { host, ..sibling })
+    }
+}
+
+impl TlsSettings {
+    fn of(options: &Options, has_scheme: bool) -> Result<Self> {
+        let certificate = match (path(options, "cert")?, path(options, "key")?) {
+            (Some(_), None) => return Err(Error::option("key", "is missing; cert needs it")),
+            (None, Some(_)) => return Err(Error::option("cert", "is missing; key needs it")),
+            (cert, key) => cert.zip(key),
+        };
+        let (ca, is_first) = (path(options, "ca")?, options.flag("tls_first")?.unwrap_or(false));
+        let is_required = has_scheme || is_first || ca.is_some() || certificate.is_some();
+        Ok(Self { is_required, is_first, ca, certificate })
+    }
+}
+
+/// Returns the options, which hold for all addresses.
+fn shared_options(addrs: &[Addr]) -> Result<&Options> {
+    let with_options = || addrs.iter().filter(|addr| !addr.options().is_empty());
+    let first = with_options().next().or_else(|| addrs.first());
+    let first = first.ok_or_else(|| Error::address("", "is empty; write nats://HOST:7422"))?;
+    match with_options().find(|other| other.options() != first.options()) {
+        Some(other) => Err(other.malformed(OTHER_OPTIONS)),
+        None => Ok(first.options()),
+    }
+}
+
+fn filter(options: &Options, allow: &str, deny: &str) -> Result<Filter> {
+    let patterns = |key: &str| {
+        let parse = |text: &str| {
+            let problem = || format!("has '{}', which is no subject or pattern", excerpt(text));
+            subject(text.as_bytes()).ok_or_else(|| Error::option(key, problem()))
+        };
+        let parse_all = |list: &str| -> Result<Vec<_>> {
+            list.split_terminator(',').map(str::trim).map(parse).collect()
+        };
+        options.get(key).map(parse_all).transpose()
+    };
+    let allow = patterns(allow)?.filter(|all| !all.iter().any(|it| it.as_str() == ">"));
+    Ok(Filter { allow, deny: patterns(deny)?.unwrap_or_default() })
+}
+
+const OPTIONS: &[OptionSpec] = &[
+    OptionSpec::new("auth", "", "file with a user, a token, the seed of an nkey, or credentials"),
+    OptionSpec::new("ca", "system", "file of the authorities of the hub's certificate"),
+    OptionSpec::new("cert", "", "file of the certificate that the broker shows"),
+    OptionSpec::new("deny_export", "", "patterns whose messages do not go to the hub"),
+    OptionSpec::new("deny_import", "", "patterns whose messages do not come from the hub"),
+    OptionSpec::new("export", ">", "patterns whose messages go to the hub, separated by commas"),
+    OptionSpec::new("import", ">", "patterns whose messages come from the hub"),
+    OptionSpec::new("key", "", "file of the certificate's secret key"),
+    OptionSpec::new("name", "", "the name of the broker at the hub, which no other one may have"),
+    OptionSpec::new("ping_interval", "10s", "silence after which the hub gets a PING"),
+    OptionSpec::new("tls_first", "false", "TLS before INFO, for a hub with handshake_first"),
+];
+
+const HAS_SECRET: &str = "has credentials, which logs would show; write `user NAME PASSWORD` or \
+    `token SECRET` into a file, and add ?auth=FILE";
+const OTHER_OPTIONS: &str =
+    "has other options than an earlier address; they hold for all hubs, so write them once";
+const MIN_PING: Duration = Duration::from_millis(10);
+const MAX_PING: Duration = Duration::from_secs(24 * 60 * 60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(addrs: &[&str]) -> Result<Settings> {
+        Settings::of(&addrs.iter().map(|addr| addr.parse().unwrap()).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn options_hold_for_all_hubs() {
+        let settings = settings(&["nats://a:1", "tls://b:2?export=&import=a.>,b"]).unwrap();
+        assert!(settings.tls.is_required && !settings.export.admits("a"));
+        assert_eq!(settings.import.to_string(), "only a.>, b");
+        assert_eq!(settings.hubs[0].sibling("192.0.2.1:3").unwrap().host, "a");
+        assert_eq!(settings.hubs[0].sibling("c:3").unwrap().host, "c");
+    }
+
+    #[test]
+    fn an_error_names_the_cure_and_no_secret() {
+        let cases: [(&[&str], _); 7] = [
+            (&[], "write nats://HOST:7422"),
+            (&["tcp://a:1"], "write nats://HOST:7422"),
+            (&["nats://alice:hunter2@a:1"], "?auth=FILE"),
+            (&["nats://a:1?name=a", "nats://b:1?name=b"], "write them once"),
+            (&["nats://a:1?import=a..b"], "no subject or pattern"),
+            (&["nats://a:1?cert=/a"], "cert needs it"),
+            (&["nats://a:1?exprot=a"], "export"),
+        ];
+        for (addrs, wanted) in cases {
+            let error = settings(addrs).unwrap_err().to_string();
+            assert!(error.contains(wanted) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}

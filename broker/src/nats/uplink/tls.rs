@@ -1,0 +1,90 @@
+//! TLS to a hub, if this build has it.
+
+#[cfg(feature = "nats-tls")]
+pub(super) use self::available::Connector;
+#[cfg(not(feature = "nats-tls"))]
+pub(super) use self::unavailable::Connector;
+
+#[cfg(feature = "nats-tls")]
+mod available {
+    use std::{io, path::Path, sync::Arc};
+
+    use rumormill_identity::{
+        SYSTEM_AUTHORITIES, read_certificate_key, read_certificates,
+        tls::{provider, web_verifier},
+    };
+    use rumormill_transport_api::{Error, Result, with_causes};
+    use tokio::net::TcpStream;
+    use tokio_rustls::{
+        TlsConnector,
+        rustls::{
+            ClientConfig,
+            pki_types::{PrivateKeyDer, ServerName},
+        },
+    };
+
+    use crate::nats::{stream::Stream, uplink::settings::TlsSettings};
+
+    pub(in crate::nats::uplink) struct Connector(TlsConnector);
+
+    impl Connector {
+        pub(in crate::nats::uplink) fn load(files: &TlsSettings) -> Result<Self> {
+            let ca = files.ca.as_deref().unwrap_or_else(|| Path::new(SYSTEM_AUTHORITIES));
+            let builder = ClientConfig::builder_with_provider(provider())
+                .with_safe_default_protocol_versions()
+                .map_err(|error| Error::option("ca", error.to_string()))?
+                .dangerous()
+                .with_custom_certificate_verifier(web_verifier(ca)?);
+            let Some((cert, key)) = &files.certificate else {
+                return Ok(Self(Arc::new(builder.with_no_client_auth()).into()));
+            };
+            let unreadable = |option| move |error| Error::option(option, with_causes(&error));
+            let chain = read_certificates(cert).map_err(unreadable("cert"))?;
+            let key = read_certificate_key(key).map_err(unreadable("key"))?;
+            let key = PrivateKeyDer::try_from(key.to_vec()).map_err(|it| Error::option("key", it))?;
+            let config = builder
+                .with_client_auth_cert(chain.into_iter().map(Into::into).collect(), key)
+                .map_err(|error| Error::option("key", error.to_string()))?;
+            Ok(Self(Arc::new(config).into()))
+        }
+
+        pub(in crate::nats::uplink) async fn connect(
+            &self,
+            host: &str,
+            stream: TcpStream,
+        ) -> io::Result<Stream> {
+            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            let tls = self.0.connect(name, stream).await?;
+            let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
+            let (reader, writer) = (Box::pin(reader), Box::pin(writer));
+            Ok(Stream { reader, writer, proof: None, certificate: Vec::new() })
+        }
+    }
+}
+
+#[cfg(not(feature = "nats-tls"))]
+mod unavailable {
+    use std::{future::Ready, io};
+
+    use rumormill_transport_api::{Error, Result};
+    use tokio::net::TcpStream;
+
+    use crate::nats::{stream::Stream, uplink::settings::TlsSettings};
+
+    /// There is none: this build has no TLS.
+    pub(in crate::nats::uplink) enum Connector {}
+
+    impl Connector {
+        pub(in crate::nats::uplink) fn load(_: &TlsSettings) -> Result<Self> {
+            Err(Error::option("ca", "needs TLS, which this build lacks; enable the feature nats-tls"))
+        }
+
+        pub(in crate::nats::uplink) fn connect(
+            &self,
+            _: &str,
+            _: TcpStream,
+        ) -> Ready<io::Result<Stream>> {
+            match *self {}
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Credentials, TLS, and which subjects cross.
+
+use rumormill_broker::{Access, Limits, Principal, TopicConfig};
+
+use super::hub::{Hub, Leaf, sync};
+use crate::{
+    client::scripted_broker::wait_until,
+    nats::{
+        accounts::write_as,
+        raw_client::{RawClient, any_topic, config, publish},
+    },
+};
+
+async fn leaf_with(hub: &Hub, auth: &str) -> Leaf {
+    let option = write_as(hub.folder.path(), "auth", auth, 0o600);
+    Leaf::start(any_topic(Limits::default()), &hub.leaves, &format!("?{option}")).await
+}
+
+/// Publishes to some subjects, and returns those that a subscriber at the other server gets.
+async fn crossing(from: &mut RawClient, to: &mut RawClient, subjects: &[&str]) -> Vec<String> {
+    let all = subjects.iter().chain(&["t.end"]).map(|subject| publish(subject, ""));
+    from.send(&all.collect::<String>()).await;
+    let mut crossed = Vec::new();
+    loop {
+        match to.message().await.0 {
+            subject if subject == "t.end" => return crossed,
+            subject => crossed.push(subject),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_port_or_password_is_reported_with_its_cure() {
+    let users = "authorization { user: broker, password: right, timeout: 30 }";
+    let Some(hub) = Hub::with("", users).await else { return };
+    let at_clients = Leaf::start(any_topic(Limits::default()), &hub.clients, "").await;
+    at_clients.problem("this is a port for NATS clients").await;
+    let leaf = leaf_with(&hub, "user broker wrong").await;
+    leaf.problem("has refused the credentials").await;
+    write_as(hub.folder.path(), "auth", "\u{feff}user broker right\r\n", 0o600);
+    assert_eq!(leaf.attached().await.stats().problem, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_nkey_admits_a_broker() {
+    let nkey = "UCFIRY65OQE7DFP5KLNS2PF2LVZMUZYJX4OZIEQ36N2IQANUB5XVZ45L";
+    let users = format!("authorization {{ users: [{{ nkey: {nkey} }}] }}");
+    let Some(hub) = Hub::with(&users, "").await else { return };
+    Leaf::start(any_topic(Limits::default()), &hub.leaves, "").await.problem("credentials").await;
+    let seed = "SUAACAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAN7EY";
+    leaf_with(&hub, seed).await.attached().await;
+}
+
+#[cfg(feature = "nats-tls")]
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_verifies_the_hub_and_is_never_left_out() {
+    let folder = tempfile::TempDir::new().expect("a folder");
+    let [own, other] = [(); 2].map(|()| {
+        rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a certificate")
+    });
+    let write = |name, text: String| write_as(folder.path(), name, &text, 0o600);
+    let files = [write("cert", own.cert.pem()), write("key", own.signing_key.serialize_pem())];
+    let [cert, key] = files.each_ref().map(|option| option.split_once('=').expect("a path").1);
+    let tls = format!("tls {{ cert_file: \"{cert}\", key_file: \"{key}\", timeout: 30 }}");
+    let Some(hub) = Hub::with("", &tls).await else { return };
+    let options = format!("?{}", write("ca", other.cert.pem()));
+    let leaf = Leaf::start(any_topic(Limits::default()), &hub.leaves, &options).await;
+    leaf.problem("TLS has failed").await;
+    write("ca", own.cert.pem());
+    sync(&leaf.attached().await.addr, &hub.clients).await;
+    let Some(plain) = Hub::start().await else { return };
+    Leaf::start(any_topic(Limits::default()), &plain.leaves, &options).await.problem("no TLS").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn options_and_the_access_of_topics_decide_what_crosses() {
+    let Some(hub) = Hub::start().await else { return };
+    let only = |name: &str| {
+        let access = Access::Only(vec![Principal::Name(name.into())]);
+        TopicConfig { publish: access.clone(), subscribe: access, ..TopicConfig::default() }
+    };
+    let topics = config([
+        (">", TopicConfig::default()),
+        ("t.queue", TopicConfig::queue()),
+        ("t.closed", TopicConfig { publish: Access::Anybody, ..only("alice") }),
+        ("t.guarded", TopicConfig { subscribe: Access::Anybody, ..only("alice") }),
+        ("t.listed", TopicConfig { publish: Access::Anybody, ..only("uplink") }),
+    ]);
+    let options = "?import=sync.*,t.*&deny_import=t.out&deny_export=t.in";
+    let leaf = Leaf::start(topics, &hub.leaves, options).await.attached().await;
+    let mut at_hub = RawClient::with(&hub.clients, "SUB t.> 1\r\n").await;
+    sync(&leaf.addr, &hub.clients).await;
+    let subjects = ["t.in", "t.out", "t.queue", "t.closed", "t.listed"];
+    let exported = crossing(&mut leaf.nats("").await, &mut at_hub, &subjects).await;
+    assert_eq!(exported, ["t.out", "t.listed"]);
+
+    let mut at_leaf = leaf.nats("SUB t.> 1\r\n").await;
+    sync(&hub.clients, &leaf.addr).await;
+    let subjects = ["t.in", "t.out", "t.a.b", "t.queue", "t.guarded"];
+    assert_eq!(crossing(&mut at_hub, &mut at_leaf, &subjects).await, ["t.in"]);
+    wait_until(|| leaf.stats().dropped.refused == 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_permissions_and_the_limit_of_the_hub_hold_and_end_no_conn() {
+    let settings = r#"max_payload: 100, no_auth_user: all, authorization { timeout: 30, users: [
+        { user: all, password: unused },
+        { user: broker, password: secret, permissions: {
+            publish: { deny: ["t.in"] }, subscribe: { deny: ["t.out"] } } } ] }"#;
+    let Some(hub) = Hub::with(settings, "").await else { return };
+    let leaf = leaf_with(&hub, "user broker secret").await.attached().await;
+    let mut at_hub = RawClient::with(&hub.clients, "SUB t.> 1\r\n").await;
+    sync(&leaf.addr, &hub.clients).await;
+    let mut publisher = leaf.nats(&publish("t.long", &"x".repeat(101))).await;
+    assert!(publisher.info.contains("\"max_payload\":100"), "{}", publisher.info);
+    assert_eq!(crossing(&mut publisher, &mut at_hub, &["t.in", "t.out"]).await, ["t.out"]);
+
+    let mut at_leaf = leaf.nats("SUB t.out 1\r\nSUB t.* 2\r\n").await;
+    sync(&hub.clients, &leaf.addr).await;
+    assert_eq!(crossing(&mut at_hub, &mut at_leaf, &["t.in", "t.out"]).await, ["t.in"]);
+    let dropped = leaf.stats().dropped;
+    assert_eq!((dropped.denied, dropped.too_large, dropped.away), (1, 1, 0));
+}

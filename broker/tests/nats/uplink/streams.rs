@@ -1,0 +1,57 @@
+//! JetStream of the hub, through a broker. `dev/compat/nats/durability.py` does the same with a real client.
+
+use super::hub::Hub;
+use crate::{
+    client::scripted_broker::{message, within},
+    nats::raw_client::{RawClient, request},
+};
+
+/// Returns the reply to a request.
+async fn call(client: &mut RawClient, subject: &str, payload: &str) -> String {
+    client.send(&request(subject, payload)).await;
+    let (_, _, reply) = client.message().await;
+    assert!(!reply.contains("\"error\""), "{subject}: {reply}");
+    reply
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_stores_messages_and_delivers_them_with_their_subjects() {
+    let Some(hub) = Hub::start().await else { return };
+    let leaf = hub.leaf().await;
+    let mut nats = leaf.nats("SUB back 1\r\n").await;
+    assert!(nats.info.contains(&format!("\"{}\"", leaf.stats().hub_version.expect("known"))));
+    call(&mut nats, "$JS.API.STREAM.CREATE.S", r#"{"name":"S","subjects":["orders.>"]}"#).await;
+    assert!(call(&mut nats, "orders.a@b", "one").await.contains("\"seq\":1"));
+    let client = leaf.test.client().await;
+    let ack = within(client.request("orders.ours", "two")).await.expect("an ack");
+    assert!(String::from_utf8_lossy(&ack.payload).contains("\"seq\":2"));
+
+    let consumer = r#"{"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}"#;
+    call(&mut nats, "$JS.API.CONSUMER.DURABLE.CREATE.S.C", consumer).await;
+    nats.send(&request("$JS.API.CONSUMER.MSG.NEXT.S.C", "1")).await;
+    let (line, payload) = (nats.line().await, nats.line().await);
+    let words: Vec<_> = line.split(' ').collect();
+    assert_eq!((&words[..3], &*payload), (&["MSG", "orders.a@b", "1"][..], "one\r\n"));
+    assert!(words[3].starts_with("$JS.ACK.S.C.") && !words[3].contains('@'), "{line}");
+    call(&mut nats, words[3], "+ACK").await;
+
+    let mut inbox = leaf.test.subscribe("inbox").await;
+    nats.send("PUB $JS.API.CONSUMER.MSG.NEXT.S.C inbox 1\r\n1\r\n").await;
+    let second = message(&mut inbox).await;
+    assert_eq!(second.payload, "two");
+    within(client.request(second.reply_to().expect("for the ack").as_str(), "+ACK")).await.expect("acked");
+    let info = call(&mut nats, "$JS.API.CONSUMER.INFO.S.C", "").await;
+    assert!(info.contains("\"num_ack_pending\":0"), "{info}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_gets_messages_although_the_hub_does_not_announce_it() {
+    let Some(hub) = Hub::start().await else { return };
+    let leaf = hub.leaf().await;
+    let mut nats = leaf.nats("SUB back 1\r\n").await;
+    for (stream, subject) in [("KV_b", "$KV.b"), ("OBJ_b", "$O.b")] {
+        let config = format!(r#"{{"name":"{stream}","subjects":["{subject}.>"]}}"#);
+        call(&mut nats, &format!("$JS.API.STREAM.CREATE.{stream}"), &config).await;
+        assert!(call(&mut nats, &format!("{subject}.key"), "value").await.contains("\"seq\":1"));
+    }
+}
