@@ -119,3 +119,12 @@ groups:
         annotations:
           summary: "The broker at {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory for messages."
           description: "At the limit it refuses messages. Its subscribers are too slow, or have stopped acking."
+
+      - alert: RumormillUplinkDown
+        expr: rumormill_uplink_configured - rumormill_uplink_attached > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The broker at {{ $labels.instance }} is not attached to its hub."
+          description: "Its messages stay local, and its clients cannot use JetStream. `rumormill status` and its log have the reason."

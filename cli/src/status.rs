@@ -1,4 +1,6 @@
-//! `rumormill status`: prints a page about a running node, or its metrics.
+//! `rumormill status`: prints a page about a running node or broker, or its metrics.
+
+mod broker;
 
 use std::{collections::BTreeMap, process::ExitCode};
 
@@ -38,11 +40,18 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
         (true, _) => {
             output::line(String::from_utf8_lossy(&client.get("/metrics").await?).trim_end())?
         }
-        (_, true) => print_json(&client.get_json("/status").await?)?,
+        (_, true) => {
+            let path = if process(&client).await?.kind == "broker" { "/process" } else { "/status" };
+            print_json(&client.get_json(path).await?)?
+        }
         (false, false) => {
-            let (status, process) = (client.get_as("/status").await?, process(&client).await?);
+            let process = process(&client).await?;
             let page = Page { style: Style::of_stdout(), lines: Vec::new() };
-            let lines = page.format(&status, &process);
+            let lines = if process.kind == "broker" {
+                page.format_broker(&process)
+            } else {
+                page.format(&client.get_as("/status").await?, &process)
+            };
             lines.iter().try_for_each(output::line)?;
         }
     }
@@ -86,6 +95,7 @@ impl Page {
             let result = if reload.applied { "applied" } else { "refused" };
             self.push("reloaded", &format!("{}: {result}", reload.at.time));
         }
+        self.push_uplink(process.uplink.as_ref());
         self.push_join_attempts(&status.join_attempts);
         self.push_transports(status);
         self.lines

@@ -98,6 +98,8 @@ impl BrokerServer {
         let registry = Arc::new(registry.with_credentials(key.credentials().into()));
         let broker = Broker::start(registry, files.key.clone(), config.broker.clone())?;
         broker.set_retention(settings.broker.retention.clone());
+        #[cfg(feature = "nats")]
+        crate::running_broker::attach(&broker, &settings.broker).await?;
         listen(&broker, &config.addresses().map_err(StartError::Address)?).await?;
         Ok(Self(Arc::new(Inner {
             broker,

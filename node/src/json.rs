@@ -15,7 +15,7 @@ mod value;
 pub use action::{
     Confirmations, Difference, ErrorReply, LeaveReport, NamedNode, Reloaded, RumorId, Sent,
 };
-pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered};
+pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink};
 pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
     Rumor, Snapshot,

@@ -15,6 +15,16 @@ pub struct NotListening {
     pub source: Box<ListenError>,
 }
 
+/// Starts the uplink, if the settings have one. This comes before the listeners, so that the first clients
+/// find the subscribers of the hub.
+#[cfg(feature = "nats")]
+pub(crate) async fn attach(
+    broker: &Broker,
+    settings: &crate::config::BrokerSettings,
+) -> Result<(), rumormill_broker::nats::AttachError> {
+    if settings.uplink.is_empty() { Ok(()) } else { broker.attach(&settings.uplink).await }
+}
+
 /// Listens at all addresses. Returns them as bound.
 pub(crate) async fn listen(broker: &Broker, addrs: &[Addr]) -> Result<Vec<Addr>, NotListening> {
     let mut bound = Vec::with_capacity(addrs.len());

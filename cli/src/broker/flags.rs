@@ -23,6 +23,7 @@ invalid.
 Example: rumormill broker --topic events --topic tasks:queue
          rumormill broker --topic events --set topics.events.policy=block
          rumormill broker --nats
+         rumormill broker --nats --uplink nats://hub:7422
          rumormill broker --nats --listen nats+ws://127.0.0.1:8080 --listen nats+http://127.0.0.1:8222
          rumormill broker --config /etc/rumormill/broker.toml")]
 pub(crate) struct Args {
@@ -48,6 +49,9 @@ struct KeyFlags {
     /// Serve NATS clients on all subjects: --topic '>' --listen nats://HOST:PORT [default: 127.0.0.1:4222]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:4222", value_parser = nats_addr)]
     nats: Option<Addr>,
+    /// Attach to a NATS server as a leaf node (server.uplink), as in nats://hub:7422; repeatable
+    #[arg(long, value_name = "ADDR")]
+    uplink: Vec<Addr>,
     /// The file of its key, from `keygen` (server.identity)
     #[arg(long, value_name = "FILE")]
     identity: Option<String>,
@@ -97,6 +101,7 @@ impl KeyFlags {
         [
             (name("--topic", !self.topic.is_empty()), "topics", list(&self.topics())),
             (name("--listen", !self.listen.is_empty()), "server.listen", list(&listen)),
+            ("--uplink", "server.uplink", list(&self.uplink)),
             ("--identity", "server.identity", self.identity),
             ("--ca", "server.ca", self.ca),
             ("--cert", "server.cert", self.cert),

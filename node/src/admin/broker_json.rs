@@ -68,3 +68,19 @@ fn topic(name: &str, stats: &TopicStats) -> json::Topic {
 fn traffic(Traffic { messages, bytes }: Traffic) -> json::Traffic {
     json::Traffic { messages, bytes }
 }
+
+#[cfg(feature = "nats")]
+pub(super) fn uplink(stats: rumormill_broker::nats::UplinkStats) -> json::Uplink {
+    json::Uplink {
+        attached: stats.hub.is_some(),
+        hub: stats.hub.as_ref().map(Addr::to_string),
+        hub_version: stats.hub_version,
+        problem: stats.problem,
+        failures: stats.failures,
+        subscriptions: stats.subscriptions as u64,
+        sent: stats.sent,
+        received: stats.received,
+        waiting_bytes: stats.waiting as u64,
+        dropped: stats.dropped.by_reason().map(|(reason, count)| (reason.into(), count)).collect(),
+    }
+}

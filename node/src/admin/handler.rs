@@ -277,7 +277,11 @@ impl<A: AdminTarget> Handler<A> {
 
     fn process(&self, target: &A) -> json::Process {
         let kind = if target.node().is_some() { "node" } else { "broker" };
-        process_json::process(kind, target.is_ready(), self.hooks.last_reload().as_ref())
+        json::Process {
+            #[cfg(feature = "nats")]
+            uplink: target.broker().and_then(|broker| broker.uplink()).map(broker_json::uplink),
+            ..process_json::process(kind, target.is_ready(), self.hooks.last_reload().as_ref())
+        }
     }
 
     fn members(&self, node: &A::Node) -> Vec<json::Member> {

@@ -21,6 +21,7 @@ pub(super) fn process(kind: &str, is_ready: bool, reload: Option<&ReloadRecord>)
         max_descriptors: process.max_descriptors,
         threads: process.threads,
         last_reload: reload.map(recorded).or_else(|| unrecorded(&process)),
+        uplink: None,
     }
 }
 

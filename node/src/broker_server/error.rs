@@ -33,6 +33,10 @@ pub enum StartError {
     /// A transport refused its configuration, or two transports have the same scheme.
     #[error(transparent)]
     Registry(Box<RegistryError>),
+    /// An address of the uplink, or a file that it names, cannot be used.
+    #[cfg(feature = "nats")]
+    #[error("the uplink does not start")]
+    Uplink(#[from] rumormill_broker::nats::AttachError),
 }
 
 impl From<RegistryError> for StartError {

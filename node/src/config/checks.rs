@@ -5,6 +5,8 @@ mod addresses;
 mod admission;
 mod listeners;
 mod transports;
+#[cfg(feature = "nats")]
+mod uplink;
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -62,6 +64,14 @@ impl Checks<'_, Draft> {
         let certificates = self.draft.certificates.clone();
         self.check_certificates(OF_NODE, &certificates, &addrs);
         self.check_access(OF_NODE, certificates, &addrs);
+        #[cfg(feature = "nats")]
+        match self.draft.settings.broker.uplink.clone() {
+            hubs if !hubs.is_empty() && addrs.is_empty() => {
+                let problem = "but the node hosts no broker; set broker.listen";
+                self.reject_beside("broker.uplink", "broker.listen", problem);
+            }
+            hubs => self.check_uplink("broker.uplink", &hubs),
+        }
         self.check_fits_largest_message("broker.publish_window", self.draft.publish_window);
         let memory = self.draft.broker.config.limits.memory;
         self.check_fits_largest_message("broker.memory", Some(memory));

@@ -18,6 +18,8 @@ use super::{
 pub(super) use millis::MillisRange;
 pub(super) use number::{DurationRange, FloatRange, IntegerRange, SizeRange};
 pub(super) use secrets::{MAX_SECRETS, Secrets};
+#[cfg(feature = "nats")]
+pub(super) use text::hub_address;
 pub(super) use text::{
     Letters, OneOf, Text, ValueParser, address, directory, file, network, node, scheme, socket,
 };

@@ -65,6 +65,10 @@ pub struct BrokerSettings {
     pub certificates: Option<PkiFiles>,
     /// Which messages topics keep for later subscribers; by default none.
     pub retention: BTreeMap<TopicName, Retention>,
+    /// The NATS servers to which the broker [attaches](rumormill_broker::Broker::attach) as a leaf node;
+    /// by default none.
+    #[cfg(feature = "nats")]
+    pub uplink: Vec<rumormill_transport_api::Addr>,
 }
 
 impl Settings {

@@ -48,6 +48,8 @@ impl ConfigKind for Draft {
         reach::POOL,
         #[cfg(feature = "broker")]
         hosted_broker::LISTEN,
+        #[cfg(feature = "nats")]
+        hosted_broker::UPLINK,
         #[cfg(feature = "broker")]
         hosted_broker::CERTIFICATES,
         #[cfg(feature = "broker")]

@@ -102,6 +102,33 @@ pub struct BrokerAddress {
     pub address: String,
 }
 
+/// The uplink of a broker to a NATS server, the hub. Counts are since the start.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Uplink {
+    /// Whether the broker is attached to a hub now.
+    pub attached: bool,
+    /// The address of that hub.
+    pub hub: Option<String>,
+    /// The version of nats-server at the last hub.
+    pub hub_version: Option<String>,
+    /// Why the broker is not attached, and what to do about it.
+    pub problem: Option<String>,
+    /// Attempts to attach that failed, and connections that were lost.
+    pub failures: u64,
+    /// The subjects and queue groups for which the hub has subscribers.
+    pub subscriptions: u64,
+    /// Messages that were written to a hub.
+    pub sent: u64,
+    /// Messages that came from a hub.
+    pub received: u64,
+    /// The bytes that wait for the hub.
+    pub waiting_bytes: u64,
+    /// Messages that could not cross, by reason: `away`, `slow`, `too_large`, `denied` and `refused`.
+    pub dropped: BTreeMap<String, u64>,
+}
+
 /// How a broker has stopped.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{action::Difference, value::Time};
+use super::{action::Difference, broker::Uplink, value::Time};
 
 /// The process of a node or broker. Only Linux reports all of it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -31,6 +31,9 @@ pub struct Process {
     pub threads: Option<u64>,
     /// The last reload, if there was one.
     pub last_reload: Option<LastReload>,
+    /// The uplink of its broker. The field is missing if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uplink: Option<Uplink>,
 }
 
 /// What a reload has changed, or why it was refused, as far as the program has recorded it.

@@ -10,7 +10,7 @@ impl Node {
     /// and in the order of their ids. Left out are addresses of other members that `reach` in the
     /// configuration does not allow.
     ///
-    /// Brokers do not share messages. Clients that try the addresses in this order meet at the same
+    /// Brokers share messages only through an uplink. Clients that try the addresses in this order meet at the same
     /// one. Those that begin with `nats://` are for NATS clients.
     ///
     /// ```no_run
@@ -44,10 +44,12 @@ impl Node {
         }
     }
 
-    /// Returns a task that tells the NATS clients of the hosted broker where the brokers are.
+    /// Returns a task that tells the NATS clients of the hosted broker where the brokers are that share
+    /// its messages.
     #[cfg(feature = "nats")]
     pub(super) fn follow_brokers(&self) -> impl Future<Output = ()> + use<> {
         let (mut others, mut own) = (self.0.gossip.brokers(), self.0.announced.subscribe());
+        let mut peers = self.broker().map(|broker| broker.uplink_peers());
         let node = self.downgrade();
         self.set_connect_urls();
         async move {
@@ -55,6 +57,7 @@ impl Node {
                 let changed = tokio::select! {
                     changed = others.changed() => changed,
                     changed = own.changed() => changed,
+                    Some(changed) = async { Some(peers.as_mut()?.changed().await) } => changed,
                 };
                 let Some(node) = changed.ok().and_then(|()| node.upgrade()) else { return };
                 node.set_connect_urls();
@@ -64,7 +67,9 @@ impl Node {
 
     #[cfg(feature = "nats")]
     fn set_connect_urls(&self) {
-        let addrs: Vec<_> = self.brokers().into_iter().map(|(_, addr)| addr).collect();
-        self.broker().inspect(|broker| broker.set_connect_urls(&addrs));
+        let Some(broker) = self.broker() else { return };
+        let (mut brokers, peers) = (self.brokers(), broker.uplink_peers());
+        brokers.retain(|(node, _)| *node == self.id() || peers.borrow().contains(node));
+        broker.set_connect_urls(&brokers.into_iter().map(|(_, addr)| addr).collect::<Vec<_>>());
     }
 }

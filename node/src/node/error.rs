@@ -23,6 +23,10 @@ pub enum StartError {
     #[cfg(feature = "broker")]
     #[error("the broker that it hosts does not start")]
     BrokerListen(#[from] crate::running_broker::NotListening),
+    /// An address of the hosted broker's uplink, or a file that it names, cannot be used.
+    #[cfg(feature = "nats")]
+    #[error("the uplink of the broker that it hosts does not start")]
+    BrokerUplink(#[from] rumormill_broker::nats::AttachError),
     /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),

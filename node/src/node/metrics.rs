@@ -7,6 +7,8 @@ mod histogram;
 mod process;
 mod protocols;
 mod state;
+#[cfg(feature = "nats")]
+mod uplink;
 
 use std::fmt::Display;
 
@@ -80,6 +82,8 @@ pub fn metrics_reference() -> String {
     let page = format!("{HEAD}{of_node}{PROCESS_HEAD}{}{TAIL}", rows(PROCESS));
     #[cfg(feature = "broker")]
     let page = page + BROKER_HEAD + &rows(broker::BROKER) + &rows(broker::DISCARDED);
+    #[cfg(feature = "nats")]
+    let page = page + &rows(uplink::UPLINK);
     page
 }
 

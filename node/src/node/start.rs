@@ -247,6 +247,8 @@ async fn start_hosted_broker(
     let registry = crate::broker_transports::of_hosted_broker(registry, loaded)?;
     let broker = Broker::start(registry, Some(files.key.clone()), config.broker.config.clone())?;
     broker.set_retention(settings.broker.retention.clone());
+    #[cfg(feature = "nats")]
+    crate::running_broker::attach(&broker, &settings.broker).await?;
     let addresses = crate::running_broker::listen(&broker, &config.broker.listen).await?;
     Ok((Some(HostedBroker { broker, certificates: loaded.certificates.clone() }), addresses))
 }

@@ -13,6 +13,8 @@ use crate::config::{
 impl Checks<'_, Draft> {
     pub(super) fn run_of_broker(&mut self) {
         self.check_server_addresses();
+        #[cfg(feature = "nats")]
+        self.check_uplink("server.uplink", &self.draft.settings.broker.uplink.clone());
         self.check_fits_largest_message("server.publish_window", self.draft.publish_window);
         self.check_fits_largest_message(
             "server.memory",

@@ -146,6 +146,11 @@ pub(in crate::config) const fn address() -> ValueParser<Addr> {
     }
 }
 
+#[cfg(feature = "nats")]
+pub(in crate::config) const fn hub_address() -> ValueParser<Addr> {
+    ValueParser { example: "nats://hub:7422", ..address() }
+}
+
 /// An absolute path without `..`, as [`DialPolicy`](rumormill_endpoint::DialPolicy) needs it.
 pub(in crate::config) const fn directory() -> ValueParser<PathBuf> {
     ValueParser {

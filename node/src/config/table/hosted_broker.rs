@@ -18,6 +18,13 @@ pub(in crate::config) const LISTEN: &[Key<Draft>] = keys! {
         "The addresses at which the node hosts a broker, whose topics are tables [[topics]]. Empty: it hosts none.";
 };
 
+#[cfg(feature = "nats")]
+pub(in crate::config) const UPLINK: &[Key<Draft>] = keys! {
+    Draft:
+    "broker.uplink", Restart list(crate::config::rule::hub_address()), |c| c.settings.broker.uplink,
+        "The ports for leaf nodes of a NATS server or cluster, as in \"nats://hub:7422\". The broker shares messages with it, and its clients can use JetStream there. Empty: all messages stay local.";
+};
+
 pub(in crate::config) const CERTIFICATES: &[Key<Draft>] =
     certificates!(Draft, "broker", |c| c.certificates);
 

@@ -26,7 +26,9 @@ impl ConfigKind for Draft {
     type Other = crate::config::draft::Draft;
     const COMMAND: &'static str = "broker";
     const SECTIONS: &'static [&'static [Key<Self>]] =
-        &[SERVER, CERTIFICATES, LIMITS, STOP, THREADS, PERFORMANCE, ADMIN_AND_LOG];
+        &[SERVER,
+#[cfg(feature = "nats")]
+UPLINK, CERTIFICATES, LIMITS, STOP, THREADS, PERFORMANCE, ADMIN_AND_LOG];
 
     fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
         &mut self.config.transports
@@ -47,6 +49,13 @@ const SERVER: &[Key<Draft>] = keys! {
         "Further addresses at which the broker listens, over any transport that delivers a stream, as in \"quic://0.0.0.0:4322\", or for NATS clients, as in \"nats://127.0.0.1:4222\".";
     "server.identity", Restart OrKeyword(OFF, file("the path of a key's file", "/etc/rumormill/broker.key")), |c| c.config.server.identity,
         "The file of the broker's key, which `rumormill keygen` makes. Clients can require this key. \"off\": a fresh key at each start, if a transport needs one.";
+};
+
+#[cfg(feature = "nats")]
+const UPLINK: &[Key<Draft>] = keys! {
+    Draft:
+    "server.uplink", Restart list(crate::config::rule::hub_address()), |c| c.settings.broker.uplink,
+        "The ports for leaf nodes of a NATS server or cluster, as in \"nats://hub:7422\". The broker shares messages with it, and its clients can use JetStream there. Empty: all messages stay local.";
 };
 
 const CERTIFICATES: &[Key<Draft>] = certificates!(Draft, "server", |c| c.certificates);

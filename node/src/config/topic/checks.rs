@@ -152,6 +152,8 @@ impl<K: ConfigKind> Checks<'_, K> {
                     continue;
                 }
                 let problem = |principal: &Principal| match principal {
+                    #[cfg(feature = "nats")]
+                    Principal::Name(name) if **name == *rumormill_broker::nats::UPLINK_NAME => None,
                     Principal::Name(_) if !names => Some(&*no_names),
                     Principal::Uid(_) | Principal::Gid(_) if !processes => Some(&*no_processes),
                     _ => None,

@@ -12,7 +12,13 @@ use super::{
 
 /// Returns the metrics in the text format of Prometheus.
 pub(crate) fn broker_page(broker: &Broker) -> String {
-    page(BROKER, &broker.stats()) + &page(DISCARDED, &broker.discarded())
+    [
+        page(BROKER, &broker.stats()),
+        page(DISCARDED, &broker.discarded()),
+        #[cfg(feature = "nats")]
+        page(super::uplink::UPLINK, &broker.uplink()),
+    ]
+    .concat()
 }
 
 macro_rules! topic_family {

@@ -72,11 +72,12 @@ fn clients_find_the_broker_that_lives() {
     );
 
     let seed = plain.address();
-    let (first, first_addr) = host(&["--join", &seed]);
+    let (first, _) = host(&["--join", &seed]);
     let (_second, second_addr) = host(&["--join", &seed]);
     plain.wait_for_stdout(|line| line.starts_with("joined"));
     plain.wait_for_stdout(|line| line.starts_with("joined"));
-    wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&first_addr, &second_addr]));
+    // Without an uplink, the other broker does not share its messages.
+    wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&second_addr]));
     let mut client = subscribe(&second_addr);
     wait_for(&mut client, |line| line == "PONG");
 
@@ -84,7 +85,6 @@ fn clients_find_the_broker_that_lives() {
     let published = publish();
     assert_eq!(published.code, Some(0), "{}", published.stderr);
     wait_for(&mut client, |line| line == "hello");
-    wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&second_addr]));
 }
 
 /// Starts `rumormill broker --nats`. Returns it with the host and port for NATS clients.
