@@ -14,6 +14,7 @@ mod frames;
 mod framing;
 mod gossip;
 mod handshakes;
+mod hub_ops;
 mod key_files;
 mod nats_ops;
 mod protocols;
@@ -35,6 +36,7 @@ pub use frames::frames;
 pub use framing::framing;
 pub use gossip::gossip;
 pub use handshakes::handshakes;
+pub use hub_ops::hub_ops;
 pub use key_files::key_files;
 pub use nats_ops::nats_ops;
 pub use protocols::protocols;
@@ -64,6 +66,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "framing", run: framing },
     Target { name: "gossip", run: gossip },
     Target { name: "handshakes", run: handshakes },
+    Target { name: "hub_ops", run: hub_ops },
     Target { name: "key_files", run: key_files },
     Target { name: "nats_ops", run: nats_ops },
     Target { name: "protocols", run: protocols },

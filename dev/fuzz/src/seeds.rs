@@ -57,6 +57,7 @@ pub fn seeds() -> Vec<Seed> {
     add("web_sockets", "frames", frames.to_vec());
     add("web_sockets", "too-long", b"\0\x82\xff\0\0\0\0\xff\xff\xff\xff\0\0\0\0".to_vec());
     add("web_sockets", "request", [b"\0", UPGRADE].concat());
+    add("hub_ops", "session", HUB_SESSION.into());
     add("nats_ops", "session", NATS_SESSION.into());
     add("nats_ops", "request", UPGRADE.into());
     add("nats_ops", "frames", frames[1..].to_vec());
@@ -131,3 +132,6 @@ const RELAYED: &[(&str, &[u8])] = &[
     ("close", b"\x06\x03"),
     ("unknown", b"\x4d\x01\x02"),
 ];
+const HUB_SESSION: &[u8] = b"INFO {\"max_payload\":9,\"leafnode_urls\":[\"a:1\"],\"import\":{\"deny\":[\"a q\"]}}\r\n\
+    LS+ a.> q 2\r\nLS- a\r\nPING\r\nLMSG a | q r 1\r\nx\r\nHMSG a + b q 12 13\r\nNATS/1.0\r\n\r\nx\r\n\
+    LMSG i $JS.ACK.S.C.1.2.3.4.5@a 0\r\n\r\n-ERR 'No'\r\n";

@@ -46,7 +46,8 @@ async fn an_nkey_admits_a_broker() {
     let nkey = "UCFIRY65OQE7DFP5KLNS2PF2LVZMUZYJX4OZIEQ36N2IQANUB5XVZ45L";
     let users = format!("authorization {{ users: [{{ nkey: {nkey} }}] }}");
     let Some(hub) = Hub::with(&users, "").await else { return };
-    Leaf::start(any_topic(Limits::default()), &hub.leaves, "").await.problem("credentials").await;
+    let unknown = "SUAAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAT6EE";
+    leaf_with(&hub, unknown).await.problem("credentials").await;
     let seed = "SUAACAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAIBAEAQCAN7EY";
     leaf_with(&hub, seed).await.attached().await;
 }
@@ -55,9 +56,8 @@ async fn an_nkey_admits_a_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_verifies_the_hub_and_is_never_left_out() {
     let folder = tempfile::TempDir::new().expect("a folder");
-    let [own, other] = [(); 2].map(|()| {
-        rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a certificate")
-    });
+    let [own, other] = [(); 2]
+        .map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a certificate"));
     let write = |name, text: String| write_as(folder.path(), name, &text, 0o600);
     let files = [write("cert", own.cert.pem()), write("key", own.signing_key.serialize_pem())];
     let [cert, key] = files.each_ref().map(|option| option.split_once('=').expect("a path").1);
@@ -69,7 +69,10 @@ async fn tls_verifies_the_hub_and_is_never_left_out() {
     write("ca", own.cert.pem());
     sync(&leaf.attached().await.addr, &hub.clients).await;
     let Some(plain) = Hub::start().await else { return };
-    Leaf::start(any_topic(Limits::default()), &plain.leaves, &options).await.problem("no TLS").await;
+    Leaf::start(any_topic(Limits::default()), &plain.leaves, &options)
+        .await
+        .problem("no TLS")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -73,7 +73,8 @@ impl Hub {
             rumormill_skip::skip("there is no nats-server");
             return None;
         }
-        let (ports, folder) = ([(); 2].map(|()| Port::reserve()), TempDir::new().expect("a folder"));
+        let (ports, folder) =
+            ([(); 2].map(|()| Port::reserve()), TempDir::new().expect("a folder"));
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/hub.conf");
         let config = fs::read_to_string(path).expect("the configuration");
         let config = config

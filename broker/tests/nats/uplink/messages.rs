@@ -26,7 +26,9 @@ async fn messages_cross_once_and_in_the_order_of_their_publisher() {
     // Runs of one subject, single messages, requests and long ones each take another path.
     let subject = |number: usize| format!("m.{}", number / 7 % 3);
     let payload = |number: usize| format!("{number:0>len$}", len = [1, 3_000][number / 50 % 2]);
-    let send = |number| [publish, publish, request][number / 5 % 3](&subject(number), &payload(number));
+    let send = |number: usize| {
+        [publish, publish, request][number / 5 % 3](&subject(number), &payload(number))
+    };
     a.nats(&(0..MESSAGES).map(send).collect::<String>()).await;
     for number in 0..MESSAGES {
         for client in [&mut near, &mut far, &mut at_hub] {
@@ -129,7 +131,8 @@ async fn a_topic_that_keeps_messages_gets_them_without_subscribers() {
     RawClient::with(&hub.clients, &publish("price", "7")).await;
     sync(&hub.clients, &a.addr).await;
     let client = a.test.client().await;
-    let mut late = within(client.subscribe_to("price").start(StartAt::Last)).await.expect("a topic");
+    let mut late =
+        within(client.subscribe_to("price").start(StartAt::Last)).await.expect("a topic");
     assert_eq!(message(&mut late).await.payload, "7");
 }
 
@@ -145,7 +148,8 @@ async fn brokers_that_share_all_subjects_know_each_other() {
         wait_until(|| broker.uplink().is_some_and(|it| it.hub.is_some())).await;
         (broker, key.node())
     };
-    let ((partial, _), (a, _), (b, id)) = (start("?export=a").await, start("").await, start("").await);
+    let ((partial, _), (a, _), (b, id)) =
+        (start("?export=a").await, start("").await, start("").await);
     let peers = a.uplink_peers();
     wait_until(|| *peers.borrow() == [id].into()).await;
     assert!(partial.uplink_peers().borrow().is_empty());

@@ -44,7 +44,10 @@ impl ScriptedHub {
 
 async fn gap(subscription: &mut Subscription) {
     let event = within(subscription.next()).await;
-    assert!(matches!(event, Some(SubscriptionEvent::Gap(gap)) if gap.missing().is_none()), "{event:?}");
+    assert!(
+        matches!(event, Some(SubscriptionEvent::Gap(gap)) if gap.missing().is_none()),
+        "{event:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +97,8 @@ async fn a_broker_goes_on_to_a_server_that_its_hub_has_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_that_does_not_read_holds_up_no_local_subscriber() {
     const MESSAGES: u64 = 256;
-    let (hub, limits) = (ScriptedHub::listen().await, Limits { memory: 16 << 20, ..Limits::default() });
+    let (hub, limits) =
+        (ScriptedHub::listen().await, Limits { memory: 16 << 20, ..Limits::default() });
     let (leaf, conn) = hub.leaf(any_topic(limits), "", "LS+ big\r\n").await;
     let (mut local, mut publisher) = (leaf.nats("SUB big 1\r\n").await, leaf.nats("").await);
     let big = publish("big", &"x".repeat(128 << 10));

@@ -39,7 +39,9 @@ async fn a_stream_stores_messages_and_delivers_them_with_their_subjects() {
     nats.send("PUB $JS.API.CONSUMER.MSG.NEXT.S.C inbox 1\r\n1\r\n").await;
     let second = message(&mut inbox).await;
     assert_eq!(second.payload, "two");
-    within(client.request(second.reply_to().expect("for the ack").as_str(), "+ACK")).await.expect("acked");
+    within(client.request(second.reply_to().expect("for the ack").as_str(), "+ACK"))
+        .await
+        .expect("acked");
     let info = call(&mut nats, "$JS.API.CONSUMER.INFO.S.C", "").await;
     assert!(info.contains("\"num_ack_pending\":0"), "{info}");
 }
