@@ -22,6 +22,8 @@ mod routing;
 mod speed;
 #[path = "broker/stopped.rs"]
 mod stopped;
+#[path = "broker/uplink.rs"]
+mod uplink;
 
 #[path = "broker/bare.rs"]
 mod bare;
@@ -101,6 +103,7 @@ fn measure(options: &Options) -> Outcome<()> {
             Part::Publish => publish::measure(&servers, options)?,
             Part::Memory => memory::measure(&servers, options)?,
             Part::Stopped => stopped::measure(&mut servers, options)?,
+            Part::Uplink => uplink::measure(temp_dir.path(), options)?,
         }
     }
     Ok(())

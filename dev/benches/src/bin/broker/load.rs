@@ -35,7 +35,17 @@ pub(crate) fn throughput(
     server: &ServerAddr,
     span: Duration,
 ) -> Outcome<Throughput> {
-    let load = Load::start(workload, server, None)?;
+    throughput_between(workload, server, server, span)
+}
+
+/// Does the same with the subscribers at another server, `to`. The CPU time is that of the first.
+pub(crate) fn throughput_between(
+    workload: Workload,
+    server: &ServerAddr,
+    to: &ServerAddr,
+    span: Duration,
+) -> Outcome<Throughput> {
+    let load = Load::start(workload, [server, to], None)?;
     thread::sleep(span.min(WARM_UP));
     let (began, count, used) = load.now(server)?;
     thread::sleep(span);
@@ -56,7 +66,7 @@ pub(crate) fn latencies(
     rate: u32,
     skip: Duration,
 ) -> Outcome<Latencies> {
-    let load = Load::start(workload, server, Some(rate))?;
+    let load = Load::start(workload, [server; 2], Some(rate))?;
     thread::sleep(skip + span);
     let skip = (f64::from(rate) * skip.as_secs_f64()) as usize;
     let all = load.finish()?;
@@ -84,16 +94,19 @@ struct Load {
 
 impl Load {
     /// Starts a load of `rate` messages a second, or of as many as the subscribers can receive.
-    fn start(workload: Workload, server: &ServerAddr, rate: Option<u32>) -> Outcome<Self> {
+    fn start(workload: Workload, [server, to]: [&ServerAddr; 2], rate: Option<u32>) -> Outcome<Self> {
         let progress = Arc::new(Progress::new(workload));
         let (ready, is_ready) = mpsc::sync_channel(1);
         let subscribers = thread::spawn({
-            let (progress, server) = (progress.clone(), server.clone());
+            let (progress, server) = (progress.clone(), to.clone());
             move || block_on(subscribe(progress, server, rate.is_some(), ready))
         });
         if is_ready.recv().is_err() {
             let ended = subscribers.join().map_err(|_| "the subscribers have panicked")?;
             return Err(ended.err().unwrap_or_else(|| "the subscribers have ended".into()));
+        }
+        if !std::ptr::eq(server, to) {
+            thread::sleep(PROPAGATION_TIME);
         }
         let publisher = thread::spawn({
             let (progress, server) = (progress.clone(), server.clone());
@@ -262,6 +275,8 @@ async fn subscribe(
 
 /// How long a load runs before its measurement.
 pub(crate) const WARM_UP: Duration = Duration::from_millis(200);
+/// How long a subscription gets to reach another server. A load fails if it misses a message.
+const PROPAGATION_TIME: Duration = Duration::from_millis(100);
 /// How long published messages may take to arrive at the end.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

@@ -33,6 +33,8 @@ pub(crate) enum Part {
     Memory,
     /// The effect of a stopped subscriber on the others.
     Stopped,
+    /// Deliveries through a hub, and beside an idle uplink.
+    Uplink,
 }
 
 impl Options {
@@ -60,7 +62,7 @@ impl Options {
             }
         }
         if options.parts.is_empty() {
-            options.parts = Part::ALL.into();
+            options.parts = Part::ALL.into_iter().filter(|part| *part != Part::Uplink).collect();
         }
         if options.workloads.is_empty() {
             Err(format!("no cell has such a name\n{USAGE}").into())
@@ -95,8 +97,8 @@ fn named<T: Copy, const N: usize>(
 }
 
 impl Part {
-    const ALL: [Self; 6] =
-        [Self::Speed, Self::Latency, Self::Routing, Self::Publish, Self::Memory, Self::Stopped];
+    const ALL: [Self; 7] =
+        [Self::Speed, Self::Latency, Self::Routing, Self::Publish, Self::Memory, Self::Stopped, Self::Uplink];
 
     fn name(self) -> &'static str {
         match self {
@@ -106,6 +108,7 @@ impl Part {
             Self::Publish => "publish",
             Self::Memory => "memory",
             Self::Stopped => "stopped",
+            Self::Uplink => "uplink",
         }
     }
 }
@@ -119,7 +122,8 @@ usage: broker [PART..] [--only FILTER] [--rival NAME,..] [--rounds N] [--seconds
   publish    what a call of `publish` takes at 100,000 a second
   memory     bytes of the broker's process for each subscriber
   stopped    what 99 subscribers notice of one that has stopped reading, by policy (9 rounds)
-  --only     cells of `speed` whose name contains FILTER: 64B/1-to-1, 1KiB/queue-of-4, ...
+  uplink     deliveries from leaf to leaf through nats-server, and local ones beside an idle uplink (only if named)
+  --only     cells of `speed` and `uplink` whose name contains FILTER: 64B/1-to-1, 1KiB/queue-of-4, ...
   --rival    nats; tcp, unix and ours-nats: our broker; bare-tcp and bare-unix: a relay of bare sockets
   --rounds   rounds over all rivals, of which the table shows the medians (5)
   --seconds  how long each run counts (1)

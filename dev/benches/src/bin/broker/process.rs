@@ -84,6 +84,12 @@ impl Drop for ServerProcess {
 impl NatsServer {
     /// Starts nats-server on a free port; `None` if it is not installed.
     pub(crate) fn start(temp_dir: &Path) -> Outcome<Option<Self>> {
+        Self::with(temp_dir, "")
+    }
+
+    /// Does the same with the text of a configuration.
+    pub(crate) fn with(temp_dir: &Path, config: &str) -> Outcome<Option<Self>> {
+        fs::write(temp_dir.join("nats.conf"), format!("debug: false\n{config}\n"))?;
         let mut server =
             ServerProcess::start(&[NATS, temp_dir.to_str().ok_or("a strange folder")?])?;
         for _ in 0..200 {
@@ -111,9 +117,17 @@ impl BareServer {
 
 impl RumormillServer {
     pub(crate) fn start(temp_dir: &Path) -> Outcome<Self> {
+        Self::with(temp_dir, None)
+    }
+
+    /// Starts a broker that attaches to a hub, if one is named.
+    pub(crate) fn with(temp_dir: &Path, hub: Option<&str>) -> Outcome<Self> {
         let unix = format!("unix://{}/broker.sock", temp_dir.display());
-        let mut server =
-            ServerProcess::start(&[SERVE, "tcp://127.0.0.1:0", &unix, "nats://127.0.0.1:0"])?;
+        let hub = hub.map(|hub| format!("{UPLINK}{hub}"));
+        let mut args = vec![SERVE];
+        args.extend(hub.as_deref());
+        args.extend(["tcp://127.0.0.1:0", &unix, "nats://127.0.0.1:0"]);
+        let mut server = ServerProcess::start(&args)?;
         let tcp = server.line()?.parse()?;
         let unix = server.line()?.parse()?;
         let nats = server.line()?.parse::<Addr>()?.rest().parse()?;
@@ -140,7 +154,7 @@ pub(crate) fn become_nats(args: &[String]) -> Outcome<()> {
     let [temp_dir] = args else { return Err("one argument".into()) };
     let error = Command::new("nats-server")
         .args(["--addr", "127.0.0.1", "--port", "-1", "--ports_file_dir", temp_dir])
-        .args(["--log", "/dev/null"])
+        .args(["--log", "/dev/null", "--config", &format!("{temp_dir}/nats.conf")])
         .exec();
     match error.kind() {
         io::ErrorKind::NotFound => print_line(&ABSENT),
@@ -156,4 +170,6 @@ pub(crate) fn end_with_parent() -> Outcome<()> {
 pub(crate) const BARE: &str = "relay";
 pub(crate) const NATS: &str = "become-nats";
 pub(crate) const SERVE: &str = "serve";
+/// Comes before the address of a hub among the arguments of a broker.
+pub(crate) const UPLINK: &str = "--uplink=";
 const ABSENT: &str = "not installed";

@@ -10,7 +10,7 @@ use rumormill_registry::Registry;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Builder;
 
-use crate::{Outcome, print_line, process::end_with_parent};
+use crate::{Outcome, print_line, process::{UPLINK, end_with_parent}};
 
 /// Listens at `addrs`, prints the addresses, and serves until the input ends. For each line of
 /// input, it prints the memory that is used for messages.
@@ -29,7 +29,10 @@ pub(crate) fn run(addrs: &[String]) -> Outcome<()> {
 async fn serve(addrs: &[String]) -> Outcome<Broker> {
     let broker = Broker::start(Arc::new(Registry::linked()?), None, config()?)?;
     for addr in addrs {
-        print_line(&broker.listen(&addr.parse()?).await?)?;
+        match addr.strip_prefix(UPLINK) {
+            Some(hub) => broker.attach(&[hub.parse()?]).await?,
+            None => print_line(&broker.listen(&addr.parse()?).await?)?,
+        }
     }
     Ok(broker)
 }
