@@ -123,7 +123,8 @@ impl Broker {
     #[cfg(feature = "nats")]
     pub fn uplink_peers(
         &self,
-    ) -> tokio::sync::watch::Receiver<std::collections::BTreeSet<rumormill_transport_api::NodeId>> {
+    ) -> tokio::sync::watch::Receiver<std::collections::BTreeSet<rumormill_transport_api::NodeId>>
+    {
         self.0.nats.peers.subscribe()
     }
 

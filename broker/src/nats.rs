@@ -68,7 +68,9 @@ pub use uplink::{AttachError, UPLINK_NAME, UplinkDropped, UplinkStats, check_upl
 /// What the fuzz targets call.
 #[doc(hidden)]
 pub mod __fuzz {
-    use super::{certificate::CertificateName, headers, http::Request, monitor, uplink, websocket::Decoder};
+    use super::{
+        certificate::CertificateName, headers, http::Request, monitor, uplink, websocket::Decoder,
+    };
 
     /// Parses bytes as a request of HTTP, and as a certificate.
     pub fn parse_handshake(bytes: &[u8]) {

@@ -53,10 +53,13 @@ pub struct Discarded {
     /// Messages that were refused before they reached a topic, by reason: the name is not valid, no
     /// entry of the configuration covers it, or its topic could not begin.
     pub without_topic: BTreeMap<RefusedWhy, u64>,
-    /// Messages that a fanout topic accepted while it had no subscribers and kept nothing.
+    /// Messages that a fanout topic accepted while it had no subscribers at this broker and kept
+    /// nothing.
     pub without_subscribers: u64,
     /// Messages that were kept for later subscribers, and gave way to new messages or topics.
     pub evicted: u64,
+    /// Messages that were not published, because they arrived while their conn was being closed.
+    pub while_closing: u64,
 }
 
 /// Why a conn ended without an orderly close.

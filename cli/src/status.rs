@@ -41,7 +41,8 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
             output::line(String::from_utf8_lossy(&client.get("/metrics").await?).trim_end())?
         }
         (_, true) => {
-            let path = if process(&client).await?.kind == "broker" { "/process" } else { "/status" };
+            let path =
+                if process(&client).await?.kind == "broker" { "/process" } else { "/status" };
             print_json(&client.get_json(path).await?)?
         }
         (false, false) => {

@@ -26,6 +26,13 @@ pub(super) async fn open(
 ) -> Result<Option<Stream>, ClientError> {
     if settings.protocol == Protocol::Tcp && !begins_with_tls(&tcp, settings).await {
         tcp.write_all(info.as_bytes()).await?;
+        let mut first = [0];
+        if settings.has_optional_tls()
+            && tcp.peek(&mut first).await? > 0
+            && first != [TLS_HANDSHAKE]
+        {
+            return Ok(Some(tcp.into()));
+        }
         return secure(tcp, secrets).await;
     }
     let mut opened = secure(tcp, secrets).await?;
@@ -83,3 +90,6 @@ async fn begins_with_tls(tcp: &TcpStream, settings: &Settings) -> bool {
         Some(TlsStart::FirstWithin(wait)) => timeout(wait, tcp.peek(&mut [0])).await.is_ok(),
     }
 }
+
+/// The first byte of TLS. No operation begins with it.
+const TLS_HANDSHAKE: u8 = 0x16;

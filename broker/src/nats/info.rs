@@ -28,7 +28,7 @@ impl Info {
     ) -> String {
         let mut info = json!({
             "server_id": server.id,
-            "server_name": SERVER_NAME,
+            "server_name": settings.server_name,
             "version": VERSION,
             "go": "",
             "proto": 1,
@@ -36,7 +36,7 @@ impl Info {
             "port": self.local.port(),
             "headers": true,
             "auth_required": settings.auth.is_some(),
-            "tls_required": settings.tls.is_some(),
+            "tls_required": settings.tls.is_some() && !settings.has_optional_tls(),
             "tls_verify": settings.tls.as_ref().is_some_and(|tls| tls.ca.is_some()),
             "max_payload": state.max_payload,
             "client_id": self.conn.0,
@@ -45,6 +45,9 @@ impl Info {
         // These are addresses for TCP.
         if !state.connect_urls.is_empty() && settings.protocol == Protocol::Tcp {
             info["connect_urls"] = state.connect_urls.iter().map(|url| &**url).collect();
+        }
+        if settings.has_optional_tls() {
+            info["tls_available"] = true.into();
         }
         if let Some(hub) = &state.hub {
             // Clients choose the features of JetStream by the version.
@@ -68,6 +71,5 @@ impl Info {
     }
 }
 
-pub(super) const SERVER_NAME: &str = concat!("rumormill-", env!("CARGO_PKG_VERSION"));
 /// The version of nats-server whose protocol this is. Clients choose their features by it.
 pub(super) const VERSION: &str = "2.9.0";

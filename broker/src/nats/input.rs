@@ -2,9 +2,13 @@
 
 use std::io;
 
+use rumormill_transport_api::Counter;
 use tokio::io::AsyncReadExt;
 
-use super::stream::ReadHalf;
+use super::{
+    op::{Op, ParseError, announced_len, parse},
+    stream::ReadHalf,
+};
 
 /// A reader with a buffer that grows with what arrives, and shrinks when less does.
 pub(super) struct Input {
@@ -12,13 +16,15 @@ pub(super) struct Input {
     buffer: Vec<u8>,
     /// How much of the buffer is handled.
     consumed: usize,
+    /// How many of the next bytes are dropped.
+    skipped: usize,
     /// How many bytes the next read has room for, at least.
     read_len: usize,
 }
 
 impl Input {
     pub(super) fn new(reader: ReadHalf) -> Self {
-        Self { reader, buffer: Vec::new(), consumed: 0, read_len: MIN_READ_LEN }
+        Self { reader, buffer: Vec::new(), consumed: 0, skipped: 0, read_len: MIN_READ_LEN }
     }
 
     pub(super) fn bytes(&self) -> &[u8] {
@@ -29,6 +35,12 @@ impl Input {
         self.consumed += len;
     }
 
+    /// Drops all that has arrived, and what follows until that is `len` bytes in all.
+    pub(super) fn skip(&mut self, len: usize) {
+        self.skipped = len.saturating_sub(self.bytes().len());
+        (self.buffer, self.consumed) = (Vec::new(), 0);
+    }
+
     /// Reads more. Returns how much, which is 0 at the end. Cancel-safe.
     pub(super) async fn read(&mut self) -> io::Result<usize> {
         self.buffer.drain(..std::mem::take(&mut self.consumed));
@@ -37,6 +49,8 @@ impl Input {
         }
         self.buffer.reserve(self.read_len);
         let len = self.reader.read_buf(&mut self.buffer).await?;
+        self.consumed = self.skipped.min(len);
+        self.skipped -= self.consumed;
         self.read_len = (2 * len).max(self.read_len / 8 * 7).clamp(MIN_READ_LEN, MAX_READ_LEN);
         Ok(len)
     }
@@ -49,8 +63,31 @@ impl Input {
     /// Reads until the client has closed the conn. Unread input would destroy what is in transit to it.
     pub(super) async fn discard_rest(mut self) {
         while self.read().await.is_ok_and(|len| 0 < len) {
-            self.buffer.clear();
+            self.consumed = self.buffer.len();
         }
+    }
+
+    /// Does the same for a client that was admitted, and counts the messages that it still publishes.
+    pub(super) async fn count_rest(mut self, counter: &Counter) {
+        while self.count_arrived(counter).is_ok() {
+            if !self.read().await.is_ok_and(|len| len > 0) {
+                return;
+            }
+        }
+        self.discard_rest().await;
+    }
+
+    /// Drops all that has arrived, and counts the messages in it.
+    pub(super) fn count_arrived(&mut self, counter: &Counter) -> Result<(), ParseError> {
+        while let Some((op, len)) = parse(self.bytes(), usize::MAX)? {
+            counter.add(matches!(op, Op::Publish(_)).into());
+            self.consume(len);
+        }
+        if let Some(len) = announced_len(self.bytes()) {
+            counter.add(1);
+            self.skip(len);
+        }
+        Ok(())
     }
 }
 

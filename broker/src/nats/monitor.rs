@@ -14,7 +14,7 @@ use super::{
     client_error::ClientError,
     handshake,
     http::{Request, Response},
-    info::{SERVER_NAME, VERSION},
+    info::VERSION,
     op::MAX_CONTROL_LINE,
     session::Context,
     settings::SCHEME,
@@ -57,7 +57,7 @@ fn respond(context: &Context, request: &Request) -> Response {
     }
 }
 
-fn varz(Context { server, clients, .. }: &Context) -> Value {
+fn varz(Context { server, clients, settings, .. }: &Context) -> Value {
     let (limits, state) = (server.inner.limits(), server.state.borrow().clone());
     let (open, totals) = (clients.open(), clients.totals());
     let listener = server.inner.addresses().values().find(|it| it.scheme() == SCHEME).cloned();
@@ -68,7 +68,7 @@ fn varz(Context { server, clients, .. }: &Context) -> Value {
     let uptime = server.started.elapsed();
     json!({
         "server_id": server.id,
-        "server_name": SERVER_NAME,
+        "server_name": settings.server_name,
         "version": VERSION,
         "proto": 1,
         "host": socket.map(|socket| socket.ip().to_string()).unwrap_or_default(),

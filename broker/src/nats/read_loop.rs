@@ -13,11 +13,11 @@ use super::{
     conn::NatsConn,
     connect::{ClientOptions, Connect},
     input::Input,
-    op::{Op, parse},
+    op::{Op, announced_len, parse},
     publisher::Publisher,
     subscriptions::Request,
 };
-use crate::wire::RefusedWhy;
+use crate::{memory::MemoryPermit, wire::RefusedWhy};
 
 /// The read loop of a NATS client.
 pub(super) struct ReadLoop {
@@ -49,6 +49,8 @@ impl ReadLoop {
         let mut pings = 0;
         loop {
             self.handle_all(input).await?;
+            // They are released before the complete message needs memory in its topic.
+            let _permits = self.hold_partial(input);
             tokio::select! {
                 biased;
                 // Cancel-safe: what has arrived is in `input`.
@@ -70,6 +72,25 @@ impl ReadLoop {
                 }
             }
         }
+    }
+
+    /// Acquires the memory for the part of a message that has arrived. If there is none, the message is
+    /// refused, as a complete one would be, and the rest of it is not stored.
+    fn hold_partial(&mut self, input: &mut Input) -> Option<[MemoryPermit; 2]> {
+        let (server, arrived) = (&self.conn.server, input.bytes().len());
+        let len = (arrived > MAX_UNCOUNTED_LEN).then(|| announced_len(input.bytes()))??;
+        self.publisher.deferred.make_room_for(arrived);
+        let share = server.partial_memory.try_acquire(arrived);
+        let permits =
+            share.and_then(|share| Some([share, server.inner.memory.try_acquire(arrived)?]));
+        self.publisher.deferred.run();
+        if permits.is_none() {
+            input.skip(len);
+            server.inner.counters.refuse_without_topic(RefusedWhy::Memory, 1);
+            self.conn.warn_of_drop(RefusedWhy::Memory);
+            self.confirm();
+        }
+        permits
     }
 
     fn ping(&self, unanswered: &mut u32) -> Result<(), ClientError> {
@@ -120,7 +141,10 @@ impl ReadLoop {
                 if self.is_busy() {
                     return Ok(Pause::Busy);
                 }
-                self.handle(op, &mut following)?;
+                let handled = self.handle(op, &mut following);
+                // An operation that has failed is counted already.
+                *rest = following;
+                handled?;
             }
             *rest = following;
         }
@@ -200,6 +224,8 @@ impl ReadLoop {
     }
 }
 
+/// So many bytes of an incomplete operation belong to the conn, as its buffers do.
+const MAX_UNCOUNTED_LEN: usize = 8 << 10;
 /// A client that has not answered so many `PING`s is cut.
 const MAX_PINGS: u32 = 2;
 /// After this much work, in bytes that take as long, the read loop yields to other tasks.

@@ -1,6 +1,11 @@
 //! What all NATS listeners and conns of a broker share.
 
-use std::{collections::BTreeSet, fmt::Display, sync::{Arc, OnceLock}, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use data_encoding::BASE32_NOPAD;
 use rumormill_transport_api::{Addr, LogLimiter, NodeId, sync::Mutex};
@@ -9,8 +14,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{settings::SCHEME, uplink::Uplink};
-use crate::server::{BrokerInner, ClientConn};
+use super::{op::MAX_CONTROL_LINE, settings::SCHEME, uplink::Uplink};
+use crate::{
+    memory::MemoryLimiter,
+    server::{BrokerInner, ClientConn},
+};
 
 /// What all NATS listeners and conns of a broker share.
 pub(crate) struct Server {
@@ -20,6 +28,9 @@ pub(crate) struct Server {
     pub(super) started: Instant,
     /// Each listener for clients and each conn has a receiver.
     pub(super) state: watch::Sender<State>,
+    /// The share of the broker's memory for messages that have arrived in part, so that clients that stop
+    /// in the middle of one cannot take all of it.
+    pub(super) partial_memory: MemoryLimiter,
     pub(crate) uplink: OnceLock<Arc<Uplink>>,
     /// The other brokers that share all subjects with this one.
     pub(crate) peers: watch::Sender<BTreeSet<NodeId>>,
@@ -54,6 +65,7 @@ impl Server {
             id: BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()),
             started: Instant::now(),
             state: watch::Sender::default(),
+            partial_memory: MemoryLimiter::new(0),
             uplink: OnceLock::new(),
             peers: watch::Sender::default(),
             warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
@@ -68,6 +80,8 @@ impl Server {
             let config = self.inner.current_config();
             let sizes = config.get().topics.values().map(|topic| topic.max_message_size);
             state.max_payload = sizes.max().unwrap_or(0);
+            let longest = state.max_payload.saturating_add(2 * MAX_CONTROL_LINE);
+            self.partial_memory.set_limit(longest.max(config.get().limits.memory / 2));
         });
     }
 

@@ -168,14 +168,18 @@ impl Session {
             self.log(error);
             error.reply().into_iter().for_each(|line| conn.outbox.push_line(line));
         }
-        if !matches!(ended, Err(ClientError::Io(_) | ClientError::SlowConsumer)) {
+        let while_closing = &server.inner.counters.while_closing;
+        if matches!(ended, Err(ClientError::Io(_) | ClientError::SlowConsumer)) {
+            // Nothing after malformed input can be counted.
+            let _ = input.count_arrived(while_closing);
+        } else {
             Deferred::new(&self.guard.inner).close(&self.guard.conn, CloseReason::Closed);
             let write_rest = async {
                 if is_writing {
                     drop(writing.await)
                 }
             };
-            let finish = async { tokio::join!(input.discard_rest(), write_rest) };
+            let finish = async { tokio::join!(input.count_rest(while_closing), write_rest) };
             drop(timeout(LINGER_TIMEOUT, finish).await);
         }
         ended

@@ -11,6 +11,7 @@ pub const SCHEME: &str = "nats";
 
 /// The options of addresses for clients over TCP.
 pub const OPTIONS: &[OptionSpec] = &[
+    OptionSpec::new("allow_non_tls", "false", "with cert: clients may choose whether they use TLS"),
     AUTH,
     BACKLOG,
     CA,
@@ -19,6 +20,7 @@ pub const OPTIONS: &[OptionSpec] = &[
     KEY,
     EventLoops::OPTION,
     PING_INTERVAL,
+    SERVER_NAME,
     OptionSpec::new("tls_first", "false", "TLS before INFO: true, or how long to wait for it"),
     TLS_MIN,
 ];
@@ -37,6 +39,7 @@ pub(crate) enum Protocol {
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) protocol: Protocol,
+    pub(super) server_name: Box<str>,
     pub(super) auth: Option<PathBuf>,
     pub(super) tls: Option<TlsSettings>,
     pub(super) origins: Origins,
@@ -51,6 +54,8 @@ pub(super) struct TlsSettings {
     pub(super) key: PathBuf,
     pub(super) ca: Option<PathBuf>,
     pub(super) start: TlsStart,
+    /// Whether clients may do without it.
+    pub(super) is_optional: bool,
     #[cfg_attr(not(feature = "nats-tls"), expect(dead_code, reason = "this build has no TLS"))]
     pub(super) allows_tls12: bool,
 }
@@ -95,6 +100,11 @@ impl Settings {
         let ping_interval = options.duration_within("ping_interval", MIN_PING..=MAX_PING)?;
         Ok(Self {
             protocol,
+            server_name: options
+                .get("server_name")
+                .filter(|it| !it.is_empty())
+                .unwrap_or(DEFAULT_NAME)
+                .into(),
             auth: path(options, "auth")?,
             tls: TlsSettings::of(options)?,
             origins: options.get("origins").unwrap_or_default().parse()?,
@@ -102,6 +112,11 @@ impl Settings {
             event_loops: EventLoops::count(options)?.flatten(),
             tcp: TcpSettings::default().overridden(options)?,
         })
+    }
+
+    /// Returns whether clients may choose between TLS and none.
+    pub(super) fn has_optional_tls(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.is_optional)
     }
 
     /// Returns all files that are named.
@@ -120,8 +135,15 @@ impl TlsSettings {
             Some("1.2") => true,
             Some(_) => return Err(Error::option("tls_min", "is neither 1.2 nor 1.3")),
         };
+        let is_optional = options.flag("allow_non_tls")?.unwrap_or(false);
+        if is_optional && (start == TlsStart::First || options.get("ca").is_some()) {
+            let problem = "contradicts ca and tls_first=true, with which all clients need TLS";
+            return Err(Error::option("allow_non_tls", problem));
+        }
         match (path(options, "cert")?, path(options, "key")?, path(options, "ca")?) {
-            (Some(cert), Some(key), ca) => Ok(Some(Self { cert, key, ca, start, allows_tls12 })),
+            (Some(cert), Some(key), ca) => {
+                Ok(Some(Self { cert, key, ca, start, is_optional, allows_tls12 }))
+            }
             (None, None, None) if start == TlsStart::AfterInfo && !allows_tls12 => Ok(None),
             (None, None, None) => {
                 Err(Error::option("cert", "is missing; tls_first and tls_min need it"))
@@ -163,9 +185,10 @@ const WEBSOCKET_OPTIONS: &[OptionSpec] = &[
     EventLoops::OPTION,
     OptionSpec::new("origins", "", "web pages that may connect, separated by commas, or *"),
     PING_INTERVAL,
+    SERVER_NAME,
     TLS_MIN,
 ];
-const MONITOR_OPTIONS: &[OptionSpec] = &[BACKLOG, CA, CERT, KEY, TLS_MIN];
+const MONITOR_OPTIONS: &[OptionSpec] = &[BACKLOG, CA, CERT, KEY, SERVER_NAME, TLS_MIN];
 
 const AUTH: OptionSpec =
     OptionSpec::new("auth", "", "file of the tokens, users and nkeys that may connect");
@@ -180,9 +203,15 @@ const KEEPALIVE: OptionSpec =
 const KEY: OptionSpec = OptionSpec::new("key", "", "file of the certificate's secret key");
 const PING_INTERVAL: OptionSpec =
     OptionSpec::new("ping_interval", "2m", "silence after which a client gets a PING");
+const SERVER_NAME: OptionSpec = OptionSpec::new(
+    "server_name",
+    "",
+    "the name that clients are told; by default rumormill-VERSION",
+);
 const TLS_MIN: OptionSpec =
     OptionSpec::new("tls_min", "1.3", "the oldest version of TLS that clients may use: 1.2 or 1.3");
 
+const DEFAULT_NAME: &str = concat!("rumormill-", env!("CARGO_PKG_VERSION"));
 const MIN_PING: Duration = Duration::from_millis(10);
 const MAX_PING: Duration = Duration::from_secs(24 * 60 * 60);
 const MIN_TLS_WAIT: Duration = Duration::from_millis(1);

@@ -83,7 +83,12 @@ impl Deferred {
 
     /// Drops kept messages while memory is short for a block. The caller holds no lock.
     pub(crate) fn make_room(&mut self, block: &Block) {
-        while self.inner.memory.is_short_after(block.cost() + MAX_BLOCK_OVERHEAD)
+        self.make_room_for(block.cost() + MAX_BLOCK_OVERHEAD);
+    }
+
+    /// Does the same for so many bytes.
+    pub(crate) fn make_room_for(&mut self, bytes: usize) {
+        while self.inner.memory.is_short_after(bytes)
             && let Some(topic) = self.inner.kept.largest()
             && let Some(evicted) = self.with(&topic, |state, _, _| state.topic.evict_kept())
         {

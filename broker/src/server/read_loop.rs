@@ -80,6 +80,7 @@ impl<'a> ReadLoop<'a> {
             for frame in frames.drain(..) {
                 // A conn that is being closed gets no more replies: they would delay the close.
                 if self.conn.outbox.is_closing() {
+                    self.inner.counters.ignore_while_closing(&frame);
                     continue;
                 }
                 if let Err(reason) = self.handle_frame(&frame) {
@@ -204,7 +205,8 @@ impl<'a> ReadLoop<'a> {
                     true if len <= max_frame => {
                         let copy = crossing.as_ref().map(|crossing| (crossing, block.clone()));
                         state.topic.publish(now, conn.id, receipt, block, out)?;
-                        forwarded = copy.and_then(|(to, block)| to.forward(Outgoing::Block(&block)));
+                        forwarded =
+                            copy.and_then(|(to, block)| to.forward(Outgoing::Block(&block)));
                         if let Some(receipt) = forwarded.and(receipt) {
                             add_to_receipt(out, conn.id, receipt);
                         }

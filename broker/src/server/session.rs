@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Info, Reader, Writer};
 use tokio::{task::JoinSet, time::timeout};
 
@@ -86,7 +87,8 @@ async fn flush_and_close(
 ) {
     Deferred::new(&guard.inner).close(&guard.conn, CloseReason::Closed);
     let finish = async {
-        tokio::join!(read_to_end(&mut reader), async { drop(tasks.join_next().await) });
+        let count = |frame: &Bytes| guard.inner.counters.ignore_while_closing(frame);
+        tokio::join!(read_to_end(&mut reader, count), async { drop(tasks.join_next().await) });
     };
     drop(timeout(LINGER_TIMEOUT, finish).await);
 }
@@ -105,14 +107,14 @@ pub(crate) async fn refuse(
         writer.close().await
     };
     if send.await.is_ok() {
-        read_to_end(&mut reader).await;
+        read_to_end(&mut reader, |_| ()).await;
     }
 }
 
-async fn read_to_end(reader: &mut AnyReader) {
+async fn read_to_end(reader: &mut AnyReader, on_frame: impl Fn(&Bytes)) {
     let mut ignored = Vec::new();
     while reader.recv(&mut ignored).await.is_ok() {
-        ignored.clear();
+        ignored.drain(..).for_each(|frame| on_frame(&frame));
         tokio::task::yield_now().await;
     }
 }

@@ -2,12 +2,16 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use bytes::Bytes;
 use rumormill_transport_api::{
     Counter, Histogram,
     sync::{Mutex, MutexGuard},
 };
 
-use crate::{CutReason, Discarded, TopicName, TopicStats, wire::RefusedWhy};
+use crate::{
+    CutReason, Discarded, TopicName, TopicStats,
+    wire::{ClientFrame, Publish, RefusedWhy},
+};
 
 /// Counters of a broker that belong to no topic.
 #[derive(Default)]
@@ -20,6 +24,7 @@ pub(crate) struct BrokerCounters {
     pub(crate) late_confirmations: Counter,
     pub(crate) evicted: Counter,
     pub(crate) without_subscribers: Counter,
+    pub(crate) while_closing: Counter,
     locked: Mutex<LockedCounters>,
 }
 
@@ -46,11 +51,20 @@ impl BrokerCounters {
         *self.locked().without_topic.entry(why).or_default() += u64::from(messages);
     }
 
+    /// Counts the messages in a frame that is not handled, because its conn is being closed.
+    pub(crate) fn ignore_while_closing(&self, frame: &Bytes) {
+        if let Ok(ClientFrame::Publish(Publish { topic, block, .. })) = ClientFrame::decode(frame) {
+            // The block of a message with headers has these first.
+            self.while_closing.add(if topic.contains(' ') { 1 } else { block.count().into() });
+        }
+    }
+
     pub(crate) fn discarded(&self) -> Discarded {
         Discarded {
             without_topic: self.locked().without_topic.clone(),
             without_subscribers: self.without_subscribers.get(),
             evicted: self.evicted.get(),
+            while_closing: self.while_closing.get(),
         }
     }
 

@@ -1,8 +1,9 @@
 //! Messages of NATS clients are not lost by the way, and those that end are counted.
 
-use rumormill_broker::{TopicConfig, wire::RefusedWhy};
+use rumormill_broker::{Limits, TopicConfig, wire::RefusedWhy};
 
-use super::raw_client::{RawClient, config, publish, request, start};
+use super::raw_client::{RawClient, any_topic, config, publish, request, start};
+use crate::client::scripted_broker::wait_until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_is_too_long_takes_no_earlier_ones_along() {
@@ -41,4 +42,37 @@ async fn messages_without_a_topic_or_a_subscriber_are_counted() {
     let discarded = test.broker.discarded();
     let refused = [(RefusedWhy::BadName, 1), (RefusedWhy::UnknownTopic, 2)];
     assert_eq!((discarded.without_topic, discarded.without_subscribers), (refused.into(), 6));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_has_arrived_in_part_counts_for_the_memory() {
+    const PART: usize = 900 << 10;
+    let (test, addr) = start(any_topic(Limits { memory: 4 << 20, ..Limits::default() }), "").await;
+    let (message, used) =
+        (publish("big", &"x".repeat(1 << 20)), || test.broker.stats().memory_used);
+    let (start, rest) = message.split_at(PART);
+    let mut holders = Vec::new();
+    for count in 1..=2 {
+        let mut client = RawClient::with(&addr, "").await;
+        client.send(start).await;
+        wait_until(|| used() == count * PART).await;
+        holders.push(client);
+    }
+    // Such parts have half of the memory at most. The conn goes on after the message that is refused.
+    let mut third = RawClient::with(&addr, "SUB * 1\r\n").await;
+    third.send(start).await;
+    wait_until(|| test.broker.discarded().without_topic.get(&RefusedWhy::Memory) == Some(&1)).await;
+    assert_eq!(third.exchange(&format!("{rest}PUB a 0\r\n\r\n")).await, "MSG a 1 0\r\n\r\n");
+    holders[0].send(rest).await;
+    assert_eq!(third.message().await.2.len(), 1 << 20);
+    drop(holders);
+    wait_until(|| used() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_of_a_conn_that_is_being_closed_are_counted() {
+    let (test, addr) = start(any_topic(Limits::default()), "").await;
+    let mut client = RawClient::with(&addr, "").await;
+    client.send(&format!("CONNECT [\r\n{}", publish("a", "late").repeat(3))).await;
+    wait_until(|| test.broker.discarded().while_closing == 3).await;
 }

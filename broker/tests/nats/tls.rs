@@ -169,3 +169,19 @@ async fn a_health_check_is_no_refused_client() {
         assert_eq!((stats.closed, stats.cut.len()), (2, 0), "{options} {:?}", stats.cut);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_port_can_serve_clients_with_and_without_tls() {
+    let options = "&allow_non_tls=true&server_name=edge-1";
+    let broker = TlsBroker::start(any_topic(Limits::default()), &[], options).await;
+    let plain = RawClient::with(&broker.addr, "").await;
+    for field in [r#""tls_required":false"#, r#""tls_available":true"#, r#""server_name":"edge-1""#]
+    {
+        assert!(plain.info.contains(field), "{}", plain.info);
+    }
+    let stream = RawClient::open(&broker.addr).await.stream.into_inner();
+    assert_eq!(broker.first_line(stream, (&TLS13, None), "PING\r\n").await, "PONG");
+    let both = format!("nats://127.0.0.1:0?{}{options}&tls_first=true", broker.files);
+    let error = rumormill_broker::nats::check_addr(&both.parse().expect("an address"));
+    assert!(error.is_err_and(|error| error.to_string().contains("contradicts")));
+}

@@ -218,3 +218,14 @@ async fn acknowledged_messages_are_delivered_or_reported_over_memory() {
 async fn acknowledged_messages_are_delivered_or_reported_over_tcp() {
     acknowledged_messages_are_delivered_or_reported("tcp").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn messages_of_a_conn_that_is_being_closed_are_counted() {
+    let server = TestBroker::new(topics(&["t"])).await;
+    let mut publisher = server.peer().await;
+    let broker = server.broker.clone();
+    let _stopped = tokio::spawn(async move { broker.stop(DEADLINE).await });
+    publisher.expect_end().await;
+    publisher.publish("t", None, &["late", "later"]).await;
+    wait_until("they are counted", || server.broker.discarded().while_closing == 2).await;
+}

@@ -27,7 +27,8 @@ impl Page {
         let dropped = dropped.map(|(reason, count)| {
             format!(", {} dropped ({})", self.style.number(*count), reason.replace('_', " "))
         });
-        let counts = format!("{sent} messages sent, {received} received{}", dropped.collect::<String>());
+        let counts =
+            format!("{sent} messages sent, {received} received{}", dropped.collect::<String>());
         self.push_all("uplink", [state, counts]);
     }
 }

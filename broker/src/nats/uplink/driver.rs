@@ -173,7 +173,8 @@ impl Driver {
 impl Uplink {
     /// Returns whether messages of a name or a pattern can come from the hub.
     fn imports(&self, server: &Server, name: &TopicName) -> bool {
-        !self.settings.import.narrow(name).is_empty() && server.inner.is_open_to(name, &self.identities)
+        !self.settings.import.narrow(name).is_empty()
+            && server.inner.is_open_to(name, &self.identities)
     }
 
     /// Reports the brokers that share all subjects with this one.

@@ -98,7 +98,10 @@ mod tests {
     #[test]
     fn denied_subjects_do_not_cross_even_if_they_are_allowed() {
         let filter = Filter { allow: Some(names(&["a.>", "b"])), deny: names(&["a.secret.>"]) };
-        assert_eq!(["a.x", "b", "c", "a.secret.x"].map(|it| filter.admits(it)), [true, true, false, false]);
+        assert_eq!(
+            ["a.x", "b", "c", "a.secret.x"].map(|it| filter.admits(it)),
+            [true, true, false, false]
+        );
         assert_eq!(filter.narrow(&">".parse().unwrap()), names(&["a.>", "b"]));
         assert_eq!(filter.narrow(&"*.secret.x".parse().unwrap()), []);
         assert_eq!(filter.to_string(), "only a.>, b except a.secret.>");

@@ -50,7 +50,8 @@ pub(super) async fn connect(
     login.add_to(&mut connect, &info.nonce);
     writer.write_all(format!("CONNECT {connect}\r\nPING\r\n").as_bytes()).await?;
     writer.flush().await?;
-    let mut accepted = Accepted { input: Input::new(reader), writer, info, demand: Demand::default() };
+    let mut accepted =
+        Accepted { input: Input::new(reader), writer, info, demand: Demand::default() };
     accepted.read_until_pong(server).await?;
     if accepted.info.has_jetstream {
         accepted.demand.add_jetstream();

@@ -78,7 +78,9 @@ impl<'a> Importer<'a> {
         let next = following.strip_prefix(b"LMSG ").and_then(|it| it.strip_prefix(message.subject));
         if is_plain(message) && next.is_some_and(|next| next.starts_with(b" ")) {
             let len = message.payload.len();
-            self.block = BlockBuilder::with_capacity((len + following.len()).min(MAX_BLOCK_LEN).max(len) + 4);
+            self.block = BlockBuilder::with_capacity(
+                (len + following.len()).min(MAX_BLOCK_LEN).max(len) + 4,
+            );
             return self.block.push(message.payload);
         }
         let Message { headers, payload, .. } = *message;
@@ -86,7 +88,8 @@ impl<'a> Importer<'a> {
         let direct = DirectMessage { topic: &self.subject, reply_to, headers, payload };
         let (run, audience) = (slice::from_ref(&direct), Audience::Groups(message.groups));
         let inner = &self.server.inner;
-        if inner.publish_direct(self.conn, (run, audience), &mut [0], &mut self.deferred).is_some() {
+        if inner.publish_direct(self.conn, (run, audience), &mut [0], &mut self.deferred).is_some()
+        {
             return;
         }
         if is_plain(message) {
@@ -140,26 +143,27 @@ impl<'a> Importer<'a> {
         let Self { server, conn, topics, deferred, subject, groups, parked_in, .. } = self;
         let excluded = server.inner.groups_outside(subject, Audience::Groups(groups));
         let (count, mut accepted) = (block.count(), 0);
-        let published = topics.with_block(subject, block, deferred, |topic, state, now, block, out| {
-            if !state.publish.admits(conn.identities()) || state.topic.is_queue() {
-                state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
-                return Err(RefusedWhy::NotAllowed);
-            }
-            let mut result = Ok(());
-            for part in split_at_long(block, state.max_message) {
-                let (first, count) = (state.topic.next_after_parked(), part.count());
-                let published = state.topic.publish(now, conn.id, None, part, out);
-                if published.is_ok() {
-                    accepted += count;
-                    let messages = first..first + u64::from(count);
-                    let exclude = |id: &ConnId| state.exclusions.add(*id, messages.clone());
-                    excluded.iter().for_each(exclude);
+        let published =
+            topics.with_block(subject, block, deferred, |topic, state, now, block, out| {
+                if !state.publish.admits(conn.identities()) || state.topic.is_queue() {
+                    state.topic.refuse(conn.id, RefusedWhy::NotAllowed, &block, out);
+                    return Err(RefusedWhy::NotAllowed);
                 }
-                result = result.and(published);
-            }
-            *parked_in = state.topic.has_parked_from(conn.id).then(|| topic.clone());
-            result
-        });
+                let mut result = Ok(());
+                for part in split_at_long(block, state.max_message) {
+                    let (first, count) = (state.topic.next_after_parked(), part.count());
+                    let published = state.topic.publish(now, conn.id, None, part, out);
+                    if published.is_ok() {
+                        accepted += count;
+                        let messages = first..first + u64::from(count);
+                        let exclude = |id: &ConnId| state.exclusions.add(*id, messages.clone());
+                        excluded.iter().for_each(exclude);
+                    }
+                    result = result.and(published);
+                }
+                *parked_in = state.topic.has_parked_from(conn.id).then(|| topic.clone());
+                result
+            });
         if let Err(why) = published {
             self.refuse(why, count - accepted);
         }

@@ -50,7 +50,8 @@ impl Login {
     fn parse(text: &str) -> std::result::Result<Self, &'static str> {
         let lines = text.lines().map(str::trim);
         let lines: Vec<_> = lines.filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
-        if let Some(seed) = lines.iter().find(|line| line.starts_with("SU") && !line.contains(' ')) {
+        if let Some(seed) = lines.iter().find(|line| line.starts_with("SU") && !line.contains(' '))
+        {
             let seed = nkey::parse_seed(seed).ok_or("has a malformed seed; copy it again")?;
             let jwt = lines.iter().find(|line| line.starts_with("eyJ")).map(|&jwt| jwt.into());
             return Ok(Self::Nkey { key: SigningKey::from_bytes(&seed).into(), jwt });

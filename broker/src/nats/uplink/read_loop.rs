@@ -45,7 +45,11 @@ impl<'a> ReadLoop<'a> {
 
     /// Handles the hub's operations until the conn fails. Calls `on_attached` once, when the hub has the
     /// broker's subscriptions.
-    pub(super) async fn run(&mut self, input: &mut Input, mut on_attached: impl FnMut()) -> HubError {
+    pub(super) async fn run(
+        &mut self,
+        input: &mut Input,
+        mut on_attached: impl FnMut(),
+    ) -> HubError {
         let mut pings = 0;
         loop {
             if let Err(error) = self.handle_all(input, &mut on_attached).await {

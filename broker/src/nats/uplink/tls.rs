@@ -41,7 +41,8 @@ mod available {
             let unreadable = |option| move |error| Error::option(option, with_causes(&error));
             let chain = read_certificates(cert).map_err(unreadable("cert"))?;
             let key = read_certificate_key(key).map_err(unreadable("key"))?;
-            let key = PrivateKeyDer::try_from(key.to_vec()).map_err(|it| Error::option("key", it))?;
+            let key =
+                PrivateKeyDer::try_from(key.to_vec()).map_err(|it| Error::option("key", it))?;
             let config = builder
                 .with_client_auth_cert(chain.into_iter().map(Into::into).collect(), key)
                 .map_err(|error| Error::option("key", error.to_string()))?;
@@ -76,7 +77,10 @@ mod unavailable {
 
     impl Connector {
         pub(in crate::nats::uplink) fn load(_: &TlsSettings) -> Result<Self> {
-            Err(Error::option("ca", "needs TLS, which this build lacks; enable the feature nats-tls"))
+            Err(Error::option(
+                "ca",
+                "needs TLS, which this build lacks; enable the feature nats-tls",
+            ))
         }
 
         pub(in crate::nats::uplink) fn connect(

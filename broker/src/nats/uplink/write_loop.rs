@@ -39,7 +39,14 @@ impl<'a> WriteLoop<'a> {
             uplink.settings.shares_all() && info.import.is_open() && info.export.is_open();
         let key = server.inner.key.as_ref().filter(|_| shares_all);
         let lines = key.map(|key| format!("LS+ {PEER_PREFIX}{}\r\n", key.node()).into_bytes());
-        Self { inner: &server.inner, uplink, conn, writer, announcer, lines: lines.unwrap_or_default() }
+        Self {
+            inner: &server.inner,
+            uplink,
+            conn,
+            writer,
+            announcer,
+            lines: lines.unwrap_or_default(),
+        }
     }
 
     /// Writes what waits for the hub. Returns `Ok` once all is written after the broker has closed the conn.
@@ -99,8 +106,9 @@ impl<'a> WriteLoop<'a> {
             names.extend(self.announcer.names().chain(self.inner.subscribed_names()));
         }
         for (done, text) in names.iter().enumerate() {
-            let (pattern, group) =
-                text.split_once(' ').map_or((&**text, None), |(pattern, group)| (pattern, Some(group)));
+            let (pattern, group) = text
+                .split_once(' ')
+                .map_or((&**text, None), |(pattern, group)| (pattern, Some(group)));
             // Names with empty levels are no subjects.
             let Some(pattern) = subject(pattern.as_bytes()) else { continue };
             let name = SubscriptionName { text, pattern, group };

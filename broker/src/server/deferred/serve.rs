@@ -98,7 +98,8 @@ impl Deferred {
         let size = groups.iter().map(|group| group.members().weight()).sum::<usize>().max(1);
         let access = topic.state.subscribe.clone();
         loop {
-            let mut all = groups.iter().map(|it| topic.state.peek(topic.now, it.id, &mut self.outputs));
+            let mut all =
+                groups.iter().map(|it| topic.state.peek(topic.now, it.id, &mut self.outputs));
             let next = all.next()??;
             if all.any(|other| other != Some(next)) {
                 return None;

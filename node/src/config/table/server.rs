@@ -25,10 +25,17 @@ use crate::config::{
 impl ConfigKind for Draft {
     type Other = crate::config::draft::Draft;
     const COMMAND: &'static str = "broker";
-    const SECTIONS: &'static [&'static [Key<Self>]] =
-        &[SERVER,
-#[cfg(feature = "nats")]
-UPLINK, CERTIFICATES, LIMITS, STOP, THREADS, PERFORMANCE, ADMIN_AND_LOG];
+    const SECTIONS: &'static [&'static [Key<Self>]] = &[
+        SERVER,
+        #[cfg(feature = "nats")]
+        UPLINK,
+        CERTIFICATES,
+        LIMITS,
+        STOP,
+        THREADS,
+        PERFORMANCE,
+        ADMIN_AND_LOG,
+    ];
 
     fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
         &mut self.config.transports

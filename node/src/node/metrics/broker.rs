@@ -225,7 +225,7 @@ pub(super) const DISCARDED: &[Family<Discarded>] = &[
     broker_family!(
         "rumormill_broker_without_subscribers_total",
         Counter,
-        "Messages that a fanout topic accepted while it had no subscribers and kept nothing.",
+        "Messages that a fanout topic accepted while it had no subscribers at this broker and kept nothing.",
         |discarded: &Discarded| discarded.without_subscribers
     ),
     broker_family!(
@@ -233,6 +233,12 @@ pub(super) const DISCARDED: &[Family<Discarded>] = &[
         Counter,
         "Messages that were kept for later subscribers, and gave way to new messages or topics.",
         |discarded: &Discarded| discarded.evicted
+    ),
+    broker_family!(
+        "rumormill_broker_while_closing_total",
+        Counter,
+        "Messages that were not published, because they arrived while their conn was being closed.",
+        |discarded: &Discarded| discarded.while_closing
     ),
 ];
 

@@ -42,7 +42,12 @@ pub(super) const UPLINK: &[Family<Option<UplinkStats>>] = &[
         "Attempts to attach that failed, and conns to a hub that were lost.",
         failures
     ),
-    uplink_family!("rumormill_uplink_sent_total", Counter, "Messages that were written to a hub.", sent),
+    uplink_family!(
+        "rumormill_uplink_sent_total",
+        Counter,
+        "Messages that were written to a hub.",
+        sent
+    ),
     uplink_family!(
         "rumormill_uplink_received_total",
         Counter,
