@@ -134,8 +134,8 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     logging.getLogger("asyncio").setLevel(logging.ERROR)
     with Servers(arguments.nats_server, arguments.rumormill) as servers:
-        hubs, port = servers.cluster()
-        broker = servers.broker(port, has_password=True)
+        hubs, ports = servers.cluster()
+        broker = servers.broker(ports[0], has_password=True)
         try:
             return 0 if asyncio.run(run(broker, hubs, arguments.kills)) else 1
         except TimeoutError:

@@ -49,7 +49,7 @@ class Servers(ExitStack):
 
     def __init__(self, nats_server: str, rumormill: str) -> None:
         super().__init__()
-        self._nats_server, self._rumormill = nats_server, os.path.abspath(rumormill)
+        self._nats_server, self._rumormill = nats_server, str(Path(rumormill).resolve())
 
     def hub(self) -> int:
         """Starts `hub.conf`, and returns its port for leaf nodes."""
@@ -58,8 +58,8 @@ class Servers(ExitStack):
         self._nats(config, port).wait_until_ready()
         return leaves
 
-    def cluster(self) -> tuple[list[Process], int]:
-        """Starts `hub-cluster.conf` three times. Returns the servers, and the port for leaf nodes of the first."""
+    def cluster(self) -> tuple[list[Process], list[int]]:
+        """Starts `hub-cluster.conf` three times. Returns the servers, and their ports for leaf nodes."""
         routes, leaves, hubs = [self._port() for _ in range(3)], [self._port() for _ in range(3)], []
         for index in range(3):
             port, config = self._port(), (DEPLOY / "hub-cluster.conf").read_text()
@@ -75,16 +75,16 @@ class Servers(ExitStack):
             hubs.append(self._nats(config, port))
         for hub in hubs:
             hub.wait_until_ready()
-        return hubs, leaves[0]
+        return hubs, leaves
 
-    def real_leaf(self, hub: int) -> Process:
-        port = self._port()
-        remote = f'leafnodes {{ remotes: [{{ url: "nats://127.0.0.1:{hub}" }}] }}'
+    def real_leaf(self, hub: int, *, has_password: bool) -> Process:
+        port, login = self._port(), f"broker:{PASSWORD}@" if has_password else ""
+        remote = f'leafnodes {{ remotes: [{{ url: "nats://{login}127.0.0.1:{hub}" }}] }}'
         leaf = self._nats(f'listen: "127.0.0.1:{port}"\n{remote}\n', port)
         leaf.wait_until_ready()
         return leaf
 
-    def broker(self, hub: int, *, has_password: bool = False) -> Process:
+    def broker(self, hub: int, *, has_password: bool) -> Process:
         port, folder, uplink = self._port(), self._folder(), f"nats://127.0.0.1:{hub}"
         if has_password:
             (folder / "auth").touch(0o600)

@@ -30,6 +30,8 @@ class Relay:
     def __init__(self, leaves: list[Process]) -> None:
         self._ports = [leaf.port for leaf in leaves]
         self._turns, self._marks = itertools.cycle(self._ports), itertools.count()
+        # The event loop has only weak references to them.
+        self._tasks: list[object] = []
 
     async def serve(self, from_client: StreamReader, to_client: StreamWriter) -> None:
         from_leaf, to_leaf = await asyncio.open_connection("127.0.0.1", next(self._turns))
@@ -54,8 +56,9 @@ class Relay:
                 else:
                     to_client.write(op)
 
-        # Either side may close its conn at any time.
-        with contextlib.closing(to_leaf), contextlib.closing(to_client):
+        self._tasks.append(asyncio.current_task())
+        # Either side may close its conn at any time, and the run may end.
+        with contextlib.closing(to_leaf), contextlib.closing(to_client), contextlib.suppress(asyncio.CancelledError):
             await asyncio.gather(upwards(), downwards(), return_exceptions=True)
 
     async def settle(self) -> None:
@@ -110,6 +113,7 @@ def main() -> int:
     parser.add_argument("--rumormill", metavar="PATH", required=True)
     parser.add_argument("--rust-client", metavar="PATH", default="nats-client", help="the program built from rust/")
     parser.add_argument("--only", action="append", choices=("python", "javascript", "rust"), help="repeatable")
+    parser.add_argument("--cluster", action="store_true", help="attach the leaves to two servers of a cluster")
     parser.add_argument("--print", action="store_true", help="print the transcripts with the brokers, too")
     arguments = parser.parse_args()
     # As an exception, the signal ends the servers and removes their folders.
@@ -124,8 +128,9 @@ def main() -> int:
         transcripts = []
         for start_leaf in (Servers.real_leaf, Servers.broker):
             with Servers(arguments.nats_server, arguments.rumormill) as servers:
-                hub = servers.hub()
-                transcripts.append(asyncio.run(transcript(commands[name], [start_leaf(servers, hub) for _ in "ab"])))
+                hubs = servers.cluster()[1][:2] if arguments.cluster else [servers.hub()] * 2
+                leaves = [start_leaf(servers, hub, has_password=arguments.cluster) for hub in hubs]
+                transcripts.append(asyncio.run(transcript(commands[name], leaves)))
         expected, actual = transcripts
         difference = list(difflib.unified_diff(expected, actual, "nats-server", "rumormill", lineterm=""))
         results.append(not difference and len(actual) >= MIN_LINES)

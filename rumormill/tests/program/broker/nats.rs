@@ -5,6 +5,7 @@ use std::{
     io::{BufRead, BufReader, Lines, Write},
     net::TcpStream,
     os::unix::fs::OpenOptionsExt,
+    process::Command,
     time::Duration,
 };
 
@@ -165,4 +166,54 @@ fn a_wrong_place_for_such_an_address_is_named() {
         "{:?}",
         why.stdout
     );
+}
+
+#[test]
+fn a_wrong_port_of_the_uplink_is_logged_once_and_shown() {
+    let (folder, other) = (Folder::new(), Folder::new());
+    let (_other, of_clients) = broker(&other, "", &[]);
+    let (leaf, _) = broker(&folder, "", &["--uplink", &format!("nats://{of_clients}")]);
+    let (admin, cure) = (folder.path("admin.sock"), "this is a port for NATS clients");
+    let status =
+        |args: &[&str]| run(&[&["status", "--admin", &admin], args].concat()).stdout.join("\n");
+    let has_retried = || {
+        let process: Value = serde_json::from_str(&status(&["--json"])).expect("JSON");
+        process["uplink"]["failures"].as_u64().expect("a count") >= 3
+    };
+    assert!((0..10_000).any(|_| has_retried()));
+    assert!(status(&[]).contains("uplink     not attached"), "{}", status(&[]));
+    let metrics = status(&["--metrics"]);
+    assert!(
+        metrics.contains("uplink_configured 1") && metrics.contains("uplink_attached 0"),
+        "{metrics}"
+    );
+    let log = super::stop(leaf).stderr;
+    assert_eq!(log.matches(cure).count(), 1, "{log}");
+
+    let refused =
+        run(&["broker", "--nats", "127.0.0.1:0", "--uplink", "nats://a:hunter2@127.0.0.1:1"]);
+    assert!(refused.code == Some(2) && refused.stderr.contains("?auth=FILE"), "{refused:?}");
+    assert!(!refused.stderr.contains("hunter2"), "{refused:?}");
+}
+
+#[test]
+fn clients_are_told_of_the_brokers_at_the_same_hub() {
+    let runs = |program: &&str| Command::new(program).arg("-v").output().is_ok();
+    let Some(program) = ["nats-server", "/usr/sbin/nats-server"].into_iter().find(runs) else {
+        return rumormill_skip::skip("there is no nats-server");
+    };
+    let (folder, mut command) = (Folder::new(), Command::new(program));
+    let config = "listen: \"127.0.0.1:-1\"\nleafnodes { listen: \"127.0.0.1:-1\" }\n";
+    command.args(["-c", &folder.write("hub.conf", config)]);
+    let hub = DaemonCommand::of(command).start();
+    let line = hub.wait_for_stderr(|line| line.contains("Listening for leafnode connections"));
+    let uplink = format!("broker.uplink=nats://{}", line.rsplit(' ').next().expect("an address"));
+
+    let (first, first_addr) = host(&["--set", &uplink]);
+    let seed = first.address();
+    let _alone = host(&["--join", &seed]);
+    let (_second, second_addr) = host(&["--join", &seed, "--set", &uplink]);
+    wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&first_addr, &second_addr]));
+    first.kill();
+    wait_for(&mut subscribe(&second_addr), |line| has_urls(line, &[&second_addr]));
 }

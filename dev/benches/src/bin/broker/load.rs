@@ -94,7 +94,11 @@ struct Load {
 
 impl Load {
     /// Starts a load of `rate` messages a second, or of as many as the subscribers can receive.
-    fn start(workload: Workload, [server, to]: [&ServerAddr; 2], rate: Option<u32>) -> Outcome<Self> {
+    fn start(
+        workload: Workload,
+        [server, to]: [&ServerAddr; 2],
+        rate: Option<u32>,
+    ) -> Outcome<Self> {
         let progress = Arc::new(Progress::new(workload));
         let (ready, is_ready) = mpsc::sync_channel(1);
         let subscribers = thread::spawn({

@@ -97,8 +97,15 @@ fn named<T: Copy, const N: usize>(
 }
 
 impl Part {
-    const ALL: [Self; 7] =
-        [Self::Speed, Self::Latency, Self::Routing, Self::Publish, Self::Memory, Self::Stopped, Self::Uplink];
+    const ALL: [Self; 7] = [
+        Self::Speed,
+        Self::Latency,
+        Self::Routing,
+        Self::Publish,
+        Self::Memory,
+        Self::Stopped,
+        Self::Uplink,
+    ];
 
     fn name(self) -> &'static str {
         match self {

@@ -10,7 +10,10 @@ use rumormill_registry::Registry;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Builder;
 
-use crate::{Outcome, print_line, process::{UPLINK, end_with_parent}};
+use crate::{
+    Outcome, print_line,
+    process::{UPLINK, end_with_parent},
+};
 
 /// Listens at `addrs`, prints the addresses, and serves until the input ends. For each line of
 /// input, it prints the memory that is used for messages.

@@ -28,15 +28,16 @@ pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome<()> {
     reserved.set_reuseaddr(true)?;
     reserved.bind(([127, 0, 0, 1], 0).into())?;
     let port = reserved.local_addr()?;
-    let Some(_hub) = NatsServer::with(&folder("hub")?, &format!("leafnodes {{ listen: \"{port}\" }}"))?
+    let Some(_hub) =
+        NatsServer::with(&folder("hub")?, &format!("leafnodes {{ listen: \"{port}\" }}"))?
     else {
         return print_line(&"uplink: nats-server is not installed");
     };
     let hub = format!("nats://{port}");
     let leaf = format!("leafnodes {{ remotes: [{{ url: \"{hub}\" }}] }}");
     let nats = ["nats-a", "nats-b"].map(|name| -> Outcome<_> {
- Ok(NatsServer::with(&folder(name)?, &leaf)?.ok_or("no nats-server")?)
-});
+        Ok(NatsServer::with(&folder(name)?, &leaf)?.ok_or("no nats-server")?)
+    });
     let nats = nats.into_iter().collect::<Outcome<Vec<_>>>()?;
     let ours = [("a", Some(&*hub)), ("b", Some(&*hub)), ("alone", None)];
     let ours = ours.map(|(name, hub)| RumormillServer::with(&folder(name)?, hub));
@@ -47,7 +48,8 @@ pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome<()> {
         .map(|at| ServerAddr::Nats { addr: ours[at].nats, process: ours[at].server.process() });
     thread::sleep(ATTACH_TIME);
     let workloads = options.workloads.iter().copied();
-    let workloads = workloads.filter(|it| it.subscribers == Subscribers::Fanout(1) && it.size <= 1 << 10);
+    let workloads =
+        workloads.filter(|it| it.subscribers == Subscribers::Fanout(1) && it.size <= 1 << 10);
     for workload in workloads {
         let through_hub = [[&nats_a, &nats_b], [&a, &b]];
         compare(workload, ["hub", "nats leaves", "brokers"], through_hub, options)?;
@@ -65,7 +67,8 @@ fn compare(
 ) -> Outcome<()> {
     let mut rounds = Vec::new();
     for _ in 0..options.rounds {
-        let rate = |[from, to]: Route<'_>| load::throughput_between(workload, from, to, options.span);
+        let rate =
+            |[from, to]: Route<'_>| load::throughput_between(workload, from, to, options.span);
         rounds.push([rate(routes[0])?.rate, rate(routes[1])?.rate]);
     }
     let [first, second] = [0, 1].map(|at| median(rounds.iter().map(|it| it[at])));
@@ -77,7 +80,9 @@ fn compare(
         )
     } else {
         let (cell, first, second) = (workload.to_string(), grouped(first), grouped(second));
-        format!("{cell:<18}{case:<7}{baseline:<12}{first:>12}   {other:<12}{second:>12}{ratio:>7.2}")
+        format!(
+            "{cell:<18}{case:<7}{baseline:<12}{first:>12}   {other:<12}{second:>12}{ratio:>7.2}"
+        )
     })
 }
 
