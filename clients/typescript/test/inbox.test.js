@@ -63,6 +63,14 @@ test("missing messages are shown where they are missing, and known ones only onc
   assert.deepEqual(takeAll(inbox), expected);
 });
 
+test("the gap of a lost uplink uses no numbers", () => {
+  const { inbox } = open(1 << 20);
+  inbox.onDeliver({ first: 1, redelivered: 0, block: block("a") });
+  inbox.onGap({ from: 0, to: 0, reason: "restarted" });
+  inbox.onDeliver({ first: 2, redelivered: 0, block: block("b") });
+  assert.deepEqual(takeAll(inbox), [1, [0, 0, "restarted"], 2]);
+});
+
 test("the window of a new conn leaves out what the consumer still has", () => {
   const { inbox } = open(1000);
   inbox.onDeliver({ first: 1, redelivered: 0, block: block("x".repeat(196), "y".repeat(96)) });
