@@ -23,6 +23,8 @@ struct AbortOnDrop {
     nats: Arc<crate::nats::Server>,
     #[cfg(feature = "nats")]
     nats_clients: Arc<crate::nats::Clients>,
+    #[cfg(feature = "nats")]
+    uplink: std::sync::OnceLock<Arc<crate::nats::Uplink>>,
 }
 
 impl Broker {
@@ -62,6 +64,8 @@ impl Broker {
             nats: crate::nats::Server::new(&inner),
             #[cfg(feature = "nats")]
             nats_clients: Arc::default(),
+            #[cfg(feature = "nats")]
+            uplink: std::sync::OnceLock::new(),
             inner,
         })))
     }
@@ -109,13 +113,13 @@ impl Broker {
     /// If the future is dropped after its first poll, the broker attaches all the same.
     #[cfg(feature = "nats")]
     pub async fn attach(&self, hubs: &[Addr]) -> Result<(), crate::nats::AttachError> {
-        self.0.nats.attach(hubs).await
+        crate::nats::Uplink::attach(&self.0.uplink, &self.0.nats, hubs).await
     }
 
     /// Returns the state of the uplink, or `None` without [`attach`](Self::attach).
     #[cfg(feature = "nats")]
     pub fn uplink(&self) -> Option<crate::nats::UplinkStats> {
-        self.0.nats.uplink.get().map(|uplink| uplink.stats())
+        self.0.uplink.get().map(|uplink| uplink.stats())
     }
 
     /// Watches the keys of the other brokers that share all subjects with this one through the hub. While

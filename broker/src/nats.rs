@@ -63,6 +63,7 @@ pub use secrets::check_addr;
 pub(crate) use server::Server;
 pub(crate) use settings::Protocol;
 pub use settings::{OPTIONS, SCHEME};
+pub(crate) use uplink::Uplink;
 pub use uplink::{AttachError, UPLINK_NAME, UplinkDropped, UplinkStats, check_uplink};
 
 /// What the fuzz targets call.

@@ -49,7 +49,7 @@ mod write_loop;
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,
-    bridge::{Bridge, Forwarded, Outgoing, Receivers},
+    bridge::{Bridge, Outgoing, Receivers},
     by_name::{ByName, Named, is_sparse},
     close_reason::CloseReason,
     conn::ClientConn,
@@ -61,7 +61,7 @@ pub(crate) use self::{
     ready_topic::ReadyTopic,
     session::LINGER_TIMEOUT,
     shared_topic::SharedTopic,
-    sink::{DirectMessage, Pushed, Sink},
+    sink::{DirectMessage, Forwarded, Pushed, Sink},
     topic_lookup::TopicLookup,
 };
 pub(crate) use inner::BrokerInner;

@@ -1,11 +1,6 @@
 //! What all NATS listeners and conns of a broker share.
 
-use std::{
-    collections::BTreeSet,
-    fmt::Display,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
 
 use data_encoding::BASE32_NOPAD;
 use rumormill_transport_api::{Addr, LogLimiter, NodeId, sync::Mutex};
@@ -14,7 +9,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{op::MAX_CONTROL_LINE, settings::SCHEME, uplink::Uplink};
+use super::{op::MAX_CONTROL_LINE, settings::SCHEME};
 use crate::{
     memory::MemoryLimiter,
     server::{BrokerInner, ClientConn},
@@ -31,7 +26,6 @@ pub(crate) struct Server {
     /// The share of the broker's memory for messages that have arrived in part, so that clients that stop
     /// in the middle of one cannot take all of it.
     pub(super) partial_memory: MemoryLimiter,
-    pub(crate) uplink: OnceLock<Arc<Uplink>>,
     /// The other brokers that share all subjects with this one.
     pub(crate) peers: watch::Sender<BTreeSet<NodeId>>,
     warnings: Mutex<LogLimiter<(&'static str, String)>>,
@@ -66,7 +60,6 @@ impl Server {
             started: Instant::now(),
             state: watch::Sender::default(),
             partial_memory: MemoryLimiter::new(0),
-            uplink: OnceLock::new(),
             peers: watch::Sender::default(),
             warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
         };

@@ -23,7 +23,10 @@ mod read_loop;
 mod tls;
 mod write_loop;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use rumormill_transport_api::{
     Addr, PeerIdentity,
@@ -55,31 +58,36 @@ pub(crate) struct Uplink {
     status: Mutex<UplinkStats>,
 }
 
-impl Server {
-    /// Starts the uplink, and waits a short time for the result of its first attempt.
-    pub(crate) async fn attach(self: &Arc<Self>, hubs: &[Addr]) -> Result<(), AttachError> {
+impl Uplink {
+    /// Starts an uplink in `slot`, and waits a short time for the result of its first attempt.
+    pub(crate) async fn attach(
+        slot: &OnceLock<Arc<Self>>,
+        server: &Arc<Server>,
+        hubs: &[Addr],
+    ) -> Result<(), AttachError> {
         let settings = Settings::of(hubs)?;
         settings.check_files()?;
-        let uplink = Arc::new(Uplink {
+        let uplink = Arc::new(Self {
             settings,
             identities: [PeerIdentity::Name(UPLINK_NAME.into())],
             demand: RwLock::default(),
-            outbox: Outbox::new(&self.inner.memory),
+            outbox: Outbox::new(&server.inner.memory),
             status: Mutex::default(),
         });
-        if self.inner.is_stopping() {
+        if server.inner.is_stopping() {
             return Err(AttachError::Stopped);
         }
-        self.uplink.set(uplink.clone()).map_err(|_| AttachError::Attached)?;
-        self.inner.bridge.get_or_init(|| uplink.clone());
+        slot.set(uplink.clone()).map_err(|_| AttachError::Attached)?;
+        server.inner.bridge.get_or_init(|| uplink.clone());
         let (tried, has_tried) = oneshot::channel();
-        self.inner.spawn(driver::run(self.clone(), uplink, tried)).ok_or(AttachError::Stopped)?;
+        server
+            .inner
+            .spawn(driver::run(server.clone(), uplink, tried))
+            .ok_or(AttachError::Stopped)?;
         drop(timeout(FIRST_ATTEMPT_TIMEOUT, has_tried).await);
         Ok(())
     }
-}
 
-impl Uplink {
     pub(crate) fn stats(&self) -> UplinkStats {
         let subscriptions = self.demand.read().len();
         let mut stats = UplinkStats { subscriptions, ..self.status.lock().clone() };

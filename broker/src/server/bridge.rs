@@ -12,7 +12,7 @@ use rumormill_transport_api::PeerIdentity;
 use super::{
     BrokerInner,
     deferred::Deferred,
-    sink::{DirectMessage, Pushed},
+    sink::{DirectMessage, Forwarded},
 };
 use crate::{
     Access, ConnId, Routing, TopicName,
@@ -51,9 +51,6 @@ pub(crate) enum Outgoing<'a> {
     Block(&'a Block),
     Direct(&'a [DirectMessage<'a>]),
 }
-
-/// The conn for which messages were queued, and what the publisher has to do for it.
-pub(crate) type Forwarded = Option<(ConnId, Pushed)>;
 
 /// The remote subscribers that get the next messages of a topic.
 pub(crate) struct Crossing<'a> {

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use self::serve::LockedTopic;
 use super::{
     BrokerInner,
-    bridge::Forwarded,
     close_reason::CloseReason,
     conn::ClientConn,
     conn_table::ConnTableView,
@@ -18,7 +17,7 @@ use super::{
     pattern_subscription::PatternSubscription,
     ready_topic::ReadyTopic,
     shared_topic::{SharedTopic, TopicState},
-    sink::Pushed,
+    sink::{Forwarded, Pushed},
 };
 use crate::{
     Access, ConnId, TopicName,

@@ -4,10 +4,9 @@ use std::{collections::VecDeque, ops::Range};
 
 use tokio::time::Instant;
 
-use super::shared_topic::TopicState;
 use crate::{
     ConnId,
-    topic::{NextBlock, Output},
+    topic::{Output, Topic},
 };
 
 /// The numbers of those messages, in order, by the id of the group's subscription.
@@ -33,29 +32,22 @@ impl Exclusions {
     pub(crate) fn remove(&mut self, group: ConnId) {
         self.0.retain(|(id, _)| *id != group);
     }
-}
-
-impl TopicState {
-    /// Returns the next messages that a subscription is to get.
-    pub(crate) fn peek(
-        &mut self,
-        now: Instant,
-        id: ConnId,
-        out: &mut Vec<Output>,
-    ) -> Option<NextBlock> {
-        let max = self.skip_excluded(now, id, out);
-        self.topic.peek(id, out).map(|next| NextBlock { count: next.count.min(max), ..next })
-    }
 
     /// Moves a subscription past the next messages if it is excluded from them. Returns how many it may get
     /// before it is excluded again.
-    pub(crate) fn skip_excluded(&mut self, now: Instant, id: ConnId, out: &mut Vec<Output>) -> u64 {
-        let Some((_, ranges)) = self.exclusions.0.iter_mut().find(|(group, _)| *group == id) else {
+    pub(crate) fn skip(
+        &mut self,
+        topic: &mut Topic,
+        now: Instant,
+        id: ConnId,
+        out: &mut Vec<Output>,
+    ) -> u64 {
+        let Some((_, ranges)) = self.0.iter_mut().find(|(group, _)| *group == id) else {
             return u64::MAX;
         };
         while let Some(range) = ranges.front() {
             // The messages may still wait for room in the topic.
-            let Some(next) = self.topic.peek(id, out) else { return u64::MAX };
+            let Some(next) = topic.peek(id, out) else { return u64::MAX };
             if next.first < range.start {
                 return range.start - next.first;
             }
@@ -64,10 +56,10 @@ impl TopicState {
                 ranges.pop_front();
             }
             if skipped > 0 {
-                self.topic.skip_block(now, id, skipped, out);
+                topic.skip_block(now, id, skipped, out);
             }
         }
-        self.exclusions.remove(id);
+        self.remove(id);
         u64::MAX
     }
 }

@@ -11,9 +11,9 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::exclusions::Exclusions;
 use crate::{
-    Access, TopicConfig, TopicName,
+    Access, ConnId, TopicConfig, TopicName,
     memory::MemoryPermit,
-    topic::{Topic, Trouble},
+    topic::{NextBlock, Output, Topic, Trouble},
 };
 
 /// A topic behind its lock.
@@ -117,6 +117,17 @@ impl SharedTopic {
 }
 
 impl TopicState {
+    /// Returns the next messages that a subscription is to get.
+    pub(crate) fn peek(
+        &mut self,
+        now: Instant,
+        id: ConnId,
+        out: &mut Vec<Output>,
+    ) -> Option<NextBlock> {
+        let max = self.exclusions.skip(&mut self.topic, now, id, out);
+        self.topic.peek(id, out).map(|next| NextBlock { count: next.count.min(max), ..next })
+    }
+
     /// Returns the troubles that are new since the last call.
     pub(crate) fn new_troubles(&mut self) -> impl Iterator<Item = Trouble> {
         self.topic.troubles().filter(|trouble| {

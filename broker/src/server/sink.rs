@@ -59,6 +59,9 @@ pub(crate) struct Pushed {
     pub(crate) must_wait: bool,
 }
 
+/// The conn for which messages were queued on their way to a remote broker, and what the publisher has to do for it.
+pub(crate) type Forwarded = Option<(ConnId, Pushed)>;
+
 impl BitOrAssign for Pushed {
     fn bitor_assign(&mut self, other: Self) {
         self.must_wake |= other.must_wake;

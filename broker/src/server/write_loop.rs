@@ -149,7 +149,8 @@ impl WriteLoop {
         let (mut frames, id) = (Batch::default(), subscription.id);
         let taken = deferred.with(topic, |state, now, out| {
             conn.outbox.take_control(batch);
-            let allowed = usize::try_from(state.skip_excluded(now, id, out)).unwrap_or(usize::MAX);
+            let allowed = state.exclusions.skip(&mut state.topic, now, id, out);
+            let allowed = usize::try_from(allowed).unwrap_or(usize::MAX);
             let limit = FetchLimit { messages: limit.messages.min(allowed), ..limit };
             let before = state.topic.last_sent(id).unwrap_or(0);
             // After a reload, the messages may be for another member.

@@ -6,7 +6,11 @@ use rumormill_transport_api::{
     Addr, AddrUse, Error, HostPort, OptionSpec, Options, Result, excerpt,
 };
 
-use super::{filter::Filter, login::Login, tls::Connector};
+use super::{
+    filter::Filter,
+    login::Login,
+    tls::{Connector, TlsSettings},
+};
 use crate::nats::{settings::path, subscriptions::subject};
 
 /// Checks the addresses for [`Broker::attach`](crate::Broker::attach), and reads the files that their options
@@ -36,17 +40,6 @@ pub(super) struct Hub {
     pub(super) addr: Addr,
     /// What its certificate has to be for.
     pub(super) host: String,
-}
-
-#[derive(Clone, Debug)]
-#[cfg_attr(not(feature = "nats-tls"), expect(dead_code, reason = "this build has no TLS"))]
-pub(super) struct TlsSettings {
-    /// Otherwise the hub decides.
-    pub(super) is_required: bool,
-    pub(super) is_first: bool,
-    pub(super) ca: Option<PathBuf>,
-    /// The files of a certificate and its key.
-    pub(super) certificate: Option<(PathBuf, PathBuf)>,
 }
 
 impl Settings {

@@ -1,9 +1,22 @@
 //! TLS to a hub, if this build has it.
 
+use std::path::PathBuf;
+
 #[cfg(feature = "nats-tls")]
 pub(super) use self::available::Connector;
 #[cfg(not(feature = "nats-tls"))]
 pub(super) use self::unavailable::Connector;
+
+#[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "nats-tls"), expect(dead_code, reason = "this build has no TLS"))]
+pub(super) struct TlsSettings {
+    /// Otherwise the hub decides.
+    pub(super) is_required: bool,
+    pub(super) is_first: bool,
+    pub(super) ca: Option<PathBuf>,
+    /// The files of a certificate and its key.
+    pub(super) certificate: Option<(PathBuf, PathBuf)>,
+}
 
 #[cfg(feature = "nats-tls")]
 mod available {
@@ -23,7 +36,8 @@ mod available {
         },
     };
 
-    use crate::nats::{stream::Stream, uplink::settings::TlsSettings};
+    use super::TlsSettings;
+    use crate::nats::stream::Stream;
 
     pub(in crate::nats::uplink) struct Connector(TlsConnector);
 
@@ -70,7 +84,8 @@ mod unavailable {
     use rumormill_transport_api::{Error, Result};
     use tokio::net::TcpStream;
 
-    use crate::nats::{stream::Stream, uplink::settings::TlsSettings};
+    use super::TlsSettings;
+    use crate::nats::stream::Stream;
 
     /// There is none: this build has no TLS.
     pub(in crate::nats::uplink) enum Connector {}
