@@ -1,6 +1,7 @@
 """Hubs with the configurations in `deploy/`, and their leaf nodes, as processes on the loopback."""
 
 import os
+import re
 import socket
 import subprocess
 import tempfile
@@ -47,8 +48,9 @@ class Process:
 class Servers(ExitStack):
     """Starts servers. They are killed, and their files removed, at the end of `with`."""
 
-    def __init__(self, nats_server: str, rumormill: str) -> None:
+    def __init__(self, nats_server: str, rumormill: str, *, has_jetstream: bool = True) -> None:
         super().__init__()
+        self._has_jetstream = has_jetstream
         self._nats_server, self._rumormill = nats_server, str(Path(rumormill).resolve())
 
     def hub(self) -> int:
@@ -97,7 +99,7 @@ class Servers(ExitStack):
 
     def _nats(self, config: str, port: int) -> Process:
         folder = self._folder()
-        (folder / "nats.conf").write_text(config)
+        (folder / "nats.conf").write_text(config if self._has_jetstream else re.sub(r"jetstream {[^}]*}", "", config))
         return self._start([self._nats_server, "--config", "nats.conf"], port, folder)
 
     def _start(self, command: list[str], port: int, folder: Path) -> Process:

@@ -127,7 +127,8 @@ def main() -> int:
     for name in arguments.only or commands:
         transcripts = []
         for start_leaf in (Servers.real_leaf, Servers.broker):
-            with Servers(arguments.nats_server, arguments.rumormill) as servers:
+            # A broker offers the JetStream of its hub, and a real leaf does so only with a domain.
+            with Servers(arguments.nats_server, arguments.rumormill, has_jetstream=False) as servers:
                 hubs = servers.cluster()[1][:2] if arguments.cluster else [servers.hub()] * 2
                 leaves = [start_leaf(servers, hub, has_password=arguments.cluster) for hub in hubs]
                 transcripts.append(asyncio.run(transcript(commands[name], leaves)))
