@@ -14,6 +14,7 @@ mod conn;
 mod conn_guard;
 mod conn_table;
 mod created_topics;
+mod crossing;
 mod current_config;
 mod deferred;
 mod direct;

@@ -11,9 +11,10 @@ use tokio::{
 
 use super::{
     BrokerInner,
-    bridge::{Outgoing, add_to_receipt},
+    bridge::Outgoing,
     close_reason::CloseReason,
     conn::ClientConn,
+    crossing::add_to_receipt,
     deferred::Deferred,
     shared_topic::{SharedTopic, TopicState},
     topic_lookup::TopicLookup,
