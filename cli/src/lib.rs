@@ -29,6 +29,8 @@ mod config;
 mod dashboard;
 #[cfg(feature = "demo")]
 mod demo;
+#[cfg(feature = "node")]
+mod discover;
 #[cfg(feature = "admin")]
 mod events;
 #[cfg(feature = "admin")]
@@ -182,6 +184,9 @@ enum Command {
     #[cfg(feature = "demo")]
     #[command(hide = true)]
     DemoMember,
+    /// Print the addresses that a source finds, or list the sources
+    #[cfg(feature = "node")]
+    Discover(discover::Args),
     /// Print the events of a running node as they happen
     #[cfg(feature = "admin")]
     Events(events::Args),
@@ -383,6 +388,8 @@ impl Command {
             Self::Demo(args) => demo::run(args).await,
             #[cfg(feature = "demo")]
             Self::DemoMember => demo::run_child().await,
+            #[cfg(feature = "node")]
+            Self::Discover(args) => discover::run(args).await,
             #[cfg(feature = "admin")]
             Self::Events(args) => events::run(args).await,
             #[cfg(feature = "admin")]

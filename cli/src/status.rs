@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use rumormill_node::{
     admin::{Client, ClientError},
-    json::{JoinAttempt, MessageCounts, NodeInfo, Process, Refusal, RoundTrips, Status},
+    json::{JoinAttempt, MessageCounts, NodeInfo, Process, Refusal, RoundTrips, Source, Status},
     node::metrics_reference,
 };
 
@@ -97,6 +97,7 @@ impl Page {
             self.push("reloaded", &format!("{}: {result}", reload.at.time));
         }
         self.push_uplink(process.uplink.as_ref());
+        self.push_all("discover", status.sources.iter().map(source_text));
         self.push_join_attempts(&status.join_attempts);
         self.push_transports(status);
         self.lines
@@ -260,6 +261,15 @@ impl Page {
             Style::Pipe => format!("{p50:.3}/{p99:.3}"),
             Style::Terminal(_) => format!("{p50:.1}/{p99:.1}"),
         }
+    }
+}
+
+fn source_text(Source { source, asked, found, skipped, problem, .. }: &Source) -> String {
+    let skipped = if *skipped > 0 { format!(", {skipped} not dialled") } else { String::new() };
+    let problem = problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
+    match asked {
+        Some(at) => format!("{} {source}: {found} found{skipped}{problem}", at.time),
+        None => format!("{source}: not asked yet{problem}"),
     }
 }
 

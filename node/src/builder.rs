@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rumormill_discovery::{AnySource, Source};
 use rumormill_endpoint::{Clock, Inbox};
 use rumormill_protocol::Protocol;
 use rumormill_registry::Registry;
@@ -91,6 +92,29 @@ impl NodeBuilder {
         for addr in addrs {
             self.values.extend("join", [addr.to_string()]);
         }
+        self
+    }
+
+    /// Adds a source of addresses to join, by its name. [`Node::sources`] reports what it finds.
+    ///
+    /// ```
+    /// # use rumormill::{Admission, Node};
+    /// let builder = Node::builder("orders", Admission::Open)
+    ///     .listen("tls://0.0.0.0:7946")
+    ///     .discover("kubernetes://app=orders")
+    ///     .discover("file:///etc/orders/peers");
+    /// assert_eq!(builder.load()?.to_settings().discover.len(), 2);
+    /// # Ok::<(), rumormill::StartError>(())
+    /// ```
+    pub fn discover(mut self, source: impl Display) -> Self {
+        self.values.extend("discover", [source.to_string()]);
+        self
+    }
+
+    /// Adds a source that the program has built, such as one that needs its database. Logs and
+    /// [`Node::sources`] call it `name`. A reload keeps it.
+    pub fn discover_with(mut self, name: impl Into<String>, source: impl Source) -> Self {
+        self.options.sources.push((name.into().into(), AnySource::new(source)));
         self
     }
 

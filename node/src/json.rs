@@ -22,7 +22,7 @@ pub use event::{
 };
 pub use member::{AddressFailure, Member};
 pub use node::{
-    JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, Status, TransportCounts,
+    JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, Source, Status, TransportCounts,
 };
 pub use process::{LastReload, Process, ReloadOutcome};
 #[cfg(feature = "admin")]

@@ -69,6 +69,7 @@ pub use deprecated::*;
 #[cfg(not(feature = "admin"))]
 pub use error::NoAdmin;
 pub use error::{ReloadError, StartError};
+pub use join_loop::SourceStatus;
 pub use join_status::JoinAttempt;
 #[doc(hidden)]
 pub use metrics::count_dropped_lines;
@@ -154,6 +155,7 @@ struct Inner {
     join_addrs: watch::Sender<Vec<Addr>>,
     is_ready: watch::Receiver<bool>,
     join_status: Arc<JoinStatus>,
+    discovery: Arc<join_loop::Discovery>,
     join_task: AbortHandle,
     /// The tasks that watch the addresses of this machine and of the members, and the admission.
     address_tasks: Mutex<JoinSet<()>>,

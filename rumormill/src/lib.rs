@@ -231,6 +231,17 @@ pub use rumormill_broker as broker;
 #[cfg(feature = "cli")]
 #[doc(inline)]
 pub use rumormill_cli as cli;
+#[doc(inline)]
+pub use rumormill_discovery as discovery;
+// Links the sources.
+#[cfg(any(
+    feature = "discover-exec",
+    feature = "discover-file",
+    feature = "discover-kubernetes",
+    feature = "discover-mdns",
+    feature = "discover-srv"
+))]
+use rumormill_discovery_sources as _;
 #[cfg(feature = "endpoint")]
 #[doc(inline)]
 pub use rumormill_endpoint as endpoint;

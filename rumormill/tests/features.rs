@@ -10,6 +10,21 @@ fn the_transports_are_those_of_the_features() {
 }
 
 #[test]
+fn the_sources_are_those_of_the_features() {
+    let sources = [
+        ("exec", cfg!(feature = "discover-exec")),
+        ("file", cfg!(feature = "discover-file")),
+        ("kubernetes", cfg!(feature = "discover-kubernetes")),
+        ("mdns", cfg!(feature = "discover-mdns")),
+        ("srv", cfg!(feature = "discover-srv")),
+    ];
+    let linked = rumormill::discovery::Factory::linked();
+    for (scheme, is_on) in sources {
+        assert_eq!(linked.iter().any(|factory| factory.scheme == scheme), is_on, "{scheme}");
+    }
+}
+
+#[test]
 fn error_for_a_disabled_transport_names_its_feature() {
     let registry = rumormill::registry().unwrap();
     for (scheme, _) in TRANSPORTS.iter().filter(|(scheme, is_on)| !is_on && *scheme != OTHER_SYSTEM)
@@ -35,7 +50,7 @@ fn every_feature_is_a_transport_of_this_table() {
     let (_, features) = manifest.split_once("[features]\n").unwrap();
     let (features, _) = features.split_once("\n[").unwrap();
     let names = features.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
-    let names = names.filter(|name| !LAYERS.contains(name));
+    let names = names.filter(|name| !LAYERS.contains(name) && !name.starts_with("discover-"));
     assert!(names.eq(TRANSPORTS.iter().map(|(name, _)| *name)));
 }
 

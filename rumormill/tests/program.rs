@@ -65,6 +65,8 @@ mod demo;
     target_os = "linux"
 ))]
 mod deploy;
+#[cfg(all(feature = "discover-file", feature = "node"))]
+mod discover;
 #[cfg(all(
     feature = "broker",
     feature = "node",

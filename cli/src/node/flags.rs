@@ -72,6 +72,9 @@ struct KeyFlags {
     /// The address of a member to join (join); repeatable
     #[arg(long, value_name = "ADDR")]
     join: Vec<Addr>,
+    /// A source of addresses to join, such as mdns or srv://NAME (discover); repeatable
+    #[arg(long, value_name = "SOURCE")]
+    discover: Vec<String>,
     /// The kind of network: lan, wan, satellite, local (node.preset)
     #[arg(long, value_name = "PRESET")]
     preset: Option<String>,
@@ -121,6 +124,7 @@ impl KeyFlags {
             ("--listen", "listen", list(&self.listen)),
             ("--advertise", "advertise", list(&self.advertise)),
             ("--join", "join", list(&self.join)),
+            ("--discover", "discover", list(&self.discover)),
             ("--preset", "node.preset", self.preset),
             ("--admin", "admin.socket", self.admin),
             ("--admin-tcp", "admin.tcp", self.admin_tcp.map(|addr| addr.to_string())),

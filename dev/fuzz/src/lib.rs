@@ -9,6 +9,7 @@ mod addresses;
 mod broker_frames;
 mod certificates;
 mod client_hellos;
+mod discovery;
 mod endpoints;
 mod frames;
 mod framing;
@@ -31,6 +32,7 @@ pub use addresses::addresses;
 pub use broker_frames::broker_frames;
 pub use certificates::certificates;
 pub use client_hellos::client_hellos;
+pub use discovery::discovery;
 pub use endpoints::endpoints;
 pub use frames::frames;
 pub use framing::framing;
@@ -61,6 +63,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "broker_frames", run: broker_frames },
     Target { name: "certificates", run: certificates },
     Target { name: "client_hellos", run: client_hellos },
+    Target { name: "discovery", run: discovery },
     Target { name: "endpoints", run: endpoints },
     Target { name: "frames", run: frames },
     Target { name: "framing", run: framing },

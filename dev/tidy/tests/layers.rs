@@ -26,6 +26,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("transport-webtransport", &["identity", "transport-api", "web-listener"]),
     ("transport-ws", &["identity", "tcp-socket", "transport-api", "web-listener"]),
     ("registry", &["transport-api"]),
+    ("discovery", &["transport-api"]),
+    ("discovery-sources", &["discovery", "transport-api"]),
     ("endpoint", &["identity", "registry", "transport-api"]),
     ("gossip", &["endpoint", "identity", "transport-api"]),
     ("protocol", &["endpoint", "transport-api"]),
@@ -38,6 +40,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "node",
         &[
             "broker",
+            "discovery",
             "endpoint",
             "gossip",
             "identity",
@@ -53,6 +56,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "cli",
         &[
             "broker",
+            "discovery",
             "endpoint",
             "gossip",
             "identity",
@@ -68,6 +72,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "broker",
             "cli",
+            "discovery",
+            "discovery-sources",
             "endpoint",
             "gossip",
             "identity",
@@ -98,6 +104,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "fuzz",
         &[
             "broker",
+            "discovery",
+            "discovery-sources",
             "endpoint",
             "gossip",
             "identity",
@@ -143,8 +151,8 @@ const FOUNDING: &str =
     "bytes ed25519-dalek inventory quinn rand rustls socket2 thiserror tokio tracing zeroize";
 /// The external crates that were added later. Each needs a sentence in docs/internals/decisions.md.
 const ADDED: &str = "aes anstyle-query base64 bcrypt bech32 blake3 clap clap_complete data-encoding dimpl futures-core \
-    http-body-util httparse humantime hyper hyper-util if-addrs interprocess itoa listenfd memchr nix percent-encoding \
-    postcard quinn-proto quinn-udp ring rustix rustls-native-certs rustls-webpki serde serde_json strsim terminal_size tokio-rustls toml tracing-subscriber \
+    http-body-util httparse humantime hyper hyper-util if-addrs interprocess itoa listenfd mdns-sd memchr nix percent-encoding \
+    postcard quinn-proto quinn-udp resolv-conf ring rustix rustls-native-certs rustls-webpki serde serde_json shlex simple-dns strsim terminal_size tokio-rustls toml tracing-subscriber \
     tower-service tungstenite url web-transport-proto widestring windows-service";
 /// The external crates that only tests may use. Each needs such a sentence, too.
 const TESTS: &str = "allocation-counter cargo_metadata curve25519-dalek futures-util \

@@ -15,7 +15,7 @@ use tokio::sync::{broadcast, watch};
 
 use crate::{
     config::AdminTokens,
-    node::{JoinAttempt, LastReload, Metrics, Node, ShutdownReport},
+    node::{JoinAttempt, LastReload, Metrics, Node, ShutdownReport, SourceStatus},
 };
 
 /// What the admin API needs of a node.
@@ -30,6 +30,9 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     }
     fn last_reload(&self) -> Option<LastReload>;
     fn join_attempts(&self) -> Vec<JoinAttempt>;
+    fn sources(&self) -> Vec<SourceStatus> {
+        Vec::new()
+    }
     fn refusals(&self) -> Vec<RecentRefusal>;
     /// The tokens that clients show over TCP.
     fn tokens(&self) -> watch::Receiver<AdminTokens>;
@@ -148,6 +151,10 @@ impl NodeApi for Node {
 
     fn join_attempts(&self) -> Vec<JoinAttempt> {
         self.join_attempts()
+    }
+
+    fn sources(&self) -> Vec<SourceStatus> {
+        self.sources()
     }
 
     fn refusals(&self) -> Vec<RecentRefusal> {

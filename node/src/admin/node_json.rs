@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     json::{self, texts},
-    node::{JoinAttempt, snake},
+    node::{JoinAttempt, SourceStatus, snake},
 };
 
 /// The node.
@@ -45,6 +45,7 @@ pub(super) fn status(api: &impl NodeApi) -> json::Status {
         refusals: api.refusals().iter().map(refusal).collect(),
         rumors_lost: metrics.gossip.rumors_lost,
         join_attempts: api.join_attempts().iter().map(join_attempt).collect(),
+        sources: api.sources().into_iter().map(source).collect(),
         last_reload: api
             .last_reload()
             .map(|last| json::ReloadOutcome { applied: last.is_applied, at: last.at.into() }),
@@ -57,6 +58,16 @@ fn join_attempt(attempt: &JoinAttempt) -> json::JoinAttempt {
         node: attempt.outcome.as_ref().ok().map(ToString::to_string),
         reason: attempt.outcome.as_ref().err().map(ToString::to_string),
         at: attempt.at.into(),
+    }
+}
+
+fn source(status: SourceStatus) -> json::Source {
+    json::Source {
+        source: status.source.into(),
+        asked: status.asked_at.map(Into::into),
+        found: status.found as u64,
+        skipped: status.skipped as u64,
+        problem: status.problem.map(Into::into),
     }
 }
 

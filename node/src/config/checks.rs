@@ -3,6 +3,7 @@
 mod address_lists;
 mod addresses;
 mod admission;
+mod discovery;
 mod listeners;
 mod transports;
 #[cfg(feature = "nats")]
@@ -49,6 +50,7 @@ impl Checks<'_, Draft> {
         let read_token = settings.admin_read_token.clone();
         self.check_admin(&admin, read_token.as_deref(), !settings.admin_origins.is_empty());
         self.check_addresses();
+        self.check_discovery();
         self.check_transports();
         self.check_topics();
         #[cfg(feature = "broker")]

@@ -22,6 +22,7 @@ pub(super) use secrets::{MAX_SECRETS, Secrets};
 pub(super) use text::hub_address;
 pub(super) use text::{
     Letters, OneOf, Text, ValueParser, address, directory, file, network, node, scheme, socket,
+    source,
 };
 
 /// A rule for the values that a key takes.

@@ -14,8 +14,10 @@ use std::{path::PathBuf, time::Duration};
 
 #[cfg(feature = "broker")]
 use rumormill_broker::{Retention, TopicName};
+use rumormill_discovery::Context;
 #[cfg(feature = "broker")]
 use rumormill_identity::PkiFiles;
+use rumormill_transport_api::Addr;
 
 use super::Config;
 use crate::tickets::Secret;
@@ -41,6 +43,8 @@ pub struct Settings {
     pub ticket_lifetime: Duration,
     /// The tags with which the node starts, by name. The default is none.
     pub tags: BTreeMap<Box<str>, Box<str>>,
+    /// The sources of addresses to join, as in `srv://_rumormill._tcp.example.com`. The default is none.
+    pub discover: Vec<Addr>,
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
     pub relay: bool,
@@ -77,6 +81,14 @@ impl Settings {
         !self.secrets.is_empty() || self.secret_file.is_some() || self.issuer_key.is_some()
     }
 
+    /// Returns the input from which a source of this node is built.
+    pub(crate) fn source_context(&self, source: &Addr) -> Context {
+        let mut context = Context::from(source.clone());
+        context.cluster = Some(self.config.node.cluster.clone());
+        context.listen.clone_from(&self.config.listen);
+        context
+    }
+
     /// Returns `config` with the defaults of all newer settings.
     pub(super) fn new(config: Config) -> Self {
         Self {
@@ -87,6 +99,7 @@ impl Settings {
             issuer_key: None,
             ticket_lifetime: Duration::from_secs(90 * 24 * 3600),
             tags: BTreeMap::new(),
+            discover: Vec::new(),
             relay: true,
             admin_origins: Vec::new(),
             admin_read_token: None,

@@ -56,6 +56,9 @@ pub struct Status {
     pub rumors_lost: u64,
     /// The last attempt at each address to join, the latest first.
     pub join_attempts: Vec<JoinAttempt>,
+    /// The sources of addresses to join. The field is missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<Source>,
     /// The last reload, if there was one.
     pub last_reload: Option<ReloadOutcome>,
 }
@@ -134,6 +137,23 @@ pub struct Refusal {
     pub count: u64,
     /// The time since the last one.
     pub age_seconds: f64,
+}
+
+/// What a source of addresses has found.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Source {
+    /// The source as the configuration names it, or `remembered` for the members in the state directory.
+    pub source: String,
+    /// When the node has last asked it.
+    pub asked: Option<Time>,
+    /// The number of addresses in its list.
+    pub found: u64,
+    /// The number of those that are not dialled, since `reach` denies them or their name is not resolved.
+    pub skipped: u64,
+    /// What is wrong with its last answer, and what to do about it.
+    pub problem: Option<String>,
 }
 
 /// An attempt to join at an address.

@@ -1,46 +1,58 @@
 //! Keeps a node joined: it joins, joins again whenever no live member is left, and looks for other
-//! parts of the cluster at the addresses to join.
+//! parts of the cluster at the addresses to join and at those that its sources find.
 //!
 //! It tries all addresses, not only until one replies, so parts of a cluster that started
 //! separately merge. It ignores the node's own addresses, so the first of many nodes behind one DNS
 //! name is ready although no other replies.
 
 mod dial_order;
+mod look;
 mod lookups;
 mod round;
 
+mod discovery;
+mod remembered;
+mod screen;
+mod source_task;
+
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
-use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
+use rand::{SeedableRng, rngs::StdRng};
+use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Denied, Endpoint, Jitter, Retry};
 use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
+use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at},
+    task::JoinSet,
+    time::{Instant, interval, sleep_until},
 };
 use tracing::debug;
 
-pub(super) use self::lookups::Lookups;
-use super::{
-    join_status::JoinStatus,
-    own_addresses::{OwnAddressReader, OwnAddresses},
-};
+pub(super) use self::discovery::Discovery;
+pub use self::source_task::SourceStatus;
+use self::{discovery::Gains, lookups::Lookups, screen::Screen};
+use super::{join_status::JoinStatus, own_addresses::OwnAddressReader};
+use crate::config::Settings;
 
 /// The task that keeps a node joined.
 pub(super) struct JoinLoop {
-    pub(super) endpoint: Arc<Endpoint>,
-    pub(super) gossip: Arc<Gossip>,
-    pub(super) lookups: Lookups,
+    endpoint: Arc<Endpoint>,
+    gossip: Arc<Gossip>,
+    lookups: Lookups,
+    pub(super) discovery: Arc<Discovery>,
+    gains: Gains,
     /// The addresses of this node, which are not joined.
-    pub(super) own_addrs: OwnAddressReader,
-    pub(super) join_addrs: watch::Receiver<Vec<Addr>>,
+    own_addrs: OwnAddressReader,
+    /// Also changes when the sources do.
+    join_addrs: watch::Receiver<Vec<Addr>>,
     /// Set to true once a member was joined, or there is none to join.
-    pub(super) ready_sender: watch::Sender<bool>,
+    ready_sender: watch::Sender<bool>,
     pub(super) status: Arc<JoinStatus>,
     /// The node that was reached last at each address.
-    pub(super) last_reached: BTreeMap<Addr, NodeId>,
-    pub(super) rng: StdRng,
+    last_reached: BTreeMap<Addr, NodeId>,
+    rng: StdRng,
 }
 
 /// What came of a round of joining.
@@ -57,6 +69,37 @@ enum JoinOutcome {
 }
 
 impl JoinLoop {
+    /// Starts the sources of the settings and those of the program, and returns the loop that asks them.
+    pub(super) fn new(
+        (endpoint, gossip, registry): (&Arc<Endpoint>, &Arc<Gossip>, &Arc<Registry>),
+        own_addrs: OwnAddressReader,
+        (join_addrs, ready_sender): (watch::Receiver<Vec<Addr>>, watch::Sender<bool>),
+        settings: &Settings,
+        (sources, seed): (Vec<(Box<str>, AnySource)>, Option<u64>),
+    ) -> Self {
+        let (status, config) = (Arc::<JoinStatus>::default(), &settings.config);
+        let screen = Screen {
+            node: endpoint.node(),
+            registry: registry.clone(),
+            policy: config.reach.clone(),
+        };
+        let advertised = own_addrs.advertised.clone();
+        let discovery = Discovery::start(screen, gossip, advertised, settings, sources);
+        Self {
+            endpoint: endpoint.clone(),
+            gossip: gossip.clone(),
+            lookups: Lookups::new(registry.clone(), status.clone(), config.endpoint.timeouts.dial),
+            gains: Gains::of(discovery.clone()),
+            discovery,
+            own_addrs,
+            join_addrs,
+            ready_sender,
+            status,
+            last_reached: BTreeMap::new(),
+            rng: seed.map_or_else(rand::make_rng, StdRng::seed_from_u64),
+        }
+    }
+
     /// Joins now, and again whenever no live member is left. Ends when membership ends.
     pub(super) async fn run(mut self) {
         let mut attempt = 0_u32;
@@ -65,7 +108,13 @@ impl JoinLoop {
                 self.status.forget_attempts();
             }
             let addrs = self.join_addrs.borrow_and_update().clone();
-            let is_done = addrs.is_empty() || !is_alone(&self.gossip.members());
+            let has_seeds = !addrs.is_empty() || self.discovery.is_configured();
+            let has_any = has_seeds || self.discovery.has_sources();
+            let is_done = !has_any || !is_alone(&self.gossip.members());
+            // A node that only remembers members does not wait for them.
+            if !has_seeds {
+                self.set_joined();
+            }
             self.lookups.clear();
             let mut join_addrs = self.join_addrs.clone();
             let outcome = if is_done {
@@ -74,7 +123,7 @@ impl JoinLoop {
                 tokio::select! {
                     biased;
                     Ok(()) = join_addrs.changed() => continue,
-                    outcome = self.join_round(&addrs) => outcome,
+                    outcome = self.join_round(&addrs) => if has_seeds { outcome } else { JoinOutcome::Joined },
                 }
             };
             match outcome {
@@ -88,7 +137,7 @@ impl JoinLoop {
             match outcome {
                 JoinOutcome::Joined => {
                     attempt = 0;
-                    self.wait_until_alone(&addrs).await;
+                    self.wait_until_alone(&addrs, has_seeds).await;
                 }
                 JoinOutcome::OnlyOwnAddrs | JoinOutcome::NoMember | JoinOutcome::Refused => {
                     attempt = attempt.saturating_add(1);
@@ -125,85 +174,36 @@ impl JoinLoop {
         outcome
     }
 
-    /// Now and then dials one of the addresses to join, unless the node that was reached there is a live
-    /// member. So a restarted node that has no address to join itself is found, and a new one
-    /// behind the same name. Returns only if the runtime ends.
-    async fn look_for_others(&mut self, addrs: &[Addr]) {
-        let mut ticks = interval(LOOK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks.tick().await;
-        let mut found = BTreeMap::new();
-        loop {
-            ticks.tick().await;
-            let members = self.gossip.members();
-            let live = members.iter().filter(|member| member.standing.is_live()).count() + 1;
-            if !self.rng.random_bool((LOOKERS / live as f64).min(1.0)) {
-                continue;
-            }
-            // A name may resolve to another node now.
-            self.refresh(addrs, &mut found).await;
-            let mut candidates: Vec<Addr> = found.values().flatten().cloned().collect();
-            self.last_reached.retain(|addr, _| candidates.contains(addr));
-            let own_addresses = self.own_addrs.read();
-            candidates.retain(|addr| self.may_lead_elsewhere(addr, &members, &own_addresses));
-            let addr = candidates.choose(&mut self.rng).cloned();
-            if let Some(addr) = addr {
-                let joined = self.gossip.join(&addr).await;
-                self.record(&addr, joined);
-            }
-        }
+    fn start_join(&self, addr: Addr, joining: &mut JoinSet<(Addr, Result<NodeId, JoinError>)>) {
+        let gossip = self.gossip.clone();
+        joining.spawn(async move {
+            let joined = gossip.join(&addr).await;
+            (addr, joined)
+        });
     }
 
-    /// Updates what each address stands for. A name keeps its last result while its look-up is slow or
-    /// fails.
-    async fn refresh(&mut self, addrs: &[Addr], found: &mut BTreeMap<Addr, Vec<Addr>>) {
-        for addr in addrs.iter().filter(|addr| !self.lookups.start(addr)) {
-            found.insert(addr.clone(), vec![addr.clone()]);
-        }
-        let deadline = Instant::now() + REFRESH_TIMEOUT;
-        while !self.lookups.is_idle()
-            && let Ok((addr, addrs)) = timeout_at(deadline, self.lookups.next()).await
-        {
-            found.extend(addrs.map(|addrs| (addr, addrs)));
-        }
-    }
-
-    /// Whether `addr` may lead to a node that is no live member.
-    fn may_lead_elsewhere(
-        &self,
-        addr: &Addr,
-        members: &[MemberInfo],
-        own_addresses: &OwnAddresses,
-    ) -> bool {
-        let is_live = |node: &NodeId| {
-            *node == self.endpoint.node()
-                || members.iter().any(|member| member.node == *node && member.standing.is_live())
-        };
-        let is_known =
-            self.last_reached.get(addr).is_some_and(is_live) || is_advertised(addr, members);
-        !is_known && !own_addresses.contains(addr)
-    }
-
-    /// Waits until no live member is left, unless there is no address to join, or until the
+    /// Waits until no live member is left, unless there is nothing to join, or until the
     /// addresses change. Meanwhile looks for other parts of the cluster.
-    async fn wait_until_alone(&mut self, addrs: &[Addr]) {
+    async fn wait_until_alone(&mut self, addrs: &[Addr], has_seeds: bool) {
+        let has_any = has_seeds || self.discovery.has_sources();
         let (gossip, mut join_addrs) = (self.gossip.clone(), self.join_addrs.clone());
         let (endpoint, status) = (self.endpoint.clone(), self.status.clone());
         tokio::select! {
             biased;
             () = watch_admission(&endpoint, &gossip, &status) => (),
-            _ = gossip.wait_for(|members| !addrs.is_empty() && is_alone(members)) => (),
+            _ = gossip.wait_for(|members| has_seeds && is_alone(members)) => (),
             changed = join_addrs.changed() => if changed.is_err() { pending().await },
-            () = self.look_for_others(addrs), if !addrs.is_empty() => (),
+            () = self.look_for_others(addrs), if has_any => (),
         }
     }
 
-    /// Waits for `wait`, but no longer than until a member is live or the addresses change.
+    /// Waits for `wait`, but no longer than until a member is live or there are other addresses.
     async fn wait_to_retry(&mut self, wait: Duration) {
         tokio::select! {
             biased;
             () = sleep_until(Instant::now() + wait) => (),
             _ = self.gossip.wait_for(|members| !is_alone(members)) => (),
+            () = self.gains.next() => (),
             changed = self.join_addrs.changed() => if changed.is_err() { pending().await },
         }
     }
@@ -267,12 +267,10 @@ fn is_advertised(addr: &Addr, members: &[MemberInfo]) -> bool {
     advertised.any(|other| other.scheme() == addr.scheme() && other.rest() == addr.rest())
 }
 
-/// How often one of the addresses to join is dialled while the node has live members, and by how many nodes
-/// of the cluster on average: an address where no node answers costs a large cluster no more than a small one.
+/// How often one of the addresses to join is dialled while the node has live members.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-const LOOKERS: f64 = 8.0;
-/// How long that waits for look-ups. Slower ones count for the next time.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Joins at the same time.
+const MAX_CONCURRENT_JOINS: usize = 8;
 /// The delays between rounds. Their number is not limited.
 const RETRY: Retry = Retry {
     attempts: u32::MAX,
@@ -281,5 +279,7 @@ const RETRY: Retry = Retry {
     jitter: Jitter::Half,
 };
 
+#[cfg(test)]
+mod source_tests;
 #[cfg(test)]
 mod tests;

@@ -82,7 +82,7 @@ impl Node {
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *self.0.settings() = settings.clone();
         self.0.join_addrs.send_if_modified(|addrs| {
-            let is_changed = *addrs != config.join;
+            let is_changed = self.0.discovery.configure(&settings) || *addrs != config.join;
             addrs.clone_from(&config.join);
             is_changed
         });

@@ -5,15 +5,14 @@
 //! use.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
 use bytes::Bytes;
-use rand::{SeedableRng, rngs::StdRng};
 #[cfg(feature = "broker")]
 use rumormill_broker::Broker;
+use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
 use rumormill_protocol::{Protocol, Protocols};
@@ -30,8 +29,7 @@ use super::{
     admitter::Admitter,
     advertise::{self, is_loopback},
     interfaces::{self, InterfaceAddress},
-    join_loop::{JoinLoop, Lookups},
-    join_status::JoinStatus,
+    join_loop::JoinLoop,
     own_addresses::OwnAddressReader,
     own_profile::{Bound, OwnProfile},
     reload_status::ReloadStatus,
@@ -48,6 +46,8 @@ pub(crate) struct StartOptions {
     /// The protocols that are served before the node listens.
     pub(crate) protocols: Vec<Protocol>,
     pub(crate) readiness: Readiness,
+    /// The sources that the program has built, with their names.
+    pub(crate) sources: Vec<(Box<str>, AnySource)>,
     /// The seed of all random choices and the clock, in a simulation.
     pub(crate) simulation: Option<(u64, Clock)>,
 }
@@ -95,8 +95,9 @@ impl Node {
         inboxes: Inboxes,
         registry: Arc<Registry>,
         loaded: &Loaded,
-        options: StartOptions,
+        mut options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
+        let sources = std::mem::take(&mut options.sources);
         let (readiness, (protocols, seed)) = (options.readiness, options.apply(&endpoint)?);
         let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
         let config = &settings.config;
@@ -116,23 +117,14 @@ impl Node {
         let (ready_sender, is_ready) = watch::channel(false);
         let layers = (&endpoint, &*gossip, &protocols);
         let state = state::start(layers, is_ready.clone(), &settings, (readiness, seed))?;
-        let (join_status, timeout) = (Arc::<JoinStatus>::default(), config.endpoint.timeouts.dial);
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),
             advertised: advertised.subscribe(),
         };
-        let join_loop = JoinLoop {
-            endpoint: endpoint.clone(),
-            gossip: gossip.clone(),
-            lookups: Lookups::new(registry.clone(), join_status.clone(), timeout),
-            own_addrs,
-            join_addrs: join_addrs_receiver,
-            ready_sender,
-            status: join_status.clone(),
-            last_reached: BTreeMap::new(),
-            rng: seed.map_or_else(rand::make_rng, StdRng::seed_from_u64),
-        };
+        let layers = (&endpoint, &gossip, &registry);
+        let channels = (join_addrs_receiver, ready_sender);
+        let join_loop = JoinLoop::new(layers, own_addrs, channels, &settings, (sources, seed));
         let inner = Inner {
             endpoint,
             gossip,
@@ -151,7 +143,8 @@ impl Node {
             tokens: watch::Sender::new(loaded.admin_tokens()),
             join_addrs,
             is_ready,
-            join_status,
+            join_status: join_loop.status.clone(),
+            discovery: join_loop.discovery.clone(),
             join_task: tokio::spawn(join_loop.run()).abort_handle(),
             address_tasks: Mutex::default(),
             reload_status: ReloadStatus::default(),

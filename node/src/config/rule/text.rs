@@ -151,6 +151,16 @@ pub(in crate::config) const fn hub_address() -> ValueParser<Addr> {
     ValueParser { example: "nats://hub:7422", ..address() }
 }
 
+pub(in crate::config) const fn source() -> ValueParser<Addr> {
+    ValueParser {
+        one: "a source",
+        many: "sources",
+        example: "srv://_rumormill._tcp.example.com",
+        parse: |text| rumormill_discovery::parse(text).map_err(|error| error.to_string()),
+        show: Addr::to_string,
+    }
+}
+
 /// An absolute path without `..`, as [`DialPolicy`](rumormill_endpoint::DialPolicy) needs it.
 pub(in crate::config) const fn directory() -> ValueParser<PathBuf> {
     ValueParser {

@@ -9,6 +9,7 @@ use crate::config::{
     page_origins::page_origin,
     rule::{
         Letters, ListOf, NoDefault, OneOf, OrKeyword, Secrets, Text, address, file, node, socket,
+        source,
     },
     tags::Tags,
 };
@@ -21,6 +22,8 @@ pub(in crate::config) const TOP: &[Key<Draft>] = keys! {
         "The addresses that the node advertises, best first. Empty: those of `listen`; 0.0.0.0 and [::] stand for up to 8 addresses of the machine, and change with them.";
     "join", Live list(address()), |c| c.join,
         "The addresses of members to join. One that replies is enough, and the node ignores its own. Empty: other nodes join this one.";
+    "discover", Live list(source()), |c| c.settings.discover,
+        "Sources of further addresses to join: file://PATH, exec://PROGRAM, srv://NAME, kubernetes://LABEL=VALUE or mdns://. `rumormill discover` lists their options. What they find is dialled only if [reach] allows it.";
     "admission", Live NoDefault(OneOf(&[("open", OpenAdmission)])), |c| c.admission.open,
         "Which nodes may be members; there is no default. \"open\": all that know the cluster's name, for tests and trusted networks. Otherwise set admission.secret_file, admission.nodes or admission.issuers.";
 };

@@ -7,8 +7,8 @@ use rumormill_transport_api::Addr;
 
 /// The addresses of a round that were not dialled yet.
 ///
-/// Those that the configuration writes out come first, and are all dialled. Those of names follow in
-/// random order, so that joiners do not all begin with the same members.
+/// Those that the configuration writes out come first, and are all dialled. Those of names and
+/// sources follow in random order, so that joiners do not all begin with the same members.
 #[derive(Debug, Default)]
 pub(super) struct DialOrder {
     written: VecDeque<Addr>,

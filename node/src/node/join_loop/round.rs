@@ -1,4 +1,6 @@
-//! One round of joining: looks up all names, and dials several addresses at once as they become known.
+//! One round of joining: looks up all names, asks all sources, and dials several addresses at once as they become known.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill_gossip::{JoinError, MemberInfo};
 use rumormill_transport_api::{Addr, NodeId};
@@ -7,7 +9,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{JoinLoop, JoinOutcome, RETRY, dial_order::DialOrder, is_advertised, is_alone};
+use super::{
+    JoinLoop, JoinOutcome, MAX_CONCURRENT_JOINS, RETRY, dial_order::DialOrder, is_advertised,
+    is_alone,
+};
 
 /// The state of a round.
 #[derive(Default)]
@@ -15,13 +20,16 @@ struct Round {
     order: DialOrder,
     joining: JoinSet<(Addr, Result<NodeId, JoinError>)>,
     outcomes: Vec<JoinOutcome>,
+    /// The outcomes of failed dials. They count only at the `seeds`, since remembered members may have gone.
+    failures: BTreeMap<Addr, JoinOutcome>,
+    seeds: BTreeSet<Addr>,
+    /// Whether a source is being asked, and whether one may know further nodes.
+    is_asking: bool,
+    is_incomplete: bool,
     /// The addresses at which no member was joined. They are dialled again while a look-up goes on.
     failed: Vec<Addr>,
     retries: u32,
 }
-
-/// Joins at the same time.
-const MAX_CONCURRENT_JOINS: usize = 8;
 
 impl JoinLoop {
     /// Tries the addresses. One member is enough to join; trying the others merges parts of the cluster
@@ -34,15 +42,18 @@ impl JoinLoop {
                 others.into_iter().for_each(|addr| round.order.add_written(addr));
             }
         }
+        self.discovery.ask_all();
+        self.on_answers(&mut round);
         loop {
             self.start_joins(&mut round);
-            if round.joining.is_empty() && self.lookups.is_idle() {
-                return JoinOutcome::of_all(&round.outcomes);
+            if round.joining.is_empty() && self.lookups.is_idle() && !round.is_asking {
+                return round.outcome();
             }
             let retry_at = Instant::now() + RETRY.wait(round.retries + 1, &mut self.rng);
             tokio::select! {
                 biased;
                 (addr, found) = self.lookups.next() => self.on_lookup(&mut round, addr, found),
+                () = self.gains.next_answer() => self.on_answers(&mut round),
                 // An error here is a panic, or the end of the runtime.
                 Some(ended) = round.joining.join_next() => if let Ok((addr, joined)) = ended {
                     let outcome = self.record(&addr, joined);
@@ -60,16 +71,41 @@ impl JoinLoop {
                 round.order.add_resolved(others, &mut self.rng);
             }
             // The name of a URL may be known to a proxy.
-            None if addr.is_url() => round.order.add_written(addr),
+            None if addr.is_url() => {
+                round.seeds.insert(addr.clone());
+                round.order.add_written(addr);
+            }
             None => (),
         }
     }
 
-    /// Returns the addresses that do not lead to this node, and notes the others.
+    /// Adds what the sources have found. While one is asked, that is its last list.
+    fn on_answers(&mut self, round: &mut Round) {
+        self.gains.mark_seen();
+        let (answers, members) = (self.discovery.answers(), self.gossip.members());
+        round.is_asking = answers.iter().any(|answer| answer.is_busy);
+        round.is_incomplete = answers.iter().any(|it| it.is_incomplete && !it.is_remembered);
+        for answer in &answers {
+            let mut addrs = self.addrs_of(answer, &members);
+            if answer.is_remembered {
+                let own = self.own_addrs.read();
+                addrs.retain(|addr| !own.contains(addr));
+            } else {
+                let has_own =
+                    answer.candidates.iter().any(|it| it.node == Some(self.endpoint.node()));
+                round.outcomes.extend(has_own.then_some(JoinOutcome::OnlyOwnAddrs));
+                addrs = self.without_own(round, addrs);
+            }
+            round.order.add_resolved(addrs, &mut self.rng);
+        }
+    }
+
+    /// Returns the addresses that do not lead to this node, and notes both kinds.
     fn without_own(&self, round: &mut Round, mut addrs: Vec<Addr>) -> Vec<Addr> {
         let (own, count) = (self.own_addrs.read(), addrs.len());
         addrs.retain(|addr| !own.contains(addr));
         round.outcomes.extend((addrs.len() < count).then_some(JoinOutcome::OnlyOwnAddrs));
+        round.seeds.extend(addrs.iter().cloned());
         addrs
     }
 
@@ -80,11 +116,7 @@ impl JoinLoop {
         while round.joining.len() < MAX_CONCURRENT_JOINS
             && let Some(addr) = round.order.next(&mut is_known)
         {
-            let gossip = self.gossip.clone();
-            round.joining.spawn(async move {
-                let joined = gossip.join(&addr).await;
-                (addr, joined)
-            });
+            self.start_join(addr, &mut round.joining);
         }
     }
 
@@ -103,11 +135,21 @@ impl JoinLoop {
 
 impl Round {
     fn record(&mut self, addr: Addr, outcome: JoinOutcome) {
-        self.outcomes.push(outcome);
         match outcome {
-            JoinOutcome::Joined => self.order.count_join(),
-            JoinOutcome::NoMember | JoinOutcome::Refused => self.failed.push(addr),
+            JoinOutcome::Joined => {
+                self.outcomes.push(outcome);
+                return self.order.count_join();
+            }
+            JoinOutcome::NoMember | JoinOutcome::Refused => self.failed.push(addr.clone()),
             JoinOutcome::OnlyOwnAddrs => (),
         }
+        self.failures.insert(addr, outcome);
+    }
+
+    fn outcome(mut self) -> JoinOutcome {
+        let at_seeds = self.failures.iter().filter(|(addr, _)| self.seeds.contains(addr));
+        self.outcomes.extend(at_seeds.map(|(_, outcome)| *outcome));
+        self.outcomes.extend(self.is_incomplete.then_some(JoinOutcome::NoMember));
+        JoinOutcome::of_all(&self.outcomes)
     }
 }

@@ -2,7 +2,6 @@
 
 use std::io;
 
-use rumormill_registry::Registry;
 use tokio::time::timeout;
 
 use super::lookups::{Lookup, Resolver};
@@ -51,6 +50,8 @@ fn join_loop(node: &Node, names: &[&str], slow: Vec<Addr>) -> (JoinLoop, watch::
         endpoint: node.0.endpoint.clone(),
         gossip: node.0.gossip.clone(),
         lookups: Lookups::new(Arc::new(NameServer(slow)), status.clone(), 3 * SECOND),
+        discovery: node.0.discovery.clone(),
+        gains: Gains::of(node.0.discovery.clone()),
         own_addrs: OwnAddressReader {
             bound: node.addresses().into(),
             advertised: node.0.advertised.subscribe(),

@@ -1,0 +1,106 @@
+//! `srv://_rumormill._tcp.example.com`: the targets of SRV records (RFC 2782).
+//!
+//! All targets are candidates, whatever their priority and weight. A target has the addresses that the
+//! reply carries for it; otherwise the node resolves its name.
+
+mod query;
+mod reply;
+mod resolver;
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+use rumormill_discovery::{
+    AnySource, Candidate, Context, Error, Factory, OptionSpec, SCHEME, Source, Template, excerpt,
+    submit,
+};
+use rumormill_transport_api::sync::Mutex;
+use simple_dns::{Name, TYPE};
+use tokio::task::JoinSet;
+
+#[doc(hidden)]
+pub use self::reply::Reply;
+use self::resolver::Resolver;
+
+/// The factory of the source `srv`.
+pub const FACTORY: Factory = Factory::new("srv", crate::PROVIDER, build).with_options(&[
+    OptionSpec::new(
+        "nameserver",
+        "those of /etc/resolv.conf",
+        "The name servers, as IP or IP:PORT, joined by commas.",
+    ),
+    SCHEME,
+]);
+submit! { FACTORY }
+
+struct Srv {
+    name: String,
+    /// Empty: those of the system.
+    nameservers: Vec<SocketAddr>,
+    template: Template,
+    /// The server that has replied last. It is asked first, so that a failed one costs its timeout once.
+    preferred: Arc<Mutex<Option<SocketAddr>>>,
+}
+
+fn build(context: &Context) -> Result<AnySource, Error> {
+    let name = context.rest();
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    if name.trim_matches('.').is_empty() || !name.chars().all(is_valid) || Name::new(name).is_err()
+    {
+        let problem = format!("'{}' is no DNS name", excerpt(name));
+        return Err(Error::config(problem + "; write srv://_rumormill._tcp.example.com"));
+    }
+    let listed = context.options().get("nameserver").into_iter().flat_map(|list| list.split(','));
+    Ok(AnySource::new(Srv {
+        name: name.into(),
+        nameservers: listed.map(parse_nameserver).collect::<Result<_, _>>()?,
+        template: context.template()?,
+        preferred: Arc::new(Mutex::new(None)),
+    }))
+}
+
+fn parse_nameserver(text: &str) -> Result<SocketAddr, Error> {
+    let without_port = |_| text.parse::<IpAddr>().map(|ip| (ip, resolver::PORT).into());
+    text.parse().or_else(without_port).map_err(|_| {
+        Error::config(format!("option 'nameserver' has '{}'; write IP or IP:PORT", excerpt(text)))
+    })
+}
+
+impl Source for Srv {
+    async fn candidates(&self) -> Result<Vec<Candidate>, Error> {
+        let resolver = Arc::new(Resolver::new(&self.nameservers, self.preferred.clone()).await?);
+        let mut reply = resolver.search(&self.name).await?;
+        // The system does not know the name servers of the option.
+        if !self.nameservers.is_empty() {
+            resolve_targets(&resolver, &mut reply).await;
+        }
+        reply.candidates(&self.template)
+    }
+}
+
+/// Asks for the addresses of the targets that have none. A target that fails keeps its name.
+async fn resolve_targets(resolver: &Arc<Resolver>, reply: &mut Reply) {
+    for targets in reply.unresolved().chunks(MAX_CONCURRENT_QUERIES) {
+        let mut queries = JoinSet::new();
+        for target in targets.iter().cloned() {
+            let resolver = resolver.clone();
+            queries.spawn(async move {
+                let mut ips = resolver.ask(&target, TYPE::A).await.ok()?.into_ips();
+                if ips.is_empty() {
+                    ips = resolver.ask(&target, TYPE::AAAA).await.ok()?.into_ips();
+                }
+                Some((target, ips))
+            });
+        }
+        let resolved: Vec<_> = queries.join_all().await.into_iter().flatten().collect();
+        if resolved.is_empty() {
+            // The servers do not answer for hosts.
+            return;
+        }
+        reply.ips.extend(resolved.into_iter().filter(|(_, ips)| !ips.is_empty()));
+    }
+}
+
+const MAX_CONCURRENT_QUERIES: usize = 16;

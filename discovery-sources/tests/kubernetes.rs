@@ -1,0 +1,90 @@
+//! The source `kubernetes`, against an API server in the test.
+
+use rumormill_discovery::testing::check;
+use serde_json::json;
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::TcpListener,
+};
+
+use crate::{ask, assert_fails};
+
+/// Starts a server that returns a status and a body for each request line. Returns the options for it.
+async fn serve(respond: fn(&str) -> (u16, String)) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let options =
+        format!("timeout=1m&namespace=a-b&server=http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            while stream.read_line(&mut head).await.is_ok_and(|len| len > 2) {}
+            let (status, body) = respond(head.lines().next().unwrap_or_default());
+            let response =
+                format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            // The client may have gone.
+            stream.write_all(response.as_bytes()).await.unwrap_or_default();
+        }
+    });
+    options
+}
+
+fn pods(request: &str) -> (u16, String) {
+    let pod = |ip: &str, phase: &str| {
+        let spec =
+            json!({ "containers": [{}, { "ports": [{ "name": "gossip", "containerPort": 9 }] }] });
+        json!({ "metadata": { "name": "pod" }, "spec": spec, "status": { "podIP": ip, "phase": phase } })
+    };
+    let mut ending = pod("10.0.0.4", "Running");
+    ending["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    let query = "GET /api/v1/namespaces/a-b/pods?labelSelector=app%3Dorders&limit=100";
+    let page = match request.strip_prefix(query) {
+        Some(" HTTP/1.1") => {
+            let items = [pod("10.0.0.1", "Running"), pod("10.0.0.3", "Failed"), json!({})];
+            json!({ "metadata": { "continue": "a+b" }, "items": items })
+        }
+        Some("&continue=a%2Bb HTTP/1.1") => {
+            json!({ "metadata": { "continue": "" }, "items": [pod("fd00::2", "Pending"), ending] })
+        }
+        _ => return (403, String::new()),
+    };
+    (200, page.to_string())
+}
+
+#[tokio::test]
+async fn all_pages_of_pods_that_are_not_ending_keep_the_contract() {
+    let source = format!("kubernetes://app=orders?{}", serve(pods).await);
+    check(&format!("{source}&port=gossip"), &["tcp://10.0.0.1:9", "tcp://[fd00::2]:9"]).await;
+    assert_fails(&format!("{source}&port=other"), "pod has no port 'other'").await;
+}
+
+#[tokio::test]
+async fn the_slices_of_a_service_are_merged() {
+    let options = serve(|request| {
+        assert!(request.contains("/endpointslices?labelSelector=kubernetes%2Eio%2Fservice%2Dname"));
+        let endpoint = |ip: &str, ending: bool| json!({ "addresses": [ip], "conditions": { "ready": false, "terminating": ending } });
+        let items = [
+            json!({ "endpoints": [endpoint("10.0.0.1", false), endpoint("10.0.0.2", true)] }),
+            json!({ "endpoints": [{ "addresses": ["10.0.0.3"] }, endpoint("10.0.0.1", false)] }),
+            json!({ "endpoints": null, "ports": null }),
+        ];
+        (200, json!({ "metadata": {}, "items": items }).to_string())
+    });
+    let found = ask(&format!("kubernetes://?service=orders&{}", options.await)).await;
+    assert_eq!(found.unwrap(), ["tcp://10.0.0.1:7946", "tcp://10.0.0.3:7946"]);
+}
+
+#[tokio::test]
+async fn failures_name_their_cause() {
+    let source = async |respond| format!("kubernetes://?service=orders&{}", serve(respond).await);
+    let rule =
+        r#"{apiGroups: ["discovery.k8s.io"], resources: ["endpointslices"], verbs: ["list"]}"#;
+    assert_fails(&source(pods).await, rule).await;
+    assert_fails(&source(|_| (200, "<html>".into())).await, "is no list").await;
+    assert_fails(&source(|_| (410, r#"{"message":"too old"}"#.into())).await, "410, 'too old'")
+        .await;
+    assert_fails(&source(|_| (200, " ".repeat(17 << 20))).await, "longer than 16 MiB").await;
+    let endless = source(|_| (200, r#"{"metadata":{"continue":"x"},"items":[]}"#.into())).await;
+    assert_fails(&endless, "the list is too long").await;
+    assert_fails("kubernetes://", "write either").await;
+    assert_fails("kubernetes://a=b?namespace=../x", "lower-case letters").await;
+}

@@ -1,0 +1,104 @@
+//! The source `srv`, against a name server in the test.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use rumormill_discovery::testing::check;
+use simple_dns::{
+    CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord,
+    rdata::{RData, SRV},
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, UdpSocket},
+};
+
+use crate::{ask, assert_fails};
+
+/// Starts a server that replies with `reply`, and truncates long datagrams.
+async fn serve(reply: fn(&[u8]) -> Vec<u8>) -> SocketAddr {
+    let (tcp, udp) = loop {
+        let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        if let Ok(udp) = UdpSocket::bind(tcp.local_addr().unwrap()).await {
+            break (tcp, udp);
+        }
+    };
+    let addr = tcp.local_addr().unwrap();
+    tokio::spawn(async move {
+        let mut query = [0; 512];
+        while let Ok((len, from)) = udp.recv_from(&mut query).await {
+            let mut reply = reply(&query[..len]);
+            if reply.len() > 512 {
+                reply.truncate(512);
+                reply[2] |= 2;
+            }
+            for datagram in [&b"noise"[..], &reply] {
+                udp.send_to(datagram, from).await.unwrap();
+            }
+        }
+    });
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = tcp.accept().await {
+            let mut query = vec![0; stream.read_u16().await.unwrap().into()];
+            stream.read_exact(&mut query).await.unwrap();
+            let reply = reply(&query);
+            stream.write_u16(reply.len().try_into().unwrap()).await.unwrap();
+            stream.write_all(&reply).await.unwrap();
+        }
+    });
+    addr
+}
+
+/// `_two.test` has three targets, `_many.test` has 200, and only the host `late.test` has an A record.
+fn zone(query: &[u8]) -> Vec<u8> {
+    let mut packet = Packet::parse(query).unwrap().into_reply();
+    packet.set_flags(PacketFlag::RESPONSE);
+    let name = packet.questions[0].qname.clone();
+    let record = |name, data| ResourceRecord::new(name, CLASS::IN, 0, data);
+    let srv = |target, port| {
+        let target = Name::new_unchecked(target);
+        record(name.clone(), RData::SRV(SRV { priority: 0, weight: 0, port, target }))
+    };
+    let a = |host, last| {
+        record(Name::new_unchecked(host), RData::A(Ipv4Addr::new(10, 0, 0, last).into()))
+    };
+    packet.additional_records.push(a("GLUE.test", 1));
+    match &*name.to_string() {
+        "_two.test" => {
+            packet.answers = vec![srv("glue.test", 1), srv("late.test", 2), srv("other.test", 3)];
+        }
+        "_many.test" => packet.answers = (1..=200).map(|port| srv("glue.test", port)).collect(),
+        "late.test" => {
+            (packet.answers, packet.additional_records) = (vec![a("late.test", 2)], vec![])
+        }
+        _ => (*packet.rcode_mut(), packet.additional_records) = (RCODE::NameError, vec![]),
+    }
+    packet.build_bytes_vec().unwrap()
+}
+
+fn failing(query: &[u8]) -> Vec<u8> {
+    [&query[..2], &[0x81, 2], &query[4..]].concat()
+}
+
+#[tokio::test]
+async fn records_keep_the_contract() {
+    let source = format!("srv://_two.test.?scheme=tls&timeout=1m&nameserver={}", serve(zone).await);
+    check(&source, &["tls://10.0.0.1:1", "tls://10.0.0.2:2", "tls://other.test:3"]).await;
+}
+
+#[tokio::test]
+async fn a_truncated_reply_is_fetched_over_tcp_from_the_server_that_works() {
+    let (first, second) = (serve(failing).await, serve(zone).await);
+    let found = ask(&format!("srv://_many.test?timeout=1m&nameserver={first},{second}")).await;
+    assert_eq!(found.unwrap().len(), 200);
+}
+
+#[tokio::test]
+async fn failures_name_their_cause() {
+    let source = |server| format!("srv://_none.test?timeout=1m&nameserver={server}");
+    assert_fails(&source(serve(zone).await), "_none.test has no SRV records").await;
+    assert_fails(&source(serve(failing).await), "has replied with ServerFailure").await;
+    let garbage = serve(|query| [&query[..2], &[0x81, 0], &[0xff; 20]].concat()).await;
+    assert_fails(&source(garbage), "has sent a malformed reply").await;
+    assert_fails("srv://a.test:53", "is no DNS name").await;
+    assert_fails("srv://a.test?nameserver=dns.test", "write IP or IP:PORT").await;
+}

@@ -1,0 +1,136 @@
+//! The text form of a list of candidates, which files and programs have.
+
+use std::net::IpAddr;
+
+use rumormill_transport_api::{NodeId, excerpt};
+
+use crate::{Candidate, Error, MAX_CANDIDATES, Template};
+
+/// The length of a list. Read one byte more, so that [`parse_list`] notices a longer one.
+pub const MAX_LIST_BYTES: usize = 1 << 20;
+
+/// Parses a list of candidates in UTF-8, or in UTF-16 with a byte order mark.
+///
+/// White space separates the candidates, and a word that begins with `#` starts a comment. A candidate is
+/// an address, `host:port`, an IP address, or a name with a dot; a node id may follow it.
+///
+/// ```
+/// use rumormill_discovery::{Template, parse_list};
+///
+/// let found = parse_list(b"tls://10.0.0.1:7000  # the first\n10.0.0.2\n", &Template::default())?;
+/// assert_eq!(found[1].addr.to_string(), "tcp://10.0.0.2:7946");
+/// # Ok::<(), rumormill_discovery::Error>(())
+/// ```
+///
+/// # Errors
+/// [`Error::Partial`] with the valid lines, if a line is invalid or the list is too long.
+pub fn parse_list(bytes: &[u8], template: &Template) -> Result<Vec<Candidate>, Error> {
+    let mut text = decode(&bytes[..bytes.len().min(MAX_LIST_BYTES)]);
+    let (mut found, mut problem) = (Vec::new(), None);
+    if bytes.len() > MAX_LIST_BYTES {
+        // The last word is cut short.
+        text.truncate(text.rfind(char::is_whitespace).unwrap_or(0));
+        problem = Some("the list is longer than 1 MiB; list only some members".to_owned());
+    }
+    for (number, line) in (1_usize..).zip(text.lines()) {
+        match parse_line(line, template) {
+            Ok(candidates) => found.extend(candidates),
+            Err(error) => problem = problem.or_else(|| Some(format!("line {number}: {error}"))),
+        }
+        if found.len() > MAX_CANDIDATES {
+            found.truncate(MAX_CANDIDATES);
+            problem = Some(format!("the list has over {MAX_CANDIDATES} addresses; list only some"));
+            break;
+        }
+    }
+    match problem {
+        Some(problem) => Err(Error::partial(found, problem)),
+        None => Ok(found),
+    }
+}
+
+fn decode(bytes: &[u8]) -> String {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
+    }
+}
+
+fn parse_line(line: &str, template: &Template) -> Result<Vec<Candidate>, Error> {
+    let mut found: Vec<Candidate> = Vec::new();
+    let words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
+    for word in words.take(2 * MAX_CANDIDATES + 1) {
+        match (found.last_mut(), word.parse::<NodeId>()) {
+            (Some(last), Ok(node)) => last.node = Some(node),
+            _ => found.push(parse_word(word, template)?),
+        }
+    }
+    Ok(found)
+}
+
+fn parse_word(word: &str, template: &Template) -> Result<Candidate, Error> {
+    if word.contains("://") {
+        return Ok(Candidate::new(word.parse()?));
+    }
+    let candidate = match word {
+        _ if word.parse::<IpAddr>().is_ok() => template.candidate(word, None).ok(),
+        _ if word.contains(':') => template.at(word).ok(),
+        // Any word of a message would pass for a name without a dot.
+        _ if word.trim_end_matches('.').contains('.') => template.candidate(word, None).ok(),
+        _ => None,
+    };
+    candidate.ok_or_else(|| {
+        let word = excerpt(word);
+        Error::failed(format!("'{word}' is no address; write scheme://host:port, or host:port"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(bytes: &[u8]) -> Result<Vec<String>, Error> {
+        Ok(parse_list(bytes, &Template::default())?.iter().map(ToString::to_string).collect())
+    }
+
+    #[test]
+    fn lists_are_read_as_editors_and_programs_write_them() {
+        let line = format!("tls://a:1 {}", NodeId([1; 32]));
+        let text = format!("\u{feff}# seeds\r\n{line}\r\n\r\n b:2 # two\n10.0.0.3\t::4 e.example");
+        let expected = [
+            &*line,
+            "tcp://b:2",
+            "tcp://10.0.0.3:7946",
+            "tcp://[::4]:7946",
+            "tcp://e.example:7946",
+        ];
+        assert_eq!(parse(text.as_bytes()).unwrap(), expected);
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let utf16: Vec<_> = text.encode_utf16().flat_map(unit).collect();
+            assert_eq!(parse(&utf16).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn an_invalid_line_is_named_and_the_others_are_kept() {
+        let error = parse(b"a:1\n\x1b[2Jsee help.example\nb:0\n\xff\nc:3").unwrap_err();
+        assert!(
+            error.to_string().starts_with("line 2: '\\u{1b}[2Jsee' is no address; "),
+            "{error}"
+        );
+        assert_eq!(error.found().len(), 2);
+    }
+
+    #[test]
+    fn a_long_list_ends_with_a_whole_address() {
+        let text = format!("a:1{}b:7946", " ".repeat(MAX_LIST_BYTES - 6));
+        assert_eq!(parse(text.as_bytes()).unwrap_err().found().len(), 1);
+        let error = parse("a:1\n".repeat(MAX_CANDIDATES + 1).as_bytes()).unwrap_err();
+        assert_eq!(error.found().len(), MAX_CANDIDATES);
+    }
+}

@@ -1,0 +1,232 @@
+//! The members that a node keeps in the file `members` of its state directory, so that it finds its cluster
+//! when all seeds are gone.
+//!
+//! A member that has gone stays for a while. Otherwise the last nodes of a cluster that shuts down would
+//! remember only each other.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use rand::seq::SliceRandom;
+use rumormill_discovery::{
+    AnySource, Candidate, Error, MAX_LIST_BYTES, Source, Template, parse_list,
+};
+use rumormill_gossip::Gossip;
+use rumormill_transport_api::{Addr, NodeId, sync::Mutex, with_causes};
+use tokio::{
+    sync::{OnceCell, broadcast::error::RecvError},
+    task::spawn_blocking,
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::screen::Screen;
+use crate::tickets::replace_file;
+
+/// Returns the source of the members that are remembered in `dir`, and the task that writes them.
+pub(super) fn open(
+    dir: &Path,
+    gossip: Arc<Gossip>,
+    screen: Arc<Screen>,
+) -> (AnySource, impl Future<Output = ()> + use<>) {
+    let store = Arc::new(Store { path: dir.join("members"), state: OnceCell::new() });
+    (AnySource::new(Remembered(store.clone())), store.keep_current(gossip, screen))
+}
+
+struct Remembered(Arc<Store>);
+
+struct Store {
+    path: PathBuf,
+    /// Read from the file by the first call.
+    state: OnceCell<Mutex<State>>,
+}
+
+struct State {
+    members: Members,
+    /// Why the file was not read or written.
+    problem: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Members(BTreeMap<NodeId, Entry>);
+
+#[derive(Debug, Default)]
+struct Entry {
+    addrs: Vec<Addr>,
+    gone_since: Option<Instant>,
+}
+
+impl Source for Remembered {
+    async fn candidates(&self) -> Result<Vec<Candidate>, Error> {
+        let state = self.0.state().await.lock();
+        match &state.problem {
+            Some(problem) => Err(Error::partial(state.members.candidates(), &**problem)),
+            None => Ok(state.members.candidates()),
+        }
+    }
+}
+
+impl Store {
+    async fn state(&self) -> &Mutex<State> {
+        let read = async || {
+            let path = self.path.clone();
+            let read = spawn_blocking(move || read(&path)).await;
+            let (found, problem) = match read.unwrap_or_else(|_| Ok(Vec::new())) {
+                Ok(found) => (found, None),
+                Err(error) => {
+                    let problem =
+                        format!("{}: {error}; the file may be deleted", self.path.display());
+                    (error.found().into(), Some(problem))
+                }
+            };
+            Mutex::new(State { members: Members::of(found), problem })
+        };
+        self.state.get_or_init(read).await
+    }
+
+    /// Writes the file when the members have changed it: at once at first, and then once a minute at most.
+    async fn keep_current(self: Arc<Self>, gossip: Arc<Gossip>, screen: Arc<Screen>) {
+        let (mut events, state) = (gossip.events(), self.state().await);
+        let (mut written, mut debt_until) = (state.lock().members.candidates(), Instant::now());
+        loop {
+            let live = gossip.live_members();
+            let mut pause = MIN_PAUSE + PAUSE_PER_MEMBER.saturating_mul(live.len() as u32);
+            let live = live.into_iter().map(|member| (member.node, member.addresses)).collect();
+            state.lock().members.update(live, |addr| screen.check(addr).is_ok(), Instant::now());
+            let candidates = state.lock().members.candidates();
+            if candidates != written {
+                let problem = self.write(&candidates).await.err();
+                if problem.is_none() {
+                    written = candidates;
+                }
+                state.lock().problem = problem;
+                debt_until = debt_until.max(Instant::now()) + WRITE_INTERVAL;
+                let debt = debt_until.saturating_duration_since(Instant::now());
+                pause = pause.max(debt.saturating_sub(WRITE_INTERVAL * WRITE_BURST));
+            }
+            sleep_until(Instant::now() + pause).await;
+            if matches!(timeout(WRITE_INTERVAL, events.recv()).await, Ok(Err(RecvError::Closed))) {
+                return;
+            }
+            // The members that are read next include all events so far.
+            events = events.resubscribe();
+        }
+    }
+
+    async fn write(&self, candidates: &[Candidate]) -> Result<(), String> {
+        let lines = candidates.iter().map(|candidate| format!("{candidate}\n"));
+        let (path, text): (_, String) =
+            (self.path.clone(), [HEAD.into()].into_iter().chain(lines).collect());
+        match spawn_blocking(move || replace_file(&path, text.as_bytes())).await {
+            Ok(Err(error)) => Err(with_causes(&error) + "; check the disk and the permissions"),
+            Ok(Ok(())) | Err(_) => Ok(()),
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<Candidate>, Error> {
+    let mut bytes = Vec::new();
+    let limit = MAX_LIST_BYTES as u64 + 1;
+    match File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(Error::failed(error.to_string()))
+        }
+        _ => parse_list(&bytes, &Template::default()),
+    }
+}
+
+impl Members {
+    fn of(candidates: Vec<Candidate>) -> Self {
+        let mut members = BTreeMap::<_, Entry>::new();
+        for candidate in candidates.into_iter().take(MAX_MEMBERS * MAX_ADDRS) {
+            if let Some(node) = candidate.node {
+                members.entry(node).or_default().addrs.push(candidate.addr);
+            }
+        }
+        Self(members.into_iter().take(MAX_MEMBERS).collect())
+    }
+
+    fn candidates(&self) -> Vec<Candidate> {
+        let addrs =
+            self.0.iter().flat_map(|(node, entry)| entry.addrs.iter().map(move |a| (node, a)));
+        addrs.map(|(node, addr)| Candidate::new(addr.clone()).with_node(*node)).collect()
+    }
+
+    /// Keeps the members that are still live, adds random others while there is room, and then keeps those
+    /// that have gone lately. A node that is alone forgets nothing.
+    fn update(
+        &mut self,
+        mut live: Vec<(NodeId, Vec<Addr>)>,
+        may_dial: impl Fn(&Addr) -> bool,
+        now: Instant,
+    ) {
+        if live.is_empty() {
+            return;
+        }
+        live.shuffle(&mut rand::rng());
+        live.sort_by_key(|(node, _)| !self.0.contains_key(node));
+        let entries = live.into_iter().filter_map(|(node, addrs)| {
+            let addrs: Vec<_> = addrs.into_iter().filter(&may_dial).take(MAX_ADDRS).collect();
+            (!addrs.is_empty()).then_some((node, Entry { addrs, gone_since: None }))
+        });
+        let former = std::mem::replace(&mut self.0, entries.take(MAX_MEMBERS).collect());
+        for (node, mut entry) in former {
+            let is_recent = now < *entry.gone_since.get_or_insert(now) + GONE_TIMEOUT;
+            if is_recent && self.0.len() < MAX_MEMBERS {
+                self.0.entry(node).or_insert(entry);
+            }
+        }
+    }
+}
+
+const HEAD: &str = "# Members that this node dials at its next start. The node writes this file.\n";
+const MAX_MEMBERS: usize = 32;
+/// The addresses of one member that are kept, the best first.
+const MAX_ADDRS: usize = 3;
+/// How long a member that has gone is kept.
+const GONE_TIMEOUT: Duration = Duration::from_secs(600);
+const WRITE_INTERVAL: Duration = Duration::from_secs(60);
+/// The writes that need not wait for that interval, so that a cluster is remembered while it forms.
+const WRITE_BURST: u32 = 16;
+/// The pause between two looks at the members, whose cost grows with their number.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_PER_MEMBER: Duration = Duration::from_millis(5);
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+
+    fn update(members: &mut Members, live: Range<u8>, now: Instant) -> Vec<u8> {
+        let addrs = |id| (0..5).map(|port| format!("mem://{id}:{port}").parse().unwrap()).collect();
+        let live = live.map(|id| (NodeId([id; 32]), addrs(id))).collect();
+        members.update(live, |addr| !addr.rest().ends_with(":0"), now);
+        members.0.keys().map(|node| node.0[0]).collect()
+    }
+
+    #[test]
+    fn members_that_have_gone_stay_for_a_while_and_for_good_if_the_node_is_alone() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        assert_eq!(update(&mut members, 0..3, now), [0, 1, 2]);
+        assert_eq!(update(&mut members, 2..3, now + GONE_TIMEOUT), [0, 1, 2]);
+        assert_eq!(update(&mut members, 0..0, now + 9 * GONE_TIMEOUT), [0, 1, 2]);
+        assert_eq!(update(&mut members, 1..3, now + 9 * GONE_TIMEOUT), [1, 2]);
+        let addrs: Vec<_> = members.candidates().iter().map(|it| it.addr.to_string()).collect();
+        assert_eq!(addrs[..4], ["mem://1:1", "mem://1:2", "mem://1:3", "mem://2:1"]);
+    }
+
+    #[test]
+    fn a_large_cluster_has_a_steady_sample_of_live_members() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        let sample = update(&mut members, 0..100, now);
+        assert_eq!(sample.len(), MAX_MEMBERS);
+        assert_eq!(update(&mut members, 0..200, now), sample);
+        assert!(update(&mut members, 100..200, now).iter().all(|id| *id >= 100));
+    }
+}
