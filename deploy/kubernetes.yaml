@@ -1,130 +1,148 @@
-# A cluster of three nodes in Kubernetes: see README.md beside this file.
-#
-#   kubectl create secret generic rumormill --from-literal=token="$(openssl rand -hex 32)"
-#   kubectl apply -f kubernetes.yaml
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: rumormill
-  labels: { app.kubernetes.io/name: rumormill }
-data:
-  # When this changes, nodes read it again by themselves, about a minute later. `rumormill config check`
-  # tells beforehand what is wrong with it, and what would need a restart.
-  node.toml: |
-    listen = ["tls://0.0.0.0:7946", "udp://0.0.0.0:7946"]
-    # The headless service: one name for all nodes, resolved again as long as a node is alone.
-    join = ["tls://rumormill:7946"]
-    # Anybody who reaches the port, which the NetworkPolicy below leaves to nodes. Where the network
-    # enforces none, set admission.issuers, and give each node a ticket.
-    admission = "open"
-
-    [node]
-    cluster = "example-change-this-name"
-    identity = "/state/node.key"
-
-    [admin]
-    # For `kubectl exec POD -- rumormill members --admin /tmp/rumormill/admin.sock`.
-    socket = "/tmp/rumormill/admin.sock"
-    # For probes and Prometheus.
-    tcp = "0.0.0.0:7947"
-    token = "/state/token"
-
-    [log]
-    format = "json"
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: rumormill
-  labels: { app.kubernetes.io/name: rumormill }
-spec:
-  clusterIP: None
-  # Or nobody could join a cluster in which nobody is ready yet.
-  publishNotReadyAddresses: true
-  selector: { app.kubernetes.io/name: rumormill }
-  ports:
-    - { name: tls, port: 7946, protocol: TCP }
-    - { name: udp, port: 7946, protocol: UDP }
-    - { name: admin, port: 7947, protocol: TCP }
+# A cluster of three nodes: see README.md beside this file. Change the image first.
+# Generated from the Helm chart: deploy/generate-manifest.sh >deploy/kubernetes.yaml
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: rumormill
-  labels: { app.kubernetes.io/name: rumormill }
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 spec:
   podSelector:
-    matchLabels: { app.kubernetes.io/name: rumormill }
+    matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
-            matchLabels: { app.kubernetes.io/name: rumormill }
+            matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
       ports:
         - { port: 7946, protocol: TCP }
         - { port: 7946, protocol: UDP }
-    # Administration asks for the token; narrow this to where Prometheus runs.
+    # All but the probes need the token here.
     - ports:
         - { port: 7947, protocol: TCP }
+
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: rumormill
-  labels: { app.kubernetes.io/name: rumormill }
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
-    matchLabels: { app.kubernetes.io/name: rumormill }
+    matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: rumormill
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: rumormill
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+data:
+  # Nodes read this file and the Secret again when Kubernetes has changed them, about a minute later.
+  node.toml: |
+    listen = ["tls://0.0.0.0:7946", "udp://0.0.0.0:7946"]
+    discover = ["kubernetes://?service=rumormill"]
+
+    [node]
+    cluster = "rumormill"
+    state_dir = "/var/lib/rumormill"
+
+    [admission]
+    secret_file = "/run/secrets/rumormill/secret"
+
+    [admin]
+    # Where commands in the pod look for it.
+    socket = "/tmp/rumormill-65532/admin.sock"
+    # For probes and Prometheus.
+    tcp = "0.0.0.0:7947"
+    read_token = "/run/secrets/rumormill/token"
+
+    [log]
+    format = "json"
+
+---
+# All that discovery needs. A list of pods would show their environment, too.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: rumormill
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+rules:
+  - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: rumormill
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: rumormill }
+subjects:
+  - { kind: ServiceAccount, name: rumormill }
+
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: rumormill
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+spec:
+  clusterIP: None
+  # A node becomes ready by joining, so it has to be found before.
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+  ports:
+    - { name: tls, port: 7946, protocol: TCP }
+    - { name: udp, port: 7946, protocol: UDP }
+    - { name: admin, port: 7947, protocol: TCP }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: rumormill
-  labels: { app.kubernetes.io/name: rumormill }
+  labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 spec:
   serviceName: rumormill
   replicas: 3
-  # All at once: nodes look for each other, in no order.
+  # Nodes look for each other, in no order.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: { app.kubernetes.io/name: rumormill }
+    matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: rumormill }
+      labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
     spec:
-      automountServiceAccountToken: false
-      # Longer than leave.deadline, within which a node says goodbye.
-      terminationGracePeriodSeconds: 30
-      # No fsGroup: it would open the key to a group, and the node refuses such a key.
+      serviceAccountName: rumormill
+      enableServiceLinks: false
+      # The time to drain, and more than leave.deadline.
+      terminationGracePeriodSeconds: 35
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        # The files of the Secret belong to root, and this group may read them.
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
-      initContainers:
-        # Secrets belong to root, and the node takes only files that are its own user's alone.
-        - name: state
-          image: &image registry.example/rumormill:latest
-          command:
-            - sh
-            - -ec
-            - |
-              umask 077
-              test -e /state/node.key || rumormill keygen /state/node.key
-              cat /secret/token > /state/token
-          securityContext: &confined
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: secret, mountPath: /secret, readOnly: true }
-            - { name: state, mountPath: /state }
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
       containers:
         - name: node
-          image: *image
-          # No shell around it, so that it gets the signal to leave.
-          command: [rumormill, node, --config, /etc/rumormill/node.toml, --json]
+          image: registry.example/rumormill:0.1.0
+          args:
+            - node
+            - --config=/etc/rumormill/node.toml
+            - --json
           env:
             - name: RUMORMILL__NODE__NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -132,7 +150,6 @@ spec:
             - { name: tls, containerPort: 7946, protocol: TCP }
             - { name: udp, containerPort: 7946, protocol: UDP }
             - { name: admin, containerPort: 7947, protocol: TCP }
-          # These two need no token.
           livenessProbe:
             httpGet: { path: /healthz, port: admin }
             periodSeconds: 10
@@ -140,23 +157,28 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
             periodSeconds: 5
-          resources:
-            requests: { cpu: 50m, memory: 64Mi }
-            limits: { memory: 512Mi }
-          securityContext: *confined
+          # SIGTERM follows, on which the node sends its queued messages and leaves.
+          lifecycle:
+            preStop:
+              sleep: { seconds: 5 }
+          resources: {"limits":{"memory":"512Mi"},"requests":{"cpu":"50m","memory":"64Mi"}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          # Whole directories, since a single file (subPath) would not follow changes.
           volumeMounts:
             - { name: config, mountPath: /etc/rumormill, readOnly: true }
-            - { name: state, mountPath: /state }
+            - { name: secret, mountPath: /run/secrets/rumormill, readOnly: true }
+            - { name: state, mountPath: /var/lib/rumormill }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        # The whole directory, since a file by itself (subPath) would not follow changes.
         - name: config
           configMap: { name: rumormill }
         - name: secret
-          secret: { secretName: rumormill, defaultMode: 0444 }
-        # As long as the pod: a new pod is a new node, by the same name. For nodes that outlive their pods
-        # make this a claim, of a volume to which the user above may write.
+          secret: { secretName: rumormill, defaultMode: 0440 }
+        # A restarted container keeps its key. A new pod is a new node with the same name.
         - name: state
-          emptyDir: { medium: Memory, sizeLimit: 1Mi }
+          emptyDir: { medium: Memory, sizeLimit: 16Mi }
         - name: tmp
-          emptyDir: { sizeLimit: 16Mi }
+          emptyDir: { medium: Memory, sizeLimit: 1Mi }

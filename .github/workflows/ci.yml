@@ -33,7 +33,7 @@ jobs:
           - lint scripts licences features docs
           - test linking releases
           - web nats own-transport integrations
-          - pages benches
+          - pages discovery benches
           - packages minimal-rust
     steps:
       - uses: actions/checkout@v5
@@ -45,7 +45,7 @@ jobs:
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
-        if: contains(matrix.stages, 'scripts')
+        if: contains(matrix.stages, 'scripts') || contains(matrix.stages, 'discovery')
       - run: |
           git config --global --add safe.directory '*'
           apt-get -qq update

@@ -65,8 +65,6 @@ mod demo;
     target_os = "linux"
 ))]
 mod deploy;
-#[cfg(all(feature = "discover-file", feature = "node"))]
-mod discover;
 #[cfg(all(
     feature = "broker",
     feature = "node",
@@ -79,6 +77,8 @@ mod discover;
     target_os = "linux"
 ))]
 mod descriptors;
+#[cfg(all(feature = "discover-file", feature = "node"))]
+mod discover;
 mod install_docs;
 #[cfg(feature = "keys")]
 mod keys;

@@ -252,11 +252,13 @@ pub(super) fn load_token(path: &Path) -> Result<Token, String> {
 
 #[cfg(unix)]
 fn check_permissions(path: &Path) -> Result<(), String> {
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::MetadataExt;
 
     let metadata = std::fs::metadata(path).map_err(|error| format!("cannot be read: {error}"))?;
-    match metadata.permissions().mode() & 0o7777 {
-        mode if mode & 0o077 == 0 => Ok(()),
+    // As for keys: Kubernetes passes a secret as a file of root that the group of the process may read.
+    let is_passed = metadata.uid() == 0 && !rustix::process::geteuid().is_root();
+    match metadata.mode() & 0o7777 {
+        mode if mode & if is_passed { 0o037 } else { 0o077 } == 0 => Ok(()),
         mode => Err(format!("is open to others (mode {mode:04o}); run `chmod 600` on it")),
     }
 }

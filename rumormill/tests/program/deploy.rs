@@ -156,12 +156,15 @@ fn the_configuration_in_the_manifest_is_valid() {
     let indented = MANIFEST.lines().skip_while(|line| line.trim() != "node.toml: |").skip(1);
     let config: Vec<_> =
         indented.take_while(|line| line.is_empty() || line.starts_with("    ")).collect();
-    let key = Key::generate();
     let token = folder.path().join("token");
     fs::write(&token, "0123456789abcdef0123456789abcdef").unwrap();
     make_private(&token);
-    let config = config.join("\n").replace("/state/node.key", &key.file);
-    let config = config.replace("/state/token", token.to_str().unwrap());
+    let secret = folder.path().join("secret");
+    fs::write(&secret, run(&["secret"]).stdout.concat()).unwrap();
+    make_private(&secret);
+    let path = folder.path().to_str().unwrap();
+    let config = config.join("\n").replace("/run/secrets/rumormill", path);
+    let config = config.replace("/var/lib/rumormill", path);
     let file = folder.path().join("node.toml");
     fs::write(&file, config).unwrap();
     let checked = run(&["config", "check", file.to_str().unwrap()]);
@@ -203,17 +206,12 @@ fn the_manifest_is_yaml_whose_parts_fit_together() {
         list.map(|it| it["name"].as_str().expect("a name").to_owned()).collect::<Vec<_>>()
     };
     let (node, volumes) = (&pod["containers"][0], names(&pod["volumes"]));
-    for container in [node, &pod["initContainers"][0]] {
-        for mount in names(&container["volumeMounts"]) {
-            assert!(volumes.contains(&mount), "{mount}");
-        }
-    }
+    assert_eq!(names(&node["volumeMounts"]), volumes);
     let ports = names(&node["ports"]);
     assert_eq!(ports, names(&part("Service")["spec"]["ports"]));
     for (probe, path) in [("livenessProbe", "/healthz"), ("readinessProbe", "/readyz")] {
         let get = &node[probe]["httpGet"];
         assert_eq!((&get["path"], &get["port"]), (&path.into(), &"admin".into()), "{probe}");
     }
-    assert_eq!(node["command"][0], "rumormill");
-    assert_eq!(node["command"][1], "node");
+    assert_eq!(node["args"][0], "node");
 }

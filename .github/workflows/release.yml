@@ -1,0 +1,101 @@
+# Builds the programs and the image of a release. This workflow is checked by actionlint, and has never run.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  program:
+    name: program for ${{ matrix.name }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    strategy:
+      matrix:
+        include:
+          - { name: linux-amd64, os: ubuntu-24.04, flags: -C target-feature=+crt-static }
+          - { name: linux-arm64, os: ubuntu-24.04-arm, flags: -C target-feature=+crt-static }
+          - { name: macos-arm64, os: macos-latest }
+          - { name: windows-amd64, os: windows-latest, suffix: .exe }
+    env:
+      NAME: rumormill-${{ github.ref_name }}-${{ matrix.name }}
+      PROGRAM: target/dist/rumormill${{ matrix.suffix }}
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: cargo rustc --locked --profile dist -p rumormill --bin rumormill -- -C strip=symbols ${{ matrix.flags }}
+      - name: Check the program
+        run: |
+          test "$("$PROGRAM" --version)" = "rumormill ${GITHUB_REF_NAME#v}"
+          "$PROGRAM" demo --seconds 12
+      - run: |
+          mkdir "$NAME"
+          cp "$PROGRAM" README.md LICENSE-APACHE LICENSE-MIT "$NAME"
+          tar -czf "$NAME.tar.gz" "$NAME"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.name }}
+          path: ${{ env.NAME }}.tar.gz
+          if-no-files-found: error
+
+  image:
+    needs: program
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: linux-*
+          merge-multiple: true
+      - name: Build the image from the programs for Linux
+        run: |
+          for arch in amd64 arm64; do
+            mkdir -p "$arch/out/empty"
+            tar -xzf rumormill-*-"linux-$arch.tar.gz" --strip-components 1 -C "$arch/out"
+            buildah build --platform "linux/$arch" --build-context "build=$arch" --manifest rumormill -f Containerfile .
+          done
+      - name: Push it
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
+          buildah manifest push --all rumormill "docker://ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+
+  release:
+    needs: [program, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          path: assets
+          merge-multiple: true
+      - name: Package the chart with that image
+        run: |
+          sed -i "s|registry.example/rumormill|ghcr.io/${GITHUB_REPOSITORY,,}|" deploy/helm/rumormill/values.yaml
+          helm package deploy/helm/rumormill --destination assets
+      - env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          (cd assets && sha256sum -- * >../SHA256SUMS)
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." assets/* SHA256SUMS

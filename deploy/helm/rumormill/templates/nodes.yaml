@@ -1,0 +1,101 @@
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "rumormill.metadata" . }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{ include "rumormill.labels" . }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "rumormill.metadata" . }}
+spec:
+  serviceName: {{ .Release.Name }}
+  replicas: {{ .Values.replicas }}
+  # Nodes look for each other, in no order.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{ include "rumormill.labels" . }}
+  template:
+    metadata:
+      labels: {{ include "rumormill.labels" . }}
+    spec:
+      serviceAccountName: {{ .Release.Name }}
+      enableServiceLinks: false
+      # The time to drain, and more than leave.deadline.
+      terminationGracePeriodSeconds: {{ add .Values.drainSeconds 30 }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        # The files of the Secret belong to root, and this group may read them.
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{ include "rumormill.labels" . }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{ toJson . }}
+      {{- end }}
+      containers:
+        - name: node
+          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          args:
+            - node
+            - --config=/etc/rumormill/node.toml
+            - --json
+            {{- range $key, $value := .Values.settings }}
+            - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | toJson }}
+            {{- end }}
+          env:
+            - name: RUMORMILL__NODE__NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+          ports:
+            - { name: tls, containerPort: 7946, protocol: TCP }
+            - { name: udp, containerPort: 7946, protocol: UDP }
+            - { name: admin, containerPort: 7947, protocol: TCP }
+          livenessProbe:
+            httpGet: { path: /healthz, port: admin }
+            periodSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: admin }
+            periodSeconds: 5
+          {{- if .Values.drainSeconds }}
+          # SIGTERM follows, on which the node sends its queued messages and leaves.
+          lifecycle:
+            preStop:
+              sleep: { seconds: {{ .Values.drainSeconds }} }
+          {{- end }}
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          # Whole directories, since a single file (subPath) would not follow changes.
+          volumeMounts:
+            - { name: config, mountPath: /etc/rumormill, readOnly: true }
+            - { name: secret, mountPath: /run/secrets/rumormill, readOnly: true }
+            - { name: state, mountPath: /var/lib/rumormill }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - name: config
+          configMap: { name: {{ .Release.Name }} }
+        - name: secret
+          secret: { secretName: {{ include "rumormill.secretName" . }}, defaultMode: 0440 }
+        # A restarted container keeps its key. A new pod is a new node with the same name.
+        - name: state
+          emptyDir: { medium: Memory, sizeLimit: 16Mi }
+        - name: tmp
+          emptyDir: { medium: Memory, sizeLimit: 1Mi }

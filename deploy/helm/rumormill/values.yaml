@@ -1,0 +1,44 @@
+image:
+  # Where the image of the Containerfile was pushed.
+  repository: registry.example/rumormill
+  # Empty: the version of the chart.
+  tag: ""
+  pullSecrets: []
+
+replicas: 3
+
+# The name of the cluster. Empty: that of the release.
+cluster: ""
+
+# The Secret with the keys `secret`, from `rumormill secret`, and `token`, which may read /metrics.
+# Empty: the name of the release.
+secretName: ""
+
+# The address at which nodes listen, on the ports 7946 and 7947. "[::]" for IPv6.
+bind: 0.0.0.0
+
+# Further keys of the configuration, as in `log.level: debug`.
+settings: {}
+
+# How long a pod still serves after Kubernetes has taken it out of services, before it leaves the cluster.
+drainSeconds: 5
+
+networkPolicy:
+  enabled: true
+  # Further peers that may reach port 7946, as items of `from`: services that embed a node, for example.
+  peers: []
+
+# These need the Prometheus operator.
+monitoring:
+  serviceMonitor: false
+  # The text of a file of rules: --set-file monitoring.rules=deploy/alerts.yml
+  rules: ""
+  # The labels by which Prometheus selects both.
+  labels: {}
+
+resources:
+  requests: { cpu: 50m, memory: 64Mi }
+  limits: { memory: 512Mi }
+
+nodeSelector: {}
+tolerations: []
