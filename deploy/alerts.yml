@@ -77,6 +77,24 @@ groups:
           summary: "{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of the file descriptors that it may open."
           description: "Without a free one it accepts no connections. Raise LimitNOFILE in its unit, or `ulimit -n`, or lower the limits of connections in its configuration."
 
+      - alert: RumormillTicketExpires
+        expr: rumormill_ticket_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels:
+          severity: critical
+        annotations:
+          summary: "The ticket of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          description: "Then all members refuse it. Start the node that has the issuer's key, which renews tickets, or issue a new ticket."
+
+      - alert: RumormillCertificateExpires
+        expr: rumormill_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels:
+          severity: critical
+        annotations:
+          summary: "The certificate of the broker at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          description: "Then clients refuse it. Replace its files; the broker reads them again."
+
       - alert: RumormillReloadFailed
         expr: rumormill_config_last_reload_successful == 0
         labels:

@@ -61,9 +61,12 @@ struct DefaultArgs {
     /// The name of the cluster [default: a new one]
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
+    /// Admit every node that knows the name of the cluster [default: the file chooses no admission]
+    #[arg(long)]
+    open: bool,
     /// Print the configuration of a broker, not of a node
     #[cfg(feature = "broker")]
-    #[arg(long, conflicts_with_all = ["preset", "cluster"])]
+    #[arg(long, conflicts_with_all = ["preset", "cluster", "open"])]
     broker: bool,
 }
 
@@ -296,7 +299,8 @@ fn print_default(args: DefaultArgs) -> Result<ExitCode> {
         Preset::Satellite => config::Preset::Satellite,
         Preset::Local => config::Preset::Local,
     };
-    output::line(config::sample(&cluster, preset).trim_end())?;
+    let sample = if args.open { config::sample } else { config::sample_without_admission };
+    output::line(sample(&cluster, preset).trim_end())?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -202,6 +202,10 @@ pub(crate) enum Error {
     #[cfg(feature = "broker")]
     #[error("{topic} is named twice; name each topic once")]
     RepeatedTopic { topic: rumormill_broker::TopicName },
+    /// A state directory was not found or filled.
+    #[cfg(feature = "node")]
+    #[error(transparent)]
+    Setup(#[from] super::defaults::Error),
     /// The system refused threads, timers or signals.
     #[error("the program cannot start")]
     Start { source: io::Error },
@@ -298,6 +302,8 @@ impl Error {
             Self::ReadTimeout { .. } => false,
             #[cfg(feature = "node")]
             Self::Ticket(error) => error.is_usage(),
+            #[cfg(feature = "node")]
+            Self::Setup(error) => error.is_usage(),
             #[cfg(feature = "keys")]
             Self::NothingProven { .. } => true,
             Self::NatsScheme | Self::NoCluster { .. } | Self::TooLong { .. } => true,
@@ -306,10 +312,7 @@ impl Error {
             #[cfg(feature = "endpoint")]
             Self::Endpoint(rumormill_endpoint::Error::Config { .. }) => true,
             #[cfg(feature = "endpoint")]
-            Self::Request(error) => {
-                use rumormill_endpoint::{RequestError::NotSent, SendError::TooLarge};
-                matches!(error, NotSent(TooLarge { .. }))
-            }
+            Self::Request(error) => is_too_large(*error),
             #[cfg(feature = "endpoint")]
             Self::Endpoint(_) | Self::NoMember { .. } | Self::WrongNode { .. } => false,
             #[cfg(feature = "keys")]
@@ -331,6 +334,12 @@ impl From<RegistryError> for Error {
             error => Self::Registry(error),
         }
     }
+}
+
+#[cfg(feature = "endpoint")]
+fn is_too_large(error: rumormill_endpoint::RequestError) -> bool {
+    use rumormill_endpoint::{RequestError::NotSent, SendError::TooLarge};
+    matches!(error, NotSent(TooLarge { .. }))
 }
 
 /// Whether the scheme, the address or an option is invalid.

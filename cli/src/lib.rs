@@ -37,7 +37,11 @@ mod events;
 mod forget;
 #[cfg(feature = "keys")]
 mod id;
+#[cfg(feature = "node")]
+mod init;
 mod install_docs;
+#[cfg(feature = "admin")]
+mod invite;
 #[cfg(feature = "admin")]
 mod join;
 #[cfg(feature = "keys")]
@@ -53,6 +57,8 @@ mod ping;
 mod publish;
 #[cfg(feature = "admin")]
 mod reload;
+#[cfg(feature = "admin")]
+mod remove;
 #[cfg(feature = "broker")]
 mod reply;
 #[cfg(feature = "admin")]
@@ -92,6 +98,8 @@ mod certificate_help;
 mod cluster_node;
 mod columns;
 mod command_groups;
+#[cfg(feature = "node")]
+mod defaults;
 mod error;
 #[cfg(feature = "node")]
 mod event_text;
@@ -196,8 +204,14 @@ enum Command {
     /// Print the node id of a key
     #[cfg(feature = "keys")]
     Id(id::Args),
+    /// Make the first node of a new cluster
+    #[cfg(feature = "node")]
+    Init(init::Args),
     /// Install the man pages and the completions of the shells
     InstallDocs(install_docs::Args),
+    /// Print a line with which one machine joins the cluster
+    #[cfg(feature = "admin")]
+    Invite(invite::Args),
     /// Join a running node to the cluster at an address
     #[cfg(feature = "admin")]
     Join(join::Args),
@@ -221,6 +235,9 @@ enum Command {
     /// Reload the configuration of a running node
     #[cfg(feature = "admin")]
     Reload(reload::Args),
+    /// Remove a member from the cluster for good
+    #[cfg(feature = "admin")]
+    Remove(remove::Args),
     /// Reply to the requests of a topic of a broker
     #[cfg(feature = "broker")]
     Reply(reply::Args),
@@ -398,7 +415,13 @@ impl Command {
             Self::Tags(args) => tags::run(args).await,
             #[cfg(feature = "keys")]
             Self::Id(args) => id::run(&args),
+            #[cfg(feature = "node")]
+            Self::Init(args) => init::run(args),
             Self::InstallDocs(args) => install_docs::run(&args),
+            #[cfg(feature = "admin")]
+            Self::Invite(args) => invite::run(args).await,
+            #[cfg(feature = "admin")]
+            Self::Remove(args) => remove::run(args).await,
             #[cfg(feature = "admin")]
             Self::Join(args) => join::run(args).await,
             #[cfg(feature = "keys")]
@@ -446,8 +469,9 @@ Files: Commands find a running node by its socket, $XDG_RUNTIME_DIR/rumormill/ad
 is not set, /tmp/rumormill-UID/admin.sock. The socket of a broker is broker-admin.sock beside it. On Windows they are
 named pipes, \\\\.\\pipe\\rumormill-USERNAME-admin and -broker-admin.
 
-Example: rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:7946
-         rumormill members"
+Example: rumormill init orders && rumormill node    # on the first machine
+         rumormill invite                           # there; prints one line
+         rumormill node --join rm1…                 # on the second machine"
 } else {
     "Example: rumormill serve tcp://127.0.0.1:7946 udp://127.0.0.1:7946"
 };

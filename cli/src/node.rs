@@ -6,6 +6,7 @@ mod flags;
 mod non_blocking_printer;
 mod print_event;
 mod service;
+mod state;
 
 use std::{collections::BTreeSet, ops::ControlFlow, process::ExitCode};
 
@@ -20,7 +21,8 @@ use crate::{Error as CliError, Result, output, service::start};
 
 pub(crate) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let format = if args.json { OutputFormat::Json } else { OutputFormat::Text };
-    let (node, inbox, supervisor) = match Box::pin(start::<Node>(args.sources(log))).await? {
+    let sources = Box::pin(args.sources_with_state(log)).await?;
+    let (node, inbox, supervisor) = match Box::pin(start::<Node>(sources)).await? {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };

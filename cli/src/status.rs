@@ -77,6 +77,9 @@ impl Page {
     /// Formats the status of a node and its process.
     fn format(mut self, status: &Status, process: &Process) -> Vec<String> {
         self.push_node(&status.info);
+        let ends = |time: &String| format!("valid until {time}");
+        self.push_all("ticket", status.ticket_expires.iter().map(ends));
+        self.push_all("cert", status.certificate_expires.iter().map(ends));
         let count = |name: &str| self.style.number(status.members.get(name).copied().unwrap_or(0));
         let counts =
             ["alive", "suspected", "failed", "left"].map(|name| format!("{} {name}", count(name)));
@@ -108,7 +111,10 @@ impl Page {
         self.push("name", if info.name.is_empty() { "-" } else { &info.name });
         self.push("cluster", &info.cluster);
         self.push("version", &info.version);
-        self.push("ready", if info.ready { "yes" } else { "no, it has not joined its cluster" });
+        self.push(
+            "ready",
+            if info.ready { "yes" } else { "no, it has not joined its cluster, or is refused" },
+        );
         // Nodes of version 0.1 report only where they listen.
         let addresses = info.advertised.as_ref().unwrap_or(&info.addresses);
         self.push_all("addresses", addresses);

@@ -135,6 +135,24 @@ impl Tickets {
         Ok(true)
     }
 
+    /// Refuses the tickets of a list, too, whatever its version is. The caller has verified it, as
+    /// [`Revocations::open`] does.
+    pub fn add_revocations(&mut self, list: &Revocations) {
+        match self.revoked.iter_mut().find(|known| known.issuer == list.issuer) {
+            Some(known) => known.serials.extend(&list.serials),
+            None => self.revoked.push(list.clone()),
+        }
+    }
+
+    /// The keys whose tickets are accepted.
+    pub fn issuers(&self) -> &[PublicKey] {
+        &self.issuers
+    }
+
+    pub(crate) fn still_admits(&self, node: NodeId, signed: &[u8], now: u64) -> Result<(), Denied> {
+        self.check_contents(node, signed, now).map(drop)
+    }
+
     fn admit(
         &self,
         cluster: &Cluster,
@@ -142,6 +160,17 @@ impl Tickets {
         signed: &[u8],
         now: u64,
     ) -> Result<Ticket, Denied> {
+        let (ticket, envelope, issuer) = self.check_contents(node, signed, now)?;
+        envelope.check(cluster, Purpose::Ticket, issuer).map(|()| ticket)
+    }
+
+    /// Checks all of a ticket but its signature.
+    fn check_contents<'a>(
+        &self,
+        node: NodeId,
+        signed: &'a [u8],
+        now: u64,
+    ) -> Result<(Ticket, Envelope<'a>, &PublicKey), Denied> {
         if signed.is_empty() {
             return Err(Denied::NoTicket);
         }
@@ -160,8 +189,7 @@ impl Tickets {
         if ticket.not_after < now {
             return Err(Denied::Expired);
         }
-        envelope.check(cluster, Purpose::Ticket, issuer)?;
-        Ok(ticket)
+        Ok((ticket, envelope, issuer))
     }
 }
 

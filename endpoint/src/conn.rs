@@ -87,6 +87,7 @@ async fn run_established(
         key: key.map(|key| Arc::downgrade(&key)),
         offer: established.offer,
         sequence: established.sequence,
+        is_invited: endpoint.is_only_invited(peer),
         info,
         link,
         via: Arc::new(info.remote.clone()),

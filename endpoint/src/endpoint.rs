@@ -4,6 +4,7 @@ pub(crate) mod admit;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod inner;
+mod invited;
 mod members;
 pub(crate) mod peer_sender;
 mod peer_table;

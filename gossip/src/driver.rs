@@ -1,5 +1,6 @@
 //! Runs the membership state machine with an endpoint and a clock.
 
+mod admission;
 mod broadcast_request;
 #[cfg(feature = "stream")]
 mod event_stream;
@@ -133,6 +134,7 @@ enum Command {
     Broadcast(BroadcastRequest),
     Contact(NodeId),
     Forget(NodeId, oneshot::Sender<Result<(), ForgetError>>),
+    Recheck(admission::Recheck),
     SetProfile(Profile),
     SetMetadata(Bytes),
     Leave(Duration, oneshot::Sender<LeaveReport>),
@@ -534,6 +536,10 @@ impl Driver {
             Command::Forget(node, reply) => {
                 // An error means that the caller does not wait any more.
                 reply.send(self.swim.forget(now(&self.clock), node)).ok();
+                None
+            }
+            Command::Recheck(recheck) => {
+                self.recheck(recheck);
                 None
             }
             Command::SetProfile(profile) => Some(Input::Changed(profile)),

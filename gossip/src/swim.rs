@@ -1,5 +1,6 @@
 //! The membership state machine: inputs go in, outputs come out.
 
+mod admission;
 mod broadcast;
 mod forget;
 mod identity;

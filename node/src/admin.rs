@@ -25,6 +25,7 @@ mod event_recorder;
 mod event_stream;
 mod handler;
 
+mod admission;
 mod auth;
 #[cfg(feature = "broker")]
 mod broker_json;

@@ -31,8 +31,8 @@ use crate::{
         AdminTokens, Difference, Token,
         broker::{Config, Loaded, Settings},
     },
-    live_certificates::LiveCertificates,
-    node::{broker_page, build_page},
+    live_certificates::{LiveCertificates, expires},
+    node::{AdmissionMetrics, broker_page, build_page, warn_of_expiry},
     running_broker::{keep_publish_window, listen},
 };
 
@@ -71,6 +71,8 @@ struct Inner {
     broker: Broker,
     /// The certificates with which it listens.
     certificates: Option<LiveCertificates>,
+    /// Warns before they expire.
+    _expiry_task: tokio::task::JoinSet<()>,
     settings: Mutex<Settings>,
     tokens: watch::Sender<AdminTokens>,
     is_stopping: AtomicBool,
@@ -104,6 +106,7 @@ impl BrokerServer {
         Ok(Self(Arc::new(Inner {
             broker,
             certificates: loaded.certificates.clone(),
+            _expiry_task: loaded.certificates.clone().into_iter().map(warn_of_expiry).collect(),
             settings: Mutex::new(settings),
             tokens: watch::Sender::new(loaded.admin_tokens()),
             is_stopping: AtomicBool::new(false),
@@ -146,7 +149,9 @@ impl BrokerServer {
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     pub fn prometheus(&self) -> String {
-        build_page() + &broker_page(&self.0.broker)
+        let certificate_expires = self.0.certificates.as_ref().map(expires);
+        let admission = AdmissionMetrics { certificate_expires, ..AdmissionMetrics::default() };
+        build_page() + &admission.page() + &broker_page(&self.0.broker)
     }
 
     /// Applies another configuration to the running broker: all of it or nothing. Returns the keys

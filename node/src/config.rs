@@ -112,7 +112,7 @@ pub use reference::reference;
 pub use settings::BrokerSettings;
 pub use settings::Settings;
 pub use sources::{Setting, Sources};
-pub use template::sample;
+pub use template::{sample, sample_without_admission};
 pub use value::Value;
 
 use self::deprecated::is_transport;

@@ -13,7 +13,8 @@ mod process;
 mod value;
 
 pub use action::{
-    Confirmations, Difference, ErrorReply, LeaveReport, NamedNode, Reloaded, RumorId, Sent,
+    Confirmations, Difference, ErrorReply, Invited, LeaveReport, NamedNode, Reloaded, Removed,
+    RumorId, Sent,
 };
 pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink};
 pub use event::{

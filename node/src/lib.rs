@@ -15,6 +15,7 @@ pub mod broker_server;
 #[cfg(feature = "broker")]
 mod broker_transports;
 pub mod config;
+mod enrollment;
 // `rumormill` has it as `admin::json`. The program prints events with it, even without the admin API.
 #[cfg(feature = "json")]
 pub mod json;
@@ -34,6 +35,7 @@ pub use builder::NodeBuilder;
 pub use config::{Preset, Settings};
 #[cfg(feature = "broker")]
 pub use deprecated::*;
+pub use enrollment::{Setup, SetupError};
 #[doc(inline)]
 pub use node::{Node, StartError};
 #[doc(no_inline)]

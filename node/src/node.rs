@@ -10,6 +10,7 @@ mod advertise;
 mod brokers;
 mod deprecated;
 mod error;
+mod expiry;
 mod interfaces;
 mod join_loop;
 mod join_status;
@@ -65,12 +66,16 @@ use crate::config::{AdminTokens, Config, Settings, Token};
 
 use self::{join_status::JoinStatus, own_profile::OwnProfile, reload_status::ReloadStatus};
 
+pub use admitter::{InviteError, RemoveError};
 pub use deprecated::*;
 #[cfg(not(feature = "admin"))]
 pub use error::NoAdmin;
 pub use error::{ReloadError, StartError};
+#[cfg(feature = "broker")]
+pub(crate) use expiry::warn_of_expiry;
 pub use join_loop::SourceStatus;
 pub use join_status::JoinAttempt;
+pub(crate) use metrics::AdmissionMetrics;
 #[doc(hidden)]
 pub use metrics::count_dropped_lines;
 pub use metrics::{Metrics, metrics_reference};
@@ -356,6 +361,7 @@ impl Node {
     pub fn is_ready(&self) -> bool {
         *self.0.is_ready.borrow()
             && !self.0.join_status.is_cut_off()
+            && self.0.admitter.own_denial().is_none()
             && !self.0.is_leaving.load(Relaxed)
             && !self.0.gossip.is_over()
             && self.readiness() == Readiness::Ready
@@ -386,6 +392,7 @@ impl Node {
         self.metrics().prometheus()
             + &metrics::protocols_page(&self.0.protocols.stats())
             + &metrics::state_page(&self.0.state.stats())
+            + &self.admission_metrics().page()
     }
 
     /// Ends the node as dropping all of its handles would.

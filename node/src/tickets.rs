@@ -1,16 +1,47 @@
-//! How nodes get their tickets: from a cluster's secret, or from an issuer.
+//! How nodes get their tickets: from a cluster's secret, or by an invitation of an issuer.
 //!
-//! All of it makes ordinary tickets, so nodes of all versions admit the same members.
+//! All of it makes ordinary tickets and lists, so nodes of all versions admit the same members.
 
+mod invitation;
 mod secret;
 mod text;
 
 mod issuer_key;
+mod ledger;
+mod request;
+pub(crate) mod revocation_set;
 mod state_dir;
 
+use bytes::Bytes;
+
+pub use invitation::Invitation;
 pub(crate) use issuer_key::IssuerKey;
+pub(crate) use ledger::Entry;
+pub use ledger::Ledger;
+pub use request::IssueRefusal;
+pub(crate) use request::{Redeem, TicketRequest};
 pub use secret::Secret;
 pub(crate) use state_dir::replace_file;
 pub use state_dir::{StateDir, StateError};
+pub(crate) use state_dir::{read_file, replace_file, replace_key};
 pub use text::{ParseError, ticket_from_text, ticket_to_text};
 pub(crate) use text::{has_secret, is_ticket_text};
+
+/// Runs all decoders of this module, for the fuzzer.
+///
+/// # Panics
+/// If one returns what is encoded to other bytes.
+#[doc(hidden)]
+pub fn check_decoders(input: &[u8]) {
+    if let Some(request) = TicketRequest::decode(&Bytes::copy_from_slice(input)) {
+        assert_eq!(request.encode(), input);
+    }
+    let lists: Vec<_> = revocation_set::decode(input).map(Bytes::copy_from_slice).collect();
+    assert!(input.starts_with(&revocation_set::encode(lists.iter(), usize::MAX)));
+    if let Some(invitation) = Invitation::from_bytes(input) {
+        assert!(invitation.reveal().parse::<Invitation>().is_ok());
+    }
+    if let Ok(text) = str::from_utf8(input) {
+        drop((text.parse::<Secret>(), text.parse::<Invitation>(), ticket_from_text(text)));
+    }
+}

@@ -24,7 +24,7 @@ use crate::{
     service::{Boxed, Job, Service, catch_panic},
     stats::Stats,
     stream::{Stream, slots::Slots, table::StreamTable},
-    wire::{Message, Request, RequestKind, Status},
+    wire::{Message, Request, RequestKind, Status, TICKETS_PROTOCOL},
 };
 
 /// Everything that the protocols of a node share.
@@ -206,6 +206,16 @@ impl NamedReceiver for Dispatcher {
             }
             (Some(_), _) => (),
             (None, _) => self.stats.lock().malformed += 1,
+        }
+    }
+
+    fn on_invited_request(&self, from: NodeId, request: Bytes) {
+        match (Request::decode(request.clone()), self.link(from)) {
+            (Some(it), _) if it.name == TICKETS_PROTOCOL => self.on_request(from, request),
+            (Some(it), Ok(Link::Remote(sender))) => {
+                ReplyTo::Remote(sender, it.id).send_now(Status::Denied.encode());
+            }
+            _ => (),
         }
     }
 

@@ -53,3 +53,5 @@ pub use typed::{Call, Never};
 pub use wire::MAX_NAME;
 #[doc(hidden)]
 pub use wire::recode;
+#[doc(hidden)]
+pub use wire::{REVOCATIONS_PROTOCOL, TICKETS_PROTOCOL};

@@ -84,6 +84,13 @@ pub(crate) struct Ack {
     pub(crate) limit: u64,
 }
 
+/// The protocol by which nodes ask an issuer for tickets. It is the only one that an invited peer can call.
+#[doc(hidden)]
+pub const TICKETS_PROTOCOL: &str = "rumormill/tickets/1";
+/// The protocol by which members exchange revocations.
+#[doc(hidden)]
+pub const REVOCATIONS_PROTOCOL: &str = "rumormill/revocations/1";
+
 impl Request {
     /// Returns the head of a request, to which the body is appended. [`stamp`](Self::stamp) completes it.
     pub(crate) fn head(kind: RequestKind, name: &[u8], body_len: usize) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program.
 
 mod addresses;
+mod admission;
 mod builder;
 mod cut_off;
 mod dependencies;

@@ -6,6 +6,17 @@ pub(crate) mod process;
 mod admin;
 #[cfg(all(feature = "admin", feature = "tcp", feature = "udp", unix))]
 mod admin_untrusted_clients;
+#[cfg(all(
+    feature = "admin",
+    feature = "mem",
+    feature = "quic",
+    feature = "tcp",
+    feature = "tls",
+    feature = "udp",
+    feature = "unix",
+    target_os = "linux"
+))]
+mod admission;
 #[cfg(any(feature = "quic", feature = "tls"))]
 mod authority;
 #[cfg(all(feature = "tcp", feature = "udp"))]

@@ -3,13 +3,21 @@
 use std::net::SocketAddr;
 
 use rumormill_node::config::Sources;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::NodeId;
 use tracing::level_filters::LevelFilter;
 
-use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
+use super::state;
+use crate::{
+    Result,
+    defaults::{self, Addrs, flatten},
+    service::{ConfigArgs, FlagNames, KeyFlag, list},
+};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+Without --config and --cluster, it starts the node that `rumormill init` or an invitation has made in the state
+directory: systemd's STATE_DIRECTORY, or ~/.local/state/rumormill.
+
 Prints a line for each event: its addresses, members that join, are suspected, fail, return or leave, rumors,
 and messages. It replies to each request with the same text. Its own messages go to standard error.
 
@@ -19,7 +27,8 @@ reads them again, and applies all changes, or none if one is invalid or needs a 
 
 Exit codes: 0 if the node has left, 1 if it has failed, 2 if its configuration is invalid.
 
-Example: rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:0
+Example: rumormill node --join rm1…
+         rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:0
          rumormill node --config /etc/rumormill/node.toml --set gossip.packet=1400")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -38,13 +47,13 @@ struct KeyFlags {
     /// The cluster's name (node.cluster)
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// The name of the node (node.name)
+    /// The name of the node (node.name) [default: that in its ticket, or that of the host unless the preset is local]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// The file of its key, from `keygen` (node.identity) [default: a fresh key for each start]
     #[arg(long, value_name = "FILE")]
     identity: Option<String>,
-    /// The file of its ticket, from `ticket issue` (node.ticket)
+    /// Its ticket from `ticket issue`, as a file or as text (node.ticket)
     #[arg(long, value_name = "FILE")]
     ticket: Option<String>,
     /// The directory in which it keeps its key and what it learns (node.state_dir)
@@ -63,15 +72,16 @@ struct KeyFlags {
     /// Admit nodes with a ticket of this issuer (admission.issuers); repeatable
     #[arg(long, value_name = "NODEID")]
     issuer: Vec<NodeId>,
-    /// An address to listen at (listen); repeatable
-    #[arg(long, value_name = "ADDR")]
-    listen: Vec<Addr>,
+    /// An address to listen at (listen); repeatable. Without a scheme, as in :7946, over tcp and udp
+    #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
+    listen: Vec<Addrs>,
     /// An address at which others reach the node (advertise); repeatable [default: those of --listen]
+    #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
+    advertise: Vec<Addrs>,
+    /// The address of a member to join (join); repeatable. tcp and port 7946 may be left out. Or an invitation,
+    /// which - reads from standard input [default: RUMORMILL_INVITATION]
     #[arg(long, value_name = "ADDR")]
-    advertise: Vec<Addr>,
-    /// The address of a member to join (join); repeatable
-    #[arg(long, value_name = "ADDR")]
-    join: Vec<Addr>,
+    join: Vec<String>,
     /// A source of addresses to join, such as mdns or srv://NAME (discover); repeatable
     #[arg(long, value_name = "SOURCE")]
     discover: Vec<String>,
@@ -103,14 +113,32 @@ struct KeyFlags {
 
 impl Args {
     /// Returns the sources of the configuration, and the names of the options that set a key.
-    pub(super) fn sources(self, log: Option<LevelFilter>) -> (Sources, FlagNames) {
+    fn sources(self, log: Option<LevelFilter>) -> (Sources, FlagNames) {
         self.config.sources(self.key_flags.flags(log))
+    }
+
+    /// Returns the [`sources`](Self::sources) with the state directory, after an invitation has filled it.
+    pub(super) async fn sources_with_state(
+        mut self,
+        log: Option<LevelFilter>,
+    ) -> Result<(Sources, FlagNames)> {
+        let invitation = state::take_invitation(&mut self.key_flags.join)?;
+        let KeyFlags { name, listen, advertise, preset, .. } = &self.key_flags;
+        let setup = |_| defaults::setup(name.clone(), (listen, advertise), preset.as_deref());
+        let setup = invitation.as_ref().map(setup).transpose()?;
+        let (mut sources, names) = self.sources(log);
+        match invitation.zip(setup) {
+            Some((invitation, setup)) => state::join(&mut sources, &invitation, &setup).await?,
+            None => state::add_config(&mut sources),
+        }
+        Ok((sources, names))
     }
 }
 
 impl KeyFlags {
     /// Returns option, key and value of each option that is set.
     fn flags(self, log: Option<LevelFilter>) -> impl IntoIterator<Item = KeyFlag> {
+        let join: Vec<_> = self.join.iter().map(|addr| defaults::with_scheme(addr)).collect();
         [
             ("--cluster", "node.cluster", self.cluster),
             ("--name", "node.name", self.name),
@@ -121,9 +149,9 @@ impl KeyFlags {
             ("--open", "admission", self.open.then(|| "open".into())),
             ("--allow", "admission.nodes", list(&self.allow)),
             ("--issuer", "admission.issuers", list(&self.issuer)),
-            ("--listen", "listen", list(&self.listen)),
-            ("--advertise", "advertise", list(&self.advertise)),
-            ("--join", "join", list(&self.join)),
+            ("--listen", "listen", list(&flatten(&self.listen))),
+            ("--advertise", "advertise", list(&flatten(&self.advertise))),
+            ("--join", "join", list(&join)),
             ("--discover", "discover", list(&self.discover)),
             ("--preset", "node.preset", self.preset),
             ("--admin", "admin.socket", self.admin),

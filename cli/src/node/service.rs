@@ -5,23 +5,33 @@ use std::path::PathBuf;
 use rumormill_endpoint::Inbox;
 use rumormill_node::{
     Node,
-    config::{self, Loaded, Log, Setting, Settings, Sources},
+    config::{self, Loaded, Log, Origin, Preset, Setting, Settings, Sources},
     node::StartError,
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::with_causes;
 
 use super::Error;
-use crate::service::{Hooks, LoadResult, LoadedConfig, ReloadResult, Service, StartFailure};
+use crate::{
+    defaults,
+    service::{Hooks, LoadResult, LoadedConfig, ReloadResult, Service, StartFailure},
+};
 
 impl LoadedConfig for Loaded {
     const NO_FILE: &str = "\
-no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default` writes it, or try \
-`rumormill node --cluster NAME --open --listen tcp://127.0.0.1:0`";
+no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default` writes it; or make a \
+new cluster with `rumormill init NAME`, or join one with the line of `rumormill invite`";
     type Config = Settings;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
-        sources.load_whole(registry)
+        let mut loaded = sources.load_whole(registry)?;
+        let is_set = |it: &Setting| &*it.key == "node.name" && it.origin != Origin::Default;
+        let has_name = !loaded.config.node.name.is_empty() || loaded.settings().iter().any(is_set);
+        // The nodes of a cluster on one machine would all have the same name.
+        if !has_name && loaded.config.node.preset != Preset::Local {
+            loaded.config.node.name = defaults::host_name();
+        }
+        Ok(loaded)
     }
 
     fn settings(&self) -> Vec<Setting> {

@@ -28,15 +28,26 @@ pub(crate) enum Error {
     /// The node id is no public key.
     #[error("{node} is no node id: no public key has this value; copy the id again")]
     NoKey { node: NodeId },
-    /// The ticket would be written to a terminal.
-    #[error("a ticket is binary data; write it to a file with --out or `>`")]
-    Terminal,
+    /// The record of issued tickets could not be read.
+    #[error(transparent)]
+    Ledger(#[from] rumormill_node::tickets::StateError),
+    /// No ticket of this key was found.
+    #[error(
+        "this key has issued no ticket for '{what}', as far as {ledger} shows; name the ticket or its serial"
+    )]
+    NotIssued { what: String, ledger: PathBuf },
+    /// A serial seems to have lost its last digits.
+    #[error(
+        "the serial {serial} looks rounded, as jq and spreadsheets round long numbers; name the ticket, or \
+         take serial_text of `ticket show --json`. If it is exact, add --exact"
+    )]
+    Rounded { serial: u64 },
 }
 
 impl Error {
     /// Whether the same command line would fail again, whatever the files hold.
     pub(crate) fn is_usage(&self) -> bool {
-        matches!(self, Self::NoKey { .. } | Self::Terminal)
+        matches!(self, Self::NoKey { .. } | Self::Rounded { .. })
     }
 
     pub(super) fn reading(path: &std::path::Path) -> impl FnOnce(io::Error) -> Self {

@@ -8,7 +8,8 @@ use std::{
 
 use rumormill_endpoint::{MAX_NAME, Ticket, seal::Cluster};
 use rumormill_identity::{PublicKey, SecretKey};
-use rumormill_transport_api::NodeId;
+use rumormill_node::tickets::{Ledger, ticket_to_text};
+use rumormill_transport_api::{NodeId, with_causes};
 
 use super::Error;
 use crate::{
@@ -19,7 +20,8 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 An existing file is replaced in one step, so that a running node can read it again at any time. With --out, the
-command prints the serial of the ticket, which `ticket revoke` needs.
+command prints the serial of the ticket. It notes the ticket in the file KEY.issued, so that `ticket revoke` finds
+it by name or id.
 
 Example: rumormill ticket issue --cluster c --key issuer.key --node NODEID --days 30 --out node.ticket")]
 pub(super) struct Args {
@@ -41,18 +43,27 @@ pub(super) struct Args {
     /// Where to write the ticket [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Write a line of text, which nodes of versions 0.1 and 0.2 do not read [default: to a terminal]
+    #[arg(long)]
+    text: bool,
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     PublicKey::of(args.node).ok_or(Error::NoKey { node: args.node })?;
-    if args.out.is_none() && io::stdout().is_terminal() {
-        return Err(Error::Terminal.into());
-    }
     let key = SecretKey::load(&args.key)?;
     let not_after = timestamp::since_epoch().as_secs() + u64::from(args.days) * SECONDS_PER_DAY;
     let ticket =
         Ticket { node: args.node, name: args.name.as_str().into(), not_after, serial: serial() };
     let signed = ticket.sign(&Cluster::named(&args.cluster), &key);
+    let is_text = args.text || args.out.is_none() && io::stdout().is_terminal();
+    let text = ticket_to_text(&signed).filter(|_| is_text);
+    let signed = text.map_or(signed, |text| (text + "\n").into());
+    if let Err(error) = Ledger::of_key(&args.key).add(&ticket) {
+        output::note(format_args!(
+            "{}; keep the serial to revoke this ticket",
+            with_causes(&error)
+        ));
+    }
     match &args.out {
         Some(path) => {
             atomic_write::replace(path, &signed).map_err(Error::writing(path))?;

@@ -7,18 +7,20 @@ use std::{
     process::ExitCode,
 };
 
-use rumormill_endpoint::{Denied, MAX_REVOKED, Revocations, seal::Cluster};
+use rumormill_endpoint::{Denied, MAX_REVOKED, Revocations, Ticket, seal::Cluster};
 use rumormill_identity::{PublicKey, SecretKey};
+use rumormill_node::tickets::Ledger;
+use rumormill_transport_api::{NodeId, excerpt};
 
 use super::{Error, issue::cluster, show};
 use crate::{Result, atomic_write, output};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A list has the revoked tickets of one issuer. Copy it to all nodes: they read the file that admission.revocations
-names when they start, and at each reload.
+A list has the revoked tickets of one issuer. Give it to one node by admission.revocations, and that passes it
+on to all members. Nodes of versions 0.1 and 0.2 need the file themselves. A revocation cannot be taken back.
 
-Example: rumormill ticket revoke --cluster c --key issuer.key --list revoked 1234567890")]
+Example: rumormill ticket revoke --cluster c --key issuer.key --list revoked db-7")]
 pub(super) struct Args {
     /// The cluster's name
     #[arg(long, value_name = "NAME", value_parser = cluster)]
@@ -29,9 +31,12 @@ pub(super) struct Args {
     /// The file of the list; it is created if it does not exist
     #[arg(long, value_name = "FILE", default_value = "revoked")]
     list: PathBuf,
-    /// The serials of the tickets, which `ticket issue` and `ticket show` print
-    #[arg(value_name = "SERIAL", required = true)]
-    serials: Vec<u64>,
+    /// Accept serials that look rounded
+    #[arg(long)]
+    exact: bool,
+    /// The name or id of a node, a ticket as a file or as text, or its serial. Without any, the list is created
+    #[arg(value_name = "TICKET")]
+    tickets: Vec<String>,
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
@@ -45,12 +50,15 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         Err(error) => return Err(error.into()),
     };
     let before = list.serials.len();
-    list.serials.extend(&args.serials);
+    let issued = Ledger::of_key(&args.key).tickets().map_err(Error::from)?;
+    for what in &args.tickets {
+        list.serials.extend(args.serials(what, key.node(), &issued)?);
+    }
     let (count, path) = (list.serials.len(), &args.list);
     if MAX_REVOKED < count {
         return Err(Error::ListFull { path: path.clone(), count }.into());
     }
-    if before == count {
+    if before == count && (list.version > 0 || path.exists()) {
         output::note(format_args!(
             "{} has these tickets already, and was not changed",
             path.display()
@@ -69,6 +77,37 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
 }
 
 impl Args {
+    /// Returns the serials of all tickets that an argument stands for.
+    fn serials(
+        &self,
+        what: &str,
+        issuer: NodeId,
+        issued: &[Ticket],
+    ) -> std::result::Result<Vec<u64>, Error> {
+        let is_meant = |it: &&Ticket| {
+            !what.is_empty() && *it.name == *what
+                || what.parse().is_ok_and(|node: NodeId| node == it.node)
+        };
+        let serials: Vec<_> = issued.iter().filter(is_meant).map(|ticket| ticket.serial).collect();
+        if let Ok(serial) = what.parse() {
+            let is_known = self.exact || issued.iter().any(|ticket| ticket.serial == serial);
+            return if !is_known && looks_rounded(serial) {
+                Err(Error::Rounded { serial })
+            } else {
+                Ok([serials, vec![serial]].concat())
+            };
+        }
+        let ticket = show::bytes(Path::new(what)).ok().and_then(|it| Ticket::unverified(&it).ok());
+        let serial = ticket.filter(|(_, id)| *id == issuer).map(|(ticket, _)| ticket.serial);
+        let serials: Vec<_> = serials.into_iter().chain(serial).collect();
+        let ledger = Ledger::of_key(&self.key).path().into();
+        if serials.is_empty() {
+            Err(Error::NotIssued { what: excerpt(what), ledger })
+        } else {
+            Ok(serials)
+        }
+    }
+
     fn open(
         &self,
         cluster: &Cluster,
@@ -82,6 +121,13 @@ impl Args {
             _ => Error::Malformed { path: path.into(), problem: NO_LIST },
         })
     }
+}
+
+/// Whether a number is what a 64-bit float makes of a long one: its exact value, or its shortest digits.
+fn looks_rounded(serial: u64) -> bool {
+    let float = serial as f64;
+    let forms = [format!("{float}"), format!("{float:.0}")];
+    serial > 1 << 53 && forms.contains(&serial.to_string())
 }
 
 const NO_LIST: &str =

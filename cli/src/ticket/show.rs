@@ -9,6 +9,7 @@ use std::{
 
 use rumormill_endpoint::{Admission, MAX_REVOKED, Revocations, Ticket, Tickets, seal::Cluster};
 use rumormill_identity::PublicKey;
+use rumormill_node::tickets::ticket_from_text;
 use rumormill_transport_api::NodeId;
 use serde_json::{Value, json};
 
@@ -25,7 +26,7 @@ not valid: signed by another key, issued for another cluster, or expired.
 
 Example: rumormill ticket show node.ticket --cluster c --issuer NODEID")]
 pub(super) struct Args {
-    /// A ticket, or a list of revocations
+    /// A ticket, as a file or as text, or a list of revocations
     file: PathBuf,
     /// The cluster for which it should be valid
     #[arg(long, value_name = "NAME", requires = "issuers", value_parser = cluster)]
@@ -149,12 +150,18 @@ fn remaining(until: u64, now: u64) -> String {
 
 /// Reads a file that holds a ticket or a list, up to the largest size of either.
 pub(super) fn bytes(path: &Path) -> std::result::Result<Vec<u8>, Error> {
+    if let Some(Ok(ticket)) = path.to_str().map(ticket_from_text) {
+        return Ok(ticket.into());
+    }
     // Checked first, since opening a pipe would wait for its writer.
     let metadata = fs::metadata(path).map_err(Error::reading(path))?;
     let mut bytes = Vec::new();
     if metadata.is_file() {
         let file = File::open(path).map_err(Error::reading(path))?;
         file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(Error::reading(path))?;
+    }
+    if let Some(Ok(ticket)) = str::from_utf8(&bytes).ok().map(ticket_from_text) {
+        return Ok(ticket.into());
     }
     if (1..=MAX_FILE_BYTES).contains(&(bytes.len() as u64)) {
         Ok(bytes)

@@ -1,4 +1,4 @@
-//! Tickets and lists of revoked tickets.
+//! Tickets, lists of revoked tickets, secrets, invitations, and the messages that carry them.
 
 use std::sync::LazyLock;
 
@@ -18,6 +18,7 @@ static ADMISSION: LazyLock<(Cluster, Tickets)> = LazyLock::new(|| {
 /// # Panics
 /// If a limit is exceeded, or if verification accepts other contents than decoding returns.
 pub fn tickets(input: &[u8]) {
+    rumormill_node::tickets::check_decoders(input);
     let (cluster, tickets) = &*ADMISSION;
     if let Ok((ticket, _)) = Ticket::unverified(input) {
         assert!(ticket.name.len() <= MAX_NAME, "{ticket:?}");

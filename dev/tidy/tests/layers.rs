@@ -109,6 +109,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "endpoint",
             "gossip",
             "identity",
+            "node",
             "protocol",
             "registry",
             "state",

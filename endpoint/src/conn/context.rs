@@ -27,6 +27,8 @@ pub(crate) struct ConnContext<'a> {
     pub(crate) offer: Offer,
     /// The beginning of each direction, if the handshake has agreed on a sequence.
     pub(crate) sequence: Option<Sequence>,
+    /// Whether the peer has an invitation in place of a ticket.
+    pub(crate) is_invited: bool,
     pub(crate) info: &'a Info,
     pub(crate) link: &'a Arc<Link>,
     /// [`Info::remote`], shared by all messages of the conn.

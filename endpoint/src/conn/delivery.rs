@@ -39,6 +39,9 @@ impl ConnContext<'_> {
     }
 
     pub(super) async fn deliver(&self, mut frame: OpenedFrame) {
+        if self.is_invited {
+            return self.endpoint.deliver_of_invited(self.peer.node, &frame);
+        }
         for payload in frame.remove_longer(self.endpoint.config.max_message) {
             self.drop_received(payload.class, payload.bytes.len());
             if let Kind::Reply(id) = payload.kind {

@@ -5,12 +5,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     admission::{Admission, Denied, Ticket},
-    endpoint::{clock::saturating_add, inner::EndpointInner},
+    endpoint::{Endpoint, clock::saturating_add, inner::EndpointInner},
     peer::Peer,
 };
 
@@ -18,10 +19,31 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RulesVersion(u64);
 
+impl Endpoint {
+    /// Like [`admits`](Self::admits), for a ticket whose signature was verified before. It checks what
+    /// changes: the issuers, the revocations and the date.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn still_admits(&self, node: NodeId, ticket: &[u8]) -> Result<(), Denied> {
+        let admission = self.inner.admission.read().clone();
+        match admission {
+            Admission::Tickets(it) => it.still_admits(node, ticket, self.clock().unix_seconds()),
+            Admission::Open | Admission::Nodes(_) => self.admits(node, ticket).map(drop),
+        }
+    }
+
+    /// Returns the newest known ticket of a peer, from a handshake or from its record.
+    pub fn peer_ticket(&self, node: NodeId) -> Option<Bytes> {
+        let peer = self.inner.peer(node)?;
+        peer.ticket().or_else(|| peer.ticket_in_record())
+    }
+}
+
 impl EndpointInner {
     /// Checks whether a node may be a member, and returns when its ticket expires.
     pub(crate) fn admit(&self, node: NodeId, ticket: &[u8]) -> Result<Option<Instant>, Denied> {
-        let ticket = self.check_ticket(node, ticket)?;
+        let ticket = self.check_peer(node, ticket)?;
         let now = self.config.clock.unix_seconds();
         let remaining = ticket.map(|ticket| ticket.not_after.saturating_sub(now).saturating_add(1));
         Ok(remaining

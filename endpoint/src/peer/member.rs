@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::Peer;
+
 /// Whether a member takes part in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -31,5 +33,11 @@ impl Membership {
     /// Returns since when the member has failed or left; `None` if it is live.
     pub(crate) fn gone_since(&self) -> Option<Instant> {
         (self.presence != Presence::Live).then_some(self.since)
+    }
+}
+
+impl Peer {
+    pub(crate) fn ticket_in_record(&self) -> Option<Bytes> {
+        self.lock().membership.as_ref().map(|membership| membership.ticket.clone())
     }
 }

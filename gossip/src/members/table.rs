@@ -362,6 +362,14 @@ impl MemberTable {
         }
     }
 
+    /// Removes a member that is not admitted any more. A live one gets no tombstone, so that its record
+    /// counts if it is admitted again.
+    pub(crate) fn remove_denied(&mut self, node: NodeId, now: Time) {
+        if let Some(member) = self.take(node).filter(|member| !member.standing.is_live()) {
+            self.tombstones.insert(&member.record, Removal::Expired, now);
+        }
+    }
+
     /// Removes a member because a user asked for it.
     pub(crate) fn forget_on_request(&mut self, node: NodeId, now: Time) {
         self.forget(node, Removal::Requested, now);

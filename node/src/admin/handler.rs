@@ -22,6 +22,7 @@ use tokio::{
 #[cfg(feature = "broker")]
 use super::broker_json;
 use super::{
+    admission,
     auth::{Access, Grant},
     call::call,
     conns::{Ingress, RequestHandler},
@@ -201,6 +202,13 @@ impl<A: AdminTarget> Handler<A> {
                 forget(node, &text).await
             }
             Route::Tags => tags::patch(node.state(), &read(body, tags::MAX_PATCH).await?),
+            Route::Invite(valid_for) => {
+                admission::invite(node.as_node().ok_or_else(no_node)?, valid_for)
+            }
+            Route::Remove { node: text } => {
+                let _permit = self.acquire_action().await?;
+                admission::remove(node.as_node().ok_or_else(no_node)?, &text).await
+            }
             Route::Broadcast => {
                 let _permit = self.acquire_action().await?;
                 let rumor = read(body, node.max_message()).await?;
@@ -242,9 +250,8 @@ impl<A: AdminTarget> Handler<A> {
         conn_deadline: &watch::Sender<Option<Instant>>,
     ) -> Result<Response<Body>, HttpError> {
         let _permit = self.acquire_action().await?;
-        let info = node.info();
-        let id = match resolve::find(to, (info.node, &info.name), &node.members()) {
-            Err(ResolveError::Myself { .. }) => info.node,
+        let id = match find_node(node, to) {
+            Err(ResolveError::Myself { .. }) => node.info().node,
             found => found.map_err(resolve_error)?,
         };
         let request = read(body, node.max_message()).await?;
@@ -428,8 +435,13 @@ fn named(id: NodeId, members: &[MemberInfo]) -> json::NamedNode {
 }
 
 fn resolve_node<N: NodeApi>(node: &N, text: &str) -> Result<NodeId, HttpError> {
-    let (info, others) = (node.info(), node.members());
-    resolve::find(text, (info.node, &info.name), &others).map_err(resolve_error)
+    find_node(node, text).map_err(resolve_error)
+}
+
+fn find_node<N: NodeApi>(node: &N, text: &str) -> Result<NodeId, ResolveError> {
+    let (info, name_in_ticket) = (node.info(), |id| node.as_node()?.name_in_ticket(id));
+    let others = resolve::without_false_claims(text, info.node, node.members(), name_in_ticket);
+    resolve::find(text, (info.node, &info.name), &others)
 }
 
 fn resolve_error(error: ResolveError) -> HttpError {

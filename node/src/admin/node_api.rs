@@ -20,6 +20,10 @@ use crate::{
 
 /// What the admin API needs of a node.
 pub(crate) trait NodeApi: Send + Sync + 'static {
+    /// The node itself, for requests about tickets. A fake one has none.
+    fn as_node(&self) -> Option<&Node> {
+        None
+    }
     fn info(&self) -> NodeInfo;
     fn members(&self) -> Vec<MemberInfo>;
     fn reach(&self, member: NodeId) -> MemberReach;
@@ -108,6 +112,10 @@ impl NodeInfo {
 }
 
 impl NodeApi for Node {
+    fn as_node(&self) -> Option<&Node> {
+        Some(self)
+    }
+
     fn info(&self) -> NodeInfo {
         NodeInfo {
             node: self.id(),

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     json::{self, texts},
-    node::{JoinAttempt, SourceStatus, snake},
+    node::{JoinAttempt, Node, SourceStatus, snake},
 };
 
 /// The node.
@@ -43,6 +43,11 @@ pub(super) fn status(api: &impl NodeApi) -> json::Status {
         rejected: total(&metrics.endpoint.rejected),
         rejected_by_reason: by_reason(&metrics.endpoint.rejected),
         refusals: api.refusals().iter().map(refusal).collect(),
+        ticket_expires: api.as_node().and_then(Node::ticket_expires).map(|end| end.to_string()),
+        certificate_expires: api
+            .as_node()
+            .and_then(Node::certificate_expires)
+            .map(|end| end.to_string()),
         rumors_lost: metrics.gossip.rumors_lost,
         join_attempts: api.join_attempts().iter().map(join_attempt).collect(),
         sources: api.sources().into_iter().map(source).collect(),

@@ -45,6 +45,21 @@ pub(super) fn find(
     if found == us.0 { Err(ResolveError::Myself { text: shortened() }) } else { Ok(found) }
 }
 
+/// Removes the members that claim `name` although their ticket has another one, or although it is in the
+/// ticket of another node, which need not be live.
+pub(super) fn without_false_claims(
+    name: &str,
+    us: NodeId,
+    mut members: Vec<MemberInfo>,
+    name_in_ticket: impl Fn(NodeId) -> Option<Box<str>>,
+) -> Vec<MemberInfo> {
+    let mut claims = members.iter().filter(|it| *it.name == *name).map(|it| it.node).chain([us]);
+    let is_held = claims.any(|node| name_in_ticket(node).as_deref() == Some(name));
+    let may_claim = |node| name_in_ticket(node).map_or(!is_held, |granted| *granted == *name);
+    members.retain(|member| *member.name != *name || may_claim(member.node));
+    members
+}
+
 /// Returns the live nodes with this name, or if there are none, the failed and left ones.
 fn find_by_name(name: &str, us: (NodeId, &str), others: &[MemberInfo]) -> Vec<NodeId> {
     let named = |is_live: bool| {

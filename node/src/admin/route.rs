@@ -29,6 +29,7 @@ pub(super) enum Route {
         node: String,
     },
     Health,
+    Invite(Duration),
     Join(Addr),
     Leave,
     Members,
@@ -38,6 +39,9 @@ pub(super) enum Route {
     Ready,
     Reload {
         is_dry_run: bool,
+    },
+    Remove {
+        node: String,
     },
     Request {
         to: String,
@@ -102,6 +106,11 @@ const ROUTES: &[Row] = &[
     }),
     ("/forget", "POST", "?node=NODE", |query| Ok(Route::Forget { node: query.required("node")? })),
     ("/tags", "POST", "", |_| Ok(Route::Tags)),
+    ("/invite", "POST", "?seconds=3600", |query| match query.number("seconds", 3600)? as u64 {
+        seconds @ 1..=2_592_000 => Ok(Route::Invite(Duration::from_secs(seconds))),
+        _ => Err("an invitation is valid for 1 second to 30 days".into()),
+    }),
+    ("/remove", "POST", "?node=NODE", |query| Ok(Route::Remove { node: query.required("node")? })),
     ("/leave", "POST", "", |_| Ok(Route::Leave)),
     ("/reload", "POST", "?dry_run=true", |query| {
         Ok(Route::Reload { is_dry_run: query.boolean("dry_run")? })

@@ -270,7 +270,7 @@ fn check_permissions(_: &Path) -> Result<(), String> {
 
 const REVOCATIONS: &str = "admission.revocations";
 /// The size of a signed list with as many tickets as one can have.
-const MAX_REVOCATIONS_BYTES: usize = 16 << 10;
+pub(super) const MAX_REVOCATIONS_BYTES: usize = 16 << 10;
 /// Tickets and lists are no text, and are useless once an editor has saved them.
 const OR_COPY_AGAIN: &str = "or copy the file again, unchanged: it is no text";
 /// The size of the file of a token, with room for UTF-16 and empty lines.

@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::{
     Admission, Config, Identity, Settings,
-    files::{FileLoader, Files, load_key},
+    files::{FileLoader, Files, MAX_REVOCATIONS_BYTES, load_key},
     input::{self, read_bounded},
     rule::MAX_SECRETS,
 };
@@ -23,6 +23,8 @@ pub(crate) struct Issuing {
     pub(crate) issuer: Option<IssuerKey>,
     /// The keys that are derived from the secrets, in their order.
     pub(crate) of_secrets: Vec<IssuerKey>,
+    /// The signed lists in the files of `admission.revocations`.
+    pub(crate) revocations: Vec<Bytes>,
     /// Whether the node was given no ticket, and issues its own.
     is_self_issued: bool,
 }
@@ -62,7 +64,10 @@ impl FileLoader<'_> {
         let mut files =
             Files::read(&config, identity, self.locations, self.invalid_keys, self.diagnostics);
         issuing.is_self_issued = files.ticket.is_empty();
-        if matches!(config.admission, Admission::Tickets { .. }) {
+        if let Admission::Tickets { revocations, .. } = &config.admission {
+            let lists =
+                revocations.iter().flat_map(|path| read_bounded(path, MAX_REVOCATIONS_BYTES));
+            issuing.revocations = lists.map(Bytes::from).collect();
             take_name(&mut settings.config.node.name, &files.ticket);
         }
         let not_after = Timestamp::now().0 + settings.ticket_lifetime.as_secs();
@@ -81,7 +86,7 @@ impl FileLoader<'_> {
         Issuing {
             issuer: issuer.map(|key| IssuerKey::new(key, cluster)),
             of_secrets: secrets.map(|it| IssuerKey::new(it.issuer(cluster), cluster)).collect(),
-            is_self_issued: false,
+            ..Issuing::default()
         }
     }
 }

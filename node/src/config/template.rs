@@ -10,9 +10,20 @@ use super::{
 
 /// Returns a sample configuration of a node, as TOML: every key with its meaning, the values that
 /// it takes, and its default in this preset, behind a `#` unless it has to be set. The sample can
-/// be loaded as it is.
+/// be loaded as it is, and has open admission.
 pub fn sample(cluster: &str, preset: Preset) -> String {
+    text(Draft::of(Config::preset(cluster, Admission::Open, preset)))
+}
+
+/// Returns a [`sample`] that chooses no admission. It loads once one is added.
+pub fn sample_without_admission(cluster: &str, preset: Preset) -> String {
     let mut draft = Draft::of(Config::preset(cluster, Admission::Open, preset));
+    draft.admission.open = None;
+    text(draft)
+}
+
+fn text(mut draft: Draft) -> String {
+    let preset = draft.node.preset;
     let text = HEAD.to_owned()
         + &sections(&mut draft, |key| {
             CHOSEN.contains(&key.path) || key.path == "node.preset" && preset != Preset::default()

@@ -40,6 +40,30 @@ pub struct NamedNode {
     pub name: String,
 }
 
+/// An invitation for one machine.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Invited {
+    /// The line for `rumormill node --join`. It is a secret until it is used.
+    pub invitation: String,
+    /// When it ends, as in RFC 3339.
+    pub expires: String,
+}
+
+/// A member whose ticket was revoked.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Removed {
+    /// Its id.
+    pub node: String,
+    /// Its name, which may be empty.
+    pub name: String,
+    /// Whether the cluster has a secret, with which that machine could join under another key.
+    pub has_secret: bool,
+}
+
 /// The result of a reload.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -61,6 +61,12 @@ pub struct Status {
     pub sources: Vec<Source>,
     /// The last reload, if there was one.
     pub last_reload: Option<ReloadOutcome>,
+    /// When the ticket of the node ends, as in RFC 3339. The field is missing if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ticket_expires: Option<String>,
+    /// When the certificate of its broker ends. The field is missing if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate_expires: Option<String>,
 }
 
 /// The messages of one class since the node has started.

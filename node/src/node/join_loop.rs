@@ -127,7 +127,9 @@ impl JoinLoop {
                 }
             };
             match outcome {
-                JoinOutcome::Joined | JoinOutcome::OnlyOwnAddrs => self.set_joined(),
+                JoinOutcome::Joined => self.set_joined(),
+                // That does not show that members admit it.
+                JoinOutcome::OnlyOwnAddrs => drop(self.ready_sender.send_replace(true)),
                 // It was a member before.
                 JoinOutcome::Refused if *self.ready_sender.borrow() => {
                     self.status.set_cut_off(true);
@@ -143,7 +145,13 @@ impl JoinLoop {
                     attempt = attempt.saturating_add(1);
                     let wait = RETRY.wait(attempt, &mut self.rng);
                     debug!(?wait, ?outcome, "no member was joined; trying again");
-                    self.wait_to_retry(wait).await;
+                    let (endpoint, gossip, status) =
+                        (self.endpoint.clone(), self.gossip.clone(), self.status.clone());
+                    tokio::select! {
+                        biased;
+                        () = watch_admission(&endpoint, &gossip, &status), if outcome == JoinOutcome::OnlyOwnAddrs => (),
+                        () = self.wait_to_retry(wait) => (),
+                    }
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! The metrics of a node, as a page for Prometheus, and the reference of that page.
 
+mod admission;
 #[cfg(feature = "broker")]
 mod broker;
 mod families;
@@ -16,6 +17,7 @@ use rumormill_endpoint::{Endpoint, Snapshot, pool};
 use rumormill_gossip::{Counters, Gossip, MemberInfo, MemberStatus};
 use rumormill_transport_api::NodeId;
 
+pub(crate) use self::admission::AdmissionMetrics;
 #[cfg(feature = "broker")]
 pub(crate) use self::broker::broker_page;
 #[cfg(feature = "admin")]
@@ -78,7 +80,8 @@ struct Series<'a> {
 
 /// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
 pub fn metrics_reference() -> String {
-    let of_node = rows(FAMILIES) + &rows(PROTOCOLS) + &rows(state::STATE);
+    let of_node =
+        rows(FAMILIES) + &rows(PROTOCOLS) + &rows(state::STATE) + &rows(admission::ADMISSION);
     let page = format!("{HEAD}{of_node}{PROCESS_HEAD}{}{TAIL}", rows(PROCESS));
     #[cfg(feature = "broker")]
     let page = page + BROKER_HEAD + &rows(broker::BROKER) + &rows(broker::DISCARDED);

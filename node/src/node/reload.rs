@@ -89,6 +89,7 @@ impl Node {
         if is_record_changed {
             self.change_profile(&mut current, profile).await?;
         }
+        self.0.gossip.recheck_admission().await;
         Ok(change)
     }
 

@@ -18,7 +18,7 @@ use rumormill_gossip::Gossip;
 use rumormill_protocol::{Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
-use rumormill_transport_api::{Addr, sync::Mutex};
+use rumormill_transport_api::{Addr, HostPort, sync::Mutex};
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 
@@ -36,7 +36,7 @@ use super::{
     state,
 };
 use crate::{
-    config::{Config, Loaded, Settings},
+    config::{Admission, Config, Loaded, Settings},
     tickets::StateDir,
 };
 
@@ -195,6 +195,7 @@ fn first_profile(
     let metadata = Bytes::copy_from_slice(metadata(config));
     let own = OwnProfile::new(config, bound, advertise::usable(&interfaces), metadata)?;
     warn_of_loopback(config, bound.node, &own);
+    warn_if_open(config, bound.node);
     Ok((own, interfaces))
 }
 
@@ -207,6 +208,17 @@ fn read_interfaces(bound: Bound<'_>) -> Vec<InterfaceAddress> {
         warn!(%error, "the addresses of this machine cannot be read; set advertise to where others reach this node");
         Vec::new()
     })
+}
+
+/// Warns if every host of the network can become a member.
+fn warn_if_open(config: &Config, bound: &[Addr]) {
+    let is_public = |addr: &&Addr| {
+        matches!(HostPort::parse(addr), Ok(HostPort::Socket(_))) && !is_loopback(addr)
+    };
+    if let Some(addr) = bound.iter().find(is_public).filter(|_| config.admission == Admission::Open)
+    {
+        warn!(%addr, "admission is open, so every host that reaches this address can join; use `rumormill init`, or a secret");
+    }
 }
 
 /// Warns if other nodes cannot reach this one because of the loopback.

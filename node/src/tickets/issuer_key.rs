@@ -1,7 +1,9 @@
 //! A key that signs the tickets of a cluster.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use rumormill_endpoint::{Ticket, seal::Cluster};
+use rumormill_endpoint::{Revocations, Ticket, seal::Cluster};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::NodeId;
 
@@ -17,6 +19,10 @@ impl IssuerKey {
         Self { key, cluster: Cluster::named(cluster) }
     }
 
+    pub(crate) fn key(&self) -> &SecretKey {
+        &self.key
+    }
+
     pub(crate) fn id(&self) -> NodeId {
         self.key.node()
     }
@@ -27,6 +33,11 @@ impl IssuerKey {
         let [a, b, c, d, e, f, g, h, ..] = blake3::derive_key("rumormill 1 serial", &node.0);
         let serial = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
         Ticket { node, name: name.into(), not_after, serial }
+    }
+
+    pub(crate) fn revoke(&self, version: u64, serials: &BTreeSet<u64>) -> Bytes {
+        let list = Revocations { issuer: self.id(), version, serials: serials.clone() };
+        list.sign(&self.cluster, &self.key)
     }
 
     pub(crate) fn sign(&self, ticket: &Ticket) -> Bytes {

@@ -70,6 +70,10 @@ impl StateDir {
         self.0.join("issuer.key")
     }
 
+    pub(crate) fn revocations_file(&self) -> PathBuf {
+        self.0.join("revocations")
+    }
+
     /// Creates the directory for its owner alone, unless it exists, and checks its version.
     pub(crate) fn create(&self) -> Result<(), StateError> {
         let mut builder = DirBuilder::new();
@@ -117,7 +121,7 @@ pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StateError> 
     })
 }
 
-pub(super) fn replace_key(path: &Path, key: &SecretKey) -> Result<(), StateError> {
+pub(crate) fn replace_key(path: &Path, key: &SecretKey) -> Result<(), StateError> {
     replace_with(path, |temporary| Ok(key.save(temporary)?))
 }
 

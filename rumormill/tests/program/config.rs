@@ -322,7 +322,7 @@ fn default_configurations_are_valid_and_have_unique_names() {
         output.stdout.join("\n")
     };
     for preset in ["lan", "wan", "satellite", "local"] {
-        let file = folder.write("node.toml", default(&["--preset", preset]));
+        let file = folder.write("node.toml", default(&["--preset", preset, "--open"]));
         let check = run(&["config", "check", &file]);
         assert_eq!((check.code, &*check.stderr), (Some(0), "the configuration is valid\n"));
     }

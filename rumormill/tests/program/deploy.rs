@@ -132,7 +132,9 @@ fn alerts_use_series_that_a_node_has() {
         for (name, labels) in selectors {
             let of_name = series.iter().filter(|line| line.split(['{', ' ']).next() == Some(name));
             let of_name: Vec<_> = of_name.collect();
-            assert!(!of_name.is_empty(), "no series of {name} in {page}");
+            // A node without a ticket and a certificate has no sample of their ends.
+            let is_end = name.contains("_expiry_") && page.contains(&format!("# TYPE {name} "));
+            assert!(is_end || !of_name.is_empty(), "no series of {name} in {page}");
             for (label, value) in labels {
                 let pair = format!("{label}=\"{value}\"");
                 assert!(of_name.iter().any(|line| line.contains(&pair)), "{name} has no {pair}");

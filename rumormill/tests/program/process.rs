@@ -34,6 +34,7 @@ impl Process {
     pub(crate) fn start(args: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_rumormill"));
         command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.env_remove("STATE_DIRECTORY").env("XDG_STATE_HOME", NO_STATE);
         let mut child = command.spawn().expect("the program starts");
         let stdout = child.stdout.take().expect("standard output is a pipe");
         let stderr = child.stderr.take().expect("standard error is a pipe");
@@ -108,3 +109,5 @@ impl Process {
 pub(crate) const SIGNAL_INTERVAL: Duration = Duration::from_millis(250);
 /// Longer than anything here takes on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
+/// In place of the state directory of the user who runs the tests.
+pub(crate) const NO_STATE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/no-state");

@@ -61,7 +61,7 @@ pub(in crate::config) const ADMISSION: &[Key<Draft>] = keys! {
     "admission.issuers", Live NoDefault(set(node())), |c| c.admission.issuers,
         "The ids of the keys that sign tickets. A node with a valid ticket may be a member. List two keys while one replaces the other.";
     "admission.revocations", Live NoDefault(list(file("the path of a file", "/etc/rumormill/revoked"))), |c| c.admission.revocations,
-        "Files with lists of revoked tickets, signed by an issuer. They are read again at every reload.";
+        "Files with lists of revoked tickets, signed by an issuer. They are read again at every reload, and passed on to all members.";
     "admission.issuer_key", Live NoDefault(file("the path of a key's file", "/etc/rumormill/issuer.key")), |c| c.settings.issuer_key,
         "The file of an issuer's key. With it this node issues its own ticket, and invites, renews and removes members.";
 };

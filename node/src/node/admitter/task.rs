@@ -1,34 +1,77 @@
-//! The task that renews the ticket of a node.
+//! The task that keeps a node admitted. It idles unless the cluster has tickets.
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::timeout;
+use rumormill_endpoint::Denied;
+use rumormill_gossip::Gossip;
+use rumormill_protocol::Protocols;
+use tokio::time::{MissedTickBehavior, interval};
+use tracing::error;
 
 use super::Admitter;
 use crate::node::{Node, WeakNode};
 
+/// What the parts of the task share. It does not keep the node running.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) admitter: Arc<Admitter>,
+    pub(super) gossip: Arc<Gossip>,
+    pub(super) protocols: Protocols,
+    pub(super) node: WeakNode,
+}
+
 impl Node {
     pub(in crate::node) fn keep_admitted(&self) {
-        self.0.address_tasks.lock().spawn(run(self.0.admitter.clone(), self.downgrade()));
+        let context = Context {
+            admitter: self.0.admitter.clone(),
+            gossip: self.0.gossip.clone(),
+            protocols: self.0.protocols.clone(),
+            node: self.downgrade(),
+        };
+        if context.admitter.policy().tickets().is_some() {
+            context.serve();
+        }
+        self.0.address_tasks.lock().spawn(Box::pin(context.run()));
+        #[cfg(feature = "broker")]
+        self.watch_certificate();
     }
 }
 
-async fn run(admitter: Arc<Admitter>, node: WeakNode) {
-    loop {
-        if admitter.endpoint.ticket().is_empty() {
-            admitter.changed.notified().await;
+impl Context {
+    async fn run(self) {
+        let mut policy = self.admitter.policy.subscribe();
+        if policy.wait_for(|policy| policy.tickets().is_some()).await.is_ok() {
+            self.serve();
+            tokio::join!(biased; self.watch_dates(), self.keep_renewed(), self.spread_revocations());
         }
-        if admitter.is_renewal_due()
-            && let (Some(ticket), Some(node)) = (admitter.self_issued_ticket(), node.upgrade())
-        {
-            admitter.endpoint.set_ticket(ticket);
-            let current = node.0.profile.lock().await;
-            // The record has the ticket, too. The profile was accepted before.
-            node.0.gossip.change(current.profile.clone()).await.unwrap_or_default();
+    }
+
+    /// Serves the protocols of tickets, unless they are served already or the node has left.
+    fn serve(&self) {
+        for protocol in [self.tickets_protocol(), self.revocations_protocol()] {
+            self.protocols.serve(protocol.reserved()).unwrap_or_default();
         }
-        timeout(CHECK_INTERVAL, admitter.changed.notified()).await.unwrap_or_default();
+    }
+
+    /// Removes the members whose tickets have expired, and logs when that of this node has ended.
+    async fn watch_dates(&self) {
+        let (mut ticks, mut before) = (interval(CHECK_INTERVAL), None);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let denial = self.admitter.own_denial();
+            if let Some(why) = denial.filter(|_| denial != before) {
+                error!("members refuse this node: {why}; it needs a new invitation or ticket");
+            }
+            before = denial;
+            // Otherwise the clock of this machine may be wrong.
+            if denial != Some(Denied::Expired) {
+                self.gossip.recheck_tickets().await;
+                self.admitter.prune();
+            }
+        }
     }
 }
 
-/// How often dates are checked. The system clock may be set at any time.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the dates of all members are checked. The conns to a member end with its ticket.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);

@@ -11,7 +11,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::program::process::{DEADLINE, ProcessOutput};
+use crate::program::process::{DEADLINE, NO_STATE, ProcessOutput};
 
 /// A program that can be started.
 pub(crate) struct DaemonCommand(Command);
@@ -61,6 +61,7 @@ impl DaemonCommand {
     pub(crate) fn of(mut command: Command) -> Self {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.env_remove("NOTIFY_SOCKET").env_remove("RUMORMILL_CONFIG");
+        command.env_remove("STATE_DIRECTORY").env("XDG_STATE_HOME", NO_STATE);
         Self(command)
     }
 

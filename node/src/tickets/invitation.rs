@@ -1,0 +1,158 @@
+//! An invitation to a cluster.
+
+use std::{fmt, str::FromStr};
+
+use bytes::Bytes;
+use rumormill_endpoint::Ticket;
+use rumormill_identity::{SecretKey, Timestamp};
+use rumormill_transport_api::{Addr, NodeId};
+use zeroize::Zeroizing;
+
+use super::text::{INVITATION, MAX_BYTES, ParseError};
+
+/// One line of text with which one machine becomes a member. [`Node::invite`](crate::Node::invite) makes
+/// it, and [`StateDir::join`](super::StateDir::join) uses it.
+///
+/// It has a throw-away key, which can do nothing but ask the node that has invited for one ticket. `Debug`
+/// does not show it.
+#[derive(Clone)]
+pub struct Invitation {
+    pub(crate) seed: Zeroizing<[u8; 32]>,
+    /// The ticket of the throw-away key.
+    pub(crate) ticket: Bytes,
+    pub(crate) issuer: NodeId,
+    pub(crate) not_after: u64,
+    pub(crate) cluster: Box<str>,
+    /// The name of the preset of the node that has invited.
+    pub(crate) preset: Box<str>,
+    pub(crate) addresses: Vec<Addr>,
+}
+
+impl Invitation {
+    /// Whether a text is meant as an invitation, even if it is cut short, and not as an address.
+    pub fn looks_like(text: &str) -> bool {
+        INVITATION.matches(text)
+    }
+
+    /// The name of the cluster.
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// The addresses of the node that has invited.
+    pub fn addresses(&self) -> &[Addr] {
+        &self.addresses
+    }
+
+    /// When the invitation ends.
+    pub fn expires(&self) -> Timestamp {
+        Timestamp(self.not_after)
+    }
+
+    /// Returns the invitation as text, which `parse` reads.
+    pub fn reveal(&self) -> String {
+        INVITATION.encode(&self.to_bytes()).to_string()
+    }
+
+    pub(crate) fn key(&self) -> SecretKey {
+        SecretKey::from_bytes(&self.seed)
+    }
+
+    /// Drops the last addresses until the text is short enough.
+    pub(crate) fn shortened(mut self) -> Self {
+        while self.to_bytes().len() > MAX_BYTES && self.addresses.pop().is_some() {}
+        self
+    }
+
+    fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
+        let names = [self.cluster.to_string(), self.preset.to_string()];
+        let lines: Vec<_> =
+            names.into_iter().chain(self.addresses.iter().map(Addr::to_string)).collect();
+        let (head, text) = ([VERSION, self.ticket.len() as u8], lines.join("\n"));
+        Zeroizing::new([&head[..], &self.seed[..], &self.ticket[..], text.as_bytes()].concat())
+    }
+
+    pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (&[VERSION, ticket_len], rest) = bytes.split_first_chunk()? else { return None };
+        let (seed, rest) = rest.split_first_chunk()?;
+        let (ticket, text) = rest.split_at_checked(ticket_len.into())?;
+        let (Ticket { not_after, .. }, issuer) = Ticket::unverified(ticket).ok()?;
+        let mut lines = str::from_utf8(text).ok()?.split('\n');
+        let mut name =
+            || lines.next().filter(|it| !it.is_empty() && !it.contains(char::is_control));
+        let (cluster, preset) = (name()?.into(), name()?.into());
+        let addresses = lines.map(|line| line.parse().ok()).collect::<Option<_>>()?;
+        let (seed, ticket) = (Zeroizing::new(*seed), Bytes::copy_from_slice(ticket));
+        Some(Self { seed, ticket, issuer, not_after, cluster, preset, addresses }.shortened())
+            .filter(|invitation| invitation.to_bytes().len() <= MAX_BYTES)
+    }
+}
+
+impl FromStr for Invitation {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        Self::from_bytes(&INVITATION.decode(text)?).ok_or_else(|| INVITATION.unknown_contents())
+    }
+}
+
+impl fmt::Debug for Invitation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Invitation").field("cluster", &self.cluster).finish_non_exhaustive()
+    }
+}
+
+const VERSION: u8 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tickets::IssuerKey;
+
+    fn invitation(cluster: &str, addresses: usize) -> Invitation {
+        let issuer = IssuerKey::new(SecretKey::generate(), cluster);
+        let invitation = Invitation {
+            seed: Zeroizing::new([7; 32]),
+            ticket: issuer.sign(&IssuerKey::ticket_for(issuer.id(), "", 99)),
+            issuer: issuer.id(),
+            not_after: 99,
+            cluster: cluster.into(),
+            preset: "satellite".into(),
+            addresses: vec!["tcp://[2001:db8::1]:7946".parse().unwrap(); addresses],
+        };
+        invitation.shortened()
+    }
+
+    #[test]
+    fn the_longest_invitation_is_read_again() {
+        let longest = invitation(&"c".repeat(255), 100);
+        let read: Invitation = longest.reveal().parse().unwrap();
+        assert_eq!((read.to_bytes(), read.issuer), (longest.to_bytes(), longest.issuer));
+        assert!(read.addresses.len() > 4);
+    }
+
+    #[test]
+    fn an_invitation_that_is_cut_short_is_recognized_and_refused() {
+        let text = invitation("orders", 1).reveal();
+        for len in 16..text.len() {
+            assert!(Invitation::looks_like(&text[..len]));
+            let error = text[..len].parse::<Invitation>().unwrap_err();
+            assert_eq!(error, ParseError::Checksum { what: "invitation" });
+        }
+        assert!(!["rm1", "rm1.internal.example.com:7946"].into_iter().any(Invitation::looks_like));
+    }
+
+    #[test]
+    fn any_changed_byte_is_refused_or_can_be_written_again() {
+        let bytes = invitation("orders", 2).to_bytes();
+        for (index, byte) in (0..bytes.len()).flat_map(|at| [0, b'\n', 255].map(|it| (at, it))) {
+            let mut changed = bytes.to_vec();
+            changed[index] = byte;
+            for input in [&changed[..], &changed[..index]] {
+                let again =
+                    Invitation::from_bytes(input).map(|it| it.reveal().parse::<Invitation>());
+                assert!(again.is_none_or(|parsed| parsed.is_ok()), "{index}");
+            }
+        }
+    }
+}
