@@ -21,7 +21,6 @@ pub use ledger::Ledger;
 pub use request::IssueRefusal;
 pub(crate) use request::{Redeem, TicketRequest};
 pub use secret::Secret;
-pub(crate) use state_dir::replace_file;
 pub use state_dir::{StateDir, StateError};
 pub(crate) use state_dir::{read_file, replace_file, replace_key};
 pub use text::{ParseError, ticket_from_text, ticket_to_text};
