@@ -18,7 +18,7 @@ class Srv(Case):
         run("mount", "--bind", resolv_conf, "/etc/resolv.conf")
         self.addCleanup(run, "umount", "/etc/resolv.conf")
 
-        source = "srv://_rumormill._tcp?interval=1s"
+        source = "srv://_rumormill._tcp?interval=1s&timeout=1m"
         ask = [PROGRAM, "discover", source]
         self.wait("dnsmasq answers", lambda: subprocess.run(ask, capture_output=True, check=False).returncode == 0)
         self.assertEqual(len(run(*ask).splitlines()), 200)
@@ -30,6 +30,6 @@ class Srv(Case):
         self.assertEqual(nodes[0].status()["sources"][0]["found"], 200)
         self.assertTrue(nodes[0].status()["ready"])
         page = run(*(word for word in nodes[0].status_command if word != "--json"))
-        self.assertRegex(page, r"discover .* srv://_rumormill._tcp\?interval=1s: 200 found.*name server")
+        self.assertRegex(page, r"discover .* srv://_rumormill._tcp\?interval=1s&timeout=1m: 200 found.*name server")
         failed = subprocess.run(ask, capture_output=True, text=True, check=False)
         self.assertEqual((failed.returncode, failed.stdout), (1, ""))

@@ -6,7 +6,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo, TxtProperties};
+use mdns_sd::{
+    DaemonStatus, IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo, TxtProperties,
+};
 use rumormill_discovery::{
     Addr, Announcement, AnySource, Candidate, Context, Error, Factory, NodeId, OptionSpec, Source,
     submit,
@@ -62,6 +64,7 @@ fn build(context: &Context) -> Result<AnySource, Error> {
 impl Source for Mdns {
     async fn candidates(&self) -> Result<Vec<Candidate>, Error> {
         let browser = self.browser().await?;
+        browser.check_interfaces().await?;
         let mut instances = browser.instances.clone();
         // One other node is enough to join. Without a node, the caller wants all.
         let has_other = |instances: &Instances| {
@@ -71,7 +74,7 @@ impl Source for Mdns {
         drop(timeout_at(browser.settled_at, instances.wait_for(has_other)).await);
         let mut found: Vec<_> = instances.borrow().values().flatten().cloned().collect();
         found.extend(self.own.lock().iter().flat_map(|(_, own)| own).cloned());
-        Ok(found)
+        if found.is_empty() { Err(Error::failed(NO_NODE)) } else { Ok(found) }
     }
 
     async fn changed(&self) {
@@ -111,10 +114,24 @@ impl Mdns {
     }
 }
 
+impl Browser {
+    async fn check_interfaces(&self) -> Result<(), Error> {
+        match self.daemon.status().map_err(failed)?.recv_async().await {
+            Ok(DaemonStatus::Running(state)) if state.enabled_intfs().is_empty() => {
+                Err(Error::failed(
+                    "there is no network interface; connect one, or fix the option interface",
+                ))
+            }
+            Ok(DaemonStatus::Running(_)) => Ok(()),
+            _ => Err(failed(mdns_sd::Error::DaemonShutdown)),
+        }
+    }
+}
+
 impl Drop for Browser {
     fn drop(&mut self) {
-        // The thread withdraws the instance before it ends.
-        drop(self.daemon.shutdown());
+        // The thread withdraws the instance before it ends, and the process may exit next.
+        drop(self.daemon.shutdown().map(|done| done.recv_timeout(SHUTDOWN_TIMEOUT)));
     }
 }
 
@@ -197,8 +214,10 @@ fn failed(error: mdns_sd::Error) -> Error {
 }
 
 const SERVICE: &str = "_rumormill._tcp.local.";
+const NO_NODE: &str = "no node answers on the link; start one with --discover mdns and --listen, and allow UDP port 5353";
 /// How long the first answer waits for replies. It covers the second query, which follows after a second.
 const SETTLE_TIME: Duration = Duration::from_millis(1500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The instances that are known. Further ones are ignored until others have gone.
 const MAX_INSTANCES: usize = 1024;
 const MAX_ADDRS: usize = 8;
