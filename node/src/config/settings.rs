@@ -72,7 +72,7 @@ pub struct BrokerSettings {
     /// The NATS servers to which the broker [attaches](rumormill_broker::Broker::attach) as a leaf node;
     /// by default none.
     #[cfg(feature = "nats")]
-    pub uplink: Vec<rumormill_transport_api::Addr>,
+    pub uplink: Vec<Addr>,
 }
 
 impl Settings {
