@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use rumormill_node::json::RumorId;
+use rumormill_node::json::{Published, RumorId};
 
 use crate::{
     Result,
-    admin::{AdminArgs, TextOrStdin, print_json},
+    admin::{AdminArgs, TextOrStdin, percent_encode, print_json},
     columns::escape,
     output,
 };
@@ -15,21 +15,33 @@ use crate::{
 #[command(after_help = "\
 Prints the number and the origin of the rumor. The command does not wait until it has arrived; `rumormill events`
 shows it on the other nodes.
+With --topic, `rumormill events --topic` shows the message on all nodes.
 
-Example: rumormill broadcast 'deploy 7 begins'")]
+Example: rumormill broadcast 'deploy 7 begins'
+         rumormill broadcast --topic invalidate user/42")]
 pub(crate) struct Args {
     /// The text; - reads it from standard input
     text: TextOrStdin,
+    /// Publish it on this topic of the cluster
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
     #[command(flatten)]
     admin: AdminArgs,
 }
 
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     let (client, rumor) = (args.admin.client()?, args.text.bytes()?);
+    let path = match &args.topic {
+        Some(topic) => format!("/broadcast?topic={}", percent_encode(topic)),
+        None => "/broadcast".into(),
+    };
     if args.admin.json {
-        print_json(&client.post_json("/broadcast", rumor).await?)?
+        print_json(&client.post_json(&path, rumor).await?)?
+    } else if args.topic.is_some() {
+        let Published { topic, bytes, .. } = client.post_as(&path, rumor).await?;
+        output::line(format_args!("published {bytes} bytes on {}", escape(&topic)))?;
     } else {
-        let id: RumorId = client.post_as("/broadcast", rumor).await?;
+        let id: RumorId = client.post_as(&path, rumor).await?;
         output::line(format_args!("broadcast rumor {} from {}", id.number, escape(&id.origin)))?;
     }
     Ok(ExitCode::SUCCESS)

@@ -41,6 +41,14 @@ impl EventText<'_> {
             EventKind::Gap(Gap { origin, from, to, .. }) => {
                 format!("gap in the rumors from {}: {from} to {to} are lost", node(origin))
             }
+            EventKind::Topic(message) => {
+                let payload = self.payload(&message.payload, message.bytes);
+                format!("topic {:?} from {}: {payload}", message.topic, node(&message.origin))
+            }
+            EventKind::TopicGap(gap) => {
+                let from = gap.origin.as_ref().map(|id| format!(" from {}", node(id)));
+                format!("missed {}{}", counted(gap.count, "message"), from.unwrap_or_default())
+            }
             EventKind::Message(message) => {
                 let what = if message.is_request { "request" } else { "message" };
                 let payload = self.payload(&message.payload, message.bytes);

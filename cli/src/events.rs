@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::{
     Error, Result,
-    admin::{AdminArgs, print_json, typed},
+    admin::{AdminArgs, percent_encode, print_json, typed},
     columns::{Style, display_width, wrap},
     event_text::EventText,
     output,
@@ -25,11 +25,15 @@ Runs until the node leaves or the command is interrupted. If the reader is too s
 missed events. Times are in UTC. If the token is replaced, the command ends with exit code 1.
 
 Example: rumormill events --history 100
+         rumormill events --topic invalidate
          rumormill events --json | jq 'select(.event == \"rumor\")'")]
 pub(crate) struct Args {
     /// Begin with the last N events that the node remembers
     #[arg(long, value_name = "N", default_value_t = 0)]
     history: usize,
+    /// Print the messages of this topic of the cluster instead
+    #[arg(long, value_name = "NAME", conflicts_with = "history")]
+    topic: Option<String>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -46,10 +50,11 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
 /// Prints events until the stream ends, which is a success if the node has left.
 async fn follow(args: &Args) -> Result<ExitCode> {
     let client = args.admin.client()?;
-    let path = match args.history {
+    let path = match (&args.topic, args.history) {
+        (Some(topic), _) => format!("/events?topic={}", percent_encode(topic)),
         // Nodes of version 0.1 know no history.
-        0 => "/events".into(),
-        count => format!("/events?history={count}"),
+        (None, 0) => "/events".into(),
+        (None, count) => format!("/events?history={count}"),
     };
     let mut lines = client.follow(&path).await?;
     let mut names = NameCache { style: Style::of_stdout(), by_id: HashMap::new(), fetched: None };
@@ -114,6 +119,8 @@ fn subject(event: &EventKind) -> Option<&str> {
         EventKind::NameConflict(conflict) => Some(&conflict.holder),
         EventKind::Rumor(rumor) => Some(&rumor.id.origin),
         EventKind::Gap(gap) => Some(&gap.origin),
+        EventKind::Topic(message) => Some(&message.origin),
+        EventKind::TopicGap(gap) => gap.origin.as_deref(),
         EventKind::Message(message) => Some(&message.from),
         _ => event.member().map(|member| &*member.node),
     }

@@ -43,6 +43,8 @@ impl Features {
     pub const SEQUENCE: Self = Self(1 << 1);
     /// Named protocols: calls and streams.
     pub const PROTOCOLS: Self = Self(1 << 2);
+    /// Rumors over a computed tree, in batches, and topics.
+    pub const TREE: Self = Self(1 << 3);
     /// The state of members: signed keys and values, and tags.
     pub const STATE: Self = Self(1 << 5);
     /// All features of this version.
@@ -106,6 +108,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::PIECES, "pieces"),
     (Features::SEQUENCE, "sequence"),
     (Features::PROTOCOLS, "protocols"),
+    (Features::TREE, "tree"),
     (Features::STATE, "state"),
 ];
 

@@ -134,6 +134,11 @@ struct PackageReadme;
 #[doc = include_str!("../../docs/guide/library.md")]
 struct LibraryPage;
 
+/// Compiles and runs the code in docs/guide/broadcast.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/broadcast.md")]
+struct BroadcastPage;
+
 /// Compiles and runs the code in docs/guide/broker.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/broker.md")]

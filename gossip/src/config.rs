@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::signed::rumor::MAX_RUMOR;
+use crate::signed::{batch::FORWARD_OVERHEAD, rumor::MAX_RUMOR};
 
 /// The configuration of membership and rumors. All nodes of a cluster should have the same values.
 ///
@@ -75,6 +75,10 @@ pub struct Config {
 }
 
 /// The configuration of rumors. All nodes of a cluster should have the same values.
+///
+/// The quota (`per_second`, `burst` and `bytes_per_second`) applies to rumors, and once more to the
+/// messages of all topics. While a live member lacks the tree, rumors are gossiped, and each of these
+/// values that has its default counts as that of version 0.2: 100, 200 and 1 MiB.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Dissemination {
     /// Bytes of a rumor that is pushed whole with member updates, at most, if a packet has room for
@@ -87,8 +91,8 @@ pub struct Dissemination {
     /// Rumors that a node may broadcast in a second. Others accept twice as many from an origin;
     /// they drop and count the rest, which repair brings later.
     pub per_second: usize,
-    /// Rumors that it may broadcast at once after a pause. Members track 1,024 rumors of an origin,
-    /// so a member that is further behind gets a gap.
+    /// Rumors that it may broadcast at once after a pause. Members track 65,536 rumors of an origin,
+    /// or 1,024 without the tree, so a member that is further behind gets a gap.
     pub burst: usize,
     /// Bytes that it may broadcast in a second, and at once after a pause; a single rumor always
     /// passes.
@@ -123,6 +127,23 @@ impl Dissemination {
     pub fn retention(&self) -> Duration {
         self.kept
     }
+
+    /// Returns the configuration for rumors that are gossiped.
+    pub(crate) fn without_tree(&self) -> Self {
+        let default = Self::default();
+        let lowered = |value, default, released| if value == default { released } else { value };
+        Self {
+            per_second: lowered(self.per_second, default.per_second, 100),
+            burst: lowered(self.burst, default.burst, 200),
+            bytes_per_second: lowered(self.bytes_per_second, default.bytes_per_second, 1 << 20),
+            ..self.clone()
+        }
+    }
+
+    /// Bytes of the messages that share a batch, at most. Sealed, it fits into a datagram.
+    pub(crate) fn max_batch(&self) -> usize {
+        self.longest.saturating_sub(FORWARD_OVERHEAD).clamp(1, 32 << 10)
+    }
 }
 
 impl Default for Dissemination {
@@ -131,9 +152,9 @@ impl Default for Dissemination {
         Self {
             small: 512,
             longest: MAX_RUMOR,
-            per_second: 100,
-            burst: 200,
-            bytes_per_second: 1 << 20,
+            per_second: 5000,
+            burst: 5000,
+            bytes_per_second: 4 << 20,
             kept: Duration::from_secs(120),
             kept_bytes: 16 << 20,
             repair_interval: Some(Duration::from_secs(1)),

@@ -1,5 +1,6 @@
 //! What was refused or dropped, by reason.
 
+pub(crate) mod broadcast;
 pub(crate) mod relay;
 
 use crate::members::table::RecordRejection;

@@ -12,6 +12,11 @@ mod peers;
 mod reachability;
 mod relay;
 mod rumor_channel;
+pub(crate) mod subscription;
+pub(crate) mod topic;
+mod topic_hub;
+#[cfg(feature = "typed")]
+pub(crate) mod typed_topic;
 
 use std::{
     future::{pending, ready},
@@ -37,11 +42,10 @@ use tokio::{
 use tracing::{Instrument, debug_span};
 
 use crate::{
-    Config, Counters, Dissemination, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA,
-    MAX_RUMOR, MAX_RUMORS_MESSAGE, MemberStatus, Profile, ProfileError, Signer, Start, Swim, Time,
-    Version,
+    Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberStatus,
+    Profile, ProfileError, Signer, Start, Swim, Time, Version,
     driver::{
-        broadcast_request::BroadcastRequest,
+        broadcast_request::{BroadcastRequest, Broadcasts},
         former_members::FormerMembers,
         member_list::MemberList,
         reachability::Reachability,
@@ -72,6 +76,7 @@ pub struct Gossip {
     brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
     events: broadcast::Sender<Event>,
     rumor_channel: Arc<RumorChannel>,
+    topics: Arc<topic_hub::TopicHub>,
     counters: watch::Receiver<Counters>,
     key_conflict: watch::Receiver<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
@@ -189,7 +194,7 @@ impl Gossip {
         profile: Profile,
         seed: Option<u64>,
     ) -> Result<Self, ProfileError> {
-        let config = clamp_config(config, &endpoint);
+        let config = peers::clamp_config(config, &endpoint);
         let mut rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let clock = endpoint.clock();
         let start = Start {
@@ -222,6 +227,7 @@ impl Gossip {
             former_members: FormerMembers::default(),
             events: events.clone(),
             rumor_sender: RumorSender(Arc::clone(&rumor_channel)),
+            broadcasts: Broadcasts::default(),
             counters_sender,
             key_conflict_sender,
             unsent: Arc::clone(&unsent),
@@ -229,6 +235,7 @@ impl Gossip {
             relay,
             leave_reply: None,
         };
+        let topics = Arc::clone(&driver.broadcasts.hub);
         let span = debug_span!(parent: None, "gossip", local = %endpoint.node());
         let run = driver.run(inboxes, command_receiver, endpoint_events, rng);
         let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
@@ -242,6 +249,7 @@ impl Gossip {
             brokers,
             events,
             rumor_channel,
+            topics,
             counters,
             key_conflict,
             unsent,
@@ -435,6 +443,7 @@ struct Driver {
     former_members: FormerMembers,
     events: broadcast::Sender<Event>,
     rumor_sender: RumorSender,
+    broadcasts: Broadcasts,
     counters_sender: watch::Sender<Counters>,
     key_conflict_sender: watch::Sender<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
@@ -451,13 +460,19 @@ impl Driver {
         mut endpoint_events: broadcast::Receiver<EndpointEvent>,
         mut rng: StdRng,
     ) {
+        self.deliver_topics();
         while !self.swim.is_over() {
+            self.yield_to_subscribers().await;
             let due = self.next_wake();
             let input = tokio::select! {
                 biased;
                 // First, so that a flood of messages does not keep this node from probing.
                 () = sleep_until(due) => None,
                 command = commands.recv() => match command {
+                    Some(Command::Broadcast(request)) if self.broadcasts.is_quick() => {
+                        self.broadcast(request);
+                        continue;
+                    }
                     Some(command) => self.handle_command(command),
                     None => return,
                 },
@@ -529,7 +544,7 @@ impl Driver {
     fn handle_command(&mut self, command: Command) -> Option<Input> {
         match command {
             Command::Broadcast(request) => {
-                request.run(&mut self.swim, now(&self.clock));
+                self.broadcast(request);
                 None
             }
             Command::Contact(node) => Some(Input::Contact(node)),
@@ -556,15 +571,6 @@ impl Driver {
         let wait = self.swim.deadline().map(|due| due.since(now(&self.clock)));
         Instant::now() + wait.unwrap_or(MAX_WAKE_INTERVAL).min(MAX_WAKE_INTERVAL)
     }
-}
-
-/// Limits the config to what the endpoint can do. A rumor longer than its messages would reach no
-/// member.
-fn clamp_config(config: Config, endpoint: &Endpoint) -> Config {
-    let members_max = peers::members_max(&config, endpoint.max_peers());
-    let longest = endpoint.max_message().saturating_sub(MAX_RUMORS_MESSAGE - MAX_RUMOR);
-    let rumors = Dissemination { longest: config.rumors.longest.min(longest), ..config.rumors };
-    Config { members_max, rumors, ..config }
 }
 
 /// The seconds by which the system clock is ahead of the monotonic one.

@@ -48,10 +48,13 @@
 //! # Rumors
 //!
 //! A rumor is a message from one member to all ([`Swim::broadcast`], [`Gossip::broadcast`]). Its
-//! origin signs it, and all members pass it on. A short rumor is sent whole, together with member
-//! updates; if there are both, each kind gets half of a packet. A longer one is announced by its
-//! id, and each member that lacks it pulls it from one peer. Members find lost rumors by comparing
-//! digests, as long as another member keeps them. An idle cluster sends nothing for rumors.
+//! origin signs it, and it travels at once over a tree that each node computes from the members, so
+//! that each gets one copy. The tree has the members whose [`Profile`] has their
+//! [features](pack_features). While there are others, rumors are gossiped as well: a short one with
+//! member updates, and of a longer one the id. Members find lost rumors by comparing digests, as long
+//! as another member keeps them. An idle cluster sends nothing for rumors.
+//!
+//! A [`Topic`] is a name for broadcasts over the tree that arrive in the order of their origin.
 //!
 //! # Guarantees
 //!
@@ -64,8 +67,8 @@
 //!   member is bounded.
 //! - **A rumor is delivered at most once** in each run of a node, and always under its true origin.
 //!   A member receives it if, within [`Dissemination::kept`], it is connected to a member that
-//!   keeps it. Otherwise, or if it is more than 1,024 rumors of an origin behind, it gets a [`Gap`]
-//!   once, as soon as a later rumor of that origin has arrived and the missing one cannot arrive
+//!   keeps it. Otherwise, or if it is more than 65,536 rumors of an origin behind (1,024 without the
+//!   tree), it gets a [`Gap`] once, as soon as a later rumor of that origin has arrived and the missing one cannot arrive
 //!   any more. No number is both delivered and in a gap. Rumors may arrive out of order; their
 //!   numbers show it.
 //! - **A joiner is guaranteed the rumors from its join on.** Older ones may arrive, or not.
@@ -91,6 +94,7 @@ mod detector;
 mod members;
 mod push_pull;
 mod rumors;
+mod tree;
 
 mod encoding;
 mod message;
@@ -99,7 +103,7 @@ mod signed;
 mod deprecated;
 
 pub use config::{Config, Dissemination, Lifeguard};
-pub use counters::{Counters, relay::RelayCounters};
+pub use counters::{Counters, broadcast::BroadcastCounters, relay::RelayCounters};
 pub use deprecated::*;
 #[cfg(feature = "stream")]
 pub use driver::EventStream;
@@ -107,7 +111,13 @@ pub use driver::EventStream;
 pub use driver::MissedEvents;
 #[doc(hidden)]
 pub use driver::recode_relay_message;
+#[cfg(feature = "typed")]
+pub use driver::typed_topic::TypedTopic;
 pub use driver::{Gossip, JoinError, KeyConflict, MemberInfo, RumorEvent, RumorReceiver};
+pub use driver::{
+    subscription::{GapCause, Subscription, TopicEvent, TopicGap, TopicMessage},
+    topic::{Topic, TopicError},
+};
 pub use encoding::{
     address::{
         MAX_ADDRESS, pack, pack_broker, pack_features, unpack, unpack_broker, unpack_features,
@@ -122,6 +132,7 @@ pub use members::{
 pub use message::{MAX_MESSAGE, MAX_RUMORS_MESSAGE};
 pub use output::{Event, Input, Output, Via};
 pub use signed::{
+    batch::MAX_TOPIC_NAME,
     record::{
         MAX_ADDRESSES, MAX_ADDRESSES_BYTES, MAX_METADATA, MAX_NAME, MAX_RECORD, MAX_TICKET,
         Profile, ProfileError, Record, RecordState, Version,
@@ -131,3 +142,5 @@ pub use signed::{
 };
 pub use swim::{Start, Swim};
 pub use time::Time;
+#[doc(hidden)]
+pub use tree::wire::recode_tree_message;

@@ -1,6 +1,7 @@
 //! The state of rumors: which were received, which are kept for others, and which are requested.
 //!
-//! Short rumors are pushed with member updates. Of longer ones only the ids are pushed, and members
+//! Rumors travel over the [tree](crate::tree), and by gossip while a member lacks that. Gossip pushes
+//! short rumors with member updates. Of longer ones only the ids are pushed, and members
 //! that lack a rumor pull it. Repair brings the rest: while a node keeps rumors, it regularly sends
 //! a digest of them to a random member, which requests exactly what it lacks.
 //!
@@ -18,10 +19,11 @@
 //!   received rumors below it for longer than rumors are kept. In neither case does it suppress a
 //!   rumor.
 
-mod delivery_window;
-mod digest;
+mod batches;
+pub(crate) mod delivery_window;
+pub(crate) mod digest;
 pub(crate) mod pulls;
-mod quota;
+pub(crate) mod quota;
 mod store;
 pub(crate) mod watermarks;
 pub(crate) mod wire;
@@ -59,6 +61,10 @@ pub(crate) struct RumorState {
     own: LocalOrigin,
     /// The quota of every other origin: twice what it may broadcast, since rumors arrive in bursts.
     quota: Quota,
+    /// The same for rumors that arrive over the tree.
+    tree_quota: Quota,
+    /// When a batch was kept last, unless it has expired.
+    last_batch: Option<Time>,
     origins: BTreeMap<NodeId, RemoteOrigin>,
     origins_max: usize,
     /// When missing rumors of each origin are given up.
@@ -84,6 +90,16 @@ struct LocalOrigin {
     last_broadcast: Time,
     usage: QuotaUsage,
     quota: Quota,
+    tree_quota: Quota,
+}
+
+/// The live members that a rumor is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Some lack the tree, or this node does.
+    Mixed,
+    /// All have the tree.
+    Tree,
 }
 
 /// Another node, of which a rumor was received.
@@ -120,7 +136,7 @@ impl RumorState {
         origins_max: usize,
         now: Time,
     ) -> Self {
-        let quota = Quota::new(config, 1);
+        let quota = Quota::new(&config.without_tree(), 1);
         Self {
             own: LocalOrigin {
                 node,
@@ -129,8 +145,11 @@ impl RumorState {
                 last_broadcast: now,
                 usage: QuotaUsage::default(),
                 quota,
+                tree_quota: Quota::new(config, 1),
             },
-            quota: Quota::new(config, 2),
+            quota: Quota::new(&config.without_tree(), 2),
+            tree_quota: Quota::new(config, 2),
+            last_batch: None,
             origins: BTreeMap::new(),
             origins_max,
             due: BTreeSet::new(),
@@ -146,8 +165,9 @@ impl RumorState {
     }
 
     /// Takes the epoch and number of this node's next rumor, if the quota allows it.
-    pub(crate) fn reserve_number(
+    pub(crate) fn reserve_for(
         &mut self,
+        audience: Audience,
         len: usize,
         now: Time,
     ) -> Result<(u64, u64), BroadcastError> {
@@ -155,11 +175,8 @@ impl RumorState {
         if most < len {
             return Err(BroadcastError::TooLong { len, most });
         }
-        let wait = self.own.usage.wait(len, self.own.quota, now);
-        if wait != Duration::ZERO {
-            return Err(BroadcastError::Full { wait });
-        }
-        self.own.usage.take(len, self.own.quota, now);
+        let quota = if audience == Audience::Tree { self.own.tree_quota } else { self.own.quota };
+        self.own.usage.reserve(len, quota, now)?;
         self.own.last += 1;
         self.own.last_broadcast = now;
         Ok((self.own.epoch, self.own.last))
@@ -287,7 +304,7 @@ impl RumorState {
 
     /// Whether rumors are kept or missing, so that repair is needed.
     pub(crate) fn is_active(&self) -> bool {
-        !self.store.is_empty() || !self.due.is_empty()
+        !self.store.is_empty() || !self.due.is_empty() || self.last_batch.is_some()
     }
 
     /// When missing rumors are given up next.
@@ -309,6 +326,7 @@ impl RumorState {
     pub(crate) fn expire(&mut self, now: Time) {
         let removed = self.store.expire(now, self.config.kept);
         removed.into_iter().for_each(|id| self.queue.remove(id));
+        self.last_batch.take_if(|at| now.since(*at) >= self.config.kept);
         self.served.retain(|_, usage| !usage.is_idle(now));
     }
 
@@ -325,8 +343,8 @@ impl RumorState {
     pub(crate) fn count(&self, counters: Counters) -> Counters {
         Counters {
             rumors_unspread: self.queue.dropped,
-            rumors_displaced: self.store.displaced,
-            rumors_unasked: self.pulls.over_limit,
+            rumors_displaced: counters.rumors_displaced + self.store.displaced,
+            rumors_unasked: counters.rumors_unasked + self.pulls.over_limit,
             rumors_unanswered: self.pulls.failed,
             rumors_lost: self.lost,
             ..counters

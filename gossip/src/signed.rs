@@ -1,6 +1,7 @@
 //! What members sign, so that others can pass it on: records, accusations and rumors.
 
 pub(crate) mod accusation;
+pub(crate) mod batch;
 pub(crate) mod record;
 pub(crate) mod rumor;
 

@@ -10,6 +10,7 @@ mod send;
 mod suspect;
 mod sweep;
 mod timers;
+mod tree;
 mod update;
 
 use std::{
@@ -39,6 +40,7 @@ use crate::{
         signer::{ClusterSigner, Signer},
     },
     time::Time,
+    tree::Tree,
 };
 
 /// The membership of one node, as a state machine without a clock, sockets or randomness of its
@@ -62,6 +64,7 @@ pub struct Swim<S> {
     /// Members that were forgotten on request, for those that do not know it yet.
     forget_queue: BroadcastQueue<NodeId>,
     rumors: RumorState,
+    tree: Tree,
     /// How many more bytes rumors got than member updates, in packets that had no room for both.
     rumor_surplus: i64,
     leave: Option<Leave>,
@@ -155,6 +158,7 @@ impl<S: Signer> Swim<S> {
                 config.members_max,
                 now,
             ),
+            tree: Tree::new(&config, own.node, start.epoch, now),
             rumor_surplus: 0,
             leave: None,
             differs_since: None,
@@ -199,7 +203,10 @@ impl<S: Signer> Swim<S> {
                 let profile = Profile { metadata, ..self.profile.clone() };
                 self.set_profile(profile, now);
             }
-            Input::Leave(timeout) => self.begin_leave(now, timeout, rng),
+            Input::Leave(timeout) => {
+                self.flush_batches(now);
+                self.begin_leave(now, timeout, rng);
+            }
         }
     }
 
@@ -224,6 +231,7 @@ impl<S: Signer> Swim<S> {
             self.table.next_due(),
             self.metadata.next_due(),
             self.rumors_due(),
+            self.tree_due(),
             self.leave.as_ref().map(Leave::next_due),
         ];
         regular.into_iter().flatten().min()
@@ -284,7 +292,8 @@ impl<S: Signer> Swim<S> {
     pub fn counters(&self) -> Counters {
         let Self { member_queue, forget_queue, rumors, .. } = self;
         let spread_dropped = member_queue.dropped + forget_queue.dropped;
-        rumors.count(Counters { spread_dropped, ..self.counters })
+        let rumors_displaced = self.tree.store.displaced;
+        rumors.count(Counters { spread_dropped, rumors_displaced, ..self.counters })
     }
 
     /// Returns the record of the process that continues with this node's key, if this one has ended

@@ -30,6 +30,7 @@ mod auth;
 #[cfg(feature = "broker")]
 mod broker_json;
 mod call;
+mod cluster_topics;
 mod cors;
 mod counters;
 

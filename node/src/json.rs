@@ -13,13 +13,13 @@ mod process;
 mod value;
 
 pub use action::{
-    Confirmations, Difference, ErrorReply, Invited, LeaveReport, NamedNode, Reloaded, Removed,
-    RumorId, Sent,
+    Confirmations, Difference, ErrorReply, Invited, LeaveReport, NamedNode, Published, Reloaded,
+    Removed, RumorId, Sent,
 };
 pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink};
 pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
-    Rumor, Snapshot,
+    Rumor, Snapshot, TopicGap, TopicMessage,
 };
 pub use member::{AddressFailure, Member};
 pub use node::{

@@ -41,7 +41,7 @@ pub use node::{Node, StartError};
 #[doc(no_inline)]
 pub use rumormill_endpoint::{Inbox, Message};
 #[doc(no_inline)]
-pub use rumormill_gossip::{Event, MemberInfo, MemberStatus, Rumor, RumorEvent};
+pub use rumormill_gossip::{Event, MemberInfo, MemberStatus, Rumor, RumorEvent, Topic, TopicEvent};
 #[doc(inline)]
 pub use tickets::Secret;
 

@@ -25,6 +25,7 @@ mod start;
 mod state;
 mod steady;
 mod steady_interfaces;
+mod topics;
 
 use std::{
     fmt,
@@ -390,6 +391,7 @@ impl Node {
     /// Returns the [`metrics`](Self::metrics) and those of the protocols in the text format of Prometheus.
     pub fn prometheus(&self) -> String {
         self.metrics().prometheus()
+            + &metrics::broadcast_page(&self.0.gossip)
             + &metrics::protocols_page(&self.0.protocols.stats())
             + &metrics::state_page(&self.0.state.stats())
             + &self.admission_metrics().page()

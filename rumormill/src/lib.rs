@@ -264,7 +264,8 @@ pub use rumormill_node::hub;
 #[doc(inline)]
 pub use rumormill_node::{
     Admission, Event, Inbox, MemberInfo, MemberStatus, Message, Node, NodeBuilder, Preset, Rumor,
-    RumorEvent, Secret, Settings, Setup, SetupError, StartError, config, node, tickets,
+    RumorEvent, Secret, Settings, Setup, SetupError, StartError, Topic, TopicEvent, config, node,
+    tickets,
 };
 #[cfg(feature = "node")]
 #[doc(inline)]

@@ -18,4 +18,5 @@ mod started_programs;
 mod state;
 mod streams;
 mod testing;
+mod topics;
 mod transport_options;

@@ -23,6 +23,7 @@ mod proxy_headers;
 mod relay;
 mod states;
 mod tickets;
+mod tree;
 mod web_sockets;
 
 mod messages;
@@ -46,6 +47,7 @@ pub use proxy_headers::proxy_headers;
 pub use relay::relay;
 pub use states::states;
 pub use tickets::tickets;
+pub use tree::tree;
 pub use web_sockets::web_sockets;
 
 /// A fuzz target.
@@ -77,5 +79,6 @@ pub const TARGETS: &[Target] = &[
     Target { name: "relay", run: relay },
     Target { name: "states", run: states },
     Target { name: "tickets", run: tickets },
+    Target { name: "tree", run: tree },
     Target { name: "web_sockets", run: web_sockets },
 ];

@@ -31,7 +31,9 @@ pub fn seeds() -> Vec<Seed> {
     let vectors = vectors();
     for (name, bytes) in &vectors {
         // Each decoder is for some of them, and has to refuse the others.
-        for target in ["broker_frames", "frames", "handshakes", "protocols", "states", "tickets"] {
+        for target in
+            ["broker_frames", "frames", "handshakes", "protocols", "states", "tickets", "tree"]
+        {
             add(target, name, bytes.clone());
         }
     }

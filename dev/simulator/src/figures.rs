@@ -13,6 +13,7 @@ mod rumors;
 mod sample;
 mod sweep;
 mod swim;
+mod tree;
 
 use std::io::{self, Write};
 
@@ -42,6 +43,8 @@ enum Table {
     Busy,
     /// Rumors, together with members that join and crash
     Rumors,
+    /// How soon a rumor reaches all members over the tree
+    Tree,
     /// Random faults, with 20000 seeds or as many as --seeds says
     Sweep,
 }
@@ -58,6 +61,7 @@ impl Table {
             Self::Crash => crash::table(options),
             Self::Busy => busy::table(options),
             Self::Rumors => rumors::table(options),
+            Self::Tree => tree::table(options),
             Self::Sweep => sweep::table(options),
         }
     }

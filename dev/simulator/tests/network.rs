@@ -10,4 +10,5 @@ mod outages;
 mod partitions;
 mod random_faults;
 mod swim;
+mod tree;
 mod violations_detected;

@@ -1,26 +1,40 @@
 //! Broadcasts and subscriptions of a running membership.
 
-use bytes::Bytes;
-use tokio::sync::oneshot;
+use std::sync::Arc;
 
-use crate::{
-    BroadcastError, Gossip, RumorId, Signer, Swim, Time,
-    driver::{Command, rumor_channel::RumorReceiver},
+use bytes::Bytes;
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::yield_now,
 };
 
-/// A rumor to broadcast, and the channel for the result.
+use crate::{
+    BroadcastCounters, BroadcastError, Gossip, RumorId,
+    driver::{Command, Driver, now, rumor_channel::RumorReceiver, topic_hub::TopicHub},
+    signed::batch::Entry,
+};
+
+/// A rumor or a topic message to broadcast, and the channel for the result.
 #[derive(Debug)]
 pub(super) struct BroadcastRequest {
-    bytes: Bytes,
+    entry: Entry,
     reply: oneshot::Sender<Result<RumorId, BroadcastError>>,
 }
 
-impl BroadcastRequest {
-    pub(super) fn run<S: Signer>(self, swim: &mut Swim<S>, now: Time) {
-        // An error means that the caller has stopped waiting.
-        self.reply.send(swim.broadcast(now, self.bytes)).ok();
-    }
+/// The driver's part of broadcasts. Dropping it ends the subscriptions of topics.
+#[derive(Debug, Default)]
+pub(super) struct Broadcasts {
+    pub(super) hub: Arc<TopicHub>,
+    requests: u64,
+    /// How many messages were delivered when the task last yielded to the subscribers.
+    yielded_at: u64,
 }
+
+/// Requests that the driver handles before it looks for acks of its probes, at most.
+const MAX_REQUESTS_IN_A_ROW: u64 = 64;
+/// Messages that the driver delivers before it yields. Subscribers on its thread could not keep up
+/// otherwise.
+const MAX_DELIVERIES_IN_A_ROW: u64 = 1024;
 
 impl Gossip {
     /// Broadcasts a rumor to all members.
@@ -35,15 +49,71 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future leaves open whether it was broadcast.
     pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
-        let (reply, result) = oneshot::channel();
-        let request = BroadcastRequest { bytes: bytes.into(), reply };
-        let command = Command::Broadcast(request);
-        self.commands.send(command).await.map_err(|_| BroadcastError::Over)?;
-        result.await.unwrap_or(Err(BroadcastError::Over))
+        request(&self.commands, Entry { topic: Bytes::new(), payload: bytes.into() }).await
     }
 
     /// Subscribes to the rumors of other members, from now on.
     pub fn rumors(&self) -> RumorReceiver {
         RumorReceiver::new(&self.rumor_channel)
+    }
+
+    /// What the tree has carried, and what became of topic messages.
+    pub fn broadcast_counters(&self) -> BroadcastCounters {
+        self.topics.counters()
+    }
+}
+
+/// Has the driver broadcast an entry: as a rumor if its topic is empty.
+pub(super) async fn request(
+    commands: &mpsc::Sender<Command>,
+    entry: Entry,
+) -> Result<RumorId, BroadcastError> {
+    let (reply, result) = oneshot::channel();
+    let command = Command::Broadcast(BroadcastRequest { entry, reply });
+    commands.send(command).await.map_err(|_| BroadcastError::Over)?;
+    result.await.unwrap_or(Err(BroadcastError::Over))
+}
+
+impl Driver {
+    /// Handles a request, and sends what follows from it at once.
+    pub(super) fn broadcast(&mut self, BroadcastRequest { entry, reply }: BroadcastRequest) {
+        let result = if entry.topic.is_empty() {
+            self.swim.broadcast(now(&self.clock), entry.payload)
+        } else {
+            self.swim.publish(now(&self.clock), entry)
+        };
+        self.handle_outputs();
+        // An error means that the caller has stopped waiting.
+        reply.send(result).ok();
+    }
+
+    /// Hands topic messages to their subscribers.
+    pub(super) fn deliver_topics(&mut self) {
+        while let Some(delivery) = self.swim.poll_topics() {
+            self.broadcasts.hub.deliver(delivery);
+        }
+        *self.broadcasts.hub.counters.lock() = self.swim.broadcast_counters();
+    }
+
+    pub(super) async fn yield_to_subscribers(&mut self) {
+        let received = self.swim.broadcast_counters().received;
+        if received - self.broadcasts.yielded_at >= MAX_DELIVERIES_IN_A_ROW {
+            self.broadcasts.yielded_at = received;
+            yield_now().await;
+        }
+    }
+}
+
+impl Broadcasts {
+    /// Counts a request. Returns whether the driver may go on without its other work.
+    pub(super) fn is_quick(&mut self) -> bool {
+        self.requests += 1;
+        !self.requests.is_multiple_of(MAX_REQUESTS_IN_A_ROW)
+    }
+}
+
+impl Drop for Broadcasts {
+    fn drop(&mut self) {
+        self.hub.close();
     }
 }

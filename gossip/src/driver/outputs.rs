@@ -3,13 +3,14 @@
 use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
-use rumormill_endpoint::Class;
+use rumormill_endpoint::{Class, Features};
 use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
 
 use crate::{
     Event, Member, MemberStatus, Output, Via,
     driver::{Driver, KeyConflict, RumorEvent, member_list::unpack_all},
+    tree::wire::is_tree_message,
 };
 
 impl Driver {
@@ -47,6 +48,7 @@ impl Driver {
                 }
             }
         }
+        self.deliver_topics();
         self.member_list.update(&self.swim, &changed);
         super::own_member::update(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {
@@ -70,6 +72,11 @@ impl Driver {
             if via == Via::Anew || former == Some(MemberStatus::Failed) {
                 self.former_members.dial(&self.endpoint, to);
             }
+            return;
+        }
+        // The member was rolled back, and its new record has not arrived yet.
+        if is_tree_message(&bytes) && self.endpoint.require_features(to, Features::TREE).is_err() {
+            self.unsent.fetch_add(1, Relaxed);
             return;
         }
         if via == Via::Anew {

@@ -1,11 +1,14 @@
 //! Keeps the peers of the endpoint in step with the members. Gossip owns what is known of a member,
 //! and the endpoint may drop its copy when it needs room or does not admit the member.
 
-use rumormill_endpoint::Presence;
+use rumormill_endpoint::{Endpoint, Presence};
 use rumormill_transport_api::NodeId;
 use tracing::warn;
 
-use crate::{Config, MemberStatus, driver::Driver, unpack, unpack_features};
+use crate::{
+    Config, Dissemination, MAX_RUMOR, MAX_RUMORS_MESSAGE, MemberStatus, driver::Driver, unpack,
+    unpack_features,
+};
 
 impl Driver {
     /// Tells the endpoint the status, the session, the features and the ticket of a member.
@@ -44,9 +47,18 @@ impl Driver {
     }
 }
 
+/// Limits the config to what the endpoint can do. A rumor longer than its messages would reach no
+/// member.
+pub(super) fn clamp_config(config: Config, endpoint: &Endpoint) -> Config {
+    let members_max = members_max(&config, endpoint.max_peers());
+    let longest = endpoint.max_message().saturating_sub(MAX_RUMORS_MESSAGE - MAX_RUMOR);
+    let rumors = Dissemination { longest: config.rumors.longest.min(longest), ..config.rumors };
+    Config { members_max, rumors, ..config }
+}
+
 /// Returns how many members can be known: one beyond the endpoint's maximum of peers could not be
 /// probed. The default follows that maximum, and any other value that exceeds it is logged.
-pub(super) fn members_max(config: &Config, max_peers: usize) -> usize {
+fn members_max(config: &Config, max_peers: usize) -> usize {
     let members_max = config.members_max;
     if members_max > max_peers && members_max != Config::lan().members_max {
         warn!(members_max, max_peers, "members_max is limited to max_peers; raise that, too");

@@ -15,7 +15,7 @@ use crate::{Gap, Rumor};
 
 /// Receives the rumors of other members. Each receiver gets all that arrive after its creation.
 ///
-/// Up to 4,096 rumors or 16 MiB of them, whichever is less, are kept for slow receivers. A receiver
+/// Up to 16,384 rumors or 16 MiB of them, whichever is less, are kept for slow receivers. A receiver
 /// that is slower misses the oldest, and learns how many.
 ///
 /// With the feature `stream`, it is a `Stream` of them, which ends when [`recv`](Self::recv) returns
@@ -65,7 +65,7 @@ struct ReceiverState {
 }
 
 /// Events that are queued, and their bytes, at most.
-const MAX_QUEUED: usize = 4096;
+const MAX_QUEUED: usize = 16_384;
 const MAX_QUEUED_BYTES: usize = 16 << 20;
 
 impl RumorSender {
@@ -163,7 +163,7 @@ impl RumorReceiver {
         poll_fn(|context| self.poll_recv(context)).await
     }
 
-    fn poll_recv(&mut self, context: &Context<'_>) -> Poll<Option<RumorEvent>> {
+    pub(super) fn poll_recv(&mut self, context: &Context<'_>) -> Poll<Option<RumorEvent>> {
         let mut state = self.channel.lock();
         let event = state.take(self.id);
         if event.is_some() || state.is_closed {
@@ -240,9 +240,9 @@ mod tests {
         let channel = Arc::<RumorChannel>::default();
         let sender = RumorSender(Arc::clone(&channel));
         let mut slow = RumorReceiver::new(&channel);
-        (0..5000).for_each(|number| sender.send(event(number, 0)));
-        assert_eq!(slow.recv().await, Some(RumorEvent::Missed(5000 - MAX_QUEUED as u64)));
-        assert_eq!(slow.recv().await, Some(event(5000 - MAX_QUEUED as u64, 0)));
+        (0..20_000).for_each(|number| sender.send(event(number, 0)));
+        assert_eq!(slow.recv().await, Some(RumorEvent::Missed(20_000 - MAX_QUEUED as u64)));
+        assert_eq!(slow.recv().await, Some(event(20_000 - MAX_QUEUED as u64, 0)));
         (0..100).for_each(|number| sender.send(event(number, 200_000)));
         assert!(channel.held().1 <= MAX_QUEUED_BYTES);
         assert!(matches!(slow.recv().await, Some(RumorEvent::Missed(_))));

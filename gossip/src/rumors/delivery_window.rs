@@ -8,14 +8,18 @@ use std::time::Duration;
 
 use crate::time::Time;
 
-/// The rumors of an origin in one epoch. Its size does not depend on their numbers.
+/// The rumors of an origin in one epoch. Its size is bounded, whatever their numbers are.
 #[derive(Debug)]
 pub(crate) struct DeliveryWindow {
     pub(crate) epoch: u64,
     /// All numbers up to it are settled, once a rumor was received.
     floor: u64,
     /// Which numbers above the floor are settled; the bit of each is its number modulo the width.
-    settled: [u64; WORDS],
+    settled: Vec<u64>,
+    /// The width up to which the bitmap grows before it gives up missing numbers.
+    max_width: u64,
+    /// No promised number below this one is missing.
+    scanned: u64,
     /// The highest number that was received; 0 if none was.
     highest: u64,
     /// From this number on, each rumor is delivered or reported in a gap. Lower ones may be
@@ -32,8 +36,10 @@ pub(crate) struct DeliveryWindow {
 /// A range of numbers, including both ends.
 pub(crate) type NumberRange = (u64, u64);
 
-/// How many numbers above the floor are tracked.
+/// How many numbers above the floor are tracked at first.
 pub(crate) const WIDTH: u64 = 1024;
+/// How many are tracked of an origin with the tree, at most: 13 s of its default quota.
+const MAX_WIDTH: u64 = 65_536;
 
 const WORDS: usize = WIDTH as usize / 64;
 
@@ -42,7 +48,9 @@ impl DeliveryWindow {
         Self {
             epoch,
             floor: 0,
-            settled: [0; WORDS],
+            settled: vec![0; WORDS],
+            max_width: WIDTH,
+            scanned: 0,
             highest: 0,
             promised: promised.max(1),
             promised_at: now,
@@ -51,11 +59,21 @@ impl DeliveryWindow {
         }
     }
 
+    /// Lets the window grow while numbers are missing.
+    pub(crate) fn allow_widening(&mut self) {
+        self.max_width = MAX_WIDTH;
+    }
+
+    /// Whether a number is promised and not settled.
+    pub(crate) fn is_missing(&self, number: u64) -> bool {
+        number >= self.promised && !self.is_settled(number)
+    }
+
     /// Whether this number was delivered or given up. There is no number 0.
     pub(crate) fn is_settled(&self, number: u64) -> bool {
         match number.checked_sub(self.floor) {
             None | Some(0) => true,
-            Some(above) if above <= WIDTH => self.has(number),
+            Some(above) if above <= self.width() => self.has(number),
             Some(_) => false,
         }
     }
@@ -73,13 +91,18 @@ impl DeliveryWindow {
     ) -> Vec<NumberRange> {
         let is_mistaken = number.max(self.highest) < self.promised;
         if is_mistaken && retention <= now.since(self.promised_at) {
-            self.promised = number;
+            (self.promised, self.scanned) = (number, 0);
         }
         if self.highest == 0 {
             self.floor = number.saturating_sub(WIDTH).min(self.promised - 1);
         }
-        let gaps = if WIDTH < number.saturating_sub(self.floor) {
-            self.slide(number - WIDTH)
+        while self.width() < self.max_width
+            && number.saturating_sub(self.first_unscanned()) >= self.width()
+        {
+            self.widen();
+        }
+        let gaps = if self.width() < number.saturating_sub(self.floor) {
+            self.slide(number - self.width())
         } else {
             Vec::new()
         };
@@ -93,14 +116,13 @@ impl DeliveryWindow {
     /// Promises the numbers from this one on, unless they are promised already.
     pub(crate) fn promise(&mut self, from: u64, now: Time) {
         self.promised = self.promised.min(from).max(self.floor.saturating_add(1));
-        self.promised_at = now;
+        (self.promised_at, self.scanned) = (now, 0);
         self.update_missing_since(now);
     }
 
     /// The promised numbers that exist and are missing.
     pub(crate) fn missing(&self) -> impl Iterator<Item = u64> {
-        let first = self.promised.max(self.floor.saturating_add(1));
-        (first..=self.highest).filter(|number| !self.has(*number))
+        (self.first_unscanned()..=self.highest).filter(|number| !self.has(*number))
     }
 
     /// The highest number that was received, or that existed when this node joined.
@@ -155,7 +177,7 @@ impl DeliveryWindow {
 
     /// Moves the floor, and gives up the promised numbers that are missing below it.
     fn slide(&mut self, floor: u64) -> Vec<NumberRange> {
-        let (first, last) = (self.floor + 1, floor.min(self.floor.saturating_add(WIDTH)));
+        let (first, last) = (self.floor + 1, floor.min(self.floor.saturating_add(self.width())));
         let mut gaps = Vec::new();
         for number in first..=last {
             if !self.take(number) && self.promised <= number {
@@ -173,6 +195,7 @@ impl DeliveryWindow {
     /// Updates since when numbers are missing.
     fn update_missing_since(&mut self, now: Time) {
         let first = self.missing().next();
+        self.scanned = first.unwrap_or_else(|| self.highest.saturating_add(1));
         self.missing_since = match (first, self.missing_since) {
             (None, _) => None,
             (Some(first), Some((since, up_to))) if first <= up_to => Some((since, up_to)),
@@ -180,30 +203,47 @@ impl DeliveryWindow {
         };
     }
 
+    fn first_unscanned(&self) -> u64 {
+        self.promised.max(self.floor.saturating_add(1)).max(self.scanned)
+    }
+
+    fn width(&self) -> u64 {
+        self.settled.len() as u64 * 64
+    }
+
+    /// Doubles the width.
+    fn widen(&mut self) {
+        let tracked = self.floor.saturating_add(1)..=self.highest;
+        let settled: Vec<u64> = tracked.filter(|number| self.has(*number)).collect();
+        self.settled = vec![0; 2 * self.settled.len()];
+        settled.into_iter().for_each(|number| self.set(number));
+    }
+
+    fn bit_position(&self, number: u64) -> (usize, u64) {
+        // The width is a power of two.
+        let at = number & (self.width() - 1);
+        ((at / 64) as usize, 1 << (at % 64))
+    }
+
     fn has(&self, number: u64) -> bool {
-        let (word, bit) = bit_position(number);
+        let (word, bit) = self.bit_position(number);
         self.settled.get(word).is_some_and(|word| word & bit != 0)
     }
 
     fn set(&mut self, number: u64) {
-        let (word, bit) = bit_position(number);
+        let (word, bit) = self.bit_position(number);
         self.settled.get_mut(word).into_iter().for_each(|word| *word |= bit);
     }
 
     fn take(&mut self, number: u64) -> bool {
-        let (was_there, (word, bit)) = (self.has(number), bit_position(number));
+        let (was_there, (word, bit)) = (self.has(number), self.bit_position(number));
         self.settled.get_mut(word).into_iter().for_each(|word| *word &= !bit);
         was_there
     }
 }
 
-fn bit_position(number: u64) -> (usize, u64) {
-    let at = number % WIDTH;
-    ((at / 64) as usize, 1 << (at % 64))
-}
-
 /// Appends a range behind all others, and joins it with the last one if they touch.
-fn extend(ranges: &mut Vec<NumberRange>, (from, to): NumberRange) {
+pub(super) fn extend(ranges: &mut Vec<NumberRange>, (from, to): NumberRange) {
     match ranges.last_mut() {
         Some((_, last)) if *last + 1 == from => *last = to,
         _ => ranges.push((from, to)),

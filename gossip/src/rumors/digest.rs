@@ -23,22 +23,14 @@ const MAX_ABOVE_HIGHEST: usize = 63;
 const MAX_MISSING: usize = 128;
 
 impl RumorState {
-    /// Returns a digest of the origins with recent rumors. If there is no room for all, it has the
-    /// latest ones, and a random choice of the rest.
+    /// Returns a digest of the origins with recent rumors.
     pub(crate) fn digest(
         &self,
         max_entries: usize,
         now: Time,
         rng: &mut impl Rng,
     ) -> Vec<DigestEntry> {
-        let mut entries: Vec<(Time, DigestEntry)> = self.recent(now).collect();
-        entries.sort_unstable_by_key(|(last_active, entry)| (Reverse(*last_active), entry.by));
-        if max_entries < entries.len() {
-            let rest = entries.get_mut(max_entries / 2..).unwrap_or_default();
-            let start = rng.random_range(0..rest.len().max(1));
-            rest.rotate_left(start.min(rest.len()));
-        }
-        entries.into_iter().map(|(_, entry)| entry).take(max_entries).collect()
+        choose_entries(self.recent(now).collect(), max_entries, rng)
     }
 
     fn recent(&self, now: Time) -> impl Iterator<Item = (Time, DigestEntry)> {
@@ -52,7 +44,7 @@ impl RumorState {
         own.into_iter().chain(others).filter(is_recent)
     }
 
-    fn own_entry(&self) -> Option<DigestEntry> {
+    pub(crate) fn own_entry(&self) -> Option<DigestEntry> {
         let LocalOrigin { node, epoch, last, .. } = self.own;
         (0 < last).then(|| DigestEntry { by: short_id(node), epoch, prefix: last, highest: last })
     }
@@ -135,6 +127,22 @@ impl RumorState {
             });
         }
     }
+}
+
+/// Returns the entries of a digest. If there is no room for all, it has the latest ones, and a random
+/// choice of the rest.
+pub(crate) fn choose_entries(
+    mut entries: Vec<(Time, DigestEntry)>,
+    max_entries: usize,
+    rng: &mut impl Rng,
+) -> Vec<DigestEntry> {
+    entries.sort_unstable_by_key(|(last_active, entry)| (Reverse(*last_active), entry.by));
+    if max_entries < entries.len() {
+        let rest = entries.get_mut(max_entries / 2..).unwrap_or_default();
+        let start = rng.random_range(0..rest.len().max(1));
+        rest.rotate_left(start.min(rest.len()));
+    }
+    entries.into_iter().map(|(_, entry)| entry).take(max_entries).collect()
 }
 
 fn digest_entry(node: NodeId, window: &DeliveryWindow) -> DigestEntry {

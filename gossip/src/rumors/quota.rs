@@ -6,8 +6,12 @@ use rumormill_transport_api::{Rate, RateUsage};
 
 use crate::{
     config::Dissemination,
-    signed::rumor::{MAX_RUMOR, RUMOR_OVERHEAD},
+    signed::{
+        batch::{Batch, MAX_ENTRIES},
+        rumor::{BroadcastError, MAX_RUMOR, RUMOR_OVERHEAD},
+    },
     time::Time,
+    tree::pending::BATCHES_PER_SECOND,
 };
 
 /// The limits on the rumors of an origin.
@@ -15,6 +19,8 @@ use crate::{
 pub(crate) struct Quota {
     rumors: Rate,
     bytes: Rate,
+    /// Signatures, so that an origin cannot make members verify each message of its quota singly.
+    batches: Rate,
 }
 
 /// How much of a quota is used.
@@ -22,6 +28,7 @@ pub(crate) struct Quota {
 pub(crate) struct QuotaUsage {
     rumors: RateUsage<Time>,
     bytes: RateUsage<Time>,
+    batches: RateUsage<Time>,
 }
 
 impl Quota {
@@ -32,7 +39,16 @@ impl Quota {
         // Otherwise the longest rumor would never pass.
         let burst = bytes.max((config.longest.min(MAX_RUMOR) + RUMOR_OVERHEAD) as u64);
         let rumors = Rate::per_second(per_second, scaled(config.burst));
-        Self { rumors, bytes: Rate::per_second(bytes, burst) }
+        // Those of an idle origin, those that are signed singly for older members, and full ones.
+        let batches = [
+            BATCHES_PER_SECOND * times,
+            scaled(config.without_tree().per_second),
+            bytes / (config.max_batch() as u64).div_ceil(2),
+            per_second / MAX_ENTRIES as u64,
+        ];
+        let batches = batches.into_iter().fold(0, u64::saturating_add);
+        let batches = Rate::per_second(batches, batches);
+        Self { rumors, bytes: Rate::per_second(bytes, burst), batches }
     }
 }
 
@@ -46,6 +62,32 @@ impl QuotaUsage {
     pub(crate) fn take(&mut self, len: usize, quota: Quota, now: Time) {
         self.rumors.take(1, quota.rumors, now);
         self.bytes.take((len + RUMOR_OVERHEAD) as u64, quota.bytes, now);
+    }
+
+    /// Takes a rumor of this node from the quota, if it passes.
+    pub(crate) fn reserve(
+        &mut self,
+        len: usize,
+        quota: Quota,
+        now: Time,
+    ) -> Result<(), BroadcastError> {
+        let wait = self.wait(len, quota, now);
+        if wait != Duration::ZERO {
+            return Err(BroadcastError::Full { wait });
+        }
+        self.take(len, quota, now);
+        Ok(())
+    }
+
+    /// Whether no batch passes now. One that passes may exceed the burst, and later ones pay for that.
+    pub(crate) fn is_exceeded(self, quota: Quota, now: Time) -> bool {
+        self.wait(0, quota, now).max(self.batches.wait(1, quota.batches, now)) != Duration::ZERO
+    }
+
+    pub(crate) fn take_batch(&mut self, batch: &Batch, quota: Quota, now: Time) {
+        self.rumors.take(batch.count(), quota.rumors, now);
+        self.bytes.take(batch.whole.len() as u64, quota.bytes, now);
+        self.batches.take(1, quota.batches, now);
     }
 }
 

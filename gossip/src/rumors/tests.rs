@@ -178,12 +178,15 @@ fn an_origin_has_its_quota_locally_and_twice_that_at_others() {
     let config = Dissemination { per_second: 10, burst: 10, ..Dissemination::default() };
     let mut test = TestState::new(&config);
     for number in 1..=10 {
-        assert_eq!(test.state.reserve_number(1, test.now), Ok((1, number)));
+        assert_eq!(test.state.reserve_for(Audience::Mixed, 1, test.now), Ok((1, number)));
     }
     let wait = Duration::from_millis(100);
-    assert_eq!(test.state.reserve_number(1, test.now), Err(BroadcastError::Full { wait }));
+    assert_eq!(
+        test.state.reserve_for(Audience::Mixed, 1, test.now),
+        Err(BroadcastError::Full { wait })
+    );
     test.now = test.now + wait;
-    assert_eq!(test.state.reserve_number(1, test.now), Ok((1, 11)));
+    assert_eq!(test.state.reserve_for(Audience::Mixed, 1, test.now), Ok((1, 11)));
     for number in 1..=20 {
         assert_eq!(test.accept(1, 1, number), Ok(vec![]));
     }
@@ -197,15 +200,15 @@ fn an_origin_has_its_quota_locally_and_twice_that_at_others() {
 fn a_rumor_that_is_too_long_is_an_error() {
     let mut test = TestState::new(&Dissemination { longest: 100, ..Dissemination::default() });
     assert_eq!(
-        test.state.reserve_number(101, test.now),
+        test.state.reserve_for(Audience::Mixed, 101, test.now),
         Err(BroadcastError::TooLong { len: 101, most: 100 })
     );
-    assert_eq!(test.state.reserve_number(100, test.now), Ok((1, 1)));
+    assert_eq!(test.state.reserve_for(Audience::Mixed, 100, test.now), Ok((1, 1)));
     let mut test =
         TestState::new(&Dissemination { longest: usize::MAX, ..Dissemination::default() });
     let (len, most) = (MAX_RUMOR + 1, MAX_RUMOR);
     assert_eq!(
-        test.state.reserve_number(len, test.now),
+        test.state.reserve_for(Audience::Mixed, len, test.now),
         Err(BroadcastError::TooLong { len, most })
     );
 }

@@ -30,7 +30,7 @@ pub struct Rumor {
     pub number: u64,
     /// The payload.
     pub bytes: Bytes,
-    /// The update that carries it, including the signature.
+    /// The update that carries it, including the signature; only the payload if it is from a batch.
     whole: Bytes,
 }
 
@@ -104,8 +104,8 @@ pub const MAX_RUMOR: usize = 256 << 10;
 pub(crate) const RUMOR_OVERHEAD: usize = HEAD + SIGNATURE_LEN;
 
 /// The update's kind, the origin's short id, epoch, number and length.
-const HEAD: usize = 1 + 8 + 8 + 8 + 4;
-const FORMAT: u8 = 1;
+pub(super) const HEAD: usize = 1 + 8 + 8 + 8 + 4;
+pub(super) const FORMAT: u8 = 1;
 pub(crate) const RUMOR_UPDATE: u8 = 3;
 pub(crate) const ANNOUNCEMENT_UPDATE: u8 = 4;
 
@@ -160,7 +160,17 @@ impl Rumor {
         buf.freeze()
     }
 
-    fn new(RumorId { origin, epoch, number }: RumorId, whole: Bytes) -> Self {
+    /// Returns a rumor of a batch, which has no signature of its own.
+    pub(super) fn unsigned(RumorId { origin, epoch, number }: RumorId, bytes: Bytes) -> Self {
+        Self { origin, epoch, number, whole: bytes.clone(), bytes }
+    }
+
+    /// Returns a copy that shares no memory with its batch.
+    pub(crate) fn detached(&self) -> Self {
+        Self::unsigned(self.id(), Bytes::copy_from_slice(&self.bytes))
+    }
+
+    pub(super) fn new(RumorId { origin, epoch, number }: RumorId, whole: Bytes) -> Self {
         let end = whole.len().saturating_sub(SIGNATURE_LEN).max(HEAD);
         Self { origin, epoch, number, bytes: whole.slice(HEAD..end), whole }
     }

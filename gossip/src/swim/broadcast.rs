@@ -8,6 +8,7 @@ use crate::{
     rumors::RumorPrecheck,
     signed::{
         accusation::{ShortId, short_id},
+        batch::Batch,
         record::RecordState,
         rumor::{Announcement, BroadcastError, Gap, RUMOR_OVERHEAD, RawRumor, Rumor, RumorId},
         signer::Signer,
@@ -18,7 +19,7 @@ use crate::{
 
 /// Why a rumor was rejected. With several candidate origins, the greatest reason is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum RumorRejection {
+pub(super) enum RumorRejection {
     Unknown,
     Stale,
     Unpolled,
@@ -39,23 +40,27 @@ impl<S: Signer> Swim<S> {
             return Err(BroadcastError::Over);
         }
         self.handle_pause(now);
-        let (epoch, number) = self.rumors.reserve_number(bytes.len(), now)?;
-        let rumor = Rumor::sign(epoch, number, &bytes, &self.signer);
-        let id = rumor.id();
-        self.keep_rumor(rumor, now);
-        Ok(id)
+        self.start_rumor(now, bytes)
     }
 
     /// Keeps a rumor for others and queues it: whole if it is short, otherwise its id. A whole
     /// rumor fits into a packet, whatever is configured.
     pub(super) fn keep_rumor(&mut self, rumor: Rumor, now: Time) {
+        self.resume_repair(now);
+        if self.has_tree(self.node()) {
+            self.store_batch(Batch::single(&rumor), now);
+        }
+        let max_pushed = self.room().saturating_sub(2 + RUMOR_OVERHEAD);
+        self.rumors.keep(rumor, max_pushed, now);
+    }
+
+    /// Sets the timer of repair, if no rumor is kept or missing yet.
+    pub(super) fn resume_repair(&mut self, now: Time) {
         if !self.rumors.is_active() {
             // Keep the phase of the timer, so that nodes do not get into step.
             let interval = self.config.rumors.repair_interval.unwrap_or_default();
             self.timers.repair = next_tick(self.timers.repair, interval, now);
         }
-        let max_pushed = self.room().saturating_sub(2 + RUMOR_OVERHEAD);
-        self.rumors.keep(rumor, max_pushed, now);
     }
 
     pub(super) fn take_rumor(&mut self, raw: &RawRumor, now: Time) {
@@ -67,6 +72,10 @@ impl<S: Signer> Swim<S> {
                 Err(reason) => rejection = rejection.max(reason),
             }
         }
+        self.count_rejection(rejection);
+    }
+
+    pub(super) fn count_rejection(&mut self, rejection: RumorRejection) {
         match rejection {
             RumorRejection::Unknown => self.counters.rumors_unknown += 1,
             RumorRejection::Stale => self.counters.rumors_stale += 1,
@@ -77,7 +86,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// A rumor of this node that comes back is stale, not unknown.
-    fn rejection_without_origin(&self, by: ShortId) -> RumorRejection {
+    pub(super) fn rejection_without_origin(&self, by: ShortId) -> RumorRejection {
         if by == short_id(self.node()) { RumorRejection::Stale } else { RumorRejection::Unknown }
     }
 

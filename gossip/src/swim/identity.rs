@@ -68,10 +68,12 @@ impl<S: Signer> Swim<S> {
 
     /// Continues in another epoch, which is higher than that of a record that others know.
     fn restart_epoch(&mut self, version: Version, now: Time) {
+        self.flush_batches(now);
         self.reissue_as(version, RecordState::Alive, now);
         self.owes_record = true;
         // Until now no member can have received a rumor of this start, so they are all sent again.
         let is_unheard = self.process.member_since.is_none_or(|since| since == now);
+        self.restart_topics(version.epoch, is_unheard, now);
         for (number, bytes) in self.rumors.restart(version.epoch, is_unheard) {
             let rumor = Rumor::sign(version.epoch, number, &bytes, &self.signer);
             self.keep_rumor(rumor, now);

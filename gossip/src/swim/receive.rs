@@ -16,6 +16,7 @@ use crate::{
     signed::{record::Version, signer::Signer},
     swim::Swim,
     time::Time,
+    tree::wire::is_tree_message,
 };
 
 /// How long digests have to differ before they cause an exchange: two acks in a row, if a probe is
@@ -28,6 +29,9 @@ const NACK_AT: f64 = 0.8;
 
 impl<S: Signer> Swim<S> {
     pub(super) fn receive(&mut self, now: Time, from: NodeId, bytes: &[u8], rng: &mut impl Rng) {
+        if is_tree_message(bytes) {
+            return self.receive_tree(now, from, bytes, rng);
+        }
         let Message { body, updates } = match Message::read(bytes) {
             Ok(message) => message,
             Err(error) => {
@@ -60,6 +64,7 @@ impl<S: Signer> Swim<S> {
         self.answer_forgotten(from);
         self.handle_body(now, from, body, rng);
         self.request_rumors(now);
+        self.ask_topic_watermarks(from);
     }
 
     fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut impl Rng) {
@@ -122,6 +127,7 @@ impl<S: Signer> Swim<S> {
 
     /// Probes a member on behalf of another one that got no ack.
     fn relay_ping(&mut self, now: Time, from: NodeId, number: u32, target: NodeId) {
+        self.tree.forwards.note_loss(now);
         let is_known = self.table.get(from).is_some() && self.table.get(target).is_some();
         let nack = self.config.probe_timeout.mul_f64(NACK_AT);
         let nack = self.config.lifeguard.probe.then_some(nack);

@@ -8,15 +8,18 @@ use crate::{
     message::{Body, MAX_PAGE, encode_body},
     output::Via,
     rumors::wire::{DigestEntry, ListItem, WantedNumbers, Watermark},
-    signed::{accusation::short_id, rumor::RumorId, signer::Signer},
+    signed::{accusation::short_id, batch::Sequence, rumor::RumorId, signer::Signer},
     swim::{EXPIRE_EVERY, Swim, timers::next_tick},
     time::Time,
+    tree::claims::Claim,
 };
 
 /// What it costs to compare a digest, as bytes served.
-const DIGEST_COST: usize = 64 << 10;
+pub(super) const DIGEST_COST: usize = 64 << 10;
 /// What it costs to look up a rumor, as bytes served, whether it is found or not.
-const LOOKUP_COST: usize = 64;
+pub(super) const LOOKUP_COST: usize = 64;
+/// What it costs to sign a rumor of a batch singly, as bytes served.
+const SIGNATURE_COST: usize = 8 << 10;
 
 impl<S: Signer> Swim<S> {
     /// When the next task about rumors is due; `None` if there was no recent rumor.
@@ -53,7 +56,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// The number of digest entries that fit into a packet.
-    fn max_digest_entries(&self) -> usize {
+    pub(super) fn max_digest_entries(&self) -> usize {
         (self.room().saturating_sub(4) / DigestEntry::LEN).clamp(1, DigestEntry::MAX_COUNT)
     }
 
@@ -79,8 +82,13 @@ impl<S: Signer> Swim<S> {
                 self.counters.rumors_unknown += u64::from(origins.is_empty())
             }
             for (origin, current_epoch) in origins {
-                let missing = self.rumors.missing(origin, entry, current_epoch, rng);
-                missing.into_iter().for_each(|id| self.rumors.pulls.offer(id, from, now));
+                if [own, from, origin].into_iter().all(|node| self.has_tree(node)) {
+                    let (sequence, DigestEntry { epoch, highest, .. }) = (Sequence::Rumors, *entry);
+                    self.note_claim(Claim { peer: from, sequence, origin, epoch, highest }, now);
+                } else {
+                    let missing = self.rumors.missing(origin, entry, current_epoch, rng);
+                    missing.into_iter().for_each(|id| self.rumors.pulls.offer(id, from, now));
+                }
                 newer.push(self.rumors.entry_if_newer(origin, entry, now));
             }
         }
@@ -128,8 +136,11 @@ impl<S: Signer> Swim<S> {
     pub(super) fn serve_rumors(&mut self, now: Time, from: NodeId, wanted: &[WantedNumbers]) {
         let (mut page, is_member) = (encode_body(&Body::Rumors), self.table.get(from).is_some());
         for id in wanted.iter().flat_map(|want| self.requested_ids(*want)).collect::<Vec<_>>() {
-            let whole = self.rumors.kept(id).map(|rumor| rumor.whole().clone());
-            let cost = LOOKUP_COST + whole.as_ref().map_or(0, Bytes::len);
+            let kept = self.rumors.kept(id).cloned();
+            let signed = (is_member && kept.is_none()).then(|| self.sign_singly(id)).flatten();
+            let effort = if signed.is_some() { SIGNATURE_COST } else { LOOKUP_COST };
+            let whole = kept.or(signed).map(|rumor| rumor.whole().clone());
+            let cost = effort + whole.as_ref().map_or(0, Bytes::len);
             if !is_member || !self.rumors.may_serve(from, cost, now) {
                 self.counters.rumors_unserved += 1;
                 break;
@@ -166,6 +177,9 @@ impl<S: Signer> Swim<S> {
     /// node sends its own.
     pub(super) fn exchange_watermarks(&mut self, node: NodeId, now: Time) {
         let has_no_members = self.table.iter().next().is_none();
+        if has_no_members && self.has_tree(self.node()) {
+            self.tree.topics.watermarks.begin(now);
+        }
         if has_no_members && self.rumors.is_fresh() {
             self.rumors.watermarks.begin(now);
         }
@@ -197,12 +211,7 @@ impl<S: Signer> Swim<S> {
             return;
         }
         let mut watermarks = self.rumors.all_watermarks();
-        // Otherwise those of forgotten members would pass from joiner to joiner for good, and displace
-        // those of live ones. A new node may not know all members yet.
-        if self.process.member_since.is_some_and(|since| now.since(since) >= EXPIRE_EVERY) {
-            let own = short_id(self.node());
-            watermarks.retain(|it| it.by == own || self.table.matching(it.by).next().is_some());
-        }
+        self.drop_forgotten_watermarks(&mut watermarks, now);
         let mut pages: Vec<&[Watermark]> = watermarks.chunks(Watermark::MAX_COUNT).collect();
         if pages.is_empty() {
             pages.push(&[]);
@@ -213,6 +222,15 @@ impl<S: Signer> Swim<S> {
         };
         let pages = pages.into_iter().zip(counts).map(page).collect();
         self.serve(to, pages);
+    }
+
+    /// Those of forgotten members would pass from joiner to joiner for good, and displace those of live
+    /// ones. A new node may not know all members yet.
+    pub(super) fn drop_forgotten_watermarks(&self, watermarks: &mut Vec<Watermark>, now: Time) {
+        if self.process.member_since.is_some_and(|since| now.since(since) >= EXPIRE_EVERY) {
+            let own = short_id(self.node());
+            watermarks.retain(|it| it.by == own || self.table.matching(it.by).next().is_some());
+        }
     }
 
     /// Stores the watermarks of another node, if this one has requested them or is new and was
@@ -227,6 +245,9 @@ impl<S: Signer> Swim<S> {
         if !self.rumors.watermarks.is_requesting() && !is_new_node {
             self.counters.rumors_stale += 1;
             return;
+        }
+        if is_new_node && self.has_tree(self.node()) {
+            self.tree.topics.watermarks.begin(now);
         }
         self.rumors.watermarks.begin(now);
         watermarks.into_iter().for_each(|watermark| self.rumors.watermarks.insert(watermark));

@@ -4,6 +4,7 @@ mod forget;
 mod former_members;
 mod identity;
 mod rumors;
+mod tree;
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};

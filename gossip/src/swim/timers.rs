@@ -52,6 +52,7 @@ impl<S: Signer> Swim<S> {
         self.on_exchange_timer(now, rng);
         self.on_metadata_timer(now, rng);
         self.on_rumor_timer(now, rng);
+        self.on_tree_timer(now, rng);
         self.on_leave_timer(now);
         self.re_sign_and_expire(now);
     }
@@ -76,6 +77,7 @@ impl<S: Signer> Swim<S> {
         let escalates = self.prober.current.as_ref().and_then(|probe| probe.escalate_at);
         if escalates.is_some_and(|at| at <= now) {
             self.escalate(rng);
+            self.tree.forwards.note_loss(now);
         }
         if now < self.timers.probe {
             return;

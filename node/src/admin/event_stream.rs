@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::{
     auth::Grant,
+    cluster_topics::FollowedTopic,
     counters::{AdminCounters, GaugeGuard, add},
     event_log::{EventLog, Position},
     response::line,
@@ -39,6 +40,8 @@ pub(super) struct StreamState {
     pub(super) max_payload: usize,
     /// The stream ends when this is revoked.
     pub(super) grant: Grant,
+    /// The topic whose messages the client wants in place of the events of the log.
+    pub(super) topic: Option<FollowedTopic>,
     pub(super) counters: Arc<AdminCounters>,
     pub(super) _permits: (OwnedSemaphorePermit, GaugeGuard),
     pub(super) is_over: bool,
@@ -91,6 +94,13 @@ impl StreamState {
     /// Waits for the next event. Returns why there is none, once the token was replaced, or the log has
     /// ended and all events were taken.
     async fn next_event(&mut self) -> Result<Event, &'static str> {
+        if let Some(topic) = &mut self.topic {
+            return tokio::select! {
+                biased;
+                () = self.grant.revoked() => Err(TOKEN_REPLACED),
+                event = topic.next(self.max_payload) => event.map(now).ok_or(NODE_LEFT),
+            };
+        }
         let position = self.position;
         let event = tokio::select! {
             biased;

@@ -25,6 +25,7 @@ use super::{
     admission,
     auth::{Access, Grant},
     call::call,
+    cluster_topics::{self, FollowedTopic},
     conns::{Ingress, RequestHandler},
     cors,
     counters::AdminCounters,
@@ -191,7 +192,14 @@ impl<A: AdminTarget> Handler<A> {
             }
             Route::Status => self.page(|| json_response(&node_json::status(node))).await,
             Route::Events { history, max_payload } => {
-                self.events(node, grant, history, max_payload)
+                self.events(node, grant, history, max_payload, None)
+            }
+            Route::TopicEvents { topic, max_payload } => {
+                self.events(node, grant, 0, max_payload, Some(FollowedTopic::new(node, topic)?))
+            }
+            Route::Publish { topic } => {
+                let _permit = self.acquire_action().await?;
+                cluster_topics::publish(node, topic, read(body, node.max_message()).await?).await
             }
             Route::Join(addr) => {
                 let _permit = self.acquire_action().await?;
@@ -305,6 +313,7 @@ impl<A: AdminTarget> Handler<A> {
         grant: &Grant,
         history: usize,
         max_payload: usize,
+        topic: Option<FollowedTopic>,
     ) -> Result<Response<Body>, HttpError> {
         let permit = self.streams.clone().try_acquire_owned().map_err(|_| {
             let text = format!("{MAX_STREAMS} streams are open; end one of them");
@@ -320,6 +329,7 @@ impl<A: AdminTarget> Handler<A> {
             position,
             max_payload: if grant.access == Access::Full { max_payload } else { 0 },
             grant: grant.clone(),
+            topic,
             counters: self.counters.clone(),
             _permits: (permit, self.counters.stream()),
             is_over: false,

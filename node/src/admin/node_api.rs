@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestFailure, SendError};
 use rumormill_gossip::{
-    BroadcastError, Event, ForgetError, JoinError, MemberInfo, RumorId, RumorReceiver,
+    BroadcastError, Event, ForgetError, JoinError, MemberInfo, RumorId, RumorReceiver, Topic,
+    TopicError,
 };
 use rumormill_protocol::Protocols;
 use rumormill_registry::Error as RegistryError;
@@ -51,6 +52,7 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
         &self,
         bytes: Bytes,
     ) -> impl Future<Output = Result<RumorId, BroadcastError>> + Send;
+    fn topic(&self, name: &str) -> Result<Topic, TopicError>;
     fn send(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError>;
     fn request(
         &self,
@@ -191,6 +193,10 @@ impl NodeApi for Node {
 
     async fn broadcast(&self, bytes: Bytes) -> Result<RumorId, BroadcastError> {
         self.broadcast(bytes).await
+    }
+
+    fn topic(&self, name: &str) -> Result<Topic, TopicError> {
+        self.topic(name)
     }
 
     fn send(&self, to: NodeId, bytes: Bytes) -> Result<(), SendError> {

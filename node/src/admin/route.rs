@@ -36,6 +36,10 @@ pub(super) enum Route {
     Metrics,
     Node,
     Process,
+    /// Publishes on a topic of the cluster.
+    Publish {
+        topic: String,
+    },
     Ready,
     Reload {
         is_dry_run: bool,
@@ -52,6 +56,11 @@ pub(super) enum Route {
     },
     Status,
     Tags,
+    /// The messages of a topic of the cluster.
+    TopicEvents {
+        topic: String,
+        max_payload: usize,
+    },
     #[cfg(feature = "broker")]
     Topics,
 }
@@ -89,9 +98,16 @@ const ROUTES: &[Row] = &[
     ("/brokers", "GET", "", |_| Ok(Route::Brokers)),
     ("/events", "GET", "?history=0", |query| {
         let history = query.number("history", 0)?;
-        Ok(Route::Events { history, max_payload: query.number("max_payload", usize::MAX)? })
+        let max_payload = query.number("max_payload", usize::MAX)?;
+        match query.0.remove("topic") {
+            None => Ok(Route::Events { history, max_payload }),
+            Some(_) if history > 0 => Err("a topic keeps no history; leave history out".into()),
+            Some(topic) => Ok(Route::TopicEvents { topic, max_payload }),
+        }
     }),
-    ("/broadcast", "POST", "", |_| Ok(Route::Broadcast)),
+    ("/broadcast", "POST", "", |query| {
+        Ok(query.0.remove("topic").map_or(Route::Broadcast, |topic| Route::Publish { topic }))
+    }),
     ("/send", "POST", "?to=NODE", |query| Ok(Route::Send { to: query.required("to")? })),
     ("/request", "POST", "?to=NODE&deadline=5s", |query| {
         Ok(Route::Request { to: query.required("to")?, deadline: query.deadline()? })

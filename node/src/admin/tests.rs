@@ -118,6 +118,10 @@ impl NodeApi for FakeNode {
         NodeApi::rumors(&self.node)
     }
 
+    fn topic(&self, name: &str) -> Result<crate::Topic, rumormill_gossip::TopicError> {
+        self.node.topic(name)
+    }
+
     async fn broadcast(&self, bytes: Bytes) -> Result<RumorId, BroadcastError> {
         match &*bytes {
             b"full" => Err(BroadcastError::Full { wait: Duration::from_millis(1500) }),
@@ -318,6 +322,9 @@ async fn errors_have_an_http_status_and_a_hint() {
         ("POST", "/send?to=nobody", "", 404, "no member is called 'nobody'"),
         ("POST", &*format!("/send?to={unknown}"), "", 404, "no such member is known"),
         ("POST", "/request?to=member%200&deadline=1ms", "wait", 504, "no reply came in time"),
+        ("POST", "/broadcast?topic=a%20b", "", 400, "is no name of a topic"),
+        ("GET", "/events?topic=", "", 400, "is no name of a topic"),
+        ("GET", "/events?topic=a&history=1", "", 400, "keeps no history"),
         ("POST", "/broadcast", "full", 429, "try again in 1.5s"),
         ("POST", "/broadcast", &long, 413, "1000 bytes, which is the limit"),
         ("POST", "/broadcast", &huge, 413, "1000 bytes, which is the limit"),

@@ -18,6 +18,17 @@ pub struct RumorId {
     pub number: u64,
 }
 
+/// A message that was published on a topic of the cluster. It may not have arrived yet.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Published {
+    /// The name of the topic.
+    pub topic: String,
+    /// Its length.
+    pub bytes: u64,
+}
+
 /// A message that is queued. It may not have arrived yet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

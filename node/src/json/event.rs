@@ -1,6 +1,6 @@
 //! The events of a node, as its event stream and `rumormill node --json` have them.
 
-use rumormill_gossip::{Event as GossipEvent, RumorEvent};
+use rumormill_gossip::{Event as GossipEvent, RumorEvent, TopicEvent};
 use rumormill_transport_api::{Addr, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +56,10 @@ pub enum EventKind {
     Rumor(Rumor),
     /// Rumors will never arrive at this node.
     Gap(Gap),
+    /// A node has published a message on the topic that the stream follows.
+    Topic(TopicMessage),
+    /// Messages that may be of that topic are missing.
+    TopicGap(TopicGap),
     /// Another node has sent a message or a request, and the program has passed it to the API.
     Message(Message),
     /// The reader was too slow for some events.
@@ -150,6 +154,34 @@ pub struct Gap {
     pub from: u64,
     /// The number of the last one.
     pub to: u64,
+}
+
+/// A message on a topic of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TopicMessage {
+    /// The name of the topic.
+    pub topic: String,
+    /// The node that has published it.
+    pub origin: String,
+    /// Its whole length.
+    pub bytes: u64,
+    /// Its bytes, up to `max_payload`.
+    pub payload: Payload,
+}
+
+/// Messages that the reader of a topic has missed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TopicGap {
+    /// The name of the topic.
+    pub topic: String,
+    /// The member whose messages never arrived at this node; null if the reader was too slow.
+    pub origin: Option<String>,
+    /// How many they are.
+    pub count: u64,
 }
 
 /// A message of an application on another node.
@@ -254,6 +286,23 @@ impl EventKind {
             RumorEvent::Missed(count) => {
                 Self::Missed(Missed { what: "rumors".into(), count: *count })
             }
+        }
+    }
+
+    /// Encodes a message of a topic with at most `max_payload` of its bytes, or a gap.
+    pub fn of_topic(topic: &str, event: &TopicEvent, max_payload: usize) -> Self {
+        match event {
+            TopicEvent::Message(message) => Self::Topic(TopicMessage {
+                topic: topic.into(),
+                origin: message.origin.to_string(),
+                bytes: message.value.len() as u64,
+                payload: Payload::start(&message.value, max_payload),
+            }),
+            TopicEvent::Gap(gap) => Self::TopicGap(TopicGap {
+                topic: topic.into(),
+                origin: gap.origin.map(|origin| origin.to_string()),
+                count: gap.count,
+            }),
         }
     }
 

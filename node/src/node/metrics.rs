@@ -1,6 +1,7 @@
 //! The metrics of a node, as a page for Prometheus, and the reference of that page.
 
 mod admission;
+mod broadcast;
 #[cfg(feature = "broker")]
 mod broker;
 mod families;
@@ -26,6 +27,7 @@ pub(crate) use self::families::snake;
 pub(crate) use self::process::Process;
 pub use self::process::count_dropped_lines;
 use self::{
+    broadcast::BROADCAST,
     families::FAMILIES,
     process::{PROCESS, process_page},
     protocols::PROTOCOLS,
@@ -80,8 +82,11 @@ struct Series<'a> {
 
 /// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
 pub fn metrics_reference() -> String {
-    let of_node =
-        rows(FAMILIES) + &rows(PROTOCOLS) + &rows(state::STATE) + &rows(admission::ADMISSION);
+    let of_node = rows(FAMILIES)
+        + &rows(BROADCAST)
+        + &rows(PROTOCOLS)
+        + &rows(state::STATE)
+        + &rows(admission::ADMISSION);
     let page = format!("{HEAD}{of_node}{PROCESS_HEAD}{}{TAIL}", rows(PROCESS));
     #[cfg(feature = "broker")]
     let page = page + BROKER_HEAD + &rows(broker::BROKER) + &rows(broker::DISCARDED);
@@ -124,6 +129,10 @@ pub(crate) fn build_page() -> String {
 
 pub(super) fn protocols_page(stats: &rumormill_protocol::Stats) -> String {
     page(PROTOCOLS, stats)
+}
+
+pub(super) fn broadcast_page(gossip: &Gossip) -> String {
+    page(BROADCAST, &gossip.broadcast_counters())
 }
 
 pub(super) fn state_page(stats: &rumormill_state::Stats) -> String {

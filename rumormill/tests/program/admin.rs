@@ -144,6 +144,25 @@ async fn a_broadcast_arrives_as_rumor_and_as_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_on_a_topic_is_printed_by_those_who_follow_it() {
+    let (first, second) = pair().await;
+    let socket = second.socket.to_str().unwrap().to_owned();
+    let events = spawn_blocking(move || {
+        let events = Process::start(&["events", "--topic", "a&b/1", "--admin", &socket]);
+        assert!(events.line().contains("of cluster"));
+        events
+    });
+    let events = events.await.unwrap();
+    let refused = first.run(&["broadcast", "--topic", "a b", "text"]).await;
+    assert!(refused.stderr.contains("is no name of a topic"), "{refused:?}");
+    let sent = first.run(&["broadcast", "--topic", "a&b/1", "\u{1b}[2J"]).await;
+    assert_eq!((sent.code, sent.stdout.concat()), (Some(0), "published 4 bytes on a&b/1".into()));
+    let line = spawn_blocking(move || events.line()).await.unwrap();
+    let origin = first.node.id().to_string();
+    assert!(line.contains(&origin) && line.ends_with(r#": "\u{1b}[2J""#), "{line}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn members_are_filtered_and_say_how_they_are_reached() {
     let (first, second) = pair().await;
     let list = async |args: &[&str]| {

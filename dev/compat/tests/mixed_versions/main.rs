@@ -8,6 +8,7 @@ mod brokers;
 mod clusters;
 mod long_messages;
 mod protocols;
+mod topics;
 
 mod node;
 mod process;
@@ -19,7 +20,7 @@ use std::{error::Error, time::Duration};
 macro_rules! tests {
     ($module:ident, $release:literal, $($cluster:ident: $scheme:literal),+) => {
         mod $module {
-            use crate::{Outcome, brokers, clusters, long_messages, programs::{Programs, Version}};
+            use crate::{Outcome, brokers, clusters, long_messages, programs::{Programs, Version}, topics};
 
             $(#[test]
             fn $cluster() -> Outcome {
@@ -34,6 +35,11 @@ macro_rules! tests {
             #[test]
             fn calls_fail_with_their_reason_when_a_node_is_rolled_back_under_load() -> Outcome {
                 crate::protocols::check(&Programs::of($release)?)
+            }
+
+            #[test]
+            fn topics_work_beside_a_released_node() -> Outcome {
+                topics::check(&Programs::of($release)?)
             }
 
             #[test]

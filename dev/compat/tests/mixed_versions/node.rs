@@ -21,7 +21,7 @@ pub(crate) struct Node {
     pub(crate) process: Process,
     programs: Programs,
     config: PathBuf,
-    admin: String,
+    pub(crate) admin: String,
 }
 
 impl Node {

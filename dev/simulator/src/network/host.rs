@@ -32,6 +32,8 @@ pub struct Host {
     pub gaps: Vec<Gap>,
     /// Whether it was told to leave.
     pub is_leaving: bool,
+    /// Whether it acks the batches of the tree, and sends none to other hosts.
+    pub withholds: bool,
     /// The clocks of its machine.
     pub clock: HostClock,
     pub(super) sessions: LiveSessions,
@@ -85,6 +87,7 @@ impl Host {
             rumors: BTreeMap::new(),
             gaps: Vec::new(),
             is_leaving: false,
+            withholds: false,
             clock,
             sessions,
             asleep: None,

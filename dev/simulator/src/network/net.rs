@@ -8,8 +8,9 @@ use std::{
 
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill_endpoint::Features;
 use rumormill_gossip::{
-    Config, Event, Input, Profile, RumorId, Signer, Start, Swim, Time, Version,
+    Config, Event, Input, Profile, RumorId, Signer, Start, Swim, Time, Version, pack_features,
 };
 
 use crate::{
@@ -36,6 +37,8 @@ pub struct Net {
     pub config: Config,
     /// The properties of all links.
     pub link: Link,
+    /// The probability that a message for a stream is lost, as where hosts have only datagrams.
+    pub stream_loss: f64,
     /// What passes between the sides of a partition.
     pub partition_kind: PartitionKind,
     /// All hosts, also those that have ended.
@@ -122,6 +125,7 @@ impl Net {
             rng: StdRng::seed_from_u64(seed),
             config,
             link: Link::default(),
+            stream_loss: 0.0,
             partition_kind: PartitionKind::Full,
             hosts: Vec::new(),
             log: Vec::new(),
@@ -183,7 +187,9 @@ impl Net {
         while !self.epochs.insert((at, epoch)) {
             epoch += 1;
         }
-        let profile = Profile { name: format!("node-{at}").into(), ..Profile::default() };
+        let addresses = vec![pack_features(Features::SUPPORTED)];
+        let profile =
+            Profile { name: format!("node-{at}").into(), addresses, ..Profile::default() };
         let session = self.rng.random();
         let start = Start { cluster: "test".into(), session, epoch, profile };
         let (signer, sessions) = (self.signer_kind.signer(at), LiveSessions::default());
@@ -254,6 +260,14 @@ impl Net {
         let id = self.hosts[at].swim.broadcast(time, bytes.into()).ok();
         self.drain(at);
         id
+    }
+
+    /// When the last of the other running hosts received a rumor; `None` if one has not.
+    #[must_use]
+    pub fn reached_all(&self, id: RumorId) -> Option<Time> {
+        let running = self.hosts.iter().filter(|host| host.is_running());
+        let mut others = running.filter(|host| host.swim.node() != id.origin);
+        others.try_fold(Time::default(), |last, host| Some(last.max(*host.rumors.get(&id)?)))
     }
 
     /// Delivers a message to a host.

@@ -29,6 +29,8 @@ const MAX_CAPTURED_LEN: usize = 4096;
 /// The maximum number of messages in flight, for each host. More violate an invariant.
 const MAX_IN_FLIGHT: usize = 2 * MAX_SOCKET_QUEUE;
 const LEAVE_ACK: u8 = 7;
+/// The kinds of the messages that carry batches.
+const BATCH_KINDS: [u8; 2] = [48, 51];
 
 impl Net {
     /// Handles the next arrival or timer, if it is due by `end`; returns whether there was one.
@@ -179,6 +181,9 @@ impl Net {
     }
 
     fn send(&mut self, from: usize, to: NodeId, via: Via, bytes: Bytes) {
+        if self.hosts[from].withholds && bytes.get(1).is_some_and(|it| BATCH_KINDS.contains(it)) {
+            return;
+        }
         self.traffic.add(&bytes);
         self.see(Observation::Sent {
             host: from,
@@ -192,7 +197,8 @@ impl Net {
             return;
         };
         let is_packet = via == Via::Packet;
-        if is_packet && happens(self.link.loss, &mut self.rng) {
+        let loss = if is_packet { self.link.loss } else { self.stream_loss };
+        if happens(loss, &mut self.rng) {
             self.undelivered += 1;
             self.coverage.add("lost", 1);
             return;

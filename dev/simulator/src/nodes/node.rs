@@ -9,7 +9,7 @@ use std::{
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::{Admission, Class, Clock, Config, DialPolicy, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::{
-    Event, Gossip, LeaveReport, MemberInfo, Profile, RumorEvent, RumorReceiver, pack,
+    Event, Gossip, LeaveReport, MemberInfo, Profile, RumorEvent, RumorReceiver, pack, pack_features,
 };
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
@@ -134,9 +134,10 @@ impl Node {
             addrs.push(listen(&endpoint, scheme, &setup.host).await);
         }
         let (id, endpoint) = (endpoint.node(), Arc::new(endpoint));
+        let features = pack_features(rumormill_endpoint::Features::SUPPORTED);
         let profile = Profile {
             name: name(setup.key).into(),
-            addresses: addrs.iter().filter_map(pack).collect(),
+            addresses: addrs.iter().filter_map(pack).chain([features]).collect(),
             ..Profile::default()
         };
         let (inboxes, config) = ([control, gossip], context.preset.config());

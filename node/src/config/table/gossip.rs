@@ -63,19 +63,19 @@ pub(in crate::config) const GOSSIP: &[Key<Draft>] = keys! {
 pub(in crate::config) const RUMORS: &[Key<Draft>] = keys! {
     Draft:
     "gossip.rumors.small", Restart size(0, 64 << 10), |c| c.gossip.rumors.small,
-        "Rumors up to this length are sent in packets with updates of members. Longer ones are announced, and members request them.";
+        "While a member of 0.1 or 0.2 is alive, rumors up to this length are sent in packets with updates of members. Longer ones are announced, and members request them.";
     "gossip.rumors.longest", Restart size(0, MAX_RUMOR), |c| c.gossip.rumors.longest,
         "The longest rumor that this node broadcasts. If udp is the only transport, about 65,000 bytes are possible.";
     "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second,
-        "Rumors that a node may broadcast in a second. Members accept twice as many from one origin.";
+        "Rumors that a node may broadcast in a second, and as many topic messages. Members accept twice as many from one origin. While a member of 0.1 or 0.2 is alive, the default counts as 100 for rumors.";
     "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst,
-        "Rumors that a node may broadcast in one burst. A member that is more than 1,024 behind gets a gap event.";
+        "Rumors that a node may broadcast in one burst, and as many topic messages. While a member of 0.1 or 0.2 is alive, the default counts as 200 for rumors.";
     "gossip.rumors.bytes_per_second", Restart size(1, GIB), |c| c.gossip.rumors.bytes_per_second,
-        "Bytes of rumors that a node may broadcast in a second, and in one burst.";
+        "Bytes of rumors that a node may broadcast in a second and in one burst, and as many of topic messages. While a member of 0.1 or 0.2 is alive, the default counts as 1MiB for rumors.";
     "gossip.rumors.kept", Restart duration(S, DAY), |c| c.gossip.rumors.kept,
         "How long a rumor is kept for members that have not received it.";
     "gossip.rumors.kept_bytes", Restart size(MIB, GIB), |c| c.gossip.rumors.kept_bytes,
-        "Bytes of rumors that are kept. Beyond that, the oldest are dropped.";
+        "Bytes of rumors and topic messages that are kept; rumors that are signed singly are kept up to this limit once more. Beyond that, the oldest are dropped.";
     "gossip.rumors.repair_interval", Restart OrKeyword(OFF, PERIOD), |c| c.gossip.rumors.repair_interval,
         "How often a node tells a random member which rumors it has, while it keeps any.";
     "gossip.rumors.pull_timeout", Restart PERIOD, |c| c.gossip.rumors.pull_timeout,

@@ -1,0 +1,50 @@
+//! Topics of the cluster beside released nodes, which get every rumor and nothing that they do not know.
+
+use serde_json::json;
+use tempfile::tempdir;
+
+use super::{
+    Outcome,
+    long_messages::check_nothing_is_malformed,
+    node::Node,
+    process::Process,
+    programs::{
+        Programs,
+        Version::{Current, Released},
+    },
+};
+
+pub(crate) fn check(programs: &Programs) -> Outcome {
+    let folder = tempdir()?;
+    let create = |name, version, join| {
+        Node::create(programs, version, &folder.path().join(name), "tcp://127.0.0.1:0", join)
+    };
+    let first = create("first", Current, None)?;
+    let released = create("released", Released, Some(&first))?;
+    let second = create("second", Current, Some(&first))?;
+    for (node, other) in [(&first, &second), (&first, &released), (&released, &first)] {
+        node.wait_for("joined", &other.id)?;
+    }
+    second.wait_for("joined", &first.id)?;
+
+    // Released programs know no topics.
+    let command = |node: &Node, arguments: &[&str]| {
+        Process::start(programs.path(Current), &[arguments, &["--admin", &node.admin]].concat())
+    };
+    let events = command(&second, &["events", "--topic", "news", "--json"])?;
+    events.wait_for(&json!({ "event": "node" }))?;
+    for (number, text) in (1..).zip(["one", "two"]) {
+        command(&first, &["broadcast", "--topic", "news", text])?.finish()?;
+        events.wait_for(
+            &json!({ "origin": first.id, "payload": { "text": text, "base64": null } }),
+        )?;
+        first.ask(&["broadcast", text])?;
+        // The numbers of rumors have no holes for the topic messages between them.
+        let rumor = json!({ "event": "rumor", "origin": first.id, "number": number, "text": text });
+        released.process.wait_for(&rumor)?;
+        second.process.wait_for(&rumor)?;
+    }
+    [&first, &released, &second]
+        .iter()
+        .try_for_each(|node| check_nothing_is_malformed(node, "rumormill_"))
+}

@@ -1,0 +1,125 @@
+//! The subscription to a topic, and what it receives.
+
+#[cfg(feature = "stream")]
+use std::pin::Pin;
+use std::{
+    fmt,
+    future::poll_fn,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use rumormill_transport_api::NodeId;
+
+use crate::{RumorEvent, RumorReceiver, driver::topic_hub::TopicHub};
+
+/// Receives the messages of a [`Topic`](crate::Topic).
+///
+/// Up to 16,384 messages or 16 MiB of them are kept for it. A subscriber that is further behind misses
+/// the oldest and gets a gap; it holds up neither publishers nor other subscribers.
+///
+/// With the feature `stream`, it is a `Stream` of the events.
+pub struct Subscription<T = Bytes> {
+    receiver: RumorReceiver,
+    hub: Arc<TopicHub>,
+    decode: fn(Bytes) -> Option<T>,
+}
+
+/// What a [`Subscription`] receives.
+// Complete: a message arrives or is missed, and the cause of a gap can grow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopicEvent<T = Bytes> {
+    /// A member, or this node, has published a message.
+    Message(TopicMessage<T>),
+    /// Messages are missing at this point, and will not arrive later.
+    Gap(TopicGap),
+}
+
+/// A message of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicMessage<T = Bytes> {
+    /// The node that has published and signed it.
+    pub origin: NodeId,
+    /// What was published.
+    pub value: T,
+}
+
+/// Messages that a subscriber has missed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicGap {
+    /// Why they are missing.
+    pub cause: GapCause,
+    /// The node that published them; `None` if there may be several.
+    pub origin: Option<NodeId>,
+    /// Their number. An earlier gap that a slow subscriber has missed counts as one.
+    pub count: u64,
+}
+
+/// Why messages are missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GapCause {
+    /// They never reached this node. Their topics are not known, so the subscribers of all topics get
+    /// this gap.
+    Lost,
+    /// The subscriber was too slow.
+    Slow,
+    /// The message is not of the subscriber's type.
+    Undecodable,
+}
+
+impl<T> Subscription<T> {
+    pub(super) fn new(
+        receiver: RumorReceiver,
+        hub: Arc<TopicHub>,
+        decode: fn(Bytes) -> Option<T>,
+    ) -> Self {
+        Self { receiver, hub, decode }
+    }
+
+    /// Receives the next event. Returns `None` once membership has ended and all events were taken.
+    ///
+    /// Cancel-safe: an event leaves the queue in the poll that returns it.
+    pub async fn recv(&mut self) -> Option<TopicEvent<T>> {
+        poll_fn(|context| self.poll_recv(context)).await
+    }
+
+    fn poll_recv(&mut self, context: &Context<'_>) -> Poll<Option<TopicEvent<T>>> {
+        self.receiver.poll_recv(context).map(|event| event.map(|event| self.convert(event)))
+    }
+
+    fn convert(&self, event: RumorEvent) -> TopicEvent<T> {
+        let (cause, origin, count) = match event {
+            RumorEvent::Rumor(rumor) => match (self.decode)(rumor.bytes) {
+                Some(value) => {
+                    return TopicEvent::Message(TopicMessage { origin: rumor.origin, value });
+                }
+                None => (GapCause::Undecodable, Some(rumor.origin), 1),
+            },
+            RumorEvent::Gap(gap) => (GapCause::Lost, Some(gap.origin), gap.to - gap.from + 1),
+            RumorEvent::Missed(count) => (GapCause::Slow, None, count),
+        };
+        if cause != GapCause::Lost {
+            self.hub.missed.fetch_add(count, Relaxed);
+        }
+        TopicEvent::Gap(TopicGap { cause, origin, count })
+    }
+}
+
+#[cfg(feature = "stream")]
+impl<T> futures_core::Stream for Subscription<T> {
+    type Item = TopicEvent<T>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll_recv(context)
+    }
+}
+
+impl<T> fmt::Debug for Subscription<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Subscription").finish_non_exhaustive()
+    }
+}

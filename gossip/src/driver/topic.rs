@@ -1,0 +1,144 @@
+//! Topics of the cluster: named broadcasts that arrive in order.
+
+use std::{fmt, sync::Arc};
+
+use bytes::Bytes;
+use rumormill_transport_api::excerpt;
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::{
+    BroadcastError, Gossip,
+    driver::{
+        Command, broadcast_request::request, subscription::Subscription, topic_hub::TopicHub,
+    },
+    signed::batch::{Entry, MAX_TOPIC_NAME},
+};
+
+/// A topic of the cluster: what a member publishes reaches the subscribers on all members, its own
+/// included.
+///
+/// The messages of each origin arrive in the order in which it published them, at most once. A
+/// subscriber that misses some gets a [gap](crate::TopicGap) in their place. Members of versions 0.1 and
+/// 0.2 get no topic messages.
+///
+/// The handle is cheap to clone, and does not keep the node running.
+///
+/// ```
+/// use rumormill_gossip::{Topic, TopicEvent};
+///
+/// # async fn example(topic: Topic) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut subscription = topic.subscribe();
+/// topic.publish("user/42").await?;
+/// while let Some(event) = subscription.recv().await {
+///     match event {
+///         TopicEvent::Message(message) => println!("{}: {:?}", message.origin, message.value),
+///         TopicEvent::Gap(gap) => println!("{} messages were missed", gap.count),
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Topic {
+    name: Bytes,
+    commands: mpsc::Sender<Command>,
+    hub: Arc<TopicHub>,
+}
+
+/// Why a topic cannot be used, or a message was not published. Nothing was sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TopicError {
+    /// The value has no encoding.
+    #[error("the value cannot be encoded: {reason}")]
+    Encode {
+        /// What the encoder reported.
+        reason: Box<str>,
+    },
+    /// Membership has ended or is about to: the node was dropped, it leaves, or another process uses
+    /// its key.
+    #[error("membership has ended; start it again")]
+    Ended,
+    /// The name is not allowed.
+    #[error(
+        "'{name}' is no name of a topic; write 1 to {MAX_TOPIC_NAME} ASCII characters without spaces, \
+         as in 'invalidate/1'"
+    )]
+    InvalidName {
+        /// The name, shortened and escaped.
+        name: Box<str>,
+    },
+    /// The message is too long.
+    #[error("a message of {len} bytes, {max} are the limit; send it in parts, or send its address")]
+    TooLong {
+        /// The bytes of the message.
+        len: usize,
+        /// The limit.
+        max: usize,
+    },
+}
+
+impl Gossip {
+    /// Returns the topic with this name. Other members send topic messages only to a node whose
+    /// [`Profile`](crate::Profile) has its [features](crate::pack_features).
+    ///
+    /// # Errors
+    /// [`TopicError::InvalidName`].
+    pub fn topic(&self, name: &str) -> Result<Topic, TopicError> {
+        let is_valid = (1..=MAX_TOPIC_NAME).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_graphic());
+        if !is_valid {
+            return Err(TopicError::InvalidName { name: excerpt(name).into() });
+        }
+        let name = Bytes::copy_from_slice(name.as_bytes());
+        Ok(Topic { name, commands: self.commands.clone(), hub: Arc::clone(&self.topics) })
+    }
+}
+
+impl Topic {
+    /// Its name.
+    pub fn name(&self) -> &str {
+        str::from_utf8(&self.name).expect("invariant: the name is ASCII")
+    }
+
+    /// Publishes a message. Waits while the node has used up its quota, which all its topics share;
+    /// it never waits for a subscriber.
+    ///
+    /// # Errors
+    /// [`TopicError::Ended`] and [`TopicError::TooLong`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves open whether the message was published.
+    pub async fn publish(&self, message: impl Into<Bytes>) -> Result<(), TopicError> {
+        let entry = Entry { topic: self.name.clone(), payload: message.into() };
+        let _turn = self.hub.turn.lock().await;
+        loop {
+            match request(&self.commands, entry.clone()).await {
+                Ok(_) => return Ok(()),
+                // If membership ends meanwhile, the next request reports it.
+                Err(BroadcastError::Full { wait }) => {
+                    _ = timeout(wait, self.commands.closed()).await
+                }
+                Err(BroadcastError::Over) => return Err(TopicError::Ended),
+                Err(BroadcastError::TooLong { len, most }) => {
+                    return Err(TopicError::TooLong { len, max: most });
+                }
+            }
+        }
+    }
+
+    /// Subscribes to the messages that arrive from now on.
+    pub fn subscribe(&self) -> Subscription {
+        self.subscribe_with(Some)
+    }
+
+    pub(super) fn subscribe_with<T>(&self, decode: fn(Bytes) -> Option<T>) -> Subscription<T> {
+        Subscription::new(self.hub.subscribe(self.name.clone()), Arc::clone(&self.hub), decode)
+    }
+}
+
+impl fmt::Debug for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Topic").field(&self.name()).finish()
+    }
+}

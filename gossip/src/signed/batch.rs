@@ -1,0 +1,228 @@
+//! Batches: consecutive rumors or topic messages of one origin, under one signature.
+//!
+//! A batch has the head and the signature of a rumor, and its entries are in place of the payload.
+//! So a rumor that is signed singly is a batch, too, and the only kind that older members can read.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_identity::{Purpose, SIGNATURE_LEN};
+use rumormill_transport_api::{
+    NodeId,
+    cursor::{array, slice},
+};
+
+use crate::{
+    encoding::malformed::{Malformed, short_slice},
+    signed::{
+        accusation::{ShortId, short_id},
+        rumor::{FORMAT, HEAD, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, Rumor, RumorId},
+        signer::{ClusterSigner, Signer},
+    },
+};
+
+/// What an origin numbers apart. Older members get no topic messages, and must not miss their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Sequence {
+    Rumors,
+    Topics,
+}
+
+/// The id of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BatchId {
+    pub(crate) sequence: Sequence,
+    pub(crate) origin: NodeId,
+    pub(crate) epoch: u64,
+    /// The number of its first entry; at least 1.
+    pub(crate) first: u64,
+}
+
+/// A batch whose signature is valid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Batch {
+    pub(crate) id: BatchId,
+    /// The number of its last entry.
+    pub(crate) last: u64,
+    /// Its encoding.
+    pub(crate) whole: Bytes,
+}
+
+/// A batch as it was received, before its origin is resolved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RawBatch<'a> {
+    pub(crate) by: ShortId,
+    pub(crate) last: u64,
+    pub(crate) whole: &'a [u8],
+    kind: Kind,
+    epoch: u64,
+    first: u64,
+}
+
+/// A message in a batch. The topic of a rumor is empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) topic: Bytes,
+    pub(crate) payload: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+enum Kind {
+    Single = RUMOR_UPDATE,
+    Rumors = 16,
+    Topics = 17,
+}
+
+/// Bytes of the name of a topic, at most.
+pub const MAX_TOPIC_NAME: usize = 64;
+/// Bytes that a forward has more than a message with the same rumor.
+pub(crate) const FORWARD_OVERHEAD: usize = 4 + 8;
+/// Entries of a batch, at most.
+pub(crate) const MAX_ENTRIES: usize = 1024;
+
+impl Batch {
+    /// Signs 1 to [`MAX_ENTRIES`] entries. The id is of the signer's node.
+    pub(crate) fn sign(
+        id: BatchId,
+        entries: &[Entry],
+        signer: &ClusterSigner<impl Signer>,
+    ) -> Self {
+        let kind = if id.sequence == Sequence::Topics { Kind::Topics } else { Kind::Rumors };
+        let mut body = BytesMut::with_capacity(entries.iter().map(Entry::max_len).sum());
+        for Entry { topic, payload } in entries {
+            if kind == Kind::Topics {
+                body.put_u8(topic.len() as u8);
+                body.put_slice(topic);
+            }
+            body.put_u32(payload.len() as u32);
+            body.put_slice(payload);
+        }
+        let mut whole = BytesMut::with_capacity(RUMOR_OVERHEAD + body.len());
+        whole.put_u8(kind as u8);
+        whole.put_slice(&short_id(id.origin));
+        whole.put_u64(id.epoch);
+        whole.put_u64(id.first);
+        whole.put_u32(body.len() as u32);
+        whole.put_slice(&body);
+        whole.put_slice(&signer.sign(Purpose::Rumor, &signed_bytes(kind, id, &body)));
+        Self { id, last: id.first + entries.len() as u64 - 1, whole: whole.freeze() }
+    }
+
+    /// Returns a rumor that is signed singly as a batch.
+    pub(crate) fn single(rumor: &Rumor) -> Self {
+        let RumorId { origin, epoch, number } = rumor.id();
+        let id = BatchId { sequence: Sequence::Rumors, origin, epoch, first: number };
+        Self { id, last: number, whole: rumor.whole().clone() }
+    }
+
+    pub(crate) fn is_single(&self) -> bool {
+        self.kind() == Kind::Single
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.last - self.id.first + 1
+    }
+
+    /// Its entries in order, each with its topic.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Bytes, Rumor)> {
+        let (kind, mut rest) = (self.kind(), body(&self.whole));
+        let BatchId { origin, epoch, first, .. } = self.id;
+        (first..=self.last).map_while(move |number| {
+            let id = RumorId { origin, epoch, number };
+            if kind == Kind::Single {
+                return Some((Bytes::new(), Rumor::new(id, self.whole.clone())));
+            }
+            let (topic, payload) = read_entry(kind, &mut rest).ok()?;
+            let payload = self.whole.slice_ref(payload);
+            Some((self.whole.slice_ref(topic), Rumor::unsigned(id, payload)))
+        })
+    }
+
+    fn kind(&self) -> Kind {
+        let kind = self.whole.first().and_then(|byte| Kind::read(*byte).ok());
+        kind.expect("invariant: a batch was signed here, or decoded")
+    }
+}
+
+impl<'a> RawBatch<'a> {
+    /// Reads a batch without verifying it.
+    pub(crate) fn read(rest: &mut &'a [u8]) -> Result<Self, Malformed> {
+        let start = *rest;
+        let kind = Kind::read(rest.try_get_u8()?)?;
+        let (by, epoch, first) = (array(rest)?, rest.try_get_u64()?, rest.try_get_u64()?);
+        let len = usize::try_from(rest.try_get_u32()?).unwrap_or(usize::MAX);
+        if len > MAX_RUMOR {
+            return Err(Malformed::Long);
+        }
+        let count = count_entries(kind, slice(rest, len)?)?;
+        slice(rest, SIGNATURE_LEN)?;
+        // The number after the last one exists, too.
+        let end = first.checked_add(count).filter(|_| first > 0).ok_or(Malformed::Unknown)?;
+        let whole = &start[..start.len() - rest.len()];
+        Ok(Self { by, last: end - 1, whole, kind, epoch, first })
+    }
+
+    pub(crate) fn id(&self, origin: NodeId) -> BatchId {
+        let sequence = if self.kind == Kind::Topics { Sequence::Topics } else { Sequence::Rumors };
+        BatchId { sequence, origin, epoch: self.epoch, first: self.first }
+    }
+
+    /// Returns a copy of the batch, if this origin has signed it.
+    pub(crate) fn verify(
+        &self,
+        origin: NodeId,
+        signer: &ClusterSigner<impl Signer>,
+    ) -> Option<Batch> {
+        let id = self.id(origin);
+        let signed = signed_bytes(self.kind, id, body(self.whole));
+        let is_genuine = signer.verifies(origin, Purpose::Rumor, &signed, self.whole.last_chunk()?);
+        is_genuine.then(|| Batch { id, last: self.last, whole: Bytes::copy_from_slice(self.whole) })
+    }
+}
+
+impl Entry {
+    /// Its bytes in a batch, at most.
+    pub(crate) fn max_len(&self) -> usize {
+        1 + self.topic.len() + 4 + self.payload.len()
+    }
+}
+
+impl Kind {
+    fn read(byte: u8) -> Result<Self, Malformed> {
+        let mut kinds = [Self::Single, Self::Rumors, Self::Topics].into_iter();
+        kinds.find(|kind| *kind as u8 == byte).ok_or(Malformed::Unknown)
+    }
+}
+
+fn body(whole: &[u8]) -> &[u8] {
+    whole.get(HEAD..whole.len().saturating_sub(SIGNATURE_LEN)).unwrap_or_default()
+}
+
+fn count_entries(kind: Kind, mut body: &[u8]) -> Result<u64, Malformed> {
+    if kind == Kind::Single {
+        return Ok(1);
+    }
+    for count in 1..=MAX_ENTRIES as u64 {
+        read_entry(kind, &mut body)?;
+        if body.is_empty() {
+            return Ok(count);
+        }
+    }
+    Err(Malformed::Long)
+}
+
+fn read_entry<'a>(kind: Kind, rest: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), Malformed> {
+    let topic = if kind == Kind::Topics { short_slice(rest, MAX_TOPIC_NAME)? } else { &[] };
+    let len = usize::try_from(rest.try_get_u32()?).unwrap_or(usize::MAX);
+    Ok((topic, slice(rest, len)?))
+}
+
+/// The first byte differs for each kind, so no signature is valid for another one.
+fn signed_bytes(kind: Kind, id: BatchId, body: &[u8]) -> BytesMut {
+    let mut signed = BytesMut::with_capacity(49 + body.len());
+    signed.put_u8(if kind == Kind::Single { FORMAT } else { kind as u8 });
+    signed.put_slice(&id.origin.0);
+    signed.put_u64(id.epoch);
+    signed.put_u64(id.first);
+    signed.put_slice(body);
+    signed
+}

@@ -1,0 +1,142 @@
+//! Topics of the cluster among whole nodes, in virtual time.
+#![cfg(all(feature = "testing", feature = "typed"))]
+
+use std::time::Duration;
+
+use rumormill::{
+    Node, RumorEvent, TopicEvent,
+    gossip::{GapCause, Subscription, TopicError},
+    testing::Cluster,
+};
+use tokio::time::{Instant, timeout};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+async fn start<const N: usize>(names: [&str; N]) -> (Cluster, [Node; N]) {
+    let (mut cluster, mut nodes) = (Cluster::new(7), Vec::new());
+    for name in names {
+        nodes.push(cluster.start(name).await.expect("a node"));
+    }
+    cluster.converged().await;
+    (cluster, nodes.try_into().ok().expect("a node for each name"))
+}
+
+async fn next<T>(subscription: &mut Subscription<T>) -> TopicEvent<T> {
+    timeout(DEADLINE, subscription.recv()).await.expect("in time").expect("the node runs")
+}
+
+async fn value<T>(subscription: &mut Subscription<T>) -> T {
+    match next(subscription).await {
+        TopicEvent::Message(message) => message.value,
+        TopicEvent::Gap(gap) => panic!("{gap:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_reaches_the_subscribers_of_its_topic_and_no_others() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let subscribe = |node: &Node, name| node.topic(name).unwrap().subscribe();
+    let (mut other, mut rumors) = (subscribe(&bob, "other"), bob.rumors());
+    let subscriptions = [&alice, &bob, &bob].map(|node| subscribe(node, "news"));
+    alice.topic("news").unwrap().publish("first").await.unwrap();
+    alice.topic("other").unwrap().publish("second").await.unwrap();
+    alice.broadcast("third").await.unwrap();
+    for mut subscription in subscriptions {
+        let TopicEvent::Message(message) = next(&mut subscription).await else { panic!("a gap") };
+        assert_eq!((message.origin, message.value), (alice.id(), "first".into()));
+    }
+    assert_eq!(value(&mut other).await, "second");
+    let rumor = timeout(DEADLINE, rumors.recv()).await.unwrap();
+    assert!(matches!(rumor, Some(RumorEvent::Rumor(it)) if it.number == 1 && it.bytes == "third"));
+    assert!(alice.prometheus().contains("\nrumormill_cluster_topic_published_total 2\n"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishing_waits_for_the_quota_and_a_slow_subscriber_holds_up_no_other() {
+    const COUNT: u32 = 20_000;
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();
+    let (mut fast, mut slow, begin) =
+        (topic(&bob).subscribe(), topic(&bob).subscribe(), Instant::now());
+    let numbers = topic(&alice);
+    let publisher = tokio::spawn(async move {
+        for number in 0..COUNT {
+            numbers.publish(&number).await.unwrap();
+        }
+    });
+    for number in 0..COUNT {
+        assert_eq!(value(&mut fast).await, number);
+    }
+    publisher.await.unwrap();
+    // A burst of 5,000, and 5,000 in each second.
+    assert!((2900..3200).contains(&begin.elapsed().as_millis()), "{:?}", begin.elapsed());
+    let TopicEvent::Gap(gap) = next(&mut slow).await else { panic!("no gap") };
+    assert_eq!((gap.cause, gap.count), (GapCause::Slow, u64::from(COUNT) - 16_384));
+    assert_eq!(value(&mut slow).await, COUNT - 16_384);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_from_a_partition_arrive_in_order_once_it_has_healed() {
+    let (cluster, [alice, _bob, carol]) = start(["alice", "bob", "carol"]).await;
+    let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();
+    let mut subscription = topic(&carol).subscribe();
+    topic(&alice).publish(&0).await.unwrap();
+    assert_eq!(value(&mut subscription).await, 0);
+    cluster.partition(&["carol"]);
+    for number in 1..50 {
+        topic(&alice).publish(&number).await.unwrap();
+    }
+    assert!(timeout(DEADLINE / 2, subscription.recv()).await.is_err());
+    cluster.heal();
+    cluster.converged().await;
+    topic(&alice).publish(&50).await.unwrap();
+    for number in 1..=50 {
+        assert_eq!(value(&mut subscription).await, number);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_names_lengths_and_types_are_reported() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    for name in ["", "two words", "caf\u{e9}", "line\n", &"x".repeat(65)] {
+        assert!(matches!(alice.topic(name), Err(TopicError::InvalidName { .. })), "{name}");
+    }
+    let name = "x".repeat(64);
+    let (topic, max) = (alice.topic(&name).unwrap(), (256 << 10) - 128);
+    let mut flags = bob.topic(&name).unwrap().typed::<bool>().subscribe();
+    let refused = topic.publish(vec![1; max + 1]).await;
+    assert_eq!(refused, Err(TopicError::TooLong { len: max + 1, max }));
+    topic.publish(vec![1; max]).await.unwrap();
+    topic.publish(vec![1]).await.unwrap();
+    let TopicEvent::Gap(gap) = next(&mut flags).await else { panic!("no gap") };
+    assert_eq!((gap.cause, gap.origin), (GapCause::Undecodable, Some(alice.id())));
+    assert!(value(&mut flags).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_leaves_sends_what_it_has_accepted_and_ends_its_topics() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let [ours, theirs] = [&alice, &bob].map(|node| node.topic("last").unwrap().typed::<u8>());
+    let subscriptions = [ours.subscribe(), theirs.subscribe()];
+    for number in 0..100 {
+        ours.publish(&number).await.unwrap();
+    }
+    alice.leave().await;
+    for mut subscription in subscriptions {
+        for number in 0..100 {
+            assert_eq!(value(&mut subscription).await, number);
+        }
+    }
+    assert_eq!(ours.publish(&0).await, Err(TopicError::Ended));
+    assert_eq!(timeout(DEADLINE, ours.subscribe().recv()).await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_does_not_keep_its_node_running() {
+    let (cluster, [alice]) = start(["alice"]).await;
+    let topic = alice.topic("news").unwrap();
+    let mut subscription = topic.subscribe();
+    drop((cluster, alice));
+    assert_eq!(timeout(DEADLINE, subscription.recv()).await, Ok(None));
+    assert_eq!(topic.publish("late").await, Err(TopicError::Ended));
+}
