@@ -1,0 +1,162 @@
+//! One run: a new cluster, messages at a fixed rate, and what their delivery has cost.
+
+use std::{
+    fs,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use rumormill::Node;
+use rustix::time::{ClockId, clock_gettime};
+use tokio::{
+    runtime::Runtime,
+    sync::mpsc,
+    time::{Instant, sleep_until},
+};
+
+use crate::{Outcome, gossipsub, ours};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum System {
+    Rumormill,
+    Gossipsub,
+}
+
+/// The messages of a run. The origins take turns.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    pub(crate) nodes: usize,
+    pub(crate) origins: usize,
+    pub(crate) len: usize,
+    pub(crate) per_second: usize,
+    pub(crate) duration: Duration,
+}
+
+pub(crate) struct Figures {
+    /// The share of all deliveries that took place.
+    pub(crate) delivered: f64,
+    /// Milliseconds from the time at which a message was due to its delivery.
+    pub(crate) p50: f64,
+    pub(crate) p99: f64,
+    /// Microseconds of the whole process for each delivery.
+    pub(crate) cpu: f64,
+    /// Bytes of all packets, with the headers of IP and TCP, for each byte that was delivered.
+    pub(crate) wire: f64,
+}
+
+/// Publishes on one node.
+#[derive(Clone)]
+pub(crate) enum Publisher {
+    Rumormill(Node),
+    Gossipsub(mpsc::Sender<Vec<u8>>),
+}
+
+/// The latencies of the deliveries at one node, in microseconds.
+#[derive(Clone)]
+pub(crate) struct Recorder {
+    start: Instant,
+    latencies: Arc<Mutex<Vec<u64>>>,
+}
+
+/// How long a new cluster rests. gossipsub builds its mesh with a heartbeat each second.
+const SETTLE: Duration = Duration::from_millis(2500);
+/// How long deliveries are waited for after the last message was due.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) fn measure(system: System, load: Load) -> Outcome<Figures> {
+    Runtime::new()?.block_on(async {
+        let start = Instant::now();
+        let recorder = |_| Recorder { start, latencies: Arc::default() };
+        let recorders: Vec<Recorder> = (0..load.nodes).map(recorder).collect();
+        let publishers = match system {
+            System::Rumormill => ours::start(&recorders).await?,
+            System::Gossipsub => gossipsub::start(&recorders).await?,
+        };
+        sleep_until(Instant::now() + SETTLE).await;
+        // Each origin sends once before the run, so that conns that open on demand are open.
+        for publisher in &publishers[..load.origins] {
+            publisher.publish(vec![0; load.len]).await;
+        }
+        sleep_until(Instant::now() + Duration::from_millis(500)).await;
+        run(load, start, &publishers, &recorders).await
+    })
+}
+
+async fn run(
+    load: Load,
+    start: Instant,
+    publishers: &[Publisher],
+    recorders: &[Recorder],
+) -> Outcome<Figures> {
+    let count = load.per_second * load.duration.as_secs() as usize;
+    let (begin, cpu_before, bytes_before) = (Instant::now(), cpu_time(), loopback_bytes()?);
+    for (index, publisher) in publishers.iter().take(load.origins).cloned().enumerate() {
+        tokio::spawn(async move {
+            for number in (index..count).step_by(load.origins) {
+                let due = begin + load.duration.mul_f64(number as f64 / count as f64);
+                if due > Instant::now() {
+                    sleep_until(due).await;
+                }
+                let mut message = vec![7; load.len];
+                message[..8].copy_from_slice(&((due - start).as_micros() as u64).to_be_bytes());
+                publisher.publish(message).await;
+            }
+        });
+    }
+    let (expected, end) = (count * (load.nodes - 1), begin + load.duration);
+    sleep_until(end).await;
+    let delivered = || recorders.iter().map(|recorder| recorder.latencies().len()).sum::<usize>();
+    while delivered() < expected && Instant::now() < end + DRAIN_TIMEOUT {
+        sleep_until(Instant::now() + Duration::from_millis(10)).await;
+    }
+    let (cpu, bytes) = (cpu_time() - cpu_before, loopback_bytes()? - bytes_before);
+    let mut latencies: Vec<u64> = recorders.iter().flat_map(|it| it.latencies().clone()).collect();
+    latencies.sort_unstable();
+    let deliveries = latencies.len() as f64;
+    let percentile = |percent: usize| {
+        let micros = latencies.get(latencies.len() * percent / 100);
+        micros.map_or(f64::INFINITY, |micros| *micros as f64 / 1000.0)
+    };
+    Ok(Figures {
+        delivered: deliveries / expected as f64,
+        p50: percentile(50),
+        p99: percentile(99),
+        cpu: cpu.as_micros() as f64 / deliveries,
+        wire: bytes as f64 / deliveries / load.len as f64,
+    })
+}
+
+impl Publisher {
+    /// A message that is refused counts as not delivered.
+    async fn publish(&self, message: Vec<u8>) {
+        match self {
+            Self::Rumormill(node) => _ = node.broadcast(message).await,
+            Self::Gossipsub(sender) => _ = sender.send(message).await,
+        }
+    }
+}
+
+impl Recorder {
+    /// Notes the delivery of a message, which begins with the time at which it was due; 0 before the run.
+    pub(crate) fn record(&self, message: &[u8]) {
+        let due = message.first_chunk().map_or(0, |due| u64::from_be_bytes(*due));
+        if due > 0 {
+            self.latencies().push((self.start.elapsed().as_micros() as u64).saturating_sub(due));
+        }
+    }
+
+    fn latencies(&self) -> MutexGuard<'_, Vec<u64>> {
+        self.latencies.lock().expect("invariant: no holder of the lock panics")
+    }
+}
+
+fn cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+fn loopback_bytes() -> Outcome<u64> {
+    let table = fs::read_to_string("/proc/net/dev")?;
+    let row = table.lines().find_map(|line| line.trim_start().strip_prefix("lo:"));
+    Ok(row.and_then(|row| row.split_whitespace().next()).ok_or("no loopback interface")?.parse()?)
+}
