@@ -234,7 +234,7 @@ impl Error {
             {
                 "the peer speaks another protocol, such as NATS or HTTP; check the port".into()
             }
-            _ => with_causes(self),
+            _ => without_second_address(with_causes(self)),
         }
     }
 
@@ -340,6 +340,15 @@ impl From<RegistryError> for Error {
 fn is_too_large(error: rumormill_endpoint::RequestError) -> bool {
     use rumormill_endpoint::{RequestError::NotSent, SendError::TooLarge};
     matches!(error, NotSent(TooLarge { .. }))
+}
+
+/// Leaves out the cause "listening at ADDR failed" where the text has named the address before.
+fn without_second_address(text: String) -> String {
+    let shorter = text.split_once(": listening at ").and_then(|(start, rest)| {
+        let (_, cause) = rest.split_once(" failed: ")?;
+        start.contains("cannot listen at ").then(|| format!("{start}: {cause}"))
+    });
+    shorter.unwrap_or(text)
 }
 
 /// Whether the scheme, the address or an option is invalid.

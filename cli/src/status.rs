@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use rumormill_node::{
     admin::{Client, ClientError},
-    json::{JoinAttempt, MessageCounts, NodeInfo, Process, Refusal, RoundTrips, Source, Status},
+    json::{JoinAttempt, NodeInfo, Process, Refusal, RoundTrips, Source, Status},
     node::metrics_reference,
 };
 
@@ -175,19 +175,19 @@ impl Page {
 
     /// Adds a line for each way in which messages were lost.
     fn push_losses(&mut self, status: &Status) {
-        let total = |count: fn(&MessageCounts) -> u64| status.messages.values().map(count).sum();
-        let reasons =
-            self.reasons(status.messages.values().map(|counts| &counts.dropped_by_reason));
-        let losses: [(u64, &str, String); 4] = [
-            (total(|counts| counts.dropped), "message", format!("could not be sent{reasons}")),
-            (
-                total(|counts| counts.uncertain),
-                "message",
-                "in flight when a connection broke".into(),
-            ),
-            (total(|counts| counts.overflowed), "message", "received, but not read in time".into()),
-            (status.rumors_lost, "rumor", "never arrived".into()),
-        ];
+        let mut losses = Vec::new();
+        for (class, thing) in
+            [("bulk", "message"), ("gossip", "gossip message"), ("control", "probe")]
+        {
+            let Some(counts) = status.messages.get(class) else { continue };
+            let reasons = self.reasons(&counts.dropped_by_reason);
+            losses.extend([
+                (counts.dropped, thing, format!("could not be sent{reasons}")),
+                (counts.uncertain, thing, "in flight when a connection broke".into()),
+                (counts.overflowed, thing, "received, but not read in time".into()),
+            ]);
+        }
+        losses.push((status.rumors_lost, "rumor", "never arrived".into()));
         let losses = losses.iter().filter(|(count, ..)| *count > 0);
         let texts =
             losses.map(|(count, thing, how)| format!("{} {how}", self.counted(*count, thing)));
@@ -197,7 +197,7 @@ impl Page {
 
     /// Adds what the node has refused, and the peers that have refused it, the latest first.
     fn push_refusals(&mut self, status: &Status) {
-        let reasons = self.reasons([&status.rejected_by_reason]);
+        let reasons = self.reasons(&status.rejected_by_reason);
         let packets = format!("{} from peers{reasons}", self.counted(status.rejected, "packet"));
         let peers = status.refusals.iter().take(MAX_REFUSALS).map(|refusal| {
             let Refusal { address, by_peer, reason, age_seconds, .. } = refusal;
@@ -214,13 +214,10 @@ impl Page {
     }
 
     /// Formats counts by reason, as in ` (unreachable: 3, too large: 1)`; empty if there are none.
-    fn reasons<'a>(&self, counts: impl IntoIterator<Item = &'a BTreeMap<String, u64>>) -> String {
-        let mut sums = BTreeMap::<_, u64>::new();
-        for (reason, count) in counts.into_iter().flatten() {
-            *sums.entry(reason.replace('_', " ")).or_default() += count;
-        }
-        let texts =
-            sums.iter().map(|(reason, sum)| format!("{reason}: {}", self.style.number(*sum)));
+    fn reasons(&self, counts: &BTreeMap<String, u64>) -> String {
+        let texts = counts.iter().map(|(reason, count)| {
+            format!("{}: {}", reason.replace('_', " "), self.style.number(*count))
+        });
         let text = texts.collect::<Vec<_>>().join(", ");
         if text.is_empty() { text } else { format!(" ({text})") }
     }
@@ -305,16 +302,17 @@ mod tests {
         let refusal = json!({ "address": "tcp://a:1", "reason": "it has no ticket" });
         let attempt = json!({ "address": "tcp://b:1", "time": "T",
             "reason": "no peer answers: Connection refused" });
-        let status = json!({ "messages": { "bulk": dropped, "gossip": dropped }, "rumors_lost": 1,
+        let status = json!({ "messages": { "bulk": dropped, "control": dropped }, "rumors_lost": 1,
             "refusals": [refusal], "join_attempts": [attempt] });
         let lines = page(&status, &json!({}), Style::Terminal(80));
         let expected = [
-            "lost       4 messages could not be sent (too large: 4)",
+            "lost       2 messages could not be sent (too large: 2)",
+            "           2 probes could not be sent (too large: 2)",
             "           1 rumor never arrived",
             "refused    tcp://a:1 was refused 0s ago: it has no ticket",
             "join       T tcp://b:1 failed: no peer answers: Connection refused",
         ];
-        assert_eq!(lines[lines.len() - 4..], expected);
+        assert_eq!(lines[lines.len() - 5..], expected);
     }
 
     #[test]

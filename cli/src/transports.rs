@@ -13,7 +13,12 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: rumormill transports --why quic")]
+#[command(after_help = "\
+MESSAGE is the longest message by default. END says how a connection closes: each direction by itself (half), both
+at once (whole), or without notice (none). SECURE transports encrypt and authenticate by themselves, and LOCAL ones
+stay on this machine.
+
+Example: rumormill transports --why quic")]
 pub(crate) struct Args {
     /// Explain why this build has the transport or not, and exit with 1 if not
     #[arg(long, value_name = "NAME")]

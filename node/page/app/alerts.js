@@ -12,6 +12,7 @@ import { compile, keyOf, vector } from "./promql.js";
  * @typedef {object} Rule
  * @property {string} name
  * @property {"bad" | "warn"} level
+ * @property {boolean} hasFor whether Prometheus waits for the condition to last
  * @property {string} summary
  * @property {string} description
  * @property {Expression} evaluate
@@ -40,7 +41,7 @@ export function parseRules(text) {
     try {
       const [summary, description] = [field("summary"), field("description")];
       expand(summary + description, { labels: {}, value: 0 });
-      return { name, level: field("severity") === "critical" ? "bad" : "warn", summary, description, ...compile(field("expr")) };
+      return { name, level: field("severity") === "critical" ? "bad" : "warn", hasFor: /^\s*for: /m.test(block), summary, description, ...compile(field("expr")) };
     } catch (error) {
       throw new Error(`the rule ${name} of deploy/alerts.yml: ${error instanceof Error ? error.message : error}`, { cause: error });
     }
@@ -101,7 +102,7 @@ export class Alerts {
   firing() {
     const latest = this.#latest;
     if (latest === null) return [];
-    return this.#rules.flatMap(({ name, level, summary, description, evaluate }) => {
+    return this.#rules.flatMap(({ name, level, hasFor, summary, description, evaluate, selectors }) => {
       let period = "";
       /** @type {Source} */
       const source = {
@@ -109,17 +110,19 @@ export class Alerts {
         samples: (metric) => latest.series.get(metric) ?? [],
         increases: (metric, seconds) => {
           const before = this.#scrapes.findLast((scrape) => scrape.time <= latest.time - seconds);
-          period = before === undefined ? "since it started" : `in ${duration(latest.time - before.time)}`;
+          period = before === undefined ? SINCE_START : `in ${duration(latest.time - before.time)}`;
           return increases(source.samples(metric), before?.series.get(metric) ?? []);
         },
       };
       return vector(evaluate(source)).map((sample) => {
         // Prometheus shows the labels and the value beside a summary.
-        const labels = Object.entries(sample.labels).filter(([label]) => !["job", "instance"].includes(label) && !summary.includes(`$labels.${label}`));
+        const fixed = selectors.flatMap(({ matchers }) => matchers.filter((it) => it.operator === "=").map((it) => it.label));
+        const labels = Object.entries(sample.labels).filter(([label]) => !["job", "instance", ...fixed].includes(label) && !summary.includes(`$labels.${label}`));
         const details = labels.map(([label, value]) => `${label} ${plain(value, 80)}`);
         if (period !== "" && !summary.includes("$value")) details.push(`${number(sample.value)} ${period}`);
         const text = expand(summary, sample).replace(/\.?$/, () => (details.length === 0 ? "." : `: ${details.join(", ")}.`));
-        return { rule: name, level, text, advice: expand(description, sample) };
+        // A count from any time since the start does not show that something lasts.
+        return { rule: name, level: hasFor && period === SINCE_START ? "warn" : level, text, advice: expand(description, sample) };
       });
     });
   }
@@ -165,6 +168,7 @@ const FORMATS = new Map(/** @type {[string, (value: number) => string][]} */ ([
   ["$value|humanizeDuration", duration],
   ["$value|humanizePercentage", (value) => `${Math.round(value * 100)}%`],
 ]));
+const SINCE_START = "since it started";
 // The history reaches back two hours, which bounds the range of a rule.
 const SCRAPE_SECONDS = 30;
 const MAX_SCRAPES = 240;

@@ -11,7 +11,8 @@ import { byName, isLive, isSlow, medianRoundTrip } from "./model.js";
  * @property {"bad" | "warn"} level
  * @property {string} text
  * @property {string} [advice]
- * @property {string} [rule] the alert rule that this is a case of
+ * @property {string} [rule] the alert rule that has found this
+ * @property {string[]} [explains] the alert rules that this is a case of
  */
 
 /**
@@ -39,7 +40,7 @@ export function problems(known) {
     ...refusals(known.status),
   ];
   // The page knows names and reasons that metrics lack. Where it has none, the rule speaks for itself.
-  const explained = new Set(detailed.map((it) => it.rule));
+  const explained = new Set(detailed.flatMap((it) => it.explains ?? []));
   const alerts = alertProblems(known.alerts).filter((it) => it.rule === undefined || !explained.has(it.rule));
   const found = [...alerts, ...detailed];
   return [...found.filter((it) => it.level === "bad"), ...found.filter((it) => it.level === "warn")];
@@ -62,7 +63,7 @@ function joinProblems({ process, status }) {
   const failed = (status?.join_attempts ?? []).filter((it) => it.reason !== null).slice(0, MAX_JOIN_ATTEMPTS);
   if (process?.ready !== false || failed.length === 0) return [];
   const advice = failed.map((it) => `${plain(it.address)}: ${plain(it.reason ?? "")}`).join("\n");
-  return [{ level: "bad", text: "This node cannot join its cluster.", advice, rule: "RumormillNotReady" }];
+  return [{ level: "bad", text: "This node cannot join its cluster.", advice, explains: ["RumormillNotReady"] }];
 }
 
 /**
@@ -104,13 +105,14 @@ function memberProblems(views) {
   return others(own).sort(byName).flatMap((member) => {
     const name = label(member.name, member.node);
     const advice = reason(member, nameOf);
+    const explains = ["RumormillMemberUnreachable"];
     const time = duration(member.status_seconds);
     const reachedBy = reachers(views, member.node).map(nameOf).join(", ");
     const but = reachedBy === "" ? "" : ` But ${reachedBy} can reach it.`;
-    if (member.standing === "failed") return [{ level: "bad", text: `${name} failed ${time} ago.${but}`, advice, rule: "RumormillMembersFailed" }];
-    if (member.standing === "suspected") return [{ level: "warn", text: `${name} has been suspected for ${time}.`, advice }];
+    if (member.standing === "failed") return [{ level: "bad", text: `${name} failed ${time} ago.${but}`, advice, explains: [...explains, "RumormillMembersFailed"] }];
+    if (member.standing === "suspected") return [{ level: "warn", text: `${name} has been suspected for ${time}.`, advice, explains }];
     if (!isLive(member)) return [];
-    if (member.reachable === false) return [{ level: "bad", text: `${name} is alive, but cannot be reached.${but}`, advice }];
+    if (member.reachable === false) return [{ level: "bad", text: `${name} is alive, but cannot be reached.${but}`, advice, explains }];
     const unreached = missedBy(views, member.node);
     if (0 < unreached.length) {
       return problem("warn", `${name} is out of reach for ${unreached.map(nameOf).join(", ")}.`);
@@ -162,7 +164,7 @@ function reloadProblems(process) {
   const reload = process?.last_reload;
   if (!reload || reload.applied) return [];
   const advice = plain(reload.problem ?? "", 2000).replaceAll("\\u{a}", "\n");
-  return [{ level: "bad", text: "The last reload of the configuration was refused.", advice, rule: "RumormillReloadFailed" }];
+  return [{ level: "bad", text: "The last reload of the configuration was refused.", advice, explains: ["RumormillReloadFailed"] }];
 }
 
 /**

@@ -110,11 +110,23 @@ function showAttention(state) {
     setText(item.children[0] ?? item.appendChild(document.createElement("span")), text);
     // Several problems of one rule share their advice.
     const isRepeated = advice === shown[index + 1]?.advice;
-    setText(item.children[1] ?? item.appendChild(document.createElement("small")), isRepeated ? "" : (advice ?? ""));
+    setTextWithCode(item.children[1] ?? item.appendChild(document.createElement("small")), isRepeated ? "" : (advice ?? ""));
   });
   setText(byId("attention-count"), all.length === 0 ? "" : count(all.length));
   const subject = `${byId("title").textContent} – rumormill`;
   document.title = all.length === 0 ? subject : `(${count(all.length)}) ${subject}`;
+}
+
+/**
+ * Sets the text of an element, and shows what is between backticks as code.
+ * @param {Element} element
+ * @param {string} text
+ */
+function setTextWithCode(element, text) {
+  const parts = text.split("`");
+  if (element.textContent === parts.join("")) return;
+  const code = (/** @type {string} */ part) => Object.assign(document.createElement("code"), { textContent: part });
+  element.replaceChildren(...parts.map((part, index) => (index % 2 === 0 ? part : code(part))));
 }
 
 /**

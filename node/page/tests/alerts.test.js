@@ -5,9 +5,12 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Alerts, parseRules } from "../app/alerts.js";
 import { problems } from "../app/attention.js";
+import { view } from "../app/model.js";
 import { compile } from "../app/promql.js";
+import { member } from "./mock.js";
 
 /** @import { Rule } from "../app/alerts.js" */
+/** @import { Member } from "../app/model.js" */
 
 const FILE = readFileSync(new URL("../../../deploy/alerts.yml", import.meta.url), "utf8");
 const TARGET = { job: "rumormill", instance: "alice" };
@@ -70,6 +73,17 @@ test("a loss needs attention until the page has seen none for the range of its r
   assert.deepEqual(texts(10, 34_000), []);
   assert.deepEqual(texts(11, 34_005), [`${start} 5 in 11 min.`]);
   assert.deepEqual(texts(12, 2), [`${start} 2 in 12 min.`], "the process has started again");
+});
+
+test("probes that were dropped at some time are no alarm, and a failed member explains them", () => {
+  const alerts = new Alerts(parseRules(FILE));
+  alerts.record('rumormill_messages_dropped_total{class="control",reason="unreachable"} 19\n', TARGET, NOW);
+  const listed = (/** @type {Member[]} */ members) => {
+    const all = problems({ views: [view(members)], status: null, process: null, topics: [], alerts });
+    return all.map((problem) => `${problem.level}: ${problem.text}`);
+  };
+  assert.deepEqual(listed([member(0)]), ["warn: alice drops messages to a member that it cannot reach: 19 since it started."]);
+  assert.deepEqual(listed([member(0), member(1, { standing: "failed" })]), ["bad: member-1 failed 1 h ago."]);
 });
 
 test("expressions mean what they mean in Prometheus", () => {

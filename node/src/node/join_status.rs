@@ -136,7 +136,10 @@ impl Attempts {
 /// Returns a reason without the address, which is shown beside it.
 fn without_address(reason: &str, address: &Addr) -> String {
     let reason = reason.strip_prefix(&format!("{address} is no peer: ")).unwrap_or(reason);
-    reason.replacen(&format!(" at {address}:"), ":", 1)
+    match reason.strip_prefix(&format!("{address} ")) {
+        Some(rest) => format!("it {rest}"),
+        None => reason.replacen(&format!(" at {address}:"), ":", 1),
+    }
 }
 
 /// Returns the reason without its numbers, such as times, which differ each time.
@@ -157,6 +160,7 @@ mod tests {
         for (reason, expected) in [
             ("no peer answers at tcp://a:1: refused", "no peer answers: refused"),
             ("tcp://a:1 is no peer: it is of another cluster", "it is of another cluster"),
+            ("tcp://a:1 did not answer within 5s", "it did not answer within 5s"),
             ("no peer answers at tcp://a:12: refused", "no peer answers at tcp://a:12: refused"),
         ] {
             assert_eq!(without_address(reason, &address), expected);

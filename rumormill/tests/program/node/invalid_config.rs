@@ -106,6 +106,7 @@ fn a_failed_listen_leaves_no_socket_file() {
         let output = node.start().finish();
         assert_eq!((output.code, output.stdout.len()), (Some(code), 0), "{output:?}");
         assert!(output.stderr.starts_with(expected), "{output:?}");
+        assert!(!output.stderr.contains(": listening at "), "the address comes once: {output:?}");
         assert_eq!(all_paths(folder.path()), BTreeSet::new());
     };
     check(&taken, 1, &format!("error: cannot listen at {taken}: "));
