@@ -56,7 +56,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Send to members", &["broadcast", "send", "request", "call"]),
     ("Use topics", &["broker", "pub", "sub", "reply", "topics"]),
     ("Manage keys and configurations", &["secret", "keygen", "id", "ticket", "config"]),
-    ("Test a network", &["transports", "serve", "ping", "bench"]),
+    ("Test a network", &["discover", "transports", "serve", "ping", "bench"]),
     ("Set up a shell", &["completions", "install-docs"]),
 ];
 const OTHERS: &str = "Other commands";

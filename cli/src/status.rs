@@ -170,7 +170,10 @@ impl Page {
             format!("{sent} sent and {received} received {what}")
         };
         let of_cluster = text(&["control", "gossip"], "for membership and rumors");
-        self.push_all("messages", [text(&["bulk"], "by the application"), of_cluster]);
+        self.push_all(
+            "messages",
+            [text(&["bulk"], "for messages, calls and shared state"), of_cluster],
+        );
     }
 
     /// Adds a line for each way in which messages were lost.

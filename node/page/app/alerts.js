@@ -165,7 +165,7 @@ function number(value) {
 const FORMATS = new Map(/** @type {[string, (value: number) => string][]} */ ([
   ["$value", number],
   ["$value|humanize", number],
-  ["$value|humanizeDuration", duration],
+  ["$value|humanizeDuration", (value) => (value < 0 ? `0 s (that was ${duration(-value)} ago)` : duration(value))],
   ["$value|humanizePercentage", (value) => `${Math.round(value * 100)}%`],
 ]));
 const SINCE_START = "since it started";

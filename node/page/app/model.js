@@ -1,6 +1,6 @@
 // What the admin API answers, as far as the page uses it.
 
-import { compareNames } from "./format.js";
+import { compareNames, plain } from "./format.js";
 
 /**
  * @typedef {object} Member
@@ -11,6 +11,7 @@ import { compareNames } from "./format.js";
  * @property {string[]} addresses
  * @property {string[] | null} [advertised]
  * @property {Record<string, string> | null} [tags]
+ * @property {string | null} [readiness]
  * @property {number | null} status_seconds
  * @property {boolean | null} reachable
  * @property {string | null} transport
@@ -176,6 +177,16 @@ export function tagsOf(member) {
 }
 
 /**
+ * Returns the status of a member, with its readiness unless it is ready.
+ * @param {Member} member
+ * @returns {string}
+ */
+export function stateOf(member) {
+  const readiness = member.readiness ?? "ready";
+  return isLive(member) && readiness !== "ready" ? `${member.standing}, ${plain(readiness, 20)}` : member.standing;
+}
+
+/**
  * Returns the addresses that a member advertises.
  * @param {Member} member
  * @returns {string[]}
@@ -185,7 +196,7 @@ export function addressesOf(member) {
 }
 
 /**
- * Whether a member meets a search: a selector such as `role=search,zone!=b`, or a part of its name, id,
+ * Whether a member meets a search: a selector such as `role=search,zone!=b,!gpu`, or a part of its name, id,
  * state, addresses or tags.
  * @param {Member} member
  * @param {string} search
@@ -194,10 +205,11 @@ export function addressesOf(member) {
 export function isFound(member, search) {
   const tags = new Map(Object.entries(member.tags ?? {}));
   return search.split(",").every((term) => {
-    const [, key, not, value] = /^\s*([^\s!=:]+)\s*(!?)=\s*(.*?)\s*$/.exec(term) ?? [];
-    if (key !== undefined) return (tags.get(key) === value) === (not === "");
+    const [, key, operator, value] = /^\s*([^\s!=:]+)\s*(!=|==?)\s*(.*?)\s*$/.exec(term) ?? [];
+    if (key !== undefined) return (tags.get(key) === value) !== (operator === "!=");
+    if (term.trim().startsWith("!")) return !tags.has(term.trim().slice(1).trim());
     const part = term.trim().toLowerCase();
-    const texts = () => [member.name, member.node, member.standing, ...addressesOf(member), ...tagsOf(member)];
+    const texts = () => [member.name, member.node, stateOf(member), ...addressesOf(member), ...tagsOf(member)];
     return part === "" || texts().some((text) => text.toLowerCase().includes(part));
   });
 }

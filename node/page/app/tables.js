@@ -2,7 +2,7 @@
 
 import { names, reason } from "./attention.js";
 import { byteRate, bytes, compareNames, count, duration, label, millis, plain, rate, words } from "./format.js";
-import { addressesOf, byName, isFound, isLive, isSlow, medianRoundTrip, tagsOf } from "./model.js";
+import { addressesOf, byName, isFound, isLive, isSlow, medianRoundTrip, stateOf, tagsOf } from "./model.js";
 
 /** @import { Conn, Member, Status, Topic, View } from "./model.js" */
 /** @import { Rates } from "./rates.js" */
@@ -44,7 +44,7 @@ function memberRow(member, median, nameOf) {
     look: isGone ? "gone" : "",
     cells: [
       { text: label(member.name, member.node), look: "name", title: `${plain(member.name)} ${member.node}` },
-      { text: member.standing, look: `state ${member.standing}` },
+      { text: stateOf(member), look: `state ${member.standing}` },
       { text: duration(member.status_seconds), look: "number wide" },
       { text: how === "" ? "–" : plain(how), look: isLost ? "reach bad" : "reach", title: why },
       { text: millis(member.round_trip_seconds), look: `number wide ${isSlow(member, median) ? "warn" : ""}`.trim() },

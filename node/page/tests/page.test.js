@@ -147,10 +147,10 @@ test("lost jobs and a failed join need attention", { skip: SKIP }, async () => {
 
 test("members are sorted with numbers in their order, and found by tags", { skip: SKIP }, async () => {
   const mock = new Mock();
-  mock.members = [member(0), member(10, { tags: { role: "db", zone: "a" } }), member(2, { tags: { role: "db", zone: "b" } })];
+  mock.members = [member(0), member(10, { tags: { role: "db", zone: "a" } }), member(2, { tags: { role: "db", zone: "b" }, readiness: "draining" })];
   const { page } = await open(browser, await mock.start());
   await page.locator("#members-rows tr").filter({ hasText: /tcp:\/\/10\.0\.0\.2:7946.*role=db\s+zone=b/ }).waitFor();
-  for (const [search, expected] of [["", "0 2 10"], ["role=db,zone!=b", "10"], ["zone", "2 10"], ["zone!=a", "0 2"], ["10.0.0.2:", "2"]]) {
+  for (const [search, expected] of [["", "0 2 10"], ["role=db,zone!=b", "10"], ["zone", "2 10"], ["zone!=a", "0 2"], ["!zone", "0"], ["zone == a", "10"], ["draining", "2"], ["10.0.0.2:", "2"]]) {
     await page.getByLabel("Find").first().fill(search ?? "");
     const rows = (expected ?? "").split(" ").map((number) => `member-${number}alive`);
     await page.locator("#members-rows").filter({ hasText: new RegExp(`^${rows.join("(?:(?!member-).)*")}(?:(?!member-).)*$`) }).waitFor();
