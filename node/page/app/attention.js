@@ -33,6 +33,8 @@ import { byName, isLive, isSlow, medianRoundTrip } from "./model.js";
 export function problems(known) {
   const detailed = [
     ...joinProblems(known),
+    ...uplinkProblems(known.process),
+    ...sourceProblems(known.status),
     ...partition(known.views),
     ...memberProblems(known.views),
     ...reloadProblems(known.process),
@@ -64,6 +66,25 @@ function joinProblems({ process, status }) {
   if (process?.ready !== false || failed.length === 0) return [];
   const advice = failed.map((it) => `${plain(it.address)}: ${plain(it.reason ?? "")}`).join("\n");
   return [{ level: "bad", text: "This node cannot join its cluster.", advice, explains: ["RumormillNotReady"] }];
+}
+
+/**
+ * @param {Process | null} process
+ * @returns {Problem[]}
+ */
+function uplinkProblems(process) {
+  const uplink = process?.uplink;
+  if (!uplink?.problem || uplink.attached) return [];
+  return [{ level: "bad", text: "The broker is not attached to its hub.", advice: plain(uplink.problem), explains: ["RumormillUplinkDown"] }];
+}
+
+/**
+ * @param {Status | null} status
+ * @returns {Problem[]}
+ */
+function sourceProblems(status) {
+  const failing = (status?.sources ?? []).filter((it) => it.problem !== null);
+  return failing.map((it) => ({ level: "warn", text: `Discovery by ${plain(it.source, 80)} has a problem.`, advice: plain(it.problem ?? "") }));
 }
 
 /**

@@ -53,6 +53,7 @@ import { compareNames, plain } from "./format.js";
  * @property {number} rumors_lost
  * @property {Refusal[]} [refusals]
  * @property {{ address: string, reason: string | null }[]} [join_attempts]
+ * @property {{ source: string, problem: string | null }[]} [sources]
  */
 
 /**
@@ -72,6 +73,7 @@ import { compareNames, plain } from "./format.js";
  * @property {number | null} cpu_seconds
  * @property {number | null} resident_memory_bytes
  * @property {Reload | null} last_reload
+ * @property {{ attached: boolean, problem: string | null } | null} [uplink]
  */
 
 /**

@@ -10,7 +10,7 @@ import { compile } from "../app/promql.js";
 import { member } from "./mock.js";
 
 /** @import { Rule } from "../app/alerts.js" */
-/** @import { Member } from "../app/model.js" */
+/** @import { Member, Process, Status } from "../app/model.js" */
 
 const FILE = readFileSync(new URL("../../../deploy/alerts.yml", import.meta.url), "utf8");
 const TARGET = { job: "rumormill", instance: "alice" };
@@ -84,6 +84,16 @@ test("probes that were dropped at some time are no alarm, and a failed member ex
   };
   assert.deepEqual(listed([member(0)]), ["warn: alice drops messages to a member that it cannot reach: 19 since it started."]);
   assert.deepEqual(listed([member(0), member(1, { standing: "failed" })]), ["bad: member-1 failed 1 h ago."]);
+});
+
+test("an expired ticket, a lost hub and a source of addresses are listed with their reasons", () => {
+  const alerts = new Alerts(parseRules(FILE));
+  alerts.record(`rumormill_ticket_expiry_timestamp_seconds ${NOW - 300}\nrumormill_uplink_configured 1\nrumormill_uplink_attached 0\n`, TARGET, NOW);
+  const process = /** @type {Process} */ ({ uplink: { attached: false, problem: "the hub refuses the password" } });
+  const status = /** @type {Status} */ ({ sources: [{ source: "srv://a", problem: "no such name" }, { source: "b", problem: null }] });
+  const listed = problems({ views: [], status, process, topics: [], alerts });
+  assert.match(listed[0]?.text ?? "", /ticket of alice .*5 min ago/);
+  assert.deepEqual(listed.slice(1).map((problem) => problem.advice), ["the hub refuses the password", "no such name"]);
 });
 
 test("expressions mean what they mean in Prometheus", () => {
