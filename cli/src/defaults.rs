@@ -4,6 +4,7 @@
 use std::{env, fs, net::Ipv6Addr, path::PathBuf, process::Command};
 
 use rumormill_endpoint::MAX_NAME;
+use rumormill_identity::SecretKey;
 use rumormill_node::{
     Preset, Setup, SetupError,
     tickets::{ParseError, StateDir},
@@ -85,8 +86,8 @@ pub(crate) fn setup(
     setup.listen = default.map_or_else(|| flatten(listen), |addrs| addrs.0);
     setup.advertise = flatten(advertise);
     setup.preset = preset.map(parse_preset).transpose()?;
-    // Now, since they are saved.
-    let registry = Registry::linked()?;
+    // Now, since they are saved. Transports that encrypt check nothing without a key.
+    let registry = Registry::linked()?.with_credentials(SecretKey::generate().credentials().into());
     let check = |addr| registry.check_addr(addr, rumormill_transport_api::AddrUse::Listen);
     setup.listen.iter().try_for_each(check)?;
     Ok(setup)

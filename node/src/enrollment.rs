@@ -127,6 +127,7 @@ impl StateDir {
     ) -> Result<Vec<Addr>, SetupError> {
         setup.check(&invitation.cluster)?;
         let known = self.ticket_of(invitation)?;
+        let registry = registry.with_credentials(invitation.key().credentials().into());
         // Another machine has chosen them, so none may start a program.
         let is_usable = |addr: &&Addr| registry.check_addr(addr, AddrUse::DialReceived).is_ok();
         let join: Vec<_> = invitation.addresses.iter().filter(is_usable).cloned().collect();
@@ -240,7 +241,6 @@ impl Client {
                 endpoint::Admission::Tickets(tickets.into()),
             )
         };
-        let registry = registry.with_credentials(key.credentials().into());
         let (endpoint, _) =
             Endpoint::start(registry.into(), key, config).map_err(|it| failed(&it))?;
         let (endpoint, mut reasons) = (Arc::new(endpoint), Vec::new());

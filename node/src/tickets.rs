@@ -44,3 +44,38 @@ pub fn check_decoders(input: &[u8]) {
         drop((text.parse::<Secret>(), text.parse::<Invitation>(), ticket_from_text(text)));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rumormill_identity::SecretKey;
+
+    use super::*;
+
+    #[test]
+    fn the_vectors_in_the_docs_are_current() {
+        let secret = "rmsecret175rvllfyq33atvpuwzn96rh5k9e06u7a5rcn5lw9apwmzkyk8jrql6de82";
+        let issuer = IssuerKey::new(secret.parse::<Secret>().unwrap().issuer("test"), "test");
+        let [key, holder] = [1, 2].map(|byte| SecretKey::from_bytes(&[byte; 32]));
+        let ticket = issuer.sign(&IssuerKey::ticket_for(key.node(), "", 1 << 31));
+        let redeem = Redeem::new(&key, holder.node(), "db", false);
+        let lists = revocation_set::encode([issuer.revoke(1, &[7].into())].iter(), usize::MAX);
+        let page = include_str!("../../docs/reference/wire.md");
+        let mut missing = String::new();
+        for (name, bytes) in [
+            ("renewal of a ticket", TicketRequest::Renew(ticket).encode()),
+            ("use of an invitation", TicketRequest::Redeem(redeem).encode()),
+            ("lists of revocations", lists),
+        ] {
+            check_decoders(&bytes);
+            let row = format!(
+                "{name}: {}\n",
+                String::from_iter(bytes.iter().map(|it| format!("{it:02x}")))
+            );
+            missing.extend((!page.lines().any(|line| line == row.trim_end())).then_some(row));
+        }
+        assert!(
+            missing.is_empty() && page.contains(secret),
+            "docs/reference/wire.md should say:\n{missing}"
+        );
+    }
+}

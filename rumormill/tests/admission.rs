@@ -185,9 +185,16 @@ async fn a_removed_node_is_not_heard_through_a_member_that_does_not_know() {
     // As a node of version 0.2, it neither takes revocations nor asks for them.
     assert!(stale.protocols().stop_serving("rumormill/revocations/1"));
     pause(1).await;
+    out.state().set("key", "before").unwrap();
+    wait_until("its state has arrived", || {
+        a.state().of(out.id()).is_some_and(|it| it.get("key").is_some())
+    })
+    .await;
     a.remove(out.id()).await.unwrap();
+    out.state().set("key", "after").unwrap();
     assert!(is_heard(&out, &stale).await && is_heard(&stale, &a).await);
     assert!(!is_heard(&out, &a).await && !lists(&a, &out));
+    assert!(a.state().known_state(out.id()).is_none() && a.state().view().get(out.id()).is_none());
 }
 
 #[tokio::test(start_paused = true)]

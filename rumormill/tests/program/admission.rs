@@ -75,7 +75,7 @@ impl Machine {
 #[test]
 fn four_commands_make_a_cluster_and_remove_a_member() {
     let (first, second, third) = (Machine::new(), Machine::new(), Machine::new());
-    first.run("init orders --name first --preset local --listen 127.0.0.1:0");
+    first.run("init orders --name first --preset local --listen quic://127.0.0.1:0");
     assert!(first.output("init orders").stderr.contains("belongs to a node already"));
     let node = first.start("node");
     let invitation = first.run("invite");
