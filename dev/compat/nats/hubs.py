@@ -1,7 +1,6 @@
 """Hubs with the configurations in `deploy/`, and their leaf nodes, as processes on the loopback."""
 
 import os
-import re
 import socket
 import subprocess
 import tempfile
@@ -48,9 +47,8 @@ class Process:
 class Servers(ExitStack):
     """Starts servers. They are killed, and their files removed, at the end of `with`."""
 
-    def __init__(self, nats_server: str, rumormill: str, *, has_jetstream: bool = True) -> None:
+    def __init__(self, nats_server: str, rumormill: str) -> None:
         super().__init__()
-        self._has_jetstream = has_jetstream
         self._nats_server, self._rumormill = nats_server, str(Path(rumormill).resolve())
 
     def hub(self) -> int:
@@ -99,7 +97,7 @@ class Servers(ExitStack):
 
     def _nats(self, config: str, port: int) -> Process:
         folder = self._folder()
-        (folder / "nats.conf").write_text(config if self._has_jetstream else re.sub(r"jetstream {[^}]*}", "", config))
+        (folder / "nats.conf").write_text(config)
         return self._start([self._nats_server, "--config", "nats.conf"], port, folder)
 
     def _start(self, command: list[str], port: int, folder: Path) -> Process:

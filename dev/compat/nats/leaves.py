@@ -104,7 +104,13 @@ async def transcript(command: list[str], leaves: list[Process]) -> list[str]:
             program.kill()
         await program.wait()
         server.close()
-    return lines
+    return without_jetstream(lines)
+
+
+def without_jetstream(lines: list[str]) -> list[str]:
+    """A broker offers the JetStream of its hub, which a real leaf does only with a domain. `durability.py` tests it."""
+    start = lines.index("# jetstream")
+    return lines[:start] + list(itertools.dropwhile(lambda line: not line.startswith("#"), lines[start + 1 :]))
 
 
 def main() -> int:
@@ -127,8 +133,7 @@ def main() -> int:
     for name in arguments.only or commands:
         transcripts = []
         for start_leaf in (Servers.real_leaf, Servers.broker):
-            # A broker offers the JetStream of its hub, and a real leaf does so only with a domain.
-            with Servers(arguments.nats_server, arguments.rumormill, has_jetstream=False) as servers:
+            with Servers(arguments.nats_server, arguments.rumormill) as servers:
                 hubs = servers.cluster()[1][:2] if arguments.cluster else [servers.hub()] * 2
                 leaves = [start_leaf(servers, hub, has_password=arguments.cluster) for hub in hubs]
                 transcripts.append(asyncio.run(transcript(commands[name], leaves)))
