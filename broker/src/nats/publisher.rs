@@ -74,7 +74,8 @@ impl Publisher {
         following: &mut &[u8],
         options: ClientOptions,
     ) -> Result<(), ParseError> {
-        let is_valid = self.set_subject(message.subject, options);
+        let forwarded = self.forward_call_with_filter(message);
+        let is_valid = forwarded.is_none() && self.set_subject(message.subject, options);
         let headers_len = message.headers.map_or(0, <[u8]>::len);
         self.conn.received.add(1, (headers_len + message.payload.len()) as u64);
         if options.verbose {
@@ -88,7 +89,8 @@ impl Publisher {
             return Ok(());
         }
         let wants_status = options.no_responders && !message.reply_to.is_empty();
-        let published = if is_valid { self.publish_single(message) } else { Ok(0) };
+        let published =
+            if is_valid { self.publish_single(message) } else { Ok(forwarded.unwrap_or(0)) };
         match published {
             Ok(0) | Err(RefusedWhy::UnknownTopic) if wants_status => {
                 self.extra_cost += no_responders(&self.conn, message.reply_to);
@@ -120,6 +122,24 @@ impl Publisher {
             topic.wait_until(|state| !state.topic.has_parked_from(self.conn.client.id)).await;
             self.parked_in = None;
         }
+    }
+
+    /// Calls of JetStream may end with a filter, as `$JS.API.CONSUMER.CREATE.S.C.orders.>` does. No topic has
+    /// such a name, so they go to the hub alone. Returns the number of receivers, or `None` if the message is
+    /// no such call or may not cross.
+    #[inline]
+    fn forward_call_with_filter(&mut self, message: &Publish<'_>) -> Option<usize> {
+        if !message.subject.starts_with(b"$JS.") {
+            return None;
+        }
+        let subject = subscriptions::subject(message.subject).filter(TopicName::is_pattern)?;
+        let (inner, client) = (&self.conn.server.inner, &self.conn.client);
+        if !inner.current_config().entry(&subject)?.1.publish.admits(client.identities()) {
+            return None;
+        }
+        let call = [direct(subject.as_str(), message)];
+        let forwarded = inner.crossing(subject.as_str())?.forward(Outgoing::Direct(&call));
+        Some(self.deferred.on_forwarded(forwarded).into())
     }
 
     /// Returns whether the subject is valid.

@@ -26,8 +26,10 @@ async fn a_stream_stores_messages_and_delivers_them_with_their_subjects() {
     let ack = within(client.request("orders.ours", "two")).await.expect("an ack");
     assert!(String::from_utf8_lossy(&ack.payload).contains("\"seq\":2"));
 
-    let consumer = r#"{"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}"#;
-    call(&mut nats, "$JS.API.CONSUMER.DURABLE.CREATE.S.C", consumer).await;
+    let config = r#"{"durable_name":"C","ack_policy":"explicit","filter_subject":"orders.>"}"#;
+    let consumer = format!(r#"{{"stream_name":"S","config":{config}}}"#);
+    // Clients put the filter into the subject, with its wildcards.
+    call(&mut nats, "$JS.API.CONSUMER.CREATE.S.C.orders.>", &consumer).await;
     nats.send(&request("$JS.API.CONSUMER.MSG.NEXT.S.C", "1")).await;
     let (line, payload) = (nats.line().await, nats.line().await);
     let words: Vec<_> = line.split(' ').collect();
