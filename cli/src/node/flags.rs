@@ -82,7 +82,8 @@ struct KeyFlags {
     /// which - reads from standard input [default: RUMORMILL_INVITATION]
     #[arg(long, value_name = "ADDR")]
     join: Vec<String>,
-    /// A source of addresses to join, such as mdns or srv://NAME (discover); repeatable
+    /// A source of addresses to join, such as srv://NAME (discover); repeatable. With mdns and a secret,
+    /// --cluster is local and --listen is :7946 by default
     #[arg(long, value_name = "SOURCE")]
     discover: Vec<String>,
     /// The kind of network: lan, wan, satellite, local (node.preset)
@@ -131,6 +132,7 @@ impl Args {
             Some((invitation, setup)) => state::join(&mut sources, &invitation, &setup).await?,
             None => state::add_config(&mut sources),
         }
+        state::add_mdns_defaults(&mut sources);
         Ok((sources, names))
     }
 }

@@ -54,6 +54,23 @@ pub(super) fn add_config(sources: &mut Sources) {
     }
 }
 
+/// Adds a cluster's name and listeners if `--discover mdns` has a secret and no file, so that machines on one
+/// link need nothing else.
+pub(super) fn add_mdns_defaults(sources: &mut Sources) {
+    let is_set = |key, variable: &str| {
+        flag(sources, key).is_some() || sources.environment.iter().any(|(name, _)| name == variable)
+    };
+    let has_mdns = flag(sources, "discover").is_some_and(|list| list.contains("\"mdns"));
+    if !has_mdns || sources.file.is_some() || !is_set("admission.secret_file", "RUMORMILL_SECRET") {
+        return;
+    }
+    let cluster = (!is_configured(sources)).then(|| "node.cluster=local".to_owned());
+    let listen =
+        defaults::listen("0.0.0.0").ok().filter(|_| !is_set("listen", "RUMORMILL__LISTEN"));
+    let listen = listen.and_then(|addrs| list(&defaults::flatten(&[addrs])));
+    sources.flags.extend(cluster.into_iter().chain(listen.map(|addrs| format!("listen={addrs}"))));
+}
+
 fn is_configured(sources: &Sources) -> bool {
     let has_variable =
         sources.environment.iter().any(|(name, _)| name == "RUMORMILL__NODE__CLUSTER");
