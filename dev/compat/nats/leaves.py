@@ -5,6 +5,9 @@ A relay gives the conns of a program to the two leaves in turn. The programs tak
 that the server has handled all that came before. So the relay holds these back until that is true of both leaves.
 
 A program runs until it asks for anything but its first server, since its later scenarios concern a single one.
+
+CI does not run this. In the scenario "unsubscribe" a request races the end of a subscription at the other leaf, and
+may get a timeout in place of "no responders".
 """
 
 import argparse
