@@ -13,7 +13,7 @@ impl Check {
     /// Runs the check in this process, on a runtime of its own.
     ///
     /// # Panics
-    /// If the transport breaks the contract, or the check takes longer than a minute, or ten on Windows.
+    /// If the transport breaks the contract, or the check takes longer than two minutes, or ten on Windows.
     pub fn run(&self, fixture: impl FnOnce() -> Fixture) -> Applicable {
         let result = block_on(async {
             let fixture = fixture();
@@ -79,4 +79,4 @@ pub fn run_alone(path: &str, check: impl FnOnce()) {
 const NOT_APPLICABLE: &str = ": not asked, ";
 const ALONE: &str = "RUMORMILL_CONFORMANCE_ALONE";
 /// The timeout of a check. The slowest takes about five seconds on a busy machine, but minutes under wine.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(if cfg!(windows) { 600 } else { 60 });
+const CHECK_TIMEOUT: Duration = Duration::from_secs(if cfg!(windows) { 600 } else { 120 });

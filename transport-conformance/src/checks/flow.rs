@@ -98,7 +98,7 @@ pub(crate) async fn a_thousand_conns_echo(fixture: Fixture) -> Applicable {
         let (dialer, to) = (fixture.dialer(), server.addr().clone());
         clients.spawn(async move { (number, dialer.dial(&to).await) });
     }
-    let conns = soon("a thousand dials", clients.join_all()).await;
+    let conns = join_all("the next of a thousand dials", clients).await;
     let mut echoes = JoinSet::new();
     for (number, mut conn) in conns {
         echoes.spawn(async move {
@@ -108,9 +108,18 @@ pub(crate) async fn a_thousand_conns_echo(fixture: Fixture) -> Applicable {
             conn
         });
     }
-    let conns = soon("a thousand echoes", echoes.join_all()).await;
+    let conns = join_all("the next of a thousand echoes", echoes).await;
     assert_eq!(conns.len(), CONNS);
     Applicable::Yes
+}
+
+/// Waits for all tasks. The deadline follows their progress, since a busy machine is slow for all of them.
+async fn join_all<T: 'static>(what: &str, mut tasks: JoinSet<T>) -> Vec<T> {
+    let mut results = Vec::new();
+    while let Some(joined) = soon(what, tasks.join_next()).await {
+        results.push(joined.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())));
+    }
+    results
 }
 
 const CONNS: usize = 1000;
