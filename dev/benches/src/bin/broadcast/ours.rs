@@ -15,7 +15,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Starts a node for each recorder, and waits until all know each other.
 pub(crate) async fn start(recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {
     let mut nodes: Vec<Node> = Vec::new();
-    for recorder in recorders.iter().cloned() {
+    for recorder in recorders {
         let node = Node::builder("broadcast", Admission::Open)
             .listen("tcp://127.0.0.1:0")
             .join_all(nodes.first().map(Node::addresses).unwrap_or_default())
@@ -24,7 +24,7 @@ pub(crate) async fn start(recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {
             .set("gossip.rumors.bytes_per_second", "1GiB")
             .start()
             .await?;
-        let mut rumors = node.rumors();
+        let (mut rumors, recorder) = (node.rumors(), recorder.clone());
         tokio::spawn(async move {
             while let Some(event) = rumors.recv().await {
                 if let RumorEvent::Rumor(rumor) = event {
