@@ -7,7 +7,10 @@ use std::{collections::HashMap, process::ExitCode};
 
 use rumormill_node::json::Member;
 
-use self::{filter::Filter, table::table};
+use self::{
+    filter::Filter,
+    table::{table, tag_table},
+};
 use crate::{
     Result,
     admin::{AdminArgs, print_json, typed},
@@ -25,6 +28,9 @@ Example: rumormill members --status alive,suspected --name 'db-*'")]
 pub(crate) struct Args {
     #[command(flatten)]
     filter: Filter,
+    /// Show the readiness and the tags of each member, instead of how it is reached
+    #[arg(long)]
+    show_tags: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -45,7 +51,10 @@ pub(crate) async fn run(args: Args) -> Result<ExitCode> {
         });
         let names: HashMap<_, _> =
             members.iter().map(|member| (&*member.node, &*member.name)).collect();
-        table(&listed, &names, Style::of_stdout()).iter().try_for_each(output::line)?;
+        let style = Style::of_stdout();
+        let lines =
+            if args.show_tags { tag_table(&listed, style) } else { table(&listed, &names, style) };
+        lines.iter().try_for_each(output::line)?;
     }
     if listed.is_empty() {
         output::note(args.filter.describe_mismatch(&members));

@@ -32,6 +32,21 @@ pub(super) fn table(members: &[&Member], names: &HashMap<&str, &str>, style: Sty
     }
 }
 
+/// Formats members as a table of their readiness and tags.
+pub(super) fn tag_table(members: &[&Member], style: Style) -> Vec<String> {
+    let head = ["STATUS", "NODE", "NAME", "READINESS", "TAGS"].map(String::from);
+    let rows = members.iter().map(|member| {
+        let tags: Vec<_> =
+            member.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let status = escape(&member.status) + if member.is_self { "*" } else { "" };
+        let readiness = escape(member.readiness.as_deref().unwrap_or_default());
+        [status, style.id(&member.node), escape(&member.name), readiness, escape(&tags.join(","))]
+            .map(or_dash)
+    });
+    let columns = head.len();
+    align(&[head].into_iter().chain(rows).map(Vec::from).collect::<Vec<_>>(), columns)
+}
+
 /// A member, in whole and escaped values.
 struct Row {
     cells: [String; HEADS.len()],

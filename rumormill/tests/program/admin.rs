@@ -475,6 +475,11 @@ async fn tags_are_changed_by_a_command_and_select_members() {
     let json = first.run(&["members", "--tag", "role=search,zone!=a", "--json"]).await;
     let members: Vec<Value> = serde_json::from_str(&json.stdout.concat()).unwrap();
     assert!(members.iter().map(|member| &member["name"]).eq(["second"]), "{members:?}");
+    let table = first.run(&["members", "--tag", "role", "--show-tags"]).await.stdout;
+    assert!(
+        table[1].split_whitespace().skip(2).eq(["second", "ready", "role=search,zone=b"]),
+        "{table:?}"
+    );
     for args in [&["tags", "role"][..], &["members", "--tag", "role~search"]] {
         assert_eq!(first.run(args).await.code, Some(2));
     }
