@@ -80,7 +80,8 @@ impl Clock {
         Moment { monotonic: now, unix }
     }
 
-    fn unix_nanos(&self) -> u64 {
+    /// Returns the nanoseconds since 1970, by the clock of [`unix_seconds`](Self::unix_seconds).
+    pub fn unix_nanos(&self) -> u64 {
         match self.time_of_day {
             TimeOfDay::System { created }
                 if created.elapsed().abs_diff(self.anchored.elapsed()) < Duration::from_secs(1) =>

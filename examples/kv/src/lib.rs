@@ -97,7 +97,7 @@ impl Store {
     /// # Errors
     /// [`Unavailable`].
     pub async fn put(&self, key: &str, value: Option<Vec<u8>>) -> Result<(), Unavailable> {
-        let entry = Entry { nanos: self.clock.nanos(), value };
+        let entry = Entry { nanos: self.clock.unix_nanos(), value };
         self.quorum(key, Write(key.into(), entry)).await.map(drop)
     }
 
