@@ -163,7 +163,8 @@ impl ClusterState {
     }
 
     /// Waits until the node has joined, and has a state of each member that it knows to be live. Later
-    /// changes may still be on their way. Never returns if the node leaves before that. Cancel-safe.
+    /// changes may still be on their way. A member that ignores ten requests for its state is logged, and
+    /// not waited for any longer. Never returns if the node leaves before that. Cancel-safe.
     pub async fn synced(&self) {
         if !self.driver.synced().await {
             pending().await

@@ -12,7 +12,7 @@ mod repair;
 mod quota;
 mod store;
 
-use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -45,8 +45,8 @@ pub(crate) struct Replica {
     view: View,
     has_view_changed: bool,
     ring: Ring,
-    /// The live members whose state is missing.
-    missing: BTreeSet<NodeId>,
+    /// The live members whose state is missing, each with how often it was asked in vain.
+    missing: BTreeMap<NodeId, u8>,
     store: Store,
     repair: Repair,
     calls: Vec<(Call, Message)>,
@@ -91,7 +91,7 @@ impl Replica {
             view: View::default(),
             has_view_changed: false,
             ring: Ring::new(own, [].into_iter()),
-            missing: BTreeSet::new(),
+            missing: BTreeMap::new(),
             store: Store::new(MAX_TOTAL),
             repair: Repair::default(),
             calls: Vec::new(),
@@ -107,8 +107,9 @@ impl Replica {
         &self.local
     }
 
+    /// Whether no state is missing, but of members that do not reply.
     pub(crate) fn is_synced(&self) -> bool {
-        self.missing.is_empty()
+        self.missing.values().all(|failures| *failures >= repair::MAX_FAILED_ASKS)
     }
 
     pub(crate) fn stats(&self) -> Stats {

@@ -104,9 +104,10 @@ impl Replica {
             self.show(node, entry.state().cloned());
         }
         if !is_missing {
-            self.has_view_changed |= self.missing.remove(&node);
-        } else if self.missing.insert(node) {
+            self.has_view_changed |= self.missing.remove(&node).is_some();
+        } else if !self.missing.contains_key(&node) {
             self.schedule_asks(now);
+            self.missing.insert(node, 0);
         }
     }
 

@@ -13,6 +13,7 @@ use rand::{
     seq::{IndexedRandom, IteratorRandom},
 };
 use rumormill_transport_api::NodeId;
+use tracing::warn;
 
 use super::{Call, Replica, Step, push::Refusal, store::Held};
 use crate::wire::{Contents, Head, MAX_STATES, MAX_VERSIONS, Message, RANGES, Version, range_of};
@@ -50,7 +51,7 @@ impl Repair {
 
 impl Replica {
     pub(super) fn round_due(&self) -> Option<Duration> {
-        let has_reason = self.store.bytes() > 0 || (self.is_wanted && !self.missing.is_empty());
+        let has_reason = self.store.bytes() > 0 || (self.is_wanted && !self.is_synced());
         let successor = self.successor().filter(|_| has_reason && !self.repair.is_round_open)?;
         let is_new = self.repair.successor != Some(successor);
         Some(if is_new { self.repair.earliest_round } else { self.repair.next_round })
@@ -160,8 +161,7 @@ impl Replica {
             Step::Fetch => self.repair.is_fetch_open = false,
             Step::Ask => {
                 self.repair.asked.remove(&call.to);
-                let pause =
-                    if self.missing.contains(&call.to) { ASK_RETRY } else { Duration::ZERO };
+                let pause = self.count_failed_ask(call.to);
                 self.repair.next_asks = self.repair.next_asks.max(Some(now + pause));
             }
             Step::Push { .. } => (),
@@ -171,7 +171,7 @@ impl Replica {
     /// Waits a random time before members are asked, since a push usually brings the state first. It
     /// grows with the cluster, so that a new member is not asked by all at once.
     pub(super) fn schedule_asks(&mut self, now: Duration) {
-        if self.missing.len() == 1 {
+        if self.is_synced() {
             let spread = ASK_DELAY_PER_MEMBER * self.view.len() as u32;
             self.repair.next_asks = Some(now + MIN_ASK_DELAY + spread.mul_f64(self.rng.random()));
         }
@@ -186,10 +186,22 @@ impl Replica {
     }
 
     pub(super) fn ask_members(&mut self) {
-        for to in self.missing.iter().copied().sample(&mut self.rng, MAX_ASKS) {
+        for to in self.missing.keys().copied().sample(&mut self.rng, MAX_ASKS) {
             self.repair.asked.insert(to);
             self.calls.push((Call { to, step: Step::Ask }, Message::Fetch(vec![to])));
         }
+    }
+
+    /// Counts a request that has not brought the member's state, if it is one. Returns the pause before the
+    /// next requests.
+    fn count_failed_ask(&mut self, member: NodeId) -> Duration {
+        let Some(failures) = self.missing.get_mut(&member) else { return Duration::ZERO };
+        *failures = failures.saturating_add(1);
+        if *failures == MAX_FAILED_ASKS {
+            warn!(%member, "a live member does not send its state; it counts as not ready");
+            self.has_view_changed = true;
+        }
+        if self.is_synced() { MAX_INTERVAL } else { ASK_RETRY }
     }
 
     fn send_sum(&mut self, to: NodeId) {
@@ -258,6 +270,9 @@ const MIN_ROUND_GAP: Duration = Duration::from_millis(20);
 const MIN_ASK_DELAY: Duration = Duration::from_millis(20);
 const ASK_DELAY_PER_MEMBER: Duration = Duration::from_millis(5);
 const ASK_RETRY: Duration = Duration::from_millis(500);
+/// How often a member is asked before it no longer keeps this node from being synced. It may run gossip
+/// without a node around it.
+pub(super) const MAX_FAILED_ASKS: u8 = 10;
 /// The members that are asked at a time.
 const MAX_ASKS: usize = 32;
 /// The bytes of states from which a reply takes no further one.

@@ -439,3 +439,18 @@ fn members_of_older_releases_have_an_empty_state_and_get_nothing() {
     assert_eq!((network.messages, network.state(0, 1)), (0, Some(&MemberState::default())));
     assert!(network.nodes[0].is_synced());
 }
+
+#[test]
+fn a_live_member_that_never_replies_delays_the_sync_only_for_a_while() {
+    let mut network = Network::new(1, 3);
+    network.sides[2] = 1;
+    network.nodes[0].want();
+    network.run(10 * SECOND);
+    assert!(!network.nodes[0].is_synced());
+    network.run(10 * SECOND);
+    assert!(network.nodes[0].is_synced() && network.state(0, 2).is_none());
+
+    network.sides[2] = 0;
+    network.run(31 * SECOND);
+    assert!(network.state(0, 2).is_some());
+}
