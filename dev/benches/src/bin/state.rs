@@ -10,7 +10,7 @@ mod simulated;
 
 use std::{env, time::Duration};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use tokio::{
     runtime::Builder,
     time::{Instant, sleep_until, timeout},
@@ -37,9 +37,12 @@ async fn beside_chitchat() -> Result<()> {
     let (mut ours, mut theirs) = (NodeCluster::default(), ChitchatCluster::default());
     for _ in 0..NODES {
         ours.add().await?;
+    }
+    timeout(TIMEOUT, ours.complete(0)).await.context("the nodes of rumormill lack state")?;
+    for _ in 0..NODES {
         theirs.add().await?;
     }
-    timeout(TIMEOUT, async { tokio::join!(ours.complete(0), theirs.complete(0)) }).await?;
+    timeout(TIMEOUT, theirs.complete(0)).await.context("the nodes of chitchat lack state")?;
     pause(SETTLE).await;
 
     let before = (ours.bytes(), theirs.bytes());
