@@ -18,7 +18,7 @@ async fn start<const N: usize>(names: [&str; N]) -> (Cluster, [Node; N]) {
         nodes.push(cluster.start(name).await.expect("a node"));
     }
     cluster.converged().await;
-    (cluster, nodes.try_into().ok().expect("a node for each name"))
+    (cluster, nodes.try_into().expect("a node for each name"))
 }
 
 async fn next<T>(subscription: &mut Subscription<T>) -> TopicEvent<T> {
