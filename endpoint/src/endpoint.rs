@@ -301,12 +301,7 @@ impl Endpoint {
 
     /// Returns the known peers, ordered by id.
     pub fn peers(&self) -> Vec<PeerInfo> {
-        let info = |peer: &Arc<Peer>| PeerInfo {
-            node: peer.node,
-            routes: peer.routes(),
-            is_connected: peer.is_connected(),
-        };
-        self.inner.peers().iter().map(info).collect()
+        self.inner.peers().iter().map(|peer| PeerInfo::of(peer)).collect()
     }
 
     /// Returns how a peer is reached now; `None` if it is not known.
@@ -370,6 +365,12 @@ impl Endpoint {
         let snapshot = self.inner.counters.snapshot();
         let unsent = snapshot.classes.iter().map(|class| class.dropped(Dropped::Closed)).sum();
         CloseReport { snapshot, unsent }
+    }
+}
+
+impl PeerInfo {
+    fn of(peer: &Peer) -> Self {
+        Self { node: peer.node, routes: peer.routes(), is_connected: peer.is_connected() }
     }
 }
 

@@ -45,6 +45,8 @@ impl Features {
     pub const PROTOCOLS: Self = Self(1 << 2);
     /// Rumors over a computed tree, in batches, and topics.
     pub const TREE: Self = Self(1 << 3);
+    /// State exchanges that compare ranges of members by their sums first.
+    pub const RANGES: Self = Self(1 << 4);
     /// The state of members: signed keys and values, and tags.
     pub const STATE: Self = Self(1 << 5);
     /// All features of this version.
@@ -109,6 +111,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::SEQUENCE, "sequence"),
     (Features::PROTOCOLS, "protocols"),
     (Features::TREE, "tree"),
+    (Features::RANGES, "ranges"),
     (Features::STATE, "state"),
 ];
 

@@ -1,6 +1,8 @@
 //! Failure detection: probes and suspicions, with the extensions of Lifeguard.
 
 pub(crate) mod awareness;
+pub(crate) mod late_acks;
+pub(crate) mod neighbors;
 pub(crate) mod probe;
 pub(crate) mod suspicion;
 pub(crate) mod sweep;

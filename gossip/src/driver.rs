@@ -11,6 +11,7 @@ mod own_member;
 mod peers;
 mod reachability;
 mod relay;
+mod relay_use;
 mod rumor_channel;
 pub(crate) mod subscription;
 pub(crate) mod topic;

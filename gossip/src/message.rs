@@ -10,6 +10,7 @@ use crate::{
     encoding::malformed::Malformed,
     members::forget::{FORGOTTEN_UPDATE, Forgotten},
     output::Via,
+    push_pull::ranges::RangeSums,
     rumors::wire::{DigestEntry, WantedNumbers, Watermark, put_all, read_all},
     signed::{
         accusation::{Accusation, RawAccusation},
@@ -48,6 +49,8 @@ pub(crate) enum Body {
     LeaveAck { version: Version },
     /// Asks for the members that the receiver knows and the sender does not.
     StateRequest(StateRequest),
+    /// Asks for a [`StateRequest`] of each range of ids in which the receiver has another sum.
+    RangeSums(RangeSums),
     /// Carries members as updates, and asks for those in the receiver's request that the sender
     /// does not know.
     State { wanted: Vec<u64> },
@@ -103,6 +106,9 @@ const FORMAT: u8 = 1;
 const RECORD_UPDATE: u8 = 1;
 const ACCUSATION_UPDATE: u8 = 2;
 
+/// The kind of the message of the feature `ranges`.
+const RANGE_SUMS: u8 = 30;
+
 /// Encodes a message without updates, which can be appended.
 pub(crate) fn encode_body(body: &Body) -> BytesMut {
     let mut buf = BytesMut::with_capacity(64);
@@ -131,6 +137,10 @@ pub(crate) fn encode_body(body: &Body) -> BytesMut {
             buf.put_slice(&first.0);
             buf.put_slice(&last.0);
             put_fingerprints(&mut buf, fingerprints);
+        }
+        Body::RangeSums(sums) => {
+            buf.put_u8(RANGE_SUMS);
+            sums.put(&mut buf);
         }
         Body::State { wanted } => {
             buf.put_u8(9);
@@ -249,6 +259,7 @@ impl Body {
                 last: NodeId(array(rest)?),
                 fingerprints: read_fingerprints(rest)?,
             }),
+            RANGE_SUMS => Self::RangeSums(RangeSums::read(rest)?),
             9 => Self::State { wanted: read_fingerprints(rest)? },
             10 => Self::Ping { number: rest.try_get_u32()?, via: Via::Stream },
             11 => Self::MetadataRequest { about: NodeId(array(rest)?), hash: array(rest)? },
@@ -361,6 +372,9 @@ mod tests {
         check(Body::LeaveAck { version });
         check(Body::StateRequest(StateRequest { first, last, fingerprints: vec![1, 2] }));
         check(Body::State { wanted: vec![3] });
+        let mut sums = RangeSums::default();
+        sums.add(last, 7);
+        check(Body::RangeSums(sums));
         check(Body::MetadataRequest { about: first, hash: [7; 16] });
         check(Body::Metadata { about: last, bytes: vec![1; MAX_METADATA].into() });
         let (by, epoch, highest) = ([1; 8], 2, 4);

@@ -2,13 +2,16 @@
 //!
 //! One node sends the fingerprints of its members. The other replies with the members that differ,
 //! and with the fingerprints that it does not know; the first then sends those members. Neither
-//! keeps state between these steps, and equal tables cost eight bytes a member.
+//! keeps state between these steps, and equal tables cost eight bytes a member. Large tables
+//! are first compared by the sums of [`ranges`], and only those that differ take these steps.
 //!
 //! About one join in a hundred misses a member. So tables that differ in two acks in a row are
 //! exchanged, and a node that has joined soon exchanges state with a second member. A page is
 //! shorter than the longest message, so that it fits a datagram.
 
 pub(crate) mod page_limit;
+pub(crate) mod partners;
+pub(crate) mod ranges;
 
 use std::collections::BTreeSet;
 
@@ -47,15 +50,20 @@ pub(crate) fn digest(state: LocalState<'_>) -> u64 {
 
 /// Returns requests that together cover all known members.
 pub(crate) fn requests(state: LocalState<'_>) -> Vec<Bytes> {
-    let known: Vec<(NodeId, u64)> = fingerprints(state, FIRST, LAST);
+    requests_between(state, FIRST, LAST)
+}
+
+/// Returns requests that together cover the ids from `from` to `to`.
+fn requests_between(state: LocalState<'_>, from: NodeId, to: NodeId) -> Vec<Bytes> {
+    let known: Vec<(NodeId, u64)> = fingerprints(state, from, to);
     let mut pages: Vec<_> = known.chunks(MAX_FINGERPRINTS).collect();
     if pages.is_empty() {
         pages.push(&[]);
     }
-    let firsts = pages.iter().map(|page| page.first().map_or(FIRST, |(node, _)| *node));
+    let firsts = pages.iter().map(|page| page.first().map_or(from, |(node, _)| *node));
     let mut firsts: Vec<NodeId> = firsts.collect();
-    firsts.first_mut().into_iter().for_each(|first| *first = FIRST);
-    let ends = firsts.iter().skip(1).map(|first| previous_id(*first)).chain([LAST]);
+    firsts.first_mut().into_iter().for_each(|first| *first = from);
+    let ends = firsts.iter().skip(1).map(|first| previous_id(*first)).chain([to]);
     let request = |((first, last), page): ((NodeId, NodeId), &[(NodeId, u64)])| {
         let fingerprints = page.iter().map(|(_, fingerprint)| *fingerprint).collect();
         encode_body(&Body::StateRequest(StateRequest { first, last, fingerprints })).freeze()

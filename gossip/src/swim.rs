@@ -2,6 +2,7 @@
 
 mod admission;
 mod broadcast;
+mod exchange;
 mod forget;
 mod identity;
 mod receive;
@@ -69,8 +70,7 @@ pub struct Swim<S> {
     rumor_surplus: i64,
     leave: Option<Leave>,
     timers: Timers,
-    /// Since when acks have shown that other nodes know different members.
-    differs_since: Option<Time>,
+    exchanges: exchange::Exchanges,
     /// The accusations of each accuser in the current minute, and when that minute began.
     accusation_counts: BTreeMap<NodeId, (Time, usize)>,
     page_limit: PageLimit,
@@ -112,8 +112,6 @@ struct Timers {
     heal: Option<Time>,
     /// When to exchange state again after a join.
     follow_up_exchange: Option<Time>,
-    /// The earliest time of the next exchange because digests differ.
-    early_exchange: Time,
     re_sign: Time,
     expire: Time,
     repair: Time,
@@ -149,7 +147,7 @@ impl<S: Signer> Swim<S> {
             member_queue: BroadcastQueue::new(config.members_max.saturating_mul(2).max(64)),
             forget_queue: BroadcastQueue::new(config.members_max.max(64)),
             timers: Timers::new(&config, now, rng),
-            prober: Prober::default(),
+            prober: Prober::new(own.node),
             sweeper: Sweeper::default(),
             awareness: Awareness::default(),
             rumors: RumorState::new(
@@ -161,7 +159,7 @@ impl<S: Signer> Swim<S> {
             tree: Tree::new(&config, own.node, start.epoch, now),
             rumor_surplus: 0,
             leave: None,
-            differs_since: None,
+            exchanges: exchange::Exchanges::default(),
             accusation_counts: BTreeMap::new(),
             page_limit: PageLimit::new(now),
             owes_record: false,
@@ -318,6 +316,11 @@ impl<S: Signer> Swim<S> {
         self.is_over
     }
 
+    /// Sets whether this node probes all members, or only its neighbors.
+    pub(crate) fn set_probes_all(&mut self, probes_all: bool) {
+        self.prober.set_probes_all(probes_all);
+    }
+
     /// The number of live members, this node included.
     fn size(&self) -> usize {
         self.table.live_count() + 1
@@ -382,7 +385,6 @@ impl Timers {
             exchange: config.exchange_interval.map(&mut within),
             heal: config.heal_interval.map(&mut within),
             follow_up_exchange: None,
-            early_exchange: now,
             re_sign: now + config.resign_interval,
             expire: now + EXPIRE_EVERY,
             repair: within(config.rumors.repair_interval.unwrap_or_default()),

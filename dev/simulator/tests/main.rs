@@ -3,4 +3,5 @@
 mod network;
 mod nodes;
 mod peers;
+mod scale;
 mod soak;

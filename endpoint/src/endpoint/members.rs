@@ -7,8 +7,9 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout};
 
 use crate::{
+    conn::link::Scope,
     endpoint::{
-        Endpoint,
+        Endpoint, PeerInfo,
         error::RequestFailure,
         inner::{DialReason, EndpointInner},
     },
@@ -23,6 +24,17 @@ impl Endpoint {
     /// Whether the addresses of a peer were set or dialled, and it was not removed since.
     pub fn has_addrs(&self, node: NodeId) -> bool {
         self.inner.peer(node).is_some_and(|peer| !peer.is_inbound_only())
+    }
+
+    /// Returns the peers that have no address, one that does not lead to them, or a relayed conn, ordered
+    /// by id. Among many peers this costs far less than the status of each.
+    pub fn troubled_peers(&self) -> Vec<PeerInfo> {
+        let mut peers = self.inner.peers();
+        peers.retain(|peer| {
+            peer.with_conns(|conns| conns.links().any(|link| link.scope() == Scope::Relayed))
+                || !peer.with_routes(|routes| routes.may_all_work())
+        });
+        peers.iter().map(|peer| PeerInfo::of(peer)).collect()
     }
 
     /// Reports that a peer is a member of the cluster, with the session and the ticket of its latest

@@ -160,6 +160,11 @@ impl Routes {
         self.of(delivery).any(|route| route.problem.is_none())
     }
 
+    /// Whether there are routes, and none has failed since it worked.
+    pub(crate) fn may_all_work(&self) -> bool {
+        !self.0.is_empty() && self.0.iter().all(|route| route.problem.is_none())
+    }
+
     /// Whether any route with this delivery has ever led to the peer.
     pub(crate) fn has_worked(&self, delivery: Delivery) -> bool {
         self.of(delivery).any(|route| route.has_worked)

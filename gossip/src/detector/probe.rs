@@ -1,25 +1,30 @@
 //! The choice of the member to probe next, and the state of probes.
 //!
 //! SWIM (Das, Gupta, Motivala 2002): one member is probed in each period, round-robin in a shuffled
-//! order. Joiners are inserted at random positions, so each member is probed once in a round. If
-//! there is no ack in time, helpers probe the target as well, until the period ends.
+//! order. Here a round has the [neighbors](super::neighbors) of a node, which in a small cluster are all
+//! members. If there is no ack in time, helpers probe the target as well, until the period ends.
 //!
 //! Some members probe a suspected member next, which takes no further messages. Otherwise a crash
 //! is sometimes reported late, because no member is due to confirm it.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rand::{Rng, RngExt, seq::SliceRandom};
+use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 
-use crate::time::Time;
+use crate::{
+    detector::{
+        late_acks::LateAcks,
+        neighbors::{MAX_NEIGHBORS, ProbeOrder, closest},
+    },
+    time::Time,
+};
 
 /// The probes of this node, for itself and for others.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Prober {
-    order: Vec<NodeId>,
-    /// The index of the next member in `order`.
-    next: usize,
+    order: ProbeOrder,
+    pub(crate) late_acks: LateAcks,
     /// A member that is probed before its turn, because it may have failed.
     urgent: Option<NodeId>,
     /// Whether the last probe was of an urgent member. The next one is not, so that a member that
@@ -72,34 +77,48 @@ pub(crate) enum AckMatch {
 const MAX_RELAYS: usize = 256;
 
 impl Prober {
-    /// All members that can be probed.
-    pub(crate) fn order(&self) -> &[NodeId] {
-        &self.order
+    pub(crate) fn new(own: NodeId) -> Self {
+        Self {
+            order: ProbeOrder::new(own),
+            late_acks: LateAcks::default(),
+            urgent: None,
+            was_urgent: false,
+            number: 0,
+            current: None,
+            relays: BTreeMap::new(),
+        }
     }
 
-    /// Inserts a joiner at a random position of the round.
+    /// All members that can be probed.
+    pub(crate) fn order(&self) -> &[NodeId] {
+        self.order.members()
+    }
+
+    /// Whether the cluster is so small that all members are neighbors.
+    pub(crate) fn has_only_neighbors(&self) -> bool {
+        self.order().len() <= MAX_NEIGHBORS
+    }
+
+    /// Sets whether all members are probed, or only the neighbors.
+    pub(crate) fn set_probes_all(&mut self, probes_all: bool) {
+        self.order.probes_all = probes_all;
+    }
+
+    /// Adds a joiner.
     pub(crate) fn add(&mut self, node: NodeId, rng: &mut impl Rng) {
-        let index = rng.random_range(0..=self.order.len());
-        self.order.insert(index, node);
-        if index < self.next {
-            self.next += 1;
-        }
+        self.order.add(node, rng);
     }
 
     /// Removes a member. Probes of it on behalf of others stay open.
     pub(crate) fn remove(&mut self, node: NodeId) {
-        let Some(index) = self.order.iter().position(|other| *other == node) else { return };
-        self.order.remove(index);
-        if index < self.next {
-            self.next -= 1;
-        }
+        self.order.remove(node);
         self.urgent = self.urgent.filter(|urgent| *urgent != node);
         self.current = self.current.take().filter(|probe| probe.target != node);
     }
 
     /// Probes a member before the others.
     pub(crate) fn prioritize(&mut self, node: NodeId) {
-        if self.order.contains(&node) {
+        if self.order().contains(&node) {
             self.urgent = Some(node);
         }
     }
@@ -108,7 +127,7 @@ impl Prober {
     pub(crate) fn begin(&mut self, escalate_at: Time, rng: &mut impl Rng) -> Option<(NodeId, u32)> {
         let urgent = self.urgent.take_if(|_| !self.was_urgent);
         self.was_urgent = urgent.is_some();
-        let target = urgent.or_else(|| self.next_in_round(rng))?;
+        let target = urgent.or_else(|| self.order.advance(rng))?;
         let number = self.new_number();
         self.current = Some(Probe {
             target,
@@ -121,24 +140,28 @@ impl Prober {
         Some((target, number))
     }
 
-    fn next_in_round(&mut self, rng: &mut impl Rng) -> Option<NodeId> {
-        if self.order.len() <= self.next {
-            self.order.shuffle(rng);
-            self.next = 0;
+    /// Returns up to `count` helpers for a probe of `target`. In a large cluster they are among the
+    /// neighbors that are closest to it, which are the most likely to have a conn to it.
+    pub(crate) fn helpers(&self, count: usize, target: NodeId, rng: &mut impl Rng) -> Vec<NodeId> {
+        if self.has_only_neighbors() {
+            return self.random_members(count, target, rng);
         }
-        let target = self.order.get(self.next).copied();
-        self.next += 1;
-        target
+        let others = self.order.neighbors().iter().copied().filter(|node| *node != target);
+        let closest = closest(others.collect(), target, count.saturating_mul(2));
+        let mut draw = Draw::new(&closest);
+        std::iter::from_fn(|| draw.draw(rng)).take(count).collect()
     }
 
-    /// Returns up to `count` distinct random members, without `except`.
+    /// Returns up to `count` distinct random members, without `except`. They are neighbors, unless
+    /// more are asked for than a node has.
     pub(crate) fn random_members(
         &self,
         count: usize,
         except: NodeId,
         rng: &mut impl Rng,
     ) -> Vec<NodeId> {
-        let (mut order, mut chosen) = (Draw::new(&self.order), Vec::new());
+        let from = if count <= MAX_NEIGHBORS { self.order.neighbors() } else { self.order() };
+        let (mut order, mut chosen) = (Draw::new(from), Vec::new());
         while chosen.len() < count
             && let Some(node) = order.draw(rng)
         {
@@ -274,7 +297,7 @@ mod tests {
     }
 
     fn prober(nodes: u8) -> (Prober, StdRng) {
-        let (mut prober, mut rng) = (Prober::default(), StdRng::seed_from_u64(7));
+        let (mut prober, mut rng) = (Prober::new(node(255)), StdRng::seed_from_u64(7));
         (0..nodes).for_each(|byte| prober.add(node(byte), &mut rng));
         (prober, rng)
     }
@@ -293,19 +316,6 @@ mod tests {
         for round in [first, second] {
             assert_eq!(round.into_iter().collect::<BTreeSet<_>>().len(), 9);
         }
-    }
-
-    #[test]
-    fn joins_and_leaves_do_not_change_the_order_of_a_round() {
-        let (mut prober, mut rng) = prober(9);
-        let mut probed: Vec<NodeId> = (0..4).map(|_| begin(&mut prober, &mut rng).0).collect();
-        prober.remove(probed[0]);
-        (100..110).for_each(|byte| prober.add(node(byte), &mut rng));
-        while prober.next < prober.order.len() {
-            probed.push(begin(&mut prober, &mut rng).0);
-        }
-        let old: Vec<_> = probed.iter().filter(|node| node.0[0] < 9).collect();
-        assert_eq!((old.len(), old.iter().collect::<BTreeSet<_>>().len()), (9, 9), "{probed:?}");
     }
 
     #[test]

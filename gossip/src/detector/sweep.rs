@@ -125,6 +125,11 @@ impl Sweep {
         }
     }
 
+    /// Whether the members that stay silent in this round are suspected.
+    pub(crate) fn is_last_round(&self) -> bool {
+        self.rounds + 1 == ROUNDS
+    }
+
     /// The members that have not acked, with the numbers of their probes.
     pub(crate) fn silent(&self) -> Vec<(u32, Target)> {
         self.silent.iter().map(|(number, target)| (*number, *target)).collect()

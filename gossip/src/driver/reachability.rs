@@ -13,7 +13,8 @@ use tracing::warn;
 
 use crate::{
     Member, MemberStatus, Time, Via,
-    driver::{Driver, now},
+    detector::neighbors::MAX_NEIGHBORS,
+    driver::{Driver, now, relay_use::RelayUse},
     message::{Body, encode_body},
 };
 
@@ -27,6 +28,7 @@ pub(super) struct Reachability {
     excluded_lines: EventLimiter,
     unreached_lines: EventLimiter,
     next_check: Time,
+    relay_use: RelayUse,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +57,9 @@ enum Change {
 
 /// How often the routes to live members are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// For how many members that holds. The routes to more are checked less often, at the same cost.
+const MEMBERS_PER_CHECK: f64 = 256.0;
 /// How long no address leads to a live member before that is reported.
 const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lines about one subject.
@@ -83,7 +88,8 @@ impl Driver {
         if now < self.reachability.next_check {
             return;
         }
-        self.reachability.next_check = now + CHECK_INTERVAL;
+        let factor = (self.swim.live() as f64 / MEMBERS_PER_CHECK).max(1.0);
+        self.reachability.next_check = now + CHECK_INTERVAL.mul_f64(factor);
         self.restore_live_peers();
         self.reachability.sum_up();
         let Self { reachability, swim, .. } = self;
@@ -92,13 +98,39 @@ impl Driver {
         if self.swim.live() == 0 && self.reachability.unreached.is_empty() {
             return;
         }
-        for peer in self.endpoint.peers() {
+        let (troubled, mut is_relayed) = (self.endpoint.troubled_peers(), false);
+        let mut found: Vec<_> = self.reachability.unreached.keys().copied().collect();
+        found.retain(|(node, _)| troubled.binary_search_by_key(node, |peer| peer.node).is_err());
+        found.retain(|(node, _)| self.endpoint.peer_status(*node).is_some());
+        found.into_iter().for_each(|key| self.check_loss(key, None, now));
+        for peer in troubled {
+            is_relayed |= peer.is_connected
+                && self.endpoint.peer_status(peer.node).is_some_and(|status| status.is_relayed);
             let failures = self.failures(&peer);
             let is_lost = failures.is_some();
+            if is_lost {
+                self.dial_again(peer.node);
+            }
             self.check_loss((peer.node, Loss::All), failures, now);
             if !is_lost {
                 self.check_streams(peer.node, now);
             }
+        }
+        let relayed_bytes = self.relay.relayed_bytes();
+        self.swim.set_probes_all(self.reachability.relay_use.update(
+            is_relayed,
+            relayed_bytes,
+            now,
+        ));
+    }
+
+    /// Has a live member dialled whose last dials have failed. It may have been down then, and if it is
+    /// no neighbor, no probe shows that it is back.
+    fn dial_again(&mut self, node: NodeId) {
+        let is_live = self.swim.member(node).is_some_and(|member| member.status().is_live());
+        let is_new = !self.reachability.unreached.contains_key(&(node, Loss::All));
+        if is_live && is_new && self.swim.live() > MAX_NEIGHBORS {
+            self.send(node, Via::Packet, encode_body(&Body::Gossip).freeze());
         }
     }
 
@@ -221,6 +253,7 @@ impl Default for Reachability {
             excluded_lines: lines,
             unreached_lines: lines,
             next_check: Time::default(),
+            relay_use: RelayUse::default(),
         }
     }
 }

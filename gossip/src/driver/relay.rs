@@ -64,6 +64,11 @@ impl Relay {
         RelayHandle(self.inner.clone())
     }
 
+    /// The bytes that this member has relayed for others.
+    pub(super) fn relayed_bytes(&self) -> u64 {
+        self.inner.counters().bytes
+    }
+
     /// Takes a message if it is one of relays; returns any other one. Never waits.
     pub(super) fn take(&self, message: Message) -> Option<Message> {
         if is_relay_message(&message.bytes) {

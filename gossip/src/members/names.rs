@@ -1,14 +1,14 @@
 //! Which member each name belongs to.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use rumormill_transport_api::NodeId;
 
 use crate::signed::signer::Grant;
 
-/// The names of live members, each with its claims.
+/// The names of live members, each with its claims in order. Nearly all have one.
 #[derive(Debug, Default)]
-pub(crate) struct Names(BTreeMap<Box<str>, BTreeSet<NameClaim>>);
+pub(crate) struct Names(BTreeMap<Box<str>, Vec<NameClaim>>);
 
 /// A member's claim to a name. The lowest one wins: first those by a ticket, then those of the
 /// members that started first, by their own records, then the lower id.
@@ -38,13 +38,16 @@ impl ClaimBasis {
 impl Names {
     pub(crate) fn add(&mut self, name: &str, claim: NameClaim) {
         if !name.is_empty() {
-            self.0.entry(name.into()).or_default().insert(claim);
+            let claims = self.0.entry(name.into()).or_insert_with(|| Vec::with_capacity(1));
+            if let Err(index) = claims.binary_search(&claim) {
+                claims.insert(index, claim);
+            }
         }
     }
 
     pub(crate) fn remove(&mut self, name: &str, claim: NameClaim) {
         let Some(claims) = self.0.get_mut(name) else { return };
-        claims.remove(&claim);
+        claims.retain(|other| *other != claim);
         if claims.is_empty() {
             self.0.remove(name);
         }

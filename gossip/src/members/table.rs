@@ -19,6 +19,7 @@ use crate::{
         names::Names,
         tombstones::{Removal, Tombstone, Tombstones},
     },
+    push_pull::ranges::RangeSums,
     signed::{
         accusation::{Accusation, AccusationKind, ShortId, short_id},
         record::{Record, RecordState, Version},
@@ -30,7 +31,8 @@ use crate::{
 /// All known members, except this node.
 #[derive(Debug)]
 pub(crate) struct MemberTable {
-    members: BTreeMap<NodeId, Member>,
+    /// Boxed, since the nodes of a B-tree are half empty.
+    members: BTreeMap<NodeId, Box<Member>>,
     tombstones: Tombstones,
     names: Names,
     /// When each suspicion ends.
@@ -43,6 +45,7 @@ pub(crate) struct MemberTable {
     peak_live_count: usize,
     /// The sum of the fingerprints of the live members.
     digest: u64,
+    range_sums: RangeSums,
     members_max: usize,
     record_age_max: Duration,
 }
@@ -97,23 +100,24 @@ impl MemberTable {
             live_count: 0,
             peak_live_count: 0,
             digest: 0,
+            range_sums: RangeSums::default(),
             members_max: config.members_max,
             record_age_max: config.record_age_max,
         }
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<&Member> {
-        self.members.get(&node)
+        self.members.get(&node).map(Box::as_ref)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Member> {
-        self.members.values()
+        self.members.values().map(Box::as_ref)
     }
 
     pub(crate) fn range(&self, first: NodeId, last: NodeId) -> impl Iterator<Item = &Member> {
         // A range that ends before it begins panics.
         let last = last.max(first);
-        self.members.range(first..=last).map(|(_, member)| member)
+        self.members.range(first..=last).map(|(_, member)| &**member)
     }
 
     /// The number of members that are alive or suspected.
@@ -128,6 +132,10 @@ impl MemberTable {
 
     pub(crate) fn digest(&self) -> u64 {
         self.digest
+    }
+
+    pub(crate) fn range_sums(&self) -> &RangeSums {
+        &self.range_sums
     }
 
     pub(crate) fn names(&self) -> &Names {
@@ -421,12 +429,14 @@ impl MemberTable {
         if member.standing == MemberStatus::Left {
             self.left.insert(record.node);
         }
-        self.members.insert(record.node, member);
+        self.range_sums.add(record.node, member.fingerprint);
+        self.members.insert(record.node, Box::new(member));
     }
 
     /// Removes a member, and everything that was derived from it.
     fn take(&mut self, node: NodeId) -> Option<Member> {
-        let member = self.members.remove(&node)?;
+        let member = *self.members.remove(&node)?;
+        self.range_sums.remove(node, member.fingerprint);
         let record = &member.record;
         if member.standing.is_live() {
             self.live_count -= 1;

@@ -1,7 +1,5 @@
 //! Received messages: first their updates, then their body.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use rand::Rng;
 use rumormill_transport_api::NodeId;
@@ -19,11 +17,6 @@ use crate::{
     tree::wire::is_tree_message,
 };
 
-/// How long digests have to differ before they cause an exchange: two acks in a row, if a probe is
-/// sent every second.
-const DIGEST_MISMATCH_TIMEOUT: Duration = Duration::from_millis(900);
-/// The shortest time between two such exchanges.
-const MIN_EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// When a helper without an ack sends a nack, as a part of the probe timeout.
 const NACK_AT: f64 = 0.8;
 
@@ -52,7 +45,7 @@ impl<S: Signer> Swim<S> {
             return;
         }
         if known < self.prober.order().len() {
-            self.follow_joiners(now);
+            self.on_members_added(self.prober.order().len() - known, now);
         }
         if self.owes_record {
             self.send_own_record(from, Via::Packet, &Body::Gossip);
@@ -70,12 +63,13 @@ impl<S: Signer> Swim<S> {
     fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut impl Rng) {
         match body {
             Body::Ping { number, via } => self.acknowledge(from, via, number),
-            Body::Ack { number, digest } => self.handle_ack(now, from, number, digest),
+            Body::Ack { number, digest } => self.handle_ack(now, from, number, digest, rng),
             Body::PingRequest { number, target } => self.relay_ping(now, from, number, target),
             Body::Nack { number } => self.prober.on_nack(from, number),
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
             Body::StateRequest(request) => self.handle_state_request(now, from, &request),
+            Body::RangeSums(sums) => self.handle_range_sums(now, from, &sums),
             Body::State { wanted } => self.send_wanted_state(now, from, &wanted),
             Body::MetadataRequest { about, hash } => {
                 self.handle_metadata_request(now, from, about, &hash)
@@ -97,7 +91,15 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn handle_ack(&mut self, now: Time, from: NodeId, number: u32, digest: u64) {
+    fn handle_ack(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        number: u32,
+        digest: u64,
+        rng: &mut impl Rng,
+    ) {
+        self.prober.late_acks.on_ack(from, number, now);
         match self.prober.on_ack(from, number) {
             AckMatch::Own => self.sweeper.last_acked = Some(from),
             AckMatch::Relayed { requester, number } => {
@@ -106,23 +108,7 @@ impl<S: Signer> Swim<S> {
             }
             AckMatch::Nothing => return self.on_sweep_ack(from, number),
         }
-        self.compare_member_digest(now, from, digest);
-    }
-
-    /// Exchanges state with a peer that knows other members, if the difference lasts.
-    fn compare_member_digest(&mut self, now: Time, from: NodeId, digest: u64) {
-        if digest == self.digest() {
-            self.differs_since = None;
-            return;
-        }
-        let since = *self.differs_since.get_or_insert(now);
-        let is_due =
-            DIGEST_MISMATCH_TIMEOUT <= now.since(since) && self.timers.early_exchange <= now;
-        if is_due && self.config.exchange_interval.is_some() {
-            self.timers.early_exchange = now + MIN_EXCHANGE_INTERVAL;
-            debug!(%from, "a member knows other members; exchanging state");
-            self.request_state(from, Via::Stream);
-        }
+        self.compare_member_digest(now, from, digest, rng);
     }
 
     /// Probes a member on behalf of another one that got no ack.

@@ -28,7 +28,7 @@ impl<S: Signer> Swim<S> {
         }
         let outcome = sweep.end_round(now + interval);
         if outcome == RoundOutcome::Repeat {
-            return self.repeat_sweep(rng);
+            return self.repeat_sweep(now, rng);
         }
         let sweep = self.sweeper.end(now + interval.saturating_mul(SWEEP_PAUSE));
         if let Some(sweep) = sweep.filter(|_| outcome == RoundOutcome::Suspect) {
@@ -62,16 +62,17 @@ impl<S: Signer> Swim<S> {
         self.sweeper.current = Some(sweep);
     }
 
-    /// Pings the silent members again in all the ways of a probe, and some witnesses.
-    fn repeat_sweep(&mut self, rng: &mut impl Rng) {
+    /// Pings the silent members again, in the last round in all the ways of a probe, and some witnesses.
+    fn repeat_sweep(&mut self, now: Time, rng: &mut impl Rng) {
         let Some(sweep) = &self.sweeper.current else { return };
         let (silent, witnesses) = (sweep.silent(), sweep.witnesses());
+        let uses_streams = sweep.is_last_round() && self.probes_over_streams(now);
         for (number, witness) in witnesses.sample(rng, MAX_WITNESSES) {
             self.ping(*witness, Via::Packet, *number);
         }
         for (number, (target, _)) in silent {
             self.ping_alone(target, Via::Packet, number);
-            if self.config.stream_probe {
+            if uses_streams {
                 self.ping_alone(target, Via::Stream, number);
             }
             if let Some((_, helper)) = witnesses.choose(rng) {

@@ -3,6 +3,7 @@
 mod forget;
 mod former_members;
 mod identity;
+mod large;
 mod rumors;
 mod tree;
 

@@ -76,7 +76,7 @@ impl<S: Signer> Swim<S> {
     fn on_probe_timer(&mut self, now: Time, rng: &mut impl Rng) {
         let escalates = self.prober.current.as_ref().and_then(|probe| probe.escalate_at);
         if escalates.is_some_and(|at| at <= now) {
-            self.escalate(rng);
+            self.escalate(now, rng);
             self.tree.forwards.note_loss(now);
         }
         if now < self.timers.probe {
@@ -101,18 +101,25 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Asks helpers to probe the target, and probes it again over a stream.
-    fn escalate(&mut self, rng: &mut impl Rng) {
+    fn escalate(&mut self, now: Time, rng: &mut impl Rng) {
         let Some(probe) = &self.prober.current else { return };
         let (target, number) = (probe.target, probe.number);
-        let helpers = self.prober.random_members(self.config.indirect_probes, target, rng);
+        let helpers = self.prober.helpers(self.config.indirect_probes, target, rng);
         debug!(node = %target, number, helpers = helpers.len(), "no ack yet; asking helpers");
         for helper in &helpers {
             self.send(*helper, Via::Packet, &Body::PingRequest { number, target });
         }
-        if self.config.stream_probe {
+        let uses_stream = self.probes_over_streams(now);
+        self.prober.late_acks.on_timeout(target, number, uses_stream);
+        if uses_stream {
             self.ping(target, Via::Stream, number);
         }
         self.prober.current.iter_mut().for_each(|probe| probe.escalate(helpers.clone()));
+    }
+
+    /// Whether a probe without an ack is repeated over a stream now.
+    pub(super) fn probes_over_streams(&self, now: Time) -> bool {
+        self.config.stream_probe && !self.prober.late_acks.is_recent(now)
     }
 
     fn on_gossip_timer(&mut self, now: Time, rng: &mut impl Rng) {
@@ -131,13 +138,18 @@ impl<S: Signer> Swim<S> {
                 .exchange
                 .zip(interval)
                 .map(|(at, interval)| next_tick(at, interval, now));
-            self.request_state_from_random(Via::Stream, rng);
+            self.exchange_in_turn(rng);
         }
         if self.timers.follow_up_exchange.take_if(|at| *at <= now).is_some() {
             let is_unsettled = self.process.is_unsettled(now);
-            // The conn may have just been closed for that of a process with the same key.
-            let via = if is_unsettled { Via::Anew } else { Via::Stream };
-            self.request_state_from_random(via, rng);
+            for node in self.prober.random_members(1, self.node(), rng) {
+                if is_unsettled {
+                    // The conn may have just been closed for that of a process with the same key.
+                    self.request_state(node, Via::Anew);
+                } else {
+                    self.exchange_out_of_turn(node, now, rng);
+                }
+            }
             if is_unsettled {
                 self.schedule_follow_up_exchange(now);
             }
@@ -219,11 +231,6 @@ impl<S: Signer> Swim<S> {
             let is_allowed = self.config.exchange_interval.is_some();
             self.timers.follow_up_exchange = is_allowed.then(|| now + round);
         }
-    }
-
-    fn request_state_from_random(&mut self, via: Via, rng: &mut impl Rng) {
-        let targets = self.prober.random_members(1, self.node(), rng);
-        targets.into_iter().for_each(|node| self.request_state(node, via));
     }
 
     /// Whether there are members that may return, and are dialled now and then.

@@ -133,6 +133,9 @@ impl<S: Signer> Swim<S> {
             || self.signer.unix_seconds(now).abs_diff(record.issued) <= MAX_NEWS_AGE_SECONDS
         {
             self.member_queue.put_record(node, encode_record(&record));
+            if self.is_unknown(node) {
+                self.on_join_queued(node, record.version);
+            }
         }
         let (session, addresses) = (record.session, record.addresses.clone());
         let is_alive = record.state == RecordState::Alive;

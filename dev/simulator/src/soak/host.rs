@@ -10,9 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Admission, Config, DialPolicy, Endpoint, Inbox, Inboxes, RequestFailure, Snapshot,
+    Admission, Config, DialPolicy, Endpoint, Features, Inbox, Inboxes, RequestFailure, Snapshot,
 };
-use rumormill_gossip::{Config as GossipConfig, Gossip, MemberInfo, Profile, pack};
+use rumormill_gossip::{Config as GossipConfig, Gossip, MemberInfo, Profile, pack, pack_features};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Addr, NodeId};
 use rumormill_transport_mem::Network;
@@ -130,7 +130,8 @@ impl Host {
 }
 
 fn profile(addrs: &[Addr]) -> Profile {
-    Profile { addresses: addrs.iter().filter_map(pack).collect(), ..Profile::default() }
+    let addresses = addrs.iter().filter_map(pack).chain([pack_features(Features::SUPPORTED)]);
+    Profile { addresses: addresses.collect(), ..Profile::default() }
 }
 
 async fn receive(mut bulk: Inbox, endpoint: Weak<Endpoint>, received: Arc<AtomicU64>) {

@@ -22,6 +22,27 @@ async fn a_relay_takes_over_soon_after_a_firewall_appears() {
     }
 }
 
+/// A NAT that has forgotten a mapping drops what comes from outside, and tells neither end.
+#[tokio::test(start_paused = true)]
+async fn another_route_takes_over_soon_after_one_direction_is_dropped() {
+    for (from, to) in [("h0", "h1"), ("h1", "h0")] {
+        let lan = Lan::new(Transports::Stream);
+        let hosts = lan.cluster(2, open).await;
+        assert_all_reach_each_other(&hosts).await;
+        // Links lie between hosts, so this address is on a path of its own.
+        let other = hosts[1].endpoint.listen(&"streams://other/h1".parse().unwrap()).await.unwrap();
+        let addrs = [&hosts[1].addrs[..], &[other]].concat();
+        hosts[0].endpoint.set_peer_addrs(hosts[1].id(), addrs).unwrap();
+        pass(3 * SECOND).await;
+        lan.0.partition(from, to);
+        let took = hosts[0].request(hosts[1].id(), "?").await;
+        assert!(
+            took.is_ok_and(|took| SECOND < took && took < 3 * SECOND),
+            "{from} to {to}: {took:?}"
+        );
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_healthy_cluster_refuses_nothing() {
     for transports in [Transports::Stream, Transports::Datagram, Transports::Both] {

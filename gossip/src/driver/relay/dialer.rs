@@ -15,10 +15,14 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::driver::relay::{
-    any_conn::relayed_conn,
-    inner::{ConnKey, RelayInner, RelayedConn},
-    message::Body,
+use crate::{
+    MemberStatus,
+    detector::neighbors::{MAX_NEIGHBORS, closest},
+    driver::relay::{
+        any_conn::relayed_conn,
+        inner::{ConnKey, RelayInner, RelayedConn},
+        message::Body,
+    },
 };
 
 /// The members that this one tries to reach through others, or has failed to reach.
@@ -108,19 +112,40 @@ impl RelayInner {
             && self.endpoint.peer_status(node).is_none_or(|it| it.route.is_none() || it.is_stalled)
     }
 
-    /// Returns the members to ask for a conn to `target`, in an order that differs between members
-    /// and attempts. It is derived from the session, so that simulated runs are repeatable.
+    /// Returns the members to ask for a conn to `target`. In a large cluster, few of those that this one
+    /// is connected to have a conn to the target, but its neighbors do.
     fn candidates(&self, target: NodeId, attempt: u32) -> VecDeque<NodeId> {
-        let mut nodes = self.live_members();
-        nodes.retain(|node| *node != target && self.is_connected(*node));
+        let mut others = self.live_members();
+        others.retain(|node| *node != target);
+        let connected: Vec<_> =
+            others.iter().copied().filter(|it| self.is_connected(*it)).collect();
+        let mut nodes = Vec::new();
+        if others.len() >= MAX_NEIGHBORS {
+            let neighbors = self.shuffled(closest(others, target, MAX_NEIGHBORS), target, attempt);
+            let (near, far): (Vec<_>, Vec<_>) =
+                neighbors.into_iter().partition(|node| connected.contains(node));
+            nodes.extend(near.into_iter().take(MAX_REQUESTS));
+            nodes.extend(far.into_iter().take(MAX_REQUESTS));
+            // Most targets have crashed, and each request may cost a stream.
+            if attempt == 0 || self.status(target) != Some(MemberStatus::Alive) {
+                return nodes.into();
+            }
+        }
+        let mut rest = self.shuffled(connected, target, attempt);
+        rest.retain(|node| !nodes.contains(node));
+        nodes.into_iter().chain(rest).take(MAX_CANDIDATES).collect()
+    }
+
+    /// Returns the nodes in an order that differs between members, targets and attempts. It is derived
+    /// from the session, so that simulated runs are repeatable.
+    fn shuffled(&self, mut nodes: Vec<NodeId>, target: NodeId, attempt: u32) -> Vec<NodeId> {
         let session = self.endpoint.session();
         nodes.sort_by_cached_key(|node| {
             let mut hasher = blake3::Hasher::new();
             hasher.update(&session.to_be_bytes()).update(&attempt.to_be_bytes());
             *hasher.update(&target.0).update(&node.0).finalize().as_bytes()
         });
-        nodes.truncate(MAX_CANDIDATES);
-        nodes.into()
+        nodes
     }
 }
 

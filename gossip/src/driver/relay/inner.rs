@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use crate::{
-    RelayCounters,
+    MemberStatus, RelayCounters,
     driver::{
         MemberInfo,
         relay::{
@@ -224,8 +224,7 @@ impl RelayInner {
 
     /// Ends the conns to, from and through nodes that are no live members any more.
     pub(super) fn on_members_changed(&self) {
-        let live: Vec<NodeId> = self.live_members();
-        let is_live = |node: NodeId| live.contains(&node);
+        let is_live = |node| self.is_live(node);
         self.forwarder().retain_members(is_live);
         self.conns().retain(|key, _| is_live(key.relay) && is_live(key.node));
     }
@@ -238,8 +237,13 @@ impl RelayInner {
     }
 
     pub(super) fn is_live(&self, node: NodeId) -> bool {
+        self.status(node).is_some_and(MemberStatus::is_live)
+    }
+
+    pub(super) fn status(&self, node: NodeId) -> Option<MemberStatus> {
         let members = self.members.borrow();
-        members.iter().any(|member| member.node == node && member.standing.is_live())
+        let index = members.binary_search_by_key(&node, |member| member.node).ok()?;
+        Some(members[index].status())
     }
 
     /// Whether this member has a conn to `node` that no other member relays.

@@ -1,0 +1,138 @@
+//! When a node exchanges state, with which member, and in which form.
+
+use std::{collections::VecDeque, time::Duration};
+
+use rand::{Rng, seq::IndexedRandom};
+use rumormill_endpoint::Features;
+use rumormill_transport_api::NodeId;
+use tracing::{debug, trace};
+
+use crate::{
+    broadcast_queue::UpdateKey,
+    encoding::address::unpack_features,
+    members::member::{Member, MemberStatus},
+    message::{Body, encode_body},
+    output::Via,
+    push_pull::{
+        partners::Partners,
+        ranges::{MIN_MEMBERS, RangeSums},
+    },
+    signed::{record::Version, signer::Signer},
+    swim::Swim,
+    time::Time,
+};
+
+/// What decides about exchanges out of turn.
+#[derive(Debug, Default)]
+pub(super) struct Exchanges {
+    /// Since when acks have shown that other nodes know different members.
+    differs_since: Option<Time>,
+    /// The earliest time of the next exchange for that reason.
+    not_before: Time,
+    partners: Partners,
+    /// The latest joins that were queued for gossip, the oldest first.
+    joins: VecDeque<(NodeId, Version)>,
+}
+
+/// How long digests have to differ before they cause an exchange: two acks in a row, if a probe is
+/// sent every second.
+const DIGEST_MISMATCH_TIMEOUT: Duration = Duration::from_millis(900);
+
+/// The shortest time between two such exchanges.
+const MIN_EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Up to how many members that time suffices. Under steady churn digests always differ, and an exchange
+/// grows with the cluster, so from here on the time does, too.
+const MEMBERS_PER_INTERVAL: f64 = 256.0;
+
+/// How many new members in one message show that this node is far behind.
+const MANY_MEMBERS: usize = 8;
+
+/// The joins that are gossiped at a time. Beyond it, the oldest are left to exchanges: a thousand would
+/// fill all packets for three minutes.
+const MAX_GOSSIPED_JOINS: usize = 64;
+
+impl<S: Signer> Swim<S> {
+    /// Exchanges state if a peer knows other members, and the difference lasts.
+    pub(super) fn compare_member_digest(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        digest: u64,
+        rng: &mut impl Rng,
+    ) {
+        if digest == self.digest() {
+            self.exchanges.differs_since = None;
+            return;
+        }
+        let since = *self.exchanges.differs_since.get_or_insert(now);
+        let is_due =
+            now.since(since) >= DIGEST_MISMATCH_TIMEOUT && now >= self.exchanges.not_before;
+        if is_due && self.config.exchange_interval.is_some() {
+            let factor = (self.size() as f64 / MEMBERS_PER_INTERVAL).max(1.0);
+            self.exchanges.not_before = now + MIN_EXCHANGE_INTERVAL.mul_f64(factor);
+            debug!(%from, "a member knows other members; exchanging state");
+            self.exchange_out_of_turn(from, now, rng);
+        }
+    }
+
+    /// Handles that one message has added so many live members.
+    pub(super) fn on_members_added(&mut self, count: usize, now: Time) {
+        self.follow_joiners(now);
+        if count >= MANY_MEMBERS {
+            self.exchanges.not_before = self.exchanges.not_before.min(now + MIN_EXCHANGE_INTERVAL);
+        }
+    }
+
+    /// Notes that the first record of a member was queued for gossip.
+    pub(super) fn on_join_queued(&mut self, node: NodeId, version: Version) {
+        self.exchanges.joins.push_back((node, version));
+        if self.exchanges.joins.len() > MAX_GOSSIPED_JOINS
+            && let Some((oldest, version)) = self.exchanges.joins.pop_front()
+            && self.config.exchange_interval.is_some()
+            && self.table.get(oldest).is_some_and(|member| member.record.version == version)
+        {
+            self.member_queue.remove(UpdateKey::Record(oldest));
+        }
+    }
+
+    /// Exchanges state with any member, so that no part of the cluster depends on its neighbors alone.
+    pub(super) fn exchange_in_turn(&mut self, rng: &mut impl Rng) {
+        let member = if self.prober.has_only_neighbors() {
+            self.prober.random_members(1, self.node(), rng).pop()
+        } else {
+            self.prober.order().choose(rng).copied()
+        };
+        member.into_iter().for_each(|node| self.exchange(node));
+    }
+
+    /// Exchanges state with `wanted`, or in a large cluster with a member that has a stream already.
+    pub(super) fn exchange_out_of_turn(&mut self, wanted: NodeId, now: Time, rng: &mut impl Rng) {
+        if self.prober.has_only_neighbors() {
+            return self.exchange(wanted);
+        }
+        let is_alive = |node| self.table.get(node).map(Member::status) == Some(MemberStatus::Alive);
+        let partner = self.exchanges.partners.choose(wanted, is_alive, now, rng);
+        self.exchange(partner);
+    }
+
+    /// Replies to the sums of another node with the fingerprints of the ranges that differ.
+    pub(super) fn handle_range_sums(&mut self, now: Time, from: NodeId, sums: &RangeSums) {
+        if self.may_serve(from, now) {
+            let requests = sums.requests(self.local_state());
+            self.serve(from, requests);
+        }
+    }
+
+    /// Begins an exchange: with the sums of ranges if the table is large and the member knows them.
+    fn exchange(&mut self, with: NodeId) {
+        let member = self.table.get(with).filter(|member| member.status().is_live());
+        let features = member.map(|member| unpack_features(&member.record.addresses));
+        if self.size() < MIN_MEMBERS || !features.is_some_and(|it| it.contains(Features::RANGES)) {
+            return self.request_state(with, Via::Stream);
+        }
+        trace!(%with, "comparing ranges of members");
+        let sums = Body::RangeSums(RangeSums::of(self.local_state()));
+        self.push(with, Via::Stream, encode_body(&sums).freeze());
+    }
+}
