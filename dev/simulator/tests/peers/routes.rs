@@ -1,6 +1,6 @@
 //! Tests of conns that are replaced: because they have stalled, or because there is a second one.
 
-use rumormill_endpoint::Class;
+use rumormill_endpoint::{Class, Clock, Config};
 use rumormill_simulator::{nodes::Transports, soak::host::pass};
 use rumormill_transport_mem::Link;
 
@@ -49,7 +49,9 @@ async fn a_healthy_cluster_refuses_nothing() {
         let lan = Lan::new(transports);
         let jitter = SECOND / 100;
         lan.0.set_default_link(Link { latency: SECOND / 500, jitter, ..Link::default() });
-        let hosts = lan.cluster(4, open).await;
+        // The time of day is in the records, so a run repeats only with a fixed one.
+        let clock = Clock::at(0);
+        let hosts = lan.cluster(4, |seed| Config { clock, ..open(seed) }).await;
         // Both ends dial at once, so that one conn replaces the other.
         for _ in 0..10 {
             for (from, to) in hosts.iter().flat_map(|from| hosts.iter().map(move |to| (from, to))) {
