@@ -138,6 +138,7 @@ impl ConnContext<'_> {
     /// Makes this the conn of its role, unless another one has precedence.
     fn begin(&self, role: ConnRole) {
         let Self { endpoint, peer, link, .. } = self;
+        peer.on_features_stated(self.session.theirs.session, self.offer.features);
         let is_dialled = link.dialer() == endpoint.us.node;
         match peer.offer(role, link) {
             Ok(before) => {

@@ -6,6 +6,8 @@ use super::Peer;
 use crate::{
     endpoint::Endpoint,
     features::{Features, Unsupported},
+    frame::Lane,
+    stats::Dropped,
 };
 
 impl Endpoint {
@@ -50,6 +52,19 @@ impl Peer {
                 .then_some(offer.features)
         });
         stated.or_else(|| state.advertised_features.map(|(_, features)| features))
+    }
+
+    /// Notes the features of a handshake with `session`. If another session has advertised more, the peer
+    /// was rolled back, and the gossip that waits for it is dropped: it may be of kinds that it does not know.
+    pub(crate) fn on_features_stated(&self, session: u64, features: Features) {
+        let is_lost = |(former, advertised): &mut (u64, Features)| {
+            *former != session && !features.contains(*advertised)
+        };
+        let lost = self.lock().advertised_features.take_if(is_lost);
+        if lost.is_some() {
+            self.drop_waiting(Lane::Urgent, Dropped::Forgotten);
+            self.drop_waiting(Lane::Heavy, Dropped::Forgotten);
+        }
     }
 
     /// Returns the length of the longest message that may reach the peer. In pieces, a stream carries

@@ -4,7 +4,7 @@ use std::{num::NonZeroU64, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    Class, Config, Endpoint, Features, SendError,
+    Class, Config, Dropped, Endpoint, Features, SendError,
     ack::Ack,
     frame::{Frame, Kind, Lane, Payload},
 };
@@ -55,6 +55,21 @@ async fn an_older_peer_gets_a_long_message_whole_over_a_slow_link() {
     victim.endpoint.send(node, Class::Bulk, vec![7; LEN]).expect("room");
     assert_eq!(next_payload(&mut peer, Kind::Message).await.map(|bytes| bytes.len()), Some(LEN));
     assert_eq!(victim.endpoint.snapshot().links.ended, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn gossip_that_waits_for_a_peer_is_dropped_if_it_was_rolled_back() {
+    let (victim, node) = (behind_slow_link().await, key(3).node());
+    victim.endpoint.set_peer_addrs(node, vec![addr("mem://gone:1")]).expect("room");
+    victim.endpoint.set_advertised_features(node, 1, Features::SUPPORTED);
+    victim.endpoint.send(node, Class::Control, "a new kind").expect("room");
+    let mut peer = connect(&victim, 2).await;
+    let connected = || victim.endpoint.peer_features(node) == Some(Features::NONE);
+    until(connected, || victim.endpoint.snapshot()).await;
+    victim.endpoint.send(node, Class::Control, "an old kind").expect("room");
+    assert_eq!(next_payload(&mut peer, Kind::Message).await.expect("a message"), "an old kind");
+    let dropped = victim.endpoint.snapshot().class(Class::Control).dropped.clone();
+    assert!(dropped.contains(&(Dropped::Forgotten, 1)), "{dropped:?}");
 }
 
 /// Passes one conn on, towards `to` at 10 kB/s at most.
