@@ -130,7 +130,7 @@ fn serve_prints_its_node_id_once_and_stops_without_delay() {
 fn log_trace_shows_what_transports_log() {
     let (_server, addrs) = Process::serve(&["quic://127.0.0.1:0"]);
     let ping = |log| run(&["ping", &addrs[0], "-c", "1", "--log", log]).stderr;
-    assert!(ping("trace").contains("\nTRACE from quinn"));
+    assert!(ping("trace").contains(" TRACE from quinn"));
     assert!(!ping("warn").contains(" from "));
 }
 

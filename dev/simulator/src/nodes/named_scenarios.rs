@@ -105,6 +105,8 @@ fn rumors() -> Scenario {
         match number {
             8 => scenario.then(12_200, Step::Partition(vec![0, 1, 2, 3])),
             18 => scenario.then(17_200, Step::Heal),
+            // The check of rumors applies only if the run goes on for a while after all agree again.
+            23 => scenario.then(27_000, Step::Broadcast { from: 0, count: 1, len: 9 }),
             _ => scenario,
         }
     })

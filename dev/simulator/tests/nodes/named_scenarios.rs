@@ -133,7 +133,11 @@ fn rumors_reach_all_though_halves_are_parted_for_a_while() {
         .iter()
         .filter(|entry| matches!(entry.event, LogEvent::RumorReceived { .. }))
         .count();
-    assert_eq!((sent, received), (72, 7 * 72), "each of eight says something nine times");
+    assert_eq!(
+        (sent, received),
+        (73, 7 * 73),
+        "each of eight broadcasts nine times, and one once more"
+    );
 }
 
 #[test]
