@@ -32,8 +32,8 @@ async def run(broker: Process, hubs: list[Process], kills: int) -> bool:
     await retried(lambda: js.add_stream(name="ORDERS", subjects=["orders.>"], num_replicas=3))
     await use_stores(js)
     acked: set[int] = set()
-    numbers = itertools.count()
-    publishers = [asyncio.create_task(publish(js, numbers.__next__, acked)) for _ in range(PUBLISHERS)]
+    numbers, stop = itertools.count(), asyncio.Event()
+    publishers = [asyncio.create_task(publish(js, numbers.__next__, acked, stop)) for _ in range(PUBLISHERS)]
     for _ in range(kills):
         await more_acks(acked, random.randint(20, 200))
         victims = random.sample([broker, random.choice(hubs)], 2)
@@ -47,8 +47,9 @@ async def run(broker: Process, hubs: list[Process], kills: int) -> bool:
         for victim in victims:
             await asyncio.to_thread(victim.wait_until_ready)
     await more_acks(acked, 20)
-    for publisher in publishers:
-        publisher.cancel()
+    # A cancellation that meets a reply can get lost, and the publisher would go on behind the consumer's end.
+    stop.set()
+    await asyncio.gather(*publishers)
     stored = await consume(js)
     await conn.close()
     lost = sorted(acked - stored)
@@ -80,9 +81,9 @@ async def use_stores(js: JetStreamContext) -> None:
     print("ok: a bucket and an object store", flush=True)
 
 
-async def publish(js: JetStreamContext, next_number: Callable[[], int], acked: set[int]) -> None:
+async def publish(js: JetStreamContext, next_number: Callable[[], int], acked: set[int], stop: asyncio.Event) -> None:
     """Publishes each number once. One that gets no ack may be stored or not."""
-    while True:
+    while not stop.is_set():
         number = next_number()
         try:
             await js.publish(f"orders.{number % 3}", b"%d" % number)
