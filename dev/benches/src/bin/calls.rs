@@ -35,12 +35,6 @@ type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// A name, and what measures one round of it.
 type Rival<'a> = (&'static str, Box<dyn Fn() -> BoxFuture<'a, Outcome<f64>> + Send + Sync + 'a>);
 
-macro_rules! rival {
-    ($name:literal, $round:expr) => {
-        ($name, Box::new(move || Box::pin($round))) as Rival<'_>
-    };
-}
-
 struct Options {
     only: String,
     rounds: usize,
@@ -88,9 +82,9 @@ async fn run(options: Options, addrs: Vec<String>) -> Outcome<()> {
         let body = &Bytes::from(vec![7; len]);
         let rivals = [
             #[cfg(feature = "tonic")]
-            rival!("tonic", rate(time, grpc, body, grpc::Client::call)),
-            rival!("request", rate(time, client, body, Client::request)),
-            rival!("call", rate(time, client, body, Client::call)),
+            rival("tonic", move || rate(time, grpc, body, grpc::Client::call)),
+            rival("request", move || rate(time, client, body, Client::request)),
+            rival("call", move || rate(time, client, body, Client::call)),
         ];
         compare(&options, name, &rivals).await?;
     }
@@ -98,23 +92,23 @@ async fn run(options: Options, addrs: Vec<String>) -> Outcome<()> {
     let call = move |share| latency(time, share, move || client.clone().call(body.clone()));
     let request = move || client.clone().request(body.clone());
     let rivals = [
-        rival!("bare tokio", bare::round_trip(&addrs[1], time)),
-        rival!("request", latency(time, 0.5, request)),
-        rival!("call", call(0.5)),
+        rival("bare tokio", move || bare::round_trip(&addrs[1], time)),
+        rival("request", move || latency(time, 0.5, request)),
+        rival("call", move || call(0.5)),
     ];
     compare(&options, "p50 in µs, one caller", &rivals).await?;
     for (name, len) in
         [("messages/s, 64 B", 64), ("messages/s, 1 KiB", 1 << 10), ("messages/s, 64 KiB", 64 << 10)]
     {
         let rivals = [
-            rival!("batches", client.send_batches(len, time)),
-            rival!("one by one", client.send_singly(len, time)),
+            rival("batches", move || client.send_batches(len, time)),
+            rival("one by one", move || client.send_singly(len, time)),
         ];
         compare(&options, name, &rivals).await?;
     }
     let rivals = [
-        rival!("tokio-rustls", bare::tls_stream(&addrs[2], time)),
-        rival!("stream", client.clone().stream(time)),
+        rival("tokio-rustls", move || bare::tls_stream(&addrs[2], time)),
+        rival("stream", move || client.clone().stream(time)),
     ];
     compare(&options, "MB/s of a stream", &rivals).await?;
     let beside = move || async move {
@@ -122,8 +116,15 @@ async fn run(options: Options, addrs: Vec<String>) -> Outcome<()> {
         let p99 = call(0.99).await?;
         stream.await?.map(|_| p99)
     };
-    let rivals = [rival!("idle", call(0.99)), rival!("beside a stream", beside())];
+    let rivals = [rival("idle", move || call(0.99)), rival("beside a stream", beside)];
     compare(&options, "p99 of a call in µs", &rivals).await
+}
+
+fn rival<'a, F: Future<Output = Outcome<f64>> + Send + 'a>(
+    name: &'static str,
+    round: impl Fn() -> F + Send + Sync + 'a,
+) -> Rival<'a> {
+    (name, Box::new(move || Box::pin(round())))
 }
 
 /// Runs the rivals in turns, and prints their medians, and the medians of their ratios to the first.
