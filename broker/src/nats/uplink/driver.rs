@@ -86,7 +86,9 @@ impl Driver {
                 let attempt = handshake::connect(&self.server, &self.uplink.settings, &hub);
                 match timeout(limit, attempt).await.unwrap_or(Err(HubError::Timeout(limit))) {
                     Ok(accepted) => return (hub, accepted),
-                    Err(error) => self.fail(&hub, &error, "the broker cannot attach to the hub"),
+                    Err(error) => {
+                        self.fail(&hub, &error.in_login(), "the broker cannot attach to the hub")
+                    }
                 }
             }
             self.failed_rounds = self.failed_rounds.saturating_add(1);

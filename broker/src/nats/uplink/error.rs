@@ -25,10 +25,15 @@ pub enum AttachError {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HubError {
     #[error(
-        "the hub has refused the credentials; name a file with a user of its `leafnodes` block in the \
-         option auth"
+        "the hub has refused the credentials; name a file with a user of its `leafnodes` block, or with \
+         a JWT that is valid there, in the option auth"
     )]
     Authorization,
+    #[error(
+        "the hub has refused the broker's certificate, or needs one; name a valid certificate of an \
+         authority that the hub trusts in the options cert and key"
+    )]
+    Certificate,
     #[error(
         "this is a port for NATS clients; name the port of the hub's `leafnodes` block, usually 7422"
     )]
@@ -80,6 +85,16 @@ pub(super) enum HubError {
 }
 
 impl HubError {
+    /// Returns the error of the first exchange with a hub. With TLS 1.3, a client learns only then that its
+    /// certificate is refused.
+    pub(super) fn in_login(self) -> Self {
+        let Self::Io(error) = &self else { return self };
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(Error::Refused { .. }) => Self::Certificate,
+            _ => self,
+        }
+    }
+
     /// Returns the error for an `-ERR` of the hub.
     pub(super) fn reported(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);

@@ -75,6 +75,30 @@ async fn tls_verifies_the_hub_and_is_never_left_out() {
         .await;
 }
 
+#[cfg(feature = "nats-tls")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_admits_a_broker_and_a_missing_one_is_reported_with_its_cure() {
+    let folder = tempfile::TempDir::new().expect("a folder");
+    // It is its own authority, and both ends show it.
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a certificate");
+    let write = |name, text: String| write_as(folder.path(), name, &text, 0o600);
+    let files = [
+        write("ca", own.cert.pem()),
+        write("cert", own.cert.pem()),
+        write("key", own.signing_key.serialize_pem()),
+    ];
+    let [ca, cert, key] = files.each_ref().map(|option| option.split_once('=').expect("a path").1);
+    let paths = format!("ca_file: \"{ca}\", cert_file: \"{cert}\", key_file: \"{key}\"");
+    let tls = format!("tls {{ {paths}, verify: true, timeout: 30 }}");
+    let Some(hub) = Hub::with("", &tls).await else { return };
+    let start = async |options: &[String]| {
+        let options = format!("?{}", options.join("&"));
+        Leaf::start(any_topic(Limits::default()), &hub.leaves, &options).await
+    };
+    start(&files[..1]).await.problem("in the options cert and key").await;
+    start(&files).await.attached().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn options_and_the_access_of_topics_decide_what_crosses() {
     let Some(hub) = Hub::start().await else { return };
