@@ -8,8 +8,9 @@ use rumormill_transport_api::{Addr, AnyConn};
 use tokio::time::Instant;
 
 use crate::{
-    Changes, Config, ConfigError, ConnStats, Discarded, ListenError, Retention, ServeError, Stats,
-    StopReport, TopicName,
+    Changes, Config, ConfigError, ConnStats, Discarded, GroupPermission, ListenError, Retention,
+    ServeError, Stats, StopReport, TopicName,
+    config::GroupPermissions,
     server::{BrokerInner, timer_loop, validate},
 };
 
@@ -184,10 +185,35 @@ impl Broker {
     /// # Errors
     /// If `config` is invalid or would need a restart. The old configuration stays in force.
     pub fn reload(&self, config: Config) -> Result<Changes, ConfigError> {
-        let changes = self.inner().reload(config)?;
-        #[cfg(feature = "nats")]
-        self.0.nats.read_config();
-        Ok(changes)
+        self.replace_config(config, None)
+    }
+
+    /// Does a [`reload`](Self::reload), and in the same step replaces the clients that may subscribe only
+    /// as members of certain groups, by the names of the topics in the configuration. A broker starts
+    /// with none, and `reload` keeps them.
+    ///
+    /// They have no effect on a queue, or on a topic whose `subscribe` admits all clients.
+    ///
+    /// ```
+    /// # use rumormill_broker::*;
+    /// # fn restrict(broker: Broker) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut config = broker.config();
+    /// let closed = TopicConfig { subscribe: Access::Only(Vec::new()), ..TopicConfig::default() };
+    /// config.topics.insert("orders.>".parse()?, closed);
+    /// let billing = GroupPermission::new(Principal::Name("billing".into()), "invoices");
+    /// broker.reload_with_groups(config, [("orders.>".parse()?, vec![billing])].into())?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for `reload`. The old permissions stay in force, too.
+    pub fn reload_with_groups(
+        &self,
+        config: Config,
+        groups: BTreeMap<TopicName, Vec<GroupPermission>>,
+    ) -> Result<Changes, ConfigError> {
+        self.replace_config(config, Some(groups))
     }
 
     /// Replaces which messages fanout topics keep for later subscribers, by the names of the topics
@@ -293,6 +319,17 @@ impl Broker {
         #[cfg(feature = "nats")]
         let deadline = deadline.saturating_sub(self.0.nats.lame_duck(deadline / 4).await);
         self.inner().stop(deadline).await
+    }
+
+    fn replace_config(
+        &self,
+        config: Config,
+        groups: Option<GroupPermissions>,
+    ) -> Result<Changes, ConfigError> {
+        let changes = self.inner().reload(config, groups)?;
+        #[cfg(feature = "nats")]
+        self.0.nats.read_config();
+        Ok(changes)
     }
 
     fn inner(&self) -> &Arc<BrokerInner> {

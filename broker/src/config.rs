@@ -158,6 +158,27 @@ pub enum Principal {
     Gid(u32),
 }
 
+/// Lets a client subscribe to a fanout topic as a member of one group, although
+/// [`TopicConfig::subscribe`] does not list it. See [`Broker::reload_with_groups`](crate::Broker::reload_with_groups).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct GroupPermission {
+    /// The client.
+    pub client: Principal,
+    /// The name of the group. Wildcards have no meaning in it.
+    pub group: Box<str>,
+}
+
+/// Those permissions, by the entries of the configuration.
+pub(crate) type GroupPermissions = BTreeMap<TopicName, Vec<GroupPermission>>;
+
+impl GroupPermission {
+    /// Returns the permission of a client for a group.
+    pub fn new(client: Principal, group: &str) -> Self {
+        Self { client, group: group.into() }
+    }
+}
+
 impl TopicConfig {
     /// Returns the configuration of a queue that drops no message that it has accepted for lack of
     /// room: while it is full, its publishers wait.

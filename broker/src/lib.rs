@@ -66,7 +66,8 @@ pub use client::{
     SubscriptionEvent, connect,
 };
 pub use config::{
-    Access, Config, Limits, OverflowPolicy, Principal, Retention, Routing, TopicConfig,
+    Access, Config, GroupPermission, Limits, OverflowPolicy, Principal, Retention, Routing,
+    TopicConfig,
 };
 pub use deprecated::*;
 pub use error::{ConfigError, ConfigFault, ListenError, ServeError};

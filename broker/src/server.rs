@@ -20,6 +20,7 @@ mod deferred;
 mod direct;
 mod exclusions;
 mod fragment;
+mod group_access;
 mod handshake;
 mod inner;
 mod kept_topics;

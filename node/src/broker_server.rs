@@ -99,6 +99,7 @@ impl BrokerServer {
         let key = files.key.clone().unwrap_or_else(SecretKey::generate);
         let registry = Arc::new(registry.with_credentials(key.credentials().into()));
         let broker = Broker::start(registry, files.key.clone(), config.broker.clone())?;
+        broker.reload_with_groups(broker.config(), settings.broker.groups.clone())?;
         broker.set_retention(settings.broker.retention.clone());
         #[cfg(feature = "nats")]
         crate::running_broker::attach(&broker, &settings.broker).await?;
@@ -165,9 +166,8 @@ impl BrokerServer {
             return Err(ReloadError::Over);
         }
         let change = self.changes(&current, &settings)?;
-        self.0
-            .broker
-            .reload(keep_publish_window(&self.0.broker, settings.config.broker.clone())?)?;
+        let config = keep_publish_window(&self.0.broker, settings.config.broker.clone())?;
+        self.0.broker.reload_with_groups(config, settings.broker.groups.clone())?;
         self.0.broker.set_retention(settings.broker.retention.clone());
         if let (Some(current), Some(new)) = (&self.0.certificates, &loaded.certificates) {
             current.replace_by(new);

@@ -153,15 +153,17 @@ impl BrokerInner {
         permit: Option<MemoryPermit>,
     ) -> Option<Arc<SharedTopic>> {
         let (epoch, window) = (rand::random::<u64>().max(1), config.get().limits.initial_credit());
+        let groups = config.groups(name.as_str());
         let (retention, (_, config)) = (config.retention(name), config.entry(name)?);
         let mut topic =
             Topic::new(name.clone(), (*config).clone(), epoch, self.memory.clone(), window);
         let now = Instant::now();
         topic.set_retention(now, retention);
         let covering = topics.subscriptions.find(name.as_str()).into_iter();
-        let admitted = covering.filter(|it| it.is_admitted(&config.subscribe));
+        let admitted = covering.filter(|it| it.is_admitted(it.access(&groups, &config.subscribe)));
         admitted.for_each(|subscription| topic.add_subscription(now, subscription.id));
-        let topic = SharedTopic::new(self.next_id(), name.clone(), topic, &config, permit);
+        let topic =
+            SharedTopic::new(self.next_id(), name.clone(), topic, (&config, groups), permit);
         let topic = Arc::new(topic);
         topics.by_name.insert(name.clone(), topic.clone());
         Some(topic)

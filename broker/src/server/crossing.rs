@@ -47,9 +47,14 @@ impl BrokerInner {
         if entry.routing != Routing::Fanout || !entry.subscribe.admits(bridge.identities()) {
             return None;
         }
+        let admitted = config.groups(topic);
         for local in topics.iter().flat_map(|topics| topics.subscriptions.find(topic)) {
             if let Some(group) = &local.group
-                && local.members().admitted(&entry.subscribe).next().is_some()
+                && local
+                    .members()
+                    .admitted(local.access(&admitted, &entry.subscribe))
+                    .next()
+                    .is_some()
             {
                 groups.retain(|remote| **remote != **group);
             }
@@ -94,7 +99,9 @@ impl BrokerInner {
     pub(crate) fn is_open_to(&self, pattern: &TopicName, from: &[PeerIdentity]) -> bool {
         let config = self.current_config();
         let entries = config.entries(pattern);
-        entries.iter().any(|entry| entry.routing == Routing::Fanout && entry.publish.admits(from))
+        entries
+            .iter()
+            .any(|(entry, _)| entry.routing == Routing::Fanout && entry.publish.admits(from))
     }
 
     /// Sends a gap of unknown size to the subscriptions of our own clients that `is_affected` selects.

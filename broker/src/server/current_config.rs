@@ -6,8 +6,8 @@ use std::{
     mem,
 };
 
-use super::restrictions;
-use crate::{Config, Retention, TopicConfig, TopicName};
+use super::{group_access::GroupAccess, restrictions};
+use crate::{Config, Retention, TopicConfig, TopicName, config::GroupPermissions};
 
 /// The current configuration.
 #[derive(Default)]
@@ -21,9 +21,19 @@ pub(crate) struct CurrentConfig {
     pub(crate) crossed: BTreeSet<TopicName>,
     /// Dead-letter topics with the restrictions of their queues.
     pub(crate) dead_letters: BTreeMap<TopicName, TopicConfig>,
+    pub(crate) group_permissions: GroupPermissions,
+    /// What follows from them for each entry that has any.
+    pub(crate) groups: BTreeMap<TopicName, GroupAccess>,
 }
 
 impl CurrentConfig {
+    pub(crate) fn new(config: Config, group_permissions: GroupPermissions) -> Self {
+        let groups = group_permissions.iter().filter_map(|(name, permissions)| {
+            Some((name.clone(), GroupAccess::new(config.topics.get(name)?, permissions)))
+        });
+        Self { groups: groups.collect(), group_permissions, ..config.into() }
+    }
+
     pub(crate) fn get(&self) -> &Config {
         &self.config
     }
@@ -32,6 +42,25 @@ impl CurrentConfig {
     pub(crate) fn retention(&self, name: &TopicName) -> Retention {
         let entry = self.entry(name).map_or(name, |(entry, _)| entry);
         self.retention.get(entry).copied().unwrap_or_default()
+    }
+
+    /// Returns the groups in which a topic admits further clients, with the [`restrictions`] of other
+    /// entries.
+    pub(crate) fn groups(&self, name: &str) -> GroupAccess {
+        if self.groups.is_empty() {
+            return GroupAccess::default();
+        }
+        let of_entry = |entry: &str| self.groups.get(entry).cloned().unwrap_or_default();
+        let pattern = self.patterns.iter().find(|pattern| pattern.covers_text(name));
+        match pattern.filter(|_| self.own_entry(name).is_none()) {
+            Some(pattern) if self.crossed.contains(pattern) => {
+                let all = restrictions::restricting(&self.config.topics, name);
+                let all = all.map(|(entry, config)| (of_entry(entry.as_str()), &config.subscribe));
+                GroupAccess::of_all(&all.collect::<Vec<_>>())
+            }
+            Some(pattern) => of_entry(pattern.as_str()),
+            None => of_entry(name),
+        }
     }
 
     /// Returns the entry of a topic: that with its name, else the most specific pattern that covers
@@ -56,16 +85,19 @@ impl CurrentConfig {
         self.dead_letters.get_key_value(name).or_else(|| self.config.topics.get_key_value(name))
     }
 
-    /// Returns the entries of all topics that a pattern covers, or that of a single topic.
-    pub(crate) fn entries(&self, pattern: &TopicName) -> Vec<Cow<'_, TopicConfig>> {
+    /// Returns the entries of all topics that a pattern covers, or that of a single topic, with their groups.
+    pub(crate) fn entries(&self, pattern: &TopicName) -> Vec<(Cow<'_, TopicConfig>, GroupAccess)> {
         if !pattern.is_pattern() {
-            return self.entry(pattern).map(|(_, config)| config).into_iter().collect();
+            let entry = self.entry(pattern).into_iter();
+            return entry.map(|(_, config)| (config, self.groups(pattern.as_str()))).collect();
         }
         let names =
             self.config.topics.keys().filter(|name| !name.is_pattern()).chain(&self.patterns);
         let mut entries = Vec::new();
         for name in names.filter(|name| pattern.overlaps(name)) {
-            entries.extend(self.own_entry(name.as_str()).map(|(_, config)| Cow::Borrowed(config)));
+            let groups = self.groups.get(name).cloned().unwrap_or_default();
+            let entry = self.own_entry(name.as_str());
+            entries.extend(entry.map(|(_, config)| (Cow::Borrowed(config), groups)));
             // Less specific entries count for none of the topics.
             if name.contains(pattern) {
                 break;
@@ -93,7 +125,7 @@ impl From<Config> for CurrentConfig {
             |it: &&TopicName| restrictions::crossing(&config.topics, it).next().is_some();
         let crossed = patterns.iter().filter(is_crossed).cloned().collect();
         let dead_letters = restrictions::of_dead_letters(&config.topics);
-        Self { config, patterns, retention: BTreeMap::new(), crossed, dead_letters }
+        Self { config, patterns, crossed, dead_letters, ..Self::default() }
     }
 }
 

@@ -71,7 +71,7 @@ impl Deferred {
         let now = Instant::now();
         let result = work(&mut state, now, &mut self.outputs);
         while !self.outputs.is_empty() {
-            self.dispatch(topic, &state.subscribe);
+            self.dispatch(topic, &state);
             self.serve_ready(&mut LockedTopic { shared: topic, state: &mut state, now });
         }
         self.inner.after_topic_change(topic, &mut state);
@@ -175,7 +175,7 @@ impl Deferred {
     }
 
     /// Puts the outputs of a topic into the conns' outboxes. The caller holds the topic's lock.
-    fn dispatch(&mut self, topic: &Arc<SharedTopic>, access: &Access) {
+    fn dispatch(&mut self, topic: &Arc<SharedTopic>, state: &TopicState) {
         let Self { inner, outputs, sleeping, dead_letters, ready, .. } = self;
         let table = inner.conns.view();
         for output in outputs.drain(..) {
@@ -186,6 +186,7 @@ impl Deferred {
                 }
                 Output::Send(id, _) | Output::Cut(id) if id.is_subscription() => {
                     if let Some(subscription) = inner.patterns.get(*id) {
+                        let access = subscription.access_to(state);
                         dispatch_to_member(&subscription, access, &output, &table, sleeping);
                     }
                     continue;

@@ -9,6 +9,7 @@ use super::{
     BrokerInner,
     conn::ClientConn,
     deferred::Deferred,
+    group_access::GroupAccess,
     pattern_subscription::{PatternSubscription, by_group, in_random_turn},
     sink::{DirectMessage, Sink},
 };
@@ -34,7 +35,14 @@ struct Rules<'a> {
     counted_in: &'a TopicName,
     publish: &'a Access,
     subscribe: &'a Access,
+    groups: &'a GroupAccess,
     max_message: usize,
+}
+
+impl Rules<'_> {
+    fn access(&self, subscription: &PatternSubscription) -> &Access {
+        subscription.access(self.groups, self.subscribe)
+    }
 }
 
 impl BrokerInner {
@@ -56,7 +64,7 @@ impl BrokerInner {
         }
         // While this is locked, no topic and no subscription begins.
         let topics = self.topics.read();
-        let mut deliver = |rules| {
+        let mut deliver = |rules: Rules<'_>| {
             let mut covering = topics.subscriptions.find(name);
             covering.retain(|subscription| audience.includes(subscription));
             self.deliver(conn, (messages, receivers), &rules, covering, deferred)
@@ -66,9 +74,9 @@ impl BrokerInner {
             if !topic.is_live() || !state.topic.allows_direct() {
                 return None;
             }
-            let (publish, subscribe, max_message) =
-                (&state.publish, &state.subscribe, state.max_message);
-            deliver(Rules { counted_in: &topic.name, publish, subscribe, max_message })?;
+            let (publish, subscribe, groups, max_message) =
+                (&state.publish, &state.subscribe, &state.groups, state.max_message);
+            deliver(Rules { counted_in: &topic.name, publish, subscribe, groups, max_message })?;
             for (message, count) in messages.iter().zip(receivers) {
                 state.topic.on_direct(message.payload.len(), *count);
             }
@@ -79,9 +87,9 @@ impl BrokerInner {
         if entry.routing != Routing::Fanout || config.retention.contains_key(pattern) {
             return None;
         }
-        let (publish, subscribe, max_message) =
-            (&entry.publish, &entry.subscribe, entry.max_message_size);
-        deliver(Rules { counted_in: pattern, publish, subscribe, max_message })?;
+        let (publish, subscribe, groups, max_message) =
+            (&entry.publish, &entry.subscribe, &config.groups(name), entry.max_message_size);
+        deliver(Rules { counted_in: pattern, publish, subscribe, groups, max_message })?;
         self.counters.count_for_pattern(pattern, |sum| {
             for (message, count) in messages.iter().zip(receivers) {
                 sum.next += 1;
@@ -113,7 +121,7 @@ impl BrokerInner {
             return None;
         }
         let covering = covering.into_iter().map(|subscription| &**subscription);
-        let mut admitted: Vec<_> = covering.filter(|it| it.is_admitted(rules.subscribe)).collect();
+        let mut admitted: Vec<_> = covering.filter(|it| it.is_admitted(rules.access(it))).collect();
         let _members = self.patterns.hold();
         if admitted.iter().any(|subscription| subscription.members().has_window()) {
             return None;
@@ -148,7 +156,7 @@ fn push_to_one_of(
             deferred.on_pushed(member, sink.push_direct(rules.counted_in, front));
         };
         if !in_random_turn(same)
-            .any(|it| it.with_sink(publisher.id, rules.subscribe, &mut push).is_some())
+            .any(|it| it.with_sink(publisher.id, rules.access(it), &mut push).is_some())
         {
             break;
         }

@@ -36,7 +36,10 @@ use super::{
     topic_table::TopicTable,
     trouble_log::TroubleLog,
 };
-use crate::{Config, Limits, Retention, TopicName, Undelivered, memory::MemoryLimiter};
+use crate::{
+    Config, Limits, Retention, TopicName, Undelivered, config::GroupPermissions,
+    memory::MemoryLimiter,
+};
 
 /// The state that all tasks of a broker share.
 pub(crate) struct BrokerInner {
@@ -107,7 +110,7 @@ impl BrokerInner {
             tasks: Mutex::new(Some(JoinSet::new())),
             runtime: Handle::current(),
         };
-        inner.set_config(config);
+        inner.set_config(config, GroupPermissions::new());
         inner.add_configured_topics();
         inner
     }
@@ -120,10 +123,10 @@ impl BrokerInner {
         self.config.read()
     }
 
-    pub(crate) fn set_config(&self, config: Config) {
+    pub(crate) fn set_config(&self, config: Config, groups: GroupPermissions) {
         let mut current = self.config.write();
         let retention = mem::take(&mut current.retention);
-        *current = CurrentConfig { retention, ..config.into() };
+        *current = CurrentConfig { retention, ..CurrentConfig::new(config, groups) };
         self.troubles.retain(&current);
     }
 

@@ -14,8 +14,9 @@ use rumormill_transport_api::{
 
 use super::{
     by_name::Named,
+    group_access::GroupAccess,
     members::{Assigned, Intake, Members},
-    shared_topic::SharedTopic,
+    shared_topic::{SharedTopic, TopicState},
     sink::Sink,
 };
 use crate::{
@@ -47,6 +48,16 @@ impl PatternSubscription {
 
     pub(crate) fn members(&self) -> MutexGuard<'_, Members<Arc<SharedTopic>, Arc<dyn Sink>>> {
         self.members.lock()
+    }
+
+    /// Returns which clients a topic with these rules admits as its members.
+    pub(crate) fn access<'a>(&self, groups: &'a GroupAccess, subscribe: &'a Access) -> &'a Access {
+        groups.access(self.group.as_deref(), subscribe)
+    }
+
+    /// Returns the same for a topic that has begun.
+    pub(crate) fn access_to<'a>(&self, topic: &'a TopicState) -> &'a Access {
+        self.access(&topic.groups, &topic.subscribe)
     }
 
     /// Returns whether a topic admits any of its members.

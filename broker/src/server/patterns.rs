@@ -34,7 +34,7 @@ impl BrokerInner {
             return Err(RefusedWhy::AlreadySubscribed);
         }
         self.check_subscriptions(conn, conn.subscriptions())?;
-        let max_message = self.check_pattern(&name.pattern, conn)?;
+        let max_message = self.check_pattern(&name.pattern, name.group, conn)?;
         let head_len = 2 + name.text.len() + Deliver::head_len("") + usize::from(u8::MAX);
         if max_frame < head_len + LENGTH_PREFIX_LEN + max_message {
             return Err(RefusedWhy::TooLarge);
@@ -59,7 +59,7 @@ impl BrokerInner {
         sink: Arc<dyn Sink>,
         deferred: &mut Deferred,
     ) -> Result<usize, RefusedWhy> {
-        self.check_pattern(&name.pattern, conn)?;
+        self.check_pattern(&name.pattern, name.group, conn)?;
         self.join_pattern(conn, name, self.open_pattern(conn, name)?, &Intake::Sink(sink), deferred)
     }
 
@@ -148,7 +148,8 @@ impl BrokerInner {
         // A reload in the meantime has not seen the new member, or has removed it too early.
         if conn.pattern(name.text).is_none() {
             self.leave(&subscription, conn.id, deferred);
-        } else if self.check_pattern(&name.pattern, conn) == Err(RefusedWhy::NotAllowed) {
+        } else if self.check_pattern(&name.pattern, name.group, conn) == Err(RefusedWhy::NotAllowed)
+        {
             self.unsubscribe_pattern(conn, name.text, EndReason::NotAllowed, deferred)?;
         }
         self.on_interest(Some(name.text));
@@ -157,13 +158,20 @@ impl BrokerInner {
 
     /// Checks whether a conn may subscribe to any topic of a pattern. Returns the length of the longest
     /// message of all of them.
-    fn check_pattern(&self, pattern: &TopicName, conn: &ClientConn) -> Result<usize, RefusedWhy> {
+    fn check_pattern(
+        &self,
+        pattern: &TopicName,
+        group: Option<&str>,
+        conn: &ClientConn,
+    ) -> Result<usize, RefusedWhy> {
         let config = self.current_config();
         let mut entries = config.entries(pattern);
-        entries.retain(|entry| entry.routing == Routing::Fanout);
-        let longest = entries.iter().map(|entry| entry.max_message_size).max();
+        entries.retain(|(entry, _)| entry.routing == Routing::Fanout);
+        let longest = entries.iter().map(|(entry, _)| entry.max_message_size).max();
         let longest = longest.ok_or(RefusedWhy::UnknownTopic)?;
-        let is_admitted = entries.iter().any(|entry| entry.subscribe.admits(conn.identities()));
+        let is_admitted = entries.iter().any(|(entry, groups)| {
+            groups.access(group, &entry.subscribe).admits(conn.identities())
+        });
         if is_admitted { Ok(longest) } else { Err(RefusedWhy::NotAllowed) }
     }
 
@@ -245,7 +253,8 @@ impl BrokerInner {
         for subscription in self.patterns.all() {
             let conns: Vec<_> = subscription.members().conns().collect();
             for conn in conns.into_iter().filter_map(|id| self.conns.get(id)) {
-                let reason = match self.check_pattern(&subscription.pattern, &conn) {
+                let group = subscription.group.as_deref();
+                let reason = match self.check_pattern(&subscription.pattern, group, &conn) {
                     Err(RefusedWhy::NotAllowed) => EndReason::NotAllowed,
                     Err(_) => EndReason::Removed,
                     Ok(_) => continue,
@@ -275,7 +284,8 @@ pub(super) fn update_access(
     deferred: &mut Deferred,
 ) {
     deferred.with(topic, |state, now, out| {
-        let is_admitted = subscription.members().admitted(&state.subscribe).next().is_some();
+        let is_admitted =
+            subscription.members().admitted(subscription.access_to(state)).next().is_some();
         if is_admitted {
             state.topic.add_subscription(now, subscription.id);
         } else {

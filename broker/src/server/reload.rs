@@ -12,34 +12,43 @@ use super::{
 };
 use crate::{
     Changes, Config, ConfigError, ConfigFault, Limits, Retention, TopicName, Undelivered,
-    config::TopicConfig,
+    config::{GroupPermissions, TopicConfig},
     topic::Output,
     wire::{BrokerFrame, EndReason},
 };
 
 impl BrokerInner {
-    /// Replaces the configuration: all of it, or nothing.
+    /// Replaces the configuration: all of it, or nothing. Without `groups`, the current ones stay.
     ///
     /// # Errors
     /// If the configuration is invalid or would need a restart.
-    pub(crate) fn reload(self: &Arc<Self>, config: Config) -> Result<Changes, ConfigError> {
+    pub(crate) fn reload(
+        self: &Arc<Self>,
+        config: Config,
+        groups: Option<GroupPermissions>,
+    ) -> Result<Changes, ConfigError> {
         let _guard = self.reloading.lock();
         if self.is_stopping() {
             return Err(ConfigFault::Stopped.into());
         }
         validate(&config)?;
-        let (old, new) = (self.config(), CurrentConfig::from(config.clone()));
-        let mut changes = differences(&old, &config)?;
+        let old_groups = self.current_config().group_permissions.clone();
+        let groups = groups.unwrap_or_else(|| old_groups.clone());
+        let old = CurrentConfig::new(self.config(), old_groups);
+        let new = CurrentConfig::new(config.clone(), groups.clone());
+        let mut changes = differences(&old, &new)?;
         self.memory.set_limit(config.limits.memory);
         self.topic_memory.set_limit(config.limits.topic_memory());
         self.subscription_memory.set_limit(config.limits.subscription_memory());
         // From here on, new topics have the new configuration.
-        self.set_config(config);
-        let (old, mut deferred) = (CurrentConfig::from(old), Deferred::new(self));
+        self.set_config(config, groups);
+        let mut deferred = Deferred::new(self);
         for topic in self.topics.all() {
+            let has_same_groups =
+                old.groups(topic.name.as_str()) == new.groups(topic.name.as_str());
             match (old.entry(&topic.name), new.entry(&topic.name)) {
                 (Some((_, old)), Some((_, new))) if old.routing == new.routing => {
-                    if old != new {
+                    if old != new || !has_same_groups {
                         self.reconfigure(&topic, &new, &mut deferred);
                     }
                 }
@@ -88,12 +97,14 @@ impl BrokerInner {
 
     fn reconfigure(&self, topic: &Arc<SharedTopic>, config: &TopicConfig, deferred: &mut Deferred) {
         let retention = self.current_config().retention(&topic.name);
+        let groups = self.current_config().groups(topic.name.as_str());
         deferred.with(topic, |state, now, out| {
             state.topic.reconfigure(now, config.clone(), out);
             state.topic.set_retention(now, retention);
             state.max_message = config.max_message_size;
             state.publish = config.publish.clone();
             state.subscribe = config.subscribe.clone();
+            state.groups = groups;
             state.version = state.version.wrapping_add(1);
             self.end_disallowed_subscriptions(topic, state, now, out);
         });
@@ -145,7 +156,9 @@ fn is_ended_frame(frame: &bytes::Bytes) -> bool {
 }
 
 /// Returns the differences, or an error if a running broker cannot change one of them.
-fn differences(old: &Config, new: &Config) -> Result<Changes, ConfigError> {
+fn differences(old: &CurrentConfig, new: &CurrentConfig) -> Result<Changes, ConfigError> {
+    let has_same_groups = |name| old.groups.get(name) == new.groups.get(name);
+    let (old, new) = (old.get(), new.get());
     let mut faults = Vec::new();
     if old.limits.publish_window != new.limits.publish_window {
         faults.push(ConfigFault::NeedsRestart { limit: "publish_window" });
@@ -162,7 +175,9 @@ fn differences(old: &Config, new: &Config) -> Result<Changes, ConfigError> {
             Some(other) if other.routing != topic.routing => {
                 faults.push(ConfigFault::RoutingChanged { topic: name.clone() });
             }
-            Some(other) if other != topic => changes.changed.push(name.clone()),
+            Some(other) if other != topic || !has_same_groups(name) => {
+                changes.changed.push(name.clone())
+            }
             _ => (),
         }
     }

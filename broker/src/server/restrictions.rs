@@ -28,16 +28,23 @@ pub(super) fn crossing<'a>(
 /// Returns the configuration of a topic with the restrictions of all patterns that cover it, except for
 /// those that another of them is an exception to.
 pub(super) fn restricted(entries: &Entries, name: &str, config: &TopicConfig) -> TopicConfig {
-    let covering: Vec<_> =
-        entries.iter().filter(|(pattern, _)| pattern.covers_text(name)).collect();
     let mut config = config.clone();
-    for (pattern, other) in &covering {
-        if !covering.iter().any(|(part, _)| part != pattern && pattern.contains(part)) {
-            config.publish = both(&config.publish, &other.publish);
-            config.subscribe = both(&config.subscribe, &other.subscribe);
-        }
+    for (_, other) in restricting(entries, name) {
+        config.publish = both(&config.publish, &other.publish);
+        config.subscribe = both(&config.subscribe, &other.subscribe);
     }
     config
+}
+
+/// Returns those patterns.
+pub(super) fn restricting<'a>(
+    entries: &'a Entries,
+    name: &str,
+) -> impl Iterator<Item = (&'a TopicName, &'a TopicConfig)> {
+    let covering = move || entries.iter().filter(move |(pattern, _)| pattern.covers_text(name));
+    covering().filter(move |(pattern, _)| {
+        !covering().any(|(part, _)| part != *pattern && pattern.contains(part))
+    })
 }
 
 /// Returns the dead-letter topics that list no subscribers and get the messages of restricted queues.
@@ -64,7 +71,7 @@ pub(super) fn of_dead_letters(entries: &Entries) -> Entries {
 }
 
 /// Returns the access of the identities that both admit.
-fn both(one: &Access, other: &Access) -> Access {
+pub(super) fn both(one: &Access, other: &Access) -> Access {
     let (Access::Only(ours), Access::Only(theirs)) = (one, other) else {
         return if *one == Access::Anybody { other.clone() } else { one.clone() };
     };

@@ -9,7 +9,7 @@ use std::{
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
-use super::exclusions::Exclusions;
+use super::{exclusions::Exclusions, group_access::GroupAccess};
 use crate::{
     Access, ConnId, TopicConfig, TopicName,
     memory::MemoryPermit,
@@ -35,6 +35,7 @@ pub(crate) struct TopicState {
     pub(crate) topic: Topic,
     pub(crate) publish: Access,
     pub(crate) subscribe: Access,
+    pub(crate) groups: GroupAccess,
     /// Changes when the access rules may have changed.
     pub(crate) version: u32,
     pub(crate) max_message: usize,
@@ -54,7 +55,7 @@ impl SharedTopic {
         id: u64,
         name: TopicName,
         topic: Topic,
-        config: &TopicConfig,
+        (config, groups): (&TopicConfig, GroupAccess),
         permit: Option<MemoryPermit>,
     ) -> Self {
         let state = TopicState {
@@ -63,6 +64,7 @@ impl SharedTopic {
             topic,
             publish: config.publish.clone(),
             subscribe: config.subscribe.clone(),
+            groups,
             version: 0,
             max_message: config.max_message_size,
             scheduled: None,

@@ -1,8 +1,10 @@
 //! Tests of access where entries of the configuration overlap, and of patterns over closed topics.
 
+use std::collections::BTreeMap;
+
 use rumormill_broker::{
-    Access, AckPolicy, Client, ClientConfig, ClientError, Config, Principal, PublishError,
-    SubscribeError, Subscription, TopicConfig,
+    Access, AckPolicy, Client, ClientConfig, ClientError, Config, GroupPermission, Principal,
+    PublishError, SubscribeError, Subscription, TopicConfig, TopicName,
     wire::{EndReason, RefusedWhy},
 };
 use rumormill_identity::SecretKey;
@@ -32,15 +34,33 @@ fn config<const N: usize>(topics: [(&str, TopicConfig); N]) -> Config {
     Config { topics: topics.map(|(text, topic)| (name(text), topic)).into(), ..Config::default() }
 }
 
+/// Returns permissions, each given by its entry, its user and its group.
+fn in_groups(permissions: &[(&str, u8, &str)]) -> BTreeMap<TopicName, Vec<GroupPermission>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (entry, user, group) in permissions {
+        let permission = GroupPermission::new(Principal::Node(key(*user).node()), group);
+        all.entry(name(entry)).or_default().push(permission);
+    }
+    all
+}
+
 async fn user(server: &TestBroker, user: u8) -> Client {
     server.client_with(ClientConfig { key: Some(key(user)), ..ClientConfig::default() }).await
 }
 
 /// Returns which of the users 1 to 3 may subscribe to a topic.
 async fn readers(server: &TestBroker, topic: &str) -> Vec<u8> {
+    members(server, topic, None).await
+}
+
+/// Returns which of them may subscribe to it with a group, or without one.
+async fn members(server: &TestBroker, topic: &str, group: Option<&str>) -> Vec<u8> {
     let mut readers = Vec::new();
     for number in 1..=3 {
-        match user(server, number).await.subscribe_to(topic).await {
+        let client = user(server, number).await;
+        let subscribe = client.subscribe_to(topic);
+        let subscribe = if let Some(group) = group { subscribe.group(group) } else { subscribe };
+        match subscribe.await {
             Ok(_) => readers.push(number),
             Err(ClientError::Subscribe(SubscribeError::Refused(RefusedWhy::NotAllowed))) => (),
             Err(error) => panic!("{topic}: {error}"),
@@ -162,4 +182,59 @@ async fn in_a_group_a_closed_topic_goes_to_the_members_that_it_admits() {
     wait_until(|| server.broker.stats().topics["secret"].subscribers == 0).await;
     assert_eq!(publish(&stranger, &["secret", "news"]).await, [0, 1]);
     assert_eq!(next_topic(&mut others).await, "news");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_permission_for_a_group_holds_for_that_group_and_lifts_no_other_restriction() {
+    let queue = TopicConfig { dead_letter: Some(name("dead")), ..TopicConfig::queue() };
+    let topics = config([
+        ("acme.>", read_by(&[1])),
+        ("acme.secret", read_by(&[1])),
+        ("*.billing.*", read_by(&[1, 3])),
+        ("beta.>", open()),
+        ("jobs", TopicConfig { subscribe: only(&[1]), ..queue }),
+        ("dead", open()),
+    ]);
+    let groups = in_groups(&[
+        ("acme.>", 2, "g"),
+        ("acme.>", 3, "g"),
+        ("*.billing.*", 2, "h"),
+        ("dead", 2, "g"),
+    ]);
+    let server = TestBroker::with("mem", topics.clone()).await;
+    server.broker.reload_with_groups(topics, groups).expect("a valid change");
+    for (topic, group, expected) in [
+        ("acme.news", Some("g"), &[1, 2, 3][..]),
+        ("acme.*", Some("g"), &[1, 2, 3]),
+        ("acme.news", Some("h"), &[1]),
+        ("acme.news", None, &[1]),
+        ("acme.*", None, &[1]),
+        ("acme.secret", Some("g"), &[1]),
+        ("acme.billing.total", Some("g"), &[1, 3]),
+        ("acme.billing.total", Some("h"), &[1]),
+        ("beta.billing.total", Some("h"), &[1, 2, 3]),
+        ("dead", Some("g"), &[1]),
+    ] {
+        assert_eq!(members(&server, topic, group).await, expected, "{topic} {group:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_applies_the_permissions_for_groups_together_with_the_topics() {
+    let with = |users| config([("a.*", read_by(users)), ("b", read_by(users))]);
+    let server = TestBroker::with("mem", with(&[1])).await;
+    let client = user(&server, 1).await;
+    let mut member = client.subscribe_to(">").group("g").await.expect("listed");
+    let reload = |groups| server.broker.reload_with_groups(with(&[]), in_groups(groups));
+    reload(&[("a.*", 1, "g")]).expect("a valid change");
+    server.broker.reload(with(&[])).expect("no change");
+    assert_eq!(publish(&client, &["b", "a.new"]).await, [0, 1]);
+    assert_eq!(next_topic(&mut member).await, "a.new");
+    let changes = reload(&[("a.*", 1, "h"), ("b", 1, "g")]).expect("a valid change");
+    assert_eq!(changes.changed, [name("a.*"), name("b")]);
+    assert_eq!(publish(&client, &["a.new", "b"]).await, [0, 1]);
+    assert_eq!(next_topic(&mut member).await, "b");
+    reload(&[]).expect("a valid change");
+    assert_eq!(within(member.next()).await, None);
+    assert_eq!(member.ended(), Some(EndReason::NotAllowed.into()));
 }

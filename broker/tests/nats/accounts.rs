@@ -4,7 +4,9 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
 use ed25519_dalek::{Signer, SigningKey};
-use rumormill_broker::{Access, Config, Limits, Principal, TopicConfig, nats::check_addr};
+use rumormill_broker::{
+    Access, Config, GroupPermission, Limits, Principal, TopicConfig, nats::check_addr,
+};
 use rumormill_transport_api::{NodeId, with_causes};
 use tempfile::TempDir;
 
@@ -49,6 +51,32 @@ async fn a_topic_admits_a_user_by_name() {
     // A later CONNECT proves nothing.
     assert_eq!(bob.exchange(&(login("alice", "") + &ops)).await, refused);
     assert_eq!(alice.exchange("").await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_with_a_permission_for_a_group_gets_messages_only_in_that_group() {
+    let folder = TempDir::new().expect("a folder");
+    let options = write(folder.path(), "anonymous guest\n", 0o600);
+    let closed = TopicConfig { subscribe: Access::Only(Vec::new()), ..TopicConfig::default() };
+    let topics = config([(">", TopicConfig::default()), ("a.*", closed)]);
+    let (test, addr) = start(topics.clone(), &options).await;
+    let permission = GroupPermission::new(Principal::Name("guest".into()), "g");
+    let groups = [("a.*".parse().expect("a name"), vec![permission])].into();
+    test.broker.reload_with_groups(topics.clone(), groups).expect("a valid change");
+    let mut guest = RawClient::with(&addr, "SUB a.x g 1\r\nSUB > 2\r\nSUB > h 3\r\n").await;
+    let refusal =
+        |end| format!("-ERR 'Permissions Violation for Subscription to \"a.x\"{end}'\r\n");
+    assert_eq!(guest.exchange("SUB a.x 4\r\n").await, refusal(""));
+    assert_eq!(guest.exchange("SUB a.x h 4\r\n").await, refusal(" using queue \"h\""));
+    // Only the long message begins a topic.
+    for payload in ["short", &"long".repeat(1_000), "short"] {
+        let expected = format!("MSG a.x 1 {}\r\n{payload}\r\n", payload.len());
+        assert_eq!(guest.exchange(&publish("a.x", payload)).await, expected);
+    }
+    test.broker.reload_with_groups(topics, [].into()).expect("a valid change");
+    let ended = guest.line().await;
+    assert!(ended.contains("Permissions Violation for Subscription to \"a.x\""), "{ended}");
+    assert_eq!(guest.exchange(&publish("a.x", "x")).await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -71,7 +71,7 @@ impl Draft {
             admission,
             identity: None,
             #[cfg(feature = "broker")]
-            topics: topic_keys::drafts(&config.broker.config.topics, &settings.broker.retention),
+            topics: topic_keys::drafts(&config.broker.config.topics, &settings.broker),
             #[cfg(not(feature = "broker"))]
             topics: Vec::new(),
             #[cfg(feature = "broker")]
@@ -114,6 +114,7 @@ impl Draft {
         {
             settings.broker.certificates = self.certificates.files();
             settings.broker.retention = topic_keys::retention(&self.topics);
+            settings.broker.groups = topic_keys::groups(&self.topics);
             let broker = &mut settings.config.broker;
             broker.config =
                 topic_keys::config(broker.config.clone(), self.topics, self.publish_window);

@@ -5,11 +5,12 @@ pub(super) mod access;
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_broker::{
-    Config, Limits, OverflowPolicy, Retention, Routing, TopicConfig, TopicName,
+    Config, GroupPermission, Limits, OverflowPolicy, Retention, Routing, TopicConfig, TopicName,
 };
 
-use self::access::Principals;
+use self::access::{GROUP_PERMISSIONS, Principals};
 use super::{
+    BrokerSettings,
     key::{Key, keys},
     rule::{DurationRange, IntegerRange, NoDefault, OneOf, OrKeyword, SizeRange, ValueParser},
 };
@@ -26,6 +27,7 @@ pub(super) struct Draft {
     /// The messages that are kept for later subscribers, and for how long.
     pub(super) keep_messages: usize,
     pub(super) keep_time: Option<Duration>,
+    pub(super) groups: Vec<GroupPermission>,
 }
 
 pub(super) const KEYS: &[Key<Draft>] = keys! {
@@ -58,6 +60,8 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
         "Which clients may publish: [\"anybody\"] for all, or a list of node ids, \"name:NAME\" of a certificate, and \"uid:1000\" or \"gid:100\" of a process over a Unix socket. Empty: none.";
     "subscribe", Live Principals, |c| c.topic.subscribe,
         "Which clients may subscribe, in the same form.";
+    "subscribe_in_group", Live GROUP_PERMISSIONS, |c| c.groups,
+        "Further clients that may subscribe to a fanout topic, but only as members of a group: each item is a client, a space and the name of the group. The clients of subscribe may be in any group.";
 };
 
 /// The keywords of `routing`.
@@ -87,7 +91,8 @@ const fn name() -> ValueParser<TopicName> {
 }
 
 impl Draft {
-    fn of(name: &TopicName, topic: &TopicConfig, retention: Retention) -> Self {
+    fn of(name: &TopicName, topic: &TopicConfig, settings: &BrokerSettings) -> Self {
+        let retention = settings.retention.get(name).copied().unwrap_or_default();
         Self {
             name: Some(name.clone()),
             topic: topic.clone(),
@@ -95,6 +100,7 @@ impl Draft {
             policy: Some(topic.policy),
             keep_messages: retention.messages,
             keep_time: retention.max_age,
+            groups: settings.groups.get(name).cloned().unwrap_or_default(),
         }
     }
 
@@ -121,10 +127,9 @@ pub(super) fn example() -> Draft {
 /// Returns topics as drafts, by name.
 pub(super) fn drafts(
     topics: &BTreeMap<TopicName, TopicConfig>,
-    retention: &BTreeMap<TopicName, Retention>,
+    settings: &BrokerSettings,
 ) -> Vec<Draft> {
-    let kept = |name| retention.get(name).copied().unwrap_or_default();
-    topics.iter().map(|(name, topic)| Draft::of(name, topic, kept(name))).collect()
+    topics.iter().map(|(name, topic)| Draft::of(name, topic, settings)).collect()
 }
 
 /// Returns what those topics keep that keep anything.
@@ -136,6 +141,12 @@ pub(super) fn retention(drafts: &[Draft]) -> BTreeMap<TopicName, Retention> {
         Some((draft.name.clone()?, retention))
     });
     named.collect()
+}
+
+/// Returns the permissions for groups of those topics that have any.
+pub(super) fn groups(drafts: &[Draft]) -> BTreeMap<TopicName, Vec<GroupPermission>> {
+    let with_groups = drafts.iter().filter(|draft| !draft.groups.is_empty());
+    with_groups.filter_map(|draft| Some((draft.name.clone()?, draft.groups.clone()))).collect()
 }
 
 /// Returns the configuration of a broker with these topics, once their checks have found no

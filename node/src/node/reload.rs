@@ -64,10 +64,9 @@ impl Node {
         let OwnProfile { profile, .. } = OwnProfile::new(config, self.bound(), ips, metadata)?;
         #[cfg(feature = "broker")]
         if let Some(HostedBroker { broker, certificates, .. }) = &self.0.broker {
-            broker.reload(crate::running_broker::keep_publish_window(
-                broker,
-                config.broker.config.clone(),
-            )?)?;
+            let topics =
+                crate::running_broker::keep_publish_window(broker, config.broker.config.clone())?;
+            broker.reload_with_groups(topics, settings.broker.groups.clone())?;
             broker.set_retention(settings.broker.retention.clone());
             if let (Some(current), Some(new)) = (certificates, &loaded.certificates) {
                 current.replace_by(new);

@@ -251,6 +251,7 @@ async fn start_hosted_broker(
     }
     let registry = crate::broker_transports::of_hosted_broker(registry, loaded)?;
     let broker = Broker::start(registry, Some(files.key.clone()), config.broker.config.clone())?;
+    broker.reload_with_groups(broker.config(), settings.broker.groups.clone())?;
     broker.set_retention(settings.broker.retention.clone());
     #[cfg(feature = "nats")]
     crate::running_broker::attach(&broker, &settings.broker).await?;

@@ -54,7 +54,7 @@ impl Deferred {
     ) -> Option<ConnId> {
         let (id, is_foreign) = (subscription.id, topic.shared.name.is_foreign());
         let mut members = subscription.members();
-        let access = &topic.state.subscribe;
+        let access = subscription.access_to(topic.state);
         if !members.has_sink() && !is_foreign && members.admitted(access).next().is_some() {
             let Assigned::Member(conn, _) = members.assign(topic.shared, access, |_| true) else {
                 return None;
@@ -69,7 +69,7 @@ impl Deferred {
                 Intake::Sink(sink) => 0 < sink.wanted(next.publisher),
             };
             let share = share(next, size);
-            match members.assign(topic.shared, &topic.state.subscribe, wants) {
+            match members.assign(topic.shared, subscription.access_to(topic.state), wants) {
                 Assigned::Member(conn, Intake::Sink(sink)) => {
                     self.fill(id, (conn, &**sink), share, topic)?;
                 }
@@ -96,7 +96,7 @@ impl Deferred {
         groups.sort_unstable_by_key(|group| group.id);
         groups.dedup_by_key(|group| group.id);
         let size = groups.iter().map(|group| group.members().weight()).sum::<usize>().max(1);
-        let access = topic.state.subscribe.clone();
+        let access = groups.first()?.access_to(topic.state).clone();
         loop {
             let mut all =
                 groups.iter().map(|it| topic.state.peek(topic.now, it.id, &mut self.outputs));

@@ -20,7 +20,7 @@ impl Draft {
     pub(in crate::config) fn of(settings: impl Into<Settings>) -> Self {
         let settings: Settings = settings.into();
         Self {
-            topics: topic_keys::drafts(&settings.config.broker.topics, &settings.broker.retention),
+            topics: topic_keys::drafts(&settings.config.broker.topics, &settings.broker),
             certificates: settings.broker.certificates.clone().into(),
             publish_window: topic_keys::explicit_publish_window(&settings.config.broker),
             settings,
@@ -32,6 +32,7 @@ impl Draft {
         let Self { mut settings, topics, certificates, publish_window } = self;
         settings.broker.certificates = certificates.files();
         settings.broker.retention = topic_keys::retention(&topics);
+        settings.broker.groups = topic_keys::groups(&topics);
         settings.config.broker = topic_keys::config(settings.config.broker, topics, publish_window);
         settings
     }

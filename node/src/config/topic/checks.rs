@@ -26,6 +26,7 @@ impl<K: ConfigKind> Checks<'_, K> {
         for (index, topic) in topics.iter().enumerate() {
             self.check_room(index, topic);
             self.check_unused_keys(index, topic);
+            self.check_groups(index, topic);
         }
         self.check_dead_letters(&topics);
     }
@@ -145,7 +146,12 @@ impl<K: ConfigKind> Checks<'_, K> {
              \"unix:///run/rumormill/broker.sock\""
         );
         for (index, topic) in self.draft.topics().clone().iter().enumerate() {
-            let access = [("publish", &topic.topic.publish), ("subscribe", &topic.topic.subscribe)];
+            let in_groups = Access::Only(topic.groups.iter().map(|it| it.client.clone()).collect());
+            let access = [
+                ("publish", &topic.topic.publish),
+                ("subscribe", &topic.topic.subscribe),
+                (IN_GROUP, &in_groups),
+            ];
             for (name, access) in access {
                 let Access::Only(principals) = access else { continue };
                 if self.invalid_keys.contains(&path(index, name)) {
@@ -213,6 +219,25 @@ impl<K: ConfigKind> Checks<'_, K> {
         }
     }
 
+    /// Rejects permissions for groups that would not limit their client.
+    fn check_groups(&mut self, index: usize, topic: &Draft) {
+        let is_listed = |listed: &[_]| topic.groups.iter().any(|it| listed.contains(&it.client));
+        let problem = match &topic.topic.subscribe {
+            _ if topic.topic.routing == Routing::Queue => {
+                "but a queue has no groups; list its consumers in subscribe"
+            }
+            _ if self.invalid_keys.contains(&path(index, "subscribe")) => return,
+            Access::Anybody => {
+                "but subscribe admits all clients to all groups; list fewer there, or none with []"
+            }
+            Access::Only(listed) if is_listed(listed) => {
+                "but subscribe admits one of these clients to all groups; list it in one key only"
+            }
+            Access::Only(_) => return,
+        };
+        self.reject_if_set(&path(index, IN_GROUP), &mut topic.clone(), problem);
+    }
+
     fn check_dead_letters(&mut self, topics: &[Draft]) {
         let by_name: BTreeMap<_, _> =
             topics.iter().filter_map(|topic| Some((topic.name.as_ref()?, topic))).collect();
@@ -268,3 +293,5 @@ impl<K: ConfigKind> Checks<'_, K> {
         self.diagnostics.push(&location, path, value, fault);
     }
 }
+
+const IN_GROUP: &str = "subscribe_in_group";

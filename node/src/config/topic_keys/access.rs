@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use rumormill_broker::{Access, Principal};
+use rumormill_broker::{Access, GroupPermission, Principal, TopicName};
 
 use crate::config::{
     raw_value::RawValue,
-    rule::{InvalidValue, Rule, ValueParser, node},
+    rule::{InvalidValue, ListOf, Rule, ValueParser, node},
     value::Value,
 };
 
@@ -83,6 +83,19 @@ fn parse(text: &str) -> Result<Principal, String> {
     }
 }
 
+fn parse_group_permission(text: &str) -> Result<GroupPermission, String> {
+    let (client, group) = text
+        .rsplit_once(' ')
+        .ok_or("names no group; write the client, a space and the name of the group")?;
+    match (client.trim_end(), group.parse::<TopicName>()) {
+        (_, Err(_)) => Err("does not end with a valid name of a group".into()),
+        (_, Ok(group)) if group.is_pattern() => {
+            Err("has a wildcard in its group; list each group by its name".into())
+        }
+        (client, Ok(_)) => Ok(GroupPermission::new(parse(client)?, group)),
+    }
+}
+
 pub(in crate::config) fn show(principal: &Principal) -> String {
     match principal {
         Principal::Node(node) => node.to_string(),
@@ -92,6 +105,17 @@ pub(in crate::config) fn show(principal: &Principal) -> String {
     }
 }
 
+pub(super) const GROUP_PERMISSIONS: ListOf<GroupPermission, Vec<GroupPermission>> = ListOf {
+    item: ValueParser {
+        one: "a client with its group",
+        many: "clients with their groups",
+        example: "name:billing workers",
+        parse: parse_group_permission,
+        show: |permission| format!("{} {}", show(&permission.client), permission.group),
+    },
+    max: MAX_PRINCIPALS,
+    new: Vec::new,
+};
 const PRINCIPAL: ValueParser<Principal> =
     ValueParser { one: "a client", many: "clients", example: "uid:1000", parse, show };
 const ANYBODY: &str = "anybody";

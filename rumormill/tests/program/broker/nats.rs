@@ -122,6 +122,30 @@ fn a_limit_that_is_reached_is_logged_with_its_key() {
 }
 
 #[test]
+fn permissions_for_groups_hold_from_the_start_and_are_reloaded() {
+    let folder = Folder::new();
+    let accounts = folder.path("accounts");
+    let file = File::options().write(true).create_new(true).mode(0o600).open(&accounts);
+    file.and_then(|mut file| file.write_all(b"anonymous guest")).expect("a file");
+    let write = |group: &str| {
+        let access = format!("subscribe = []\nsubscribe_in_group = ['name:guest {group}']");
+        folder.write("broker.toml", &format!("[[topics]]\nname = 'a'\n{access}"))
+    };
+    let listen = format!("nats://127.0.0.1:0?auth={accounts}");
+    let (broker, addr) = folder.broker(&["--config", &write("old"), "--listen", &listen]);
+    let ops = "CONNECT {}\r\nSUB a old 1\r\nSUB a new 2\r\nPUB a 0\r\n\r\n";
+    let join = || send(addr.trim_start_matches("nats://"), ops);
+    let mut client = join();
+    wait_for(&mut client, |line| line.contains("using queue \"new\""));
+    wait_for(&mut client, |line| line == "MSG a 1 0");
+    write("new");
+    broker.signal(Signal::HUP);
+    broker.wait_for_stderr(|line| line.starts_with("reloaded: topics.a.subscribe_in_group"));
+    wait_for(&mut client, |line| line.contains("using queue \"old\""));
+    wait_for(&mut join(), |line| line == "MSG a 2 0");
+}
+
+#[test]
 fn health_checks_hide_no_refusal() {
     let folder = Folder::new();
     let accounts = folder.path("accounts");
