@@ -7,14 +7,18 @@ use std::{sync::Arc, time::Duration};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rumormill_identity::{
     SecretKey,
-    tls::{Sessions, Tls, handshake_error},
+    tls::{LiveCredentials, Sessions, Tls, handshake_error, provider},
 };
 use rumormill_transport_api::{
     Addr, Context, Credentials, Error, Expect, NodeId, PeerIdentity, Target,
 };
 use rustls::{
     ClientConfig, ClientConnection, HandshakeKind, ServerConfig, ServerConnection,
+    SignatureAlgorithm, SignatureScheme,
+    client::Resumption,
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
+    server::ServerSessionMemoryCache,
+    sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey},
     time_provider::TimeProvider,
 };
 
@@ -227,30 +231,97 @@ fn certificates_of_no_node_are_refused() {
     assert!(attempt.acceptor_error.is_some() && attempt.dialer_identity(&b).is_err());
 }
 
+/// Asserts that `honest` refuses `shown`, from a dialer and from a listener. These are like `peer`
+/// in all else.
+fn assert_refused(honest: &Tls, peer: &Tls, shown: CertifiedKey, expect: Expect) {
+    let (shown, name) = (Arc::new(SingleCertAndKey::from(shown)), server_name(honest, expect, 1));
+    let mut dialer = ClientConfig::clone(peer.client());
+    dialer.client_auth_cert_resolver = shown.clone();
+    let error = handshake_of(dialer.into(), honest.server().clone(), name.clone()).acceptor_error;
+    assert!(matches!(error, Some(rustls::Error::InvalidCertificate(_))), "a dialer: {error:?}");
+    let mut listener = ServerConfig::clone(peer.server());
+    listener.cert_resolver = shown;
+    let error = handshake_of(honest.client().clone(), listener.into(), name).dialer_error;
+    assert!(matches!(error, Some(rustls::Error::InvalidCertificate(_))), "a listener: {error:?}");
+}
+
+#[test]
+fn a_certificate_without_its_key_proves_nothing() {
+    let (authority, name) = (Authority::new(), "a.example");
+    for ([own, stolen, thief], expect) in [
+        ([1, 2, 3].map(|seed| key(seed).credentials()), Expect::Any),
+        ([(); 3].map(|()| authority.issue(&[name])), Expect::Name(name.into())),
+    ] {
+        let key = PrivateKeyDer::try_from(thief.key.to_vec()).unwrap();
+        let key = provider().key_provider.load_private_key(key).unwrap();
+        let shown = CertifiedKey::new(vec![stolen.chain[0].clone().into()], key);
+        let live = LiveCredentials::new(own).unwrap();
+        let mut context = Context { credentials: Some(live.credentials()), ..Context::default() };
+        let fixed = Tls::new(&context, PROTOCOL, Sessions::Never).unwrap();
+        context.extensions.insert(live);
+        let replaceable = Tls::new(&context, PROTOCOL, Sessions::Never).unwrap();
+        let thief = tls(thief);
+        for honest in [fixed, replaceable] {
+            assert_refused(&honest, &thief, shown.clone(), expect.clone());
+        }
+    }
+}
+
 /// With the neutral element as a key, valid signatures can be made without a secret key.
 #[test]
 fn a_small_order_key_proves_no_node() {
-    struct Weak([u8; 32]);
-    impl rcgen::PublicKeyData for Weak {
-        fn der_bytes(&self) -> &[u8] {
-            &self.0
-        }
-        fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
-            &rcgen::PKCS_ED25519
-        }
-    }
-    impl rcgen::SigningKey for Weak {
-        fn sign(&self, _: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
-            Ok(vec![0; 64])
-        }
-    }
-    let mut neutral = [0; 32];
-    neutral[0] = 1;
-    let params = CertificateParams::default();
-    let weak = CertificateDer::from(params.self_signed(&Weak(neutral)).unwrap().der().to_vec());
+    let weak = CertificateParams::default().self_signed(&NeutralKey).unwrap().der().clone();
     assert_eq!(rumormill_identity::tls::node_of(&weak), None);
     let strong = CertificateDer::from(key(1).credentials().chain[0].clone());
     assert_eq!(rumormill_identity::tls::node_of(&strong), Some(key(1).node()));
+    let shown = CertifiedKey::new(vec![weak], Arc::new(NeutralKey));
+    assert_refused(&node(1), &node(2), shown, Expect::Any);
+}
+
+/// The neutral element of Ed25519 as a key.
+#[derive(Debug)]
+struct NeutralKey;
+
+impl NeutralKey {
+    /// Valid for each message: R is the neutral element, and S is 0.
+    const SIGNATURE: [u8; 64] = {
+        let mut signature = [0; 64];
+        signature[0] = 1;
+        signature
+    };
+}
+
+impl rcgen::PublicKeyData for NeutralKey {
+    fn der_bytes(&self) -> &[u8] {
+        &Self::SIGNATURE[..32]
+    }
+    fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
+        &rcgen::PKCS_ED25519
+    }
+}
+
+impl rcgen::SigningKey for NeutralKey {
+    fn sign(&self, _: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        Ok(Self::SIGNATURE.into())
+    }
+}
+
+impl SigningKey for NeutralKey {
+    fn choose_scheme(&self, _: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        Some(Box::new(Self))
+    }
+    fn algorithm(&self) -> SignatureAlgorithm {
+        SignatureAlgorithm::ED25519
+    }
+}
+
+impl Signer for NeutralKey {
+    fn sign(&self, _: &[u8]) -> Result<Vec<u8>, rustls::Error> {
+        Ok(Self::SIGNATURE.into())
+    }
+    fn scheme(&self) -> SignatureScheme {
+        SignatureScheme::ED25519
+    }
 }
 
 #[test]
@@ -368,9 +439,15 @@ fn a_certificate_that_expires_after_a_handshake_is_refused_at_the_next() {
     let (authority, name) = (Authority::new(), "b.example");
     let lasting = tls(authority.issue(&[name]));
     let expiring = tls(authority.issue_until(&[name], 2030));
-    for (dialer, acceptor) in [(&lasting, &expiring), (&expiring, &lasting)] {
-        let mut client = ClientConfig::clone(dialer.client());
-        let mut server = ServerConfig::clone(acceptor.server());
+    // The holder of the expiring certificate would resume, so the other side alone has to refuse.
+    let mut expiring_client = ClientConfig::clone(expiring.client());
+    expiring_client.resumption = Resumption::default();
+    let mut expiring_server = ServerConfig::clone(expiring.server());
+    expiring_server.session_storage = ServerSessionMemoryCache::new(16);
+    for (mut client, mut server) in [
+        (ClientConfig::clone(lasting.client()), expiring_server),
+        (expiring_client, ServerConfig::clone(lasting.server())),
+    ] {
         for (hours, is_valid) in [(-30, true), (-20, true), (-1, true), (1, false), (20, false)] {
             let clock = Arc::new(Clock { hours_after_expiry: hours });
             (client.time_provider, server.time_provider) = (clock.clone(), clock);
