@@ -161,7 +161,7 @@ async fn a_quiet_source_is_not_evicted_for_a_busy_one() {
     for _ in 0..100 {
         test.silent(A);
     }
-    assert_eq!(test.next().await, (5, 1_000));
+    assert_eq!(timeout(Duration::from_secs(60), test.next()).await, Ok((5, 1_000)));
 }
 
 #[tokio::test(start_paused = true)]

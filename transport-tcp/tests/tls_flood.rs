@@ -103,6 +103,7 @@ async fn flood() {
         }
     }
     echo(&addr).await;
+    until("the table to keep 1,024", || count as u64 <= counters.conns_evicted.get() + 1024).await;
     drop(flood);
     let ended = || counters.conns_evicted.get() + counters.conns_vanished.get();
     until("all handshakes to end", || ended() == count as u64).await;

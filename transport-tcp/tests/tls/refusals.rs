@@ -184,8 +184,9 @@ where
         serve(stream).await;
     };
     let client = Node::new();
-    let (dialled, ()) = tokio::join!(client.dial(&addr), serving);
-    dialled.map(|conn| conn.info).unwrap_err()
+    // A conn is dropped at once, since the server waits for its end.
+    let dialling = async { client.dial(&addr).await.map(|conn| conn.info) };
+    tokio::join!(dialling, serving).0.unwrap_err()
 }
 
 /// Dials a TLS listener with an altered configuration, and returns the error.
