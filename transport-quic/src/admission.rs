@@ -248,6 +248,14 @@ mod tests {
     }
 
     #[test]
+    fn a_source_gets_half_of_the_handshakes_and_of_the_early_requests() {
+        let settings = Settings { handshakes: 10, ..Settings::default() };
+        let limits = AdmissionLimits::new(&settings, 8 * MAX_EARLY_BYTES as usize);
+        assert_eq!((limits.handshakes, limits.source_handshakes), (10, 5));
+        assert_eq!((limits.early, limits.source_early), (8, 4));
+    }
+
+    #[test]
     fn under_load_addresses_have_to_be_validated() {
         let (mut admission, now) = (Admission::new(LIMITS), Instant::now());
         for n in 0..2 {

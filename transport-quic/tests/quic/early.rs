@@ -6,7 +6,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_identity::{SecretKey, tls::LiveCredentials};
+use quinn::{ClientConfig, Endpoint, crypto::rustls::QuicClientConfig};
+use rumormill_identity::{
+    SecretKey,
+    tls::{LiveCredentials, Sessions, Tls},
+};
 use rumormill_transport_api::{
     Addr, Context, Error, Expect, Idempotent, Limits, Listener, NodeId, PeerIdentity, Result,
     Server, Target, Transport, serve,
@@ -206,6 +210,30 @@ async fn requests_beyond_the_budget_are_delayed_and_counted() {
     assert_eq!(recorder.arrivals("of the other"), [false]);
     let counters = server.early_counters();
     assert_eq!((counters.accepted.get(), counters.delayed.get()), (1, 1));
+}
+
+/// Our dialers keep to the limit by themselves, so this one is plain quinn.
+#[tokio::test]
+async fn a_dialer_gets_credit_for_16_kib_before_its_handshake() {
+    let recorder = Recorder::new(listen(&quic(), "?early=1MiB").await);
+    let (to, tls) =
+        (recorder.server.addr(), Tls::new(&context(), b"rumormill/1", Sessions::Resumed).unwrap());
+    let remote = to.rest().parse().unwrap();
+    let name = tls.server_name(&early(to), "", remote).unwrap();
+    let mut client = rustls::ClientConfig::clone(tls.client());
+    client.enable_early_data = true;
+    let config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(client).unwrap()));
+    let endpoint = Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap();
+    let connect = || endpoint.connect_with(config.clone(), remote, &name).unwrap();
+    // The ticket of the session arrives before the echo of an empty message.
+    let first = soon("dialling", connect()).await.unwrap();
+    let (mut send, mut recv) = soon("a stream", first.open_bi()).await.unwrap();
+    send.write_all(&[0; 4]).await.unwrap();
+    soon("an echo", recv.read_exact(&mut [0; 4])).await.unwrap();
+
+    let (second, _) = connect().into_0rtt().unwrap();
+    let (mut send, _recv) = second.open_bi().await.unwrap();
+    assert_eq!(send.write(&vec![0; 64 << 10]).await.unwrap(), 16 << 10);
 }
 
 /// A session with one node is of no use for a dial that expects another.

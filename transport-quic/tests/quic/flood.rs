@@ -9,7 +9,7 @@ use rumormill_transport_quic::{Quic, Settings};
 use tokio::net::UdpSocket;
 
 use crate::{
-    quic::harness::{HEAVY, addr, dial, echo, echo_server, until},
+    quic::harness::{HEAVY, addr, dial, echo, echo_server, soon, until},
     support::{context, quic},
 };
 
@@ -26,15 +26,16 @@ async fn first_packets(count: usize) -> Vec<Vec<u8>> {
     while packets.len() < count {
         let config = ClientConfig::new(crypto.clone());
         let connecting = endpoint.connect_with(config, remote, &name).expect("an attempt");
-        let mut packet = vec![0; 2048];
-        let (len, _) = sink.recv_from(&mut packet).await.expect("a packet");
-        packet.truncate(len);
-        drop(connecting);
-        // This may also be the close of the previous attempt, which has the same random id (RFC
-        // 9000, section 17.2).
-        if seen.insert(packet[6..14].to_vec()) {
-            packets.push(packet);
+        // The close of an earlier attempt may come first. It has that attempt's random id (RFC 9000,
+        // section 17.2). An attempt that is dropped too early sends a close in place of its hello.
+        let mut packet = [0; 2048];
+        loop {
+            let len = soon("a packet", sink.recv(&mut packet)).await.expect("a packet");
+            if seen.insert(packet[6..14].to_vec()) {
+                break packets.push(packet[..len].to_vec());
+            }
         }
+        drop(connecting);
     }
     packets
 }
@@ -74,6 +75,21 @@ async fn half_open_handshakes_do_not_block_honest_dialers() {
     until("the half-open ones to be given up", || 64 <= vanished()).await;
     assert!(vanished() <= 5_000 && context.counters.conns_evicted.get() == 0);
     assert_eq!(context.counters.conns_refused.get(), 0);
+}
+
+#[tokio::test]
+async fn dialers_beyond_the_pending_handshakes_have_to_validate_their_address() {
+    let server = echo_server(&quic(), "?retry=3&handshake=1m").await;
+    let (mut dialers, mut are_retries) = (Vec::new(), Vec::new());
+    for packet in first_packets(5).await {
+        let (dialer, mut reply) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), [0; 2048]);
+        dialer.send_to(&packet, server.addr().rest()).await.unwrap();
+        soon("a reply", dialer.recv(&mut reply)).await.unwrap();
+        // A long header of the type Retry (RFC 9000, section 17.2.5).
+        are_retries.push(reply[0] & 0xb0 == 0xb0);
+        dialers.push(dialer);
+    }
+    assert_eq!(are_retries, [false, false, false, true, true]);
 }
 
 /// A stalled handshake ends at its deadline and makes room for others.
