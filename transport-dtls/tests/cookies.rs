@@ -61,3 +61,28 @@ async fn nothing_is_kept_for_peers_without_a_cookie_and_no_reply_is_longer() {
     let dialled = soon(node().1.dial(&listener.addr().clone().into())).await.unwrap();
     assert_eq!(accept(&mut listener).await.info.remote, dialled.info.local);
 }
+
+/// The request for a cookie of DTLS 1.3 is longer than the shortest ClientHello.
+#[tokio::test]
+async fn a_hello_that_is_shorter_than_its_reply_gets_none() {
+    let listener = listen(&node().1).await;
+    let short = [
+        &[22, 0xfe, 0xfd, 0, 0, 0, 0, 0, 0, 0, 0, 0, 85][..],
+        &[1, 0, 0, 73, 0, 0, 0, 0, 0, 0, 0, 73, 0xfe, 0xfd],
+        &[7; 32],
+        // No session, no cookie, one cipher suite and no compression.
+        &[0, 0, 0, 2, 0x13, 1, 1, 0],
+        // The extensions: version 1.3, one group, one signature algorithm and no key share.
+        &[0, 29, 0, 43, 0, 3, 2, 0xfe, 0xfc, 0, 10, 0, 4, 0, 2, 0, 23],
+        &[0, 13, 0, 4, 0, 2, 4, 3, 0, 51, 0, 2, 0, 0],
+    ]
+    .concat();
+    // Replies keep their order, and the reply to this one is short.
+    let ([other, _], _relay) = hellos(listener.addr(), "1.2").await;
+    let peer = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    for hello in [&short, &other] {
+        peer.send_to(hello, listener.addr().rest()).await.unwrap();
+    }
+    let len = soon(peer.recv(&mut [0; 2048])).await.unwrap();
+    assert!(len <= short.len(), "{len} bytes for {}", short.len());
+}

@@ -1,6 +1,6 @@
 //! Conns over a network that loses, repeats and forges datagrams.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::mpsc};
 
 use rumormill_transport_api::{Batch, Error, Listener, Reader, Target, Transport, Writer};
 
@@ -74,6 +74,35 @@ async fn forged_datagrams_do_not_end_a_conn() {
         relay.set(|_, datagram| vec![datagram.to_vec()]);
         drop(dialled);
         while recv(&mut accepted.reader).await.is_ok() {}
+    }
+}
+
+#[tokio::test]
+async fn forged_and_replayed_hellos_do_not_end_a_conn() {
+    let ((_, alice), (_, bob)) = (node(), node());
+    let mut listener = listen(&alice).await;
+    for version in ["1.2", "1.3"] {
+        let (relay, (sender, recorded)) = (Relay::to(listener.addr()).await, mpsc::channel());
+        relay.set(move |to, datagram| {
+            // The first record is not encrypted, and has a ClientHello.
+            if to == To::Listener && datagram[0] == 22 && datagram[13] == 1 {
+                let _ = sender.send(datagram.to_vec());
+            }
+            vec![datagram.to_vec()]
+        });
+        let addr = format!("{}?version={version}", relay.addr).parse().unwrap();
+        let mut dialled = soon(bob.dial(&Target::new(addr))).await.unwrap();
+        let mut accepted = accept(&mut listener).await;
+        let hellos: Vec<_> = recorded.try_iter().collect();
+        assert!(hellos.len() >= 2, "one without a cookie, and one with it");
+        for mut hello in hellos {
+            relay.forge(&hello).await;
+            // Another random number begins another handshake, for which the cookie is not valid.
+            hello[40] ^= 1;
+            relay.forge(&hello).await;
+            send(&mut dialled.writer, "unaffected").await;
+            assert_eq!(recv(&mut accepted.reader).await.unwrap(), ["unaffected"], "{version}");
+        }
     }
 }
 
