@@ -1,10 +1,17 @@
 //! How dialers know a listener: by hashes, or by an authority.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
+use quinn::{Endpoint, ServerConfig, crypto::rustls::QuicServerConfig};
 use rcgen::{CertificateParams, KeyPair};
+use ring::digest::{SHA256, digest};
+use rumormill_identity::tls::provider;
 use rumormill_transport_api::{Addr, Error, Expect, Listener, Target, Transport};
 use rumormill_transport_webtransport::WebTransport;
+use rustls::{
+    pki_types::PrivateKeyDer,
+    sign::{CertifiedKey, SingleCertAndKey},
+};
 
 use crate::support::{listen, soon};
 
@@ -29,6 +36,29 @@ async fn a_listener_is_known_by_the_hashes_in_its_address() {
     // Nodes verify each other above the transport.
     let conn = soon(WebTransport::default().dial(&bare.parse::<Addr>().unwrap().into())).await;
     assert!(!conn.unwrap().info.caps.secure);
+}
+
+#[tokio::test]
+async fn a_listener_with_the_certificate_but_not_its_key_is_refused() {
+    let [key, other] = [(); 2].map(|()| KeyPair::generate().unwrap());
+    let certificate = CertificateParams::default().self_signed(&key).unwrap().der().clone();
+    let hash: String =
+        digest(&SHA256, &certificate).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let other = PrivateKeyDer::try_from(other.serialize_der()).unwrap();
+    let other = provider().key_provider.load_private_key(other).unwrap();
+    let shown = SingleCertAndKey::from(CertifiedKey::new(vec![certificate], other));
+    let mut tls = rustls::ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(shown));
+    tls.alpn_protocols = vec![b"h3".to_vec()];
+    let config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).unwrap()));
+    let listener = Endpoint::server(config, ([127, 0, 0, 1], 0).into()).unwrap();
+    let addr = format!("wt://{}?cert_hash={hash}", listener.local_addr().unwrap());
+    let handshake = soon(async { listener.accept().await.unwrap().await.map(drop) });
+    let (dialled, accepted) = tokio::join!(dial(&addr), handshake);
+    assert!(dialled.is_err() && accepted.is_err(), "{dialled:?}, {accepted:?}");
 }
 
 #[tokio::test]

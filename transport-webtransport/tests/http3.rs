@@ -1,11 +1,11 @@
 //! Clients that are no dialers of ours, and hostile ones.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use quinn::Connection;
 use rumormill_transport_api::{Addr, Error, Listener, Reader, Transport, Writer};
 use rumormill_transport_webtransport::{WebTransport, WtListener};
-use tokio::time::timeout;
+use tokio::{net::UdpSocket, time::timeout};
 use web_transport_proto::{ConnectError, ConnectRequest};
 
 use crate::support::{HEADER, RawClient, get, listen, recv, soon};
@@ -96,6 +96,31 @@ async fn silent_and_slow_clients_delay_nobody_and_are_dropped() {
     for connection in stalled {
         soon(connection.closed()).await;
     }
+}
+
+/// The clients dial through a relay that passes on no reply, as if their address were forged.
+#[tokio::test]
+async fn many_pending_handshakes_make_clients_validate_their_address() {
+    let listener: SocketAddr = serve(listen("?handshake=1m").await).rest().parse().unwrap();
+    let (relay, client) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), RawClient::new());
+    let addr: Addr = format!("wt://{}", relay.local_addr().unwrap()).parse().unwrap();
+    for _ in 0..70 {
+        let (client, addr) = (client.clone(), addr.clone());
+        tokio::spawn(async move { client.connect(&addr).await });
+    }
+    soon(async {
+        let mut packet = [0; 2048];
+        loop {
+            let (len, from) = relay.recv_from(&mut packet).await.unwrap();
+            if from != listener {
+                relay.send_to(&packet[..len], listener).await.unwrap();
+            } else if packet[0] & 0xb0 == 0xb0 {
+                // A long header of the type Retry (RFC 9000, section 17.2.5).
+                break;
+            }
+        }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -33,6 +33,9 @@ async fn other_requests_get_a_status_and_a_text() {
     let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                    Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
     let foreign = format!("GET / HTTP/1.1\r\nOrigin: https://attacker.example\r\n{upgrade}\r\n");
+    // A page whose name resolves to the listener has that name in both headers.
+    let rebound =
+        format!("GET / HTTP/1.1\r\nHost: a.example\r\nOrigin: http://a.example\r\n{upgrade}\r\n");
     let with_body =
         format!("POST / HTTP/1.1\r\nContent-Length: 50000\r\n\r\n{}", "b".repeat(50_000));
     for (request, status, hint) in [
@@ -42,6 +45,7 @@ async fn other_requests_get_a_status_and_a_text() {
         ("\x16\x03\x01", "400 Bad Request", "no valid request"),
         (&with_body, "405 Method Not Allowed", "Allow: GET\r\n"),
         (&foreign, "403 Forbidden", "may not connect"),
+        (&rebound, "403 Forbidden", "may not connect"),
         (&long, "431 Request Header Fields Too Large", "too long"),
     ] {
         let answer = answer_to("", request.as_bytes()).await;
