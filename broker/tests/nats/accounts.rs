@@ -30,6 +30,22 @@ fn login(user: &str, password: &str) -> String {
     format!("CONNECT {{\"verbose\":false,\"user\":\"{user}\",\"pass\":\"{password}\"}}\r\n")
 }
 
+/// The example of NATS's documentation.
+const NKEY: &str = "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4";
+
+fn key_of_nkey() -> SigningKey {
+    let seed = BASE32_NOPAD.decode(b"SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY");
+    SigningKey::try_from(&seed.expect("base32")[2..34]).expect("a key")
+}
+
+/// Returns the CONNECT that proves [`NKEY`] on the conn of `client`.
+fn nkey_login(client: &RawClient) -> String {
+    let info: serde_json::Value = serde_json::from_str(&client.info[5..]).expect("JSON");
+    let signature = key_of_nkey().sign(info["nonce"].as_str().expect("a nonce").as_bytes());
+    let signature = BASE64URL_NOPAD.encode(&signature.to_bytes());
+    format!("CONNECT {{\"nkey\":\"{NKEY}\",\"sig\":\"{signature}\"}}\r\n")
+}
+
 pub(super) fn only_for(client: Principal) -> Config {
     let access = Access::Only(vec![client]);
     config([(
@@ -81,21 +97,27 @@ async fn a_user_with_a_permission_for_a_group_gets_messages_only_in_that_group()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_nkey_proves_the_node_of_its_key_for_one_conn() {
-    // The example of NATS's documentation.
-    let nkey = "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4";
-    let seed = BASE32_NOPAD.decode(b"SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY");
-    let key = SigningKey::try_from(&seed.expect("base32")[2..34]).expect("a key");
-    let node = Principal::Node(NodeId(key.verifying_key().to_bytes()));
+    let node = Principal::Node(NodeId(key_of_nkey().verifying_key().to_bytes()));
     let (_test, addr) = start(only_for(node), "").await;
     let mut client = RawClient::open(&addr).await;
-    let info: serde_json::Value = serde_json::from_str(&client.info[5..]).expect("JSON");
-    let signature = key.sign(info["nonce"].as_str().expect("a nonce").as_bytes());
-    let signature = BASE64URL_NOPAD.encode(&signature.to_bytes());
-    let connect = format!("CONNECT {{\"nkey\":\"{nkey}\",\"sig\":\"{signature}\"}}\r\n");
+    let connect = nkey_login(&client);
     assert_eq!(client.exchange(&format!("{connect}SUB a 1\r\n")).await, "+OK\r\n+OK\r\n");
     let mut replaying = RawClient::open(&addr).await;
     replaying.send(&connect).await;
     assert_eq!(replaying.rest().await, "-ERR 'Authorization Violation'\r\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proven_nkey_has_to_be_listed() {
+    let folder = TempDir::new().expect("a folder");
+    let other = NodeId(SigningKey::from_bytes(&[7; 32]).verifying_key().to_bytes()).to_string();
+    for (listed, reply) in [(NKEY, "+OK\r\n"), (&other, "-ERR 'Authorization Violation'\r\n")] {
+        let options = write(folder.path(), format!("nkey {listed}\n"), 0o600);
+        let (_test, addr) = start(any_topic(Limits::default()), &options).await;
+        let mut client = RawClient::open(&addr).await;
+        client.send(&nkey_login(&client)).await;
+        assert_eq!(client.line().await, reply);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
