@@ -149,6 +149,7 @@ mod tests {
         let cookie = gate.set_cookie();
         let (cookie, rest) = cookie.split_once(';').unwrap();
         assert!(rest.contains("HttpOnly") && rest.contains("SameSite=Strict"));
+        assert!(rest.contains(&format!("Path={};", gate.path())), "{rest}");
         let cookie = format!("other=1; {cookie}");
         let path = gate.path() + "members";
         let (host, own) = ((HOST, "localhost:80"), (ORIGIN, "http://localhost:80"));
@@ -160,7 +161,8 @@ mod tests {
         assert_eq!(admit(Method::GET, &path, from_ref(&host)), Some(Refused::Secret));
         let wrong = (COOKIE, "rumormill=0");
         assert_eq!(admit(Method::GET, &path, &[host.clone(), wrong]), Some(Refused::Secret));
-        for path in ["/members", "/", "", "/x/members"] {
+        let elsewhere = Gate::new(80).path() + "members";
+        for path in ["/members", "/", "", "/x/members", &elsewhere] {
             let refused = admit(Method::GET, path, &[host.clone(), cookie.clone()]);
             assert_eq!(refused, Some(Refused::Secret), "{path}");
         }

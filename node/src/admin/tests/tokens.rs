@@ -175,6 +175,11 @@ async fn streams_of_a_replaced_token_are_cut_off_if_they_are_not_read() {
     };
     timeout(DEADLINE, reopened).await.unwrap();
     assert_eq!(stalled.len(), 16);
+    for mut conn in stalled {
+        // Unlike a read, a write shows that the conn is closed without letting the stream go on.
+        let written = timeout(DEADLINE, conn.write_all(&vec![0; 64 << 10])).await.unwrap();
+        assert_eq!(written.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+    }
 }
 
 #[tokio::test(start_paused = true)]
