@@ -96,26 +96,37 @@ where
     }
 }
 
-/// Prints an event, unless there were too many in this second, or it is a warning of a dependency.
-///
-/// Both hold only up to the level of warnings. There peers must not be able to fill a disk, and
-/// a warning says what an operator can do.
+/// Prints an event if it is admitted, after the number of those that were not.
 fn print(event: &Event<'_>, spans: &[SpanFields], limiter: &Mutex<EventLimiter>) {
-    if LevelFilter::current() <= LevelFilter::WARN {
-        if is_foreign_warning(event.metadata()) {
-            return;
-        }
-        let mut limiter = limiter.lock();
-        match limiter.admit(Instant::now()) {
-            None => return,
-            Some(0) => (),
-            Some(dropped) => print_text(&format!("{dropped} reports were left out")),
-        }
+    match admit(event.metadata(), LevelFilter::current(), limiter, Instant::now()) {
+        None => return,
+        Some(0) => (),
+        Some(dropped) => print_text(&format!("{dropped} reports were left out")),
     }
     if output::is_json() {
         output::object(object_of(event, spans))
     } else {
         output::stderr_line(&format!("{} {}", timestamp::now(), line_of(event, spans)))
+    }
+}
+
+/// Admits an event, unless there were too many in this second, or it is a warning of a dependency.
+/// Returns how many were left out before it.
+///
+/// Both hold only up to the level of warnings. There peers must not be able to fill a disk, and
+/// a warning says what an operator can do.
+fn admit(
+    metadata: &Metadata<'_>,
+    max: LevelFilter,
+    limiter: &Mutex<EventLimiter>,
+    now: Instant,
+) -> Option<u64> {
+    if max > LevelFilter::WARN {
+        Some(0)
+    } else if is_foreign_warning(metadata) {
+        None
+    } else {
+        limiter.lock().admit(now)
     }
 }
 
@@ -245,7 +256,7 @@ const MAX_EVENT_LEN: usize = 1000;
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{sync::Arc, time::Duration};
 
     use super::*;
 
@@ -288,6 +299,19 @@ mod tests {
                 "{from} inside conn{{node=a rtt=7}} frame{{number=1}} {spans}\n{from} alone []\n{from} outside []"
             )
         );
+    }
+
+    #[test]
+    fn ten_warnings_a_second_are_admitted_and_the_others_are_counted() {
+        let log = LogLayer(|event: &Event<'_>, _: &[SpanFields]| {
+            let (limiter, start) = (Mutex::new(EventLimiter::new(MAX_EVENTS)), Instant::now());
+            let admit = |max, now| admit(event.metadata(), max, &limiter, now);
+            assert_eq!((0..100).filter_map(|_| admit(LevelFilter::WARN, start)).count(), 10);
+            assert_eq!(admit(LevelFilter::INFO, start), Some(0), "the operator has asked for all");
+            assert_eq!(admit(LevelFilter::WARN, start + Duration::from_secs(1)), Some(90));
+        });
+        let subscriber = tracing_subscriber::registry().with(log);
+        tracing::subscriber::with_default(subscriber, || tracing::warn!("again"));
     }
 
     #[test]
