@@ -168,9 +168,11 @@ impl ReadLoop {
             }
             Op::Publish(message) => self.publisher.publish(&message, following, self.options)?,
             Op::Subscribe { subject, group, sid } => {
+                self.trace("SUB", &[subject, group.unwrap_or_default(), sid], 0);
                 self.subscribe(&Request { subject, group, sid, echo: self.options.echo });
             }
             Op::Unsubscribe { sid, max } => {
+                self.trace("UNSUB", &[sid], max);
                 let deferred = &mut self.publisher.deferred;
                 let compared = self.conn.subscriptions().unsubscribe(sid, max, deferred);
                 self.publisher.extra_cost += SUBSCRIPTION_COST + compared;
@@ -215,6 +217,16 @@ impl ReadLoop {
             what,
             format_args!("'{}': {why}{remedy}", excerpt(&subject)),
         );
+    }
+
+    /// Logs an operation in the form of nats-server's trace. Empty arguments and a `max` of 0 are left out.
+    fn trace(&self, op: &str, args: &[&[u8]], max: u64) {
+        let text = || {
+            let args = args.iter().filter(|arg| !arg.is_empty());
+            let args = args.map(|arg| excerpt(&String::from_utf8_lossy(arg)));
+            args.chain((max > 0).then(|| max.to_string())).collect::<Vec<_>>().join(" ")
+        };
+        tracing::trace!(client = %self.conn.client.label(), "a NATS client has sent [{op} {}]", text());
     }
 
     fn confirm(&self) {

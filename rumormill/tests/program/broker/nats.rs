@@ -122,6 +122,16 @@ fn a_limit_that_is_reached_is_logged_with_its_key() {
 }
 
 #[test]
+fn the_level_trace_logs_subscriptions() {
+    let folder = Folder::new();
+    let (broker, addr) = broker(&folder, "", &["--set", "log.level=trace"]);
+    let _client = send(&addr, "SUB a 1\r\nSUB b.* g 2\r\nUNSUB 1\r\nUNSUB 2 7\r\n");
+    for op in ["[SUB a 1]", "[SUB b.* g 2]", "[UNSUB 1]", "[UNSUB 2 7]"] {
+        broker.wait_for_stderr(|line| line.contains(op));
+    }
+}
+
+#[test]
 fn permissions_for_groups_hold_from_the_start_and_are_reloaded() {
     let folder = Folder::new();
     let accounts = folder.path("accounts");
