@@ -101,7 +101,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn bcrypt_needs_a_permit_and_runs_once_for_each_secret() {
         // Made by crypt(3) of libxcrypt.
         let secret = Secret::parse("$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW");
@@ -111,6 +111,20 @@ mod tests {
         let _all = VERIFYING.acquire_many(count.try_into().unwrap()).await.unwrap();
         let poll =
             |shown| pin!(secret.matches(shown)).poll(&mut Context::from_waker(Waker::noop()));
-        assert_eq!(["U*U", "U*V", "U*W"].map(poll), [true.into(), false.into(), Poll::Pending]);
+        assert_eq!(["U*U", "U*V"].map(poll), [Poll::Ready(true), Poll::Ready(false)]);
+        // Virtual time stands still while a blocking task runs, so only a wait for a permit times out.
+        let waiting =
+            tokio::time::timeout(std::time::Duration::from_secs(1), secret.matches("U*W"));
+        assert!(waiting.await.is_err());
+    }
+
+    #[test]
+    fn bcrypt_runs_on_a_thread_beside_the_runtime() {
+        let secret = Secret::parse("$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW");
+        let (sender, started) = std::sync::mpsc::channel();
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.on_thread_start(move || _ = sender.send(())).build().unwrap();
+        assert!(runtime.block_on(secret.unwrap().matches("U*U")));
+        assert!(started.try_recv().is_ok());
     }
 }
