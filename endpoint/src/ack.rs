@@ -115,6 +115,9 @@ pub(crate) struct PendingAcks {
     /// When a frame arrived or was delivered that did not only carry acks.
     last_activity: Instant,
     last_received: Instant,
+    /// The bytes of the last frames that arrived right after each other.
+    burst: usize,
+    last_busy: Instant,
 }
 
 impl PendingAcks {
@@ -128,6 +131,8 @@ impl PendingAcks {
             is_due: false,
             last_activity: now,
             last_received: now,
+            burst: 0,
+            last_busy: now,
         }
     }
 
@@ -143,6 +148,11 @@ impl PendingAcks {
         let ack = self.lanes[lane as usize].get_or_insert(Ack { lane, highest: counter, seen: 0 });
         ack.mark(counter);
         if urgency != AckUrgency::Again {
+            let is_following = now - self.last_received < MAX_BUSY_INTERVAL;
+            self.burst = len.saturating_add(if is_following { self.burst } else { 0 });
+            if self.burst >= MIN_BUSY_BYTES {
+                self.last_busy = now;
+            }
             self.last_received = now;
         }
         if urgency == AckUrgency::No {
@@ -208,6 +218,11 @@ impl PendingAcks {
         self.last_received
     }
 
+    /// Returns when the conn was opened, or so much arrived in a row that acks may be queued behind it.
+    pub(crate) fn last_busy(&self) -> Instant {
+        self.last_busy
+    }
+
     /// Appends the pending acks to a frame with payloads of `class`. Returns whether there were
     /// any.
     pub(crate) fn take(&mut self, class: Class, into: &mut EncodedPayloads) -> bool {
@@ -228,6 +243,9 @@ const MAX_ACK_DELAY: Duration = Duration::from_millis(250);
 /// frames.
 const MAX_UNACKED_FRAMES: usize = 32;
 const MAX_UNACKED_BYTES: usize = 512 << 10;
+/// A link of 128 kbit/s delivers queued frames that are shorter than this within that interval.
+const MIN_BUSY_BYTES: usize = 1 << 10;
+const MAX_BUSY_INTERVAL: Duration = Duration::from_millis(65);
 
 #[cfg(test)]
 mod tests {

@@ -33,6 +33,8 @@ pub(crate) struct SentFrames {
     largest_acked: u64,
     /// When the last ack arrived.
     last_ack: Option<Instant>,
+    /// When the latest acked frame was sent, or the conn was opened.
+    worked_at: Instant,
     /// The latest measured round trip, and when it was measured.
     round_trip: Option<(Duration, Instant)>,
     probed: Option<Instant>,
@@ -245,6 +247,7 @@ impl SentFrames {
             sent: 0,
             largest_acked: 0,
             last_ack: None,
+            worked_at: now,
             round_trip: None,
             probed: None,
             is_probe_requested: false,
@@ -344,6 +347,7 @@ impl SentFrames {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
                 self.on_removed(&frame);
+                self.worked_at = self.worked_at.max(frame.sent);
                 pieces.extend(frame.piece);
                 // The peer may have the beginning of a batch before the transport has accepted its
                 // end.
@@ -454,6 +458,11 @@ impl SentFrames {
     /// Returns when the last ack arrived.
     pub(crate) fn last_ack(&self) -> Option<Instant> {
         self.last_ack
+    }
+
+    /// Returns when the conn was last known to work in both directions. An ack may be older than it seems.
+    pub(crate) fn worked_at(&self) -> Instant {
+        self.worked_at
     }
 
     /// Notes that frames of the peer are not read at the moment. They may contain acks.

@@ -35,11 +35,13 @@ impl ConnContext<'_> {
         }
     }
 
-    /// Waits until a frame has had no ack for `patience`, and nothing else has arrived.
+    /// Waits until a frame has had no ack for `patience`, and the ack cannot be queued behind other frames.
+    /// Single frames of the peer are no answer: a link may be dead in one direction only.
     async fn overdue(&self, patience: Duration) {
         loop {
             let expected = self.link.sent_frames().ack_expected_at(&self.ack_timeouts);
-            match expected.map(|expected| expected.max(self.link.health().0) + patience) {
+            let busy = self.link.pending_acks().last_busy();
+            match expected.map(|expected| expected.max(busy) + patience) {
                 None => self.link.ack_awaited().await,
                 Some(overdue) if overdue > Instant::now() => sleep_until(overdue).await,
                 Some(_) => return,
@@ -53,22 +55,25 @@ impl ConnContext<'_> {
     async fn is_bypassed(&self, role: ConnRole, grace: Duration) -> bool {
         let Self { endpoint, peer, link, .. } = self;
         let since = Instant::now();
+        let is_busy = |link: &Arc<Link>| link.pending_acks().last_busy() >= since;
         let has_answered = |link: &Arc<Link>| {
-            let last_ack = link.sent_frames().last_ack();
-            last_ack >= Some(since) || link.health().0 >= since
+            let worked_at = link.sent_frames().worked_at();
+            worked_at >= since || is_busy(link)
         };
+        // A peer that reads nothing repeats its last ack.
+        let has_acked = || link.sent_frames().last_ack() >= Some(since);
         let others = || {
             let mut links: Vec<_> = peer.with_conns(|conns| conns.links().cloned().collect());
             links.retain(|other| !Arc::ptr_eq(other, link));
             links
         };
-        others().iter().for_each(|other| other.probe());
+        others().iter().chain([*link]).for_each(|link| link.probe());
         endpoint.request_dial(peer, role, DialReason::Doubt);
         if self.may_dial_too(role) {
             endpoint.request_dial(peer, role.substitute(), DialReason::Doubt);
         }
         let mut answered_elsewhere = None;
-        while !has_answered(link) {
+        while !(has_acked() || is_busy(link)) {
             if answered_elsewhere.is_none() && others().iter().any(has_answered) {
                 answered_elsewhere = Some(Instant::now());
             }

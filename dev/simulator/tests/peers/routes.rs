@@ -22,6 +22,26 @@ async fn a_relay_takes_over_soon_after_a_firewall_appears() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_relay_takes_over_soon_after_one_direction_is_dropped() {
+    for transports in [Transports::Stream, Transports::Datagram, Transports::Both] {
+        for (from, to) in [("h1", "h2"), ("h2", "h1")] {
+            for tenths in [0, 3, 7, 12, 18] {
+                let lan = Lan::new(transports);
+                let clock = Clock::at(0);
+                let hosts = lan.cluster(3, |seed| Config { clock, ..open(seed) }).await;
+                assert_all_reach_each_other(&hosts).await;
+                pass(3 * SECOND).await;
+                lan.0.partition(from, to);
+                pass(tenths * SECOND / 10).await;
+                let took = hosts[1].request(hosts[2].id(), "?").await;
+                let case = format!("{transports:?}, {from} to {to}, {tenths}");
+                assert!(took.is_ok_and(|took| took < 3 * SECOND), "{case}: {took:?}");
+            }
+        }
+    }
+}
+
 /// A NAT that has forgotten a mapping drops what comes from outside, and tells neither end.
 #[tokio::test(start_paused = true)]
 async fn another_route_takes_over_soon_after_one_direction_is_dropped() {
