@@ -205,6 +205,11 @@ impl PendingAcks {
         self.is_due = true;
     }
 
+    /// Whether a frame has arrived since the last acks were sent.
+    pub(crate) fn has_new(&self) -> bool {
+        self.frames > 0
+    }
+
     pub(crate) fn is_due(&self) -> bool {
         self.is_due
     }

@@ -12,13 +12,16 @@ pub(crate) mod link;
 pub(crate) mod pacer;
 mod read_ahead;
 pub(crate) mod read_loop;
+mod repoll;
 pub(crate) mod sent_frames;
+mod spare_buffers;
 mod stall;
 pub(crate) mod write_loop;
 
 use std::{
     convert::Infallible,
     future::pending,
+    pin::pin,
     sync::{Arc, Once},
     time::Duration,
 };
@@ -36,6 +39,7 @@ use crate::{
         input_limiter::InputLimiter,
         limit::Permit,
         link::Link,
+        repoll::repoll,
         sent_frames::{AckTimeouts, Unacked},
         write_loop::WriteLoop,
     },
@@ -58,7 +62,7 @@ pub(crate) async fn run_connection(
 ) {
     let (node, remote) = (established.peer.node, link.remote());
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
-    run_established(endpoint, link, lane, established).instrument(span).await;
+    repoll(pin!(run_established(endpoint, link, lane, established).instrument(span))).await;
 }
 
 async fn run_established(
@@ -218,8 +222,8 @@ impl ConnContext<'_> {
         input_limiter: InputLimiter,
         arrived: Vec<Bytes>,
     ) -> CloseReason {
-        let mut read = std::pin::pin!(self.read(&mut reader, input_limiter, arrived));
-        let mut write = std::pin::pin!(write_loop.run(&mut writer));
+        let mut read = pin!(self.read(&mut reader, input_limiter, arrived));
+        let mut write = pin!(write_loop.run(&mut writer));
         tokio::select! {
             biased;
             sent = &mut write => if sent != CloseReason::Clean {

@@ -152,6 +152,8 @@ pub(crate) const NAMED_MESSAGE: u64 = u64::MAX - 1;
 pub(crate) const INBOX_PAUSE: u64 = u64::MAX - 2;
 pub(crate) const INBOX_RESUME: u64 = u64::MAX - 3;
 pub(crate) const INBOX_CANCEL: u64 = u64::MAX - 4;
+/// The id of a reply that names a request whose own reply could not be sent.
+pub(crate) const REPLY_DROPPED: u64 = u64::MAX - 5;
 
 const SEALED: u8 = 0x10;
 const PLAIN: u8 = 0x11;

@@ -3,7 +3,10 @@
 //! They travel as replies with two reserved ids. A node of any version takes replies out of a frame
 //! first, and ignores one that it does not expect, so a peer that was rolled back is not disturbed.
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
@@ -94,11 +97,23 @@ impl NamedSender {
     }
 
     /// Queues a payload that is not worth waiting for. If the queue is full, it is counted as displaced.
-    pub fn send_or_drop(&self, kind: NamedKind, bytes: Bytes) {
-        if self.try_send(kind, bytes) == Err(SendError::Full) {
+    /// Returns whether it was queued.
+    pub fn send_or_drop(&self, kind: NamedKind, bytes: Bytes) -> bool {
+        let sent = self.try_send(kind, bytes);
+        if sent == Err(SendError::Full) {
             self.endpoint.counters.sent(Class::Bulk, 1);
             self.endpoint.counters.dropped(Class::Bulk, Dropped::Displaced, 1);
         }
+        sent.is_ok()
+    }
+
+    /// Whether [`wait_for_room`](Self::wait_for_room) would return at once.
+    ///
+    /// # Errors
+    /// Those that it would return.
+    pub fn has_room(&self, len: usize) -> Result<bool, SendError> {
+        self.endpoint.check(&self.peer, len)?;
+        self.peer.outbox.is_ready_for(len)
     }
 
     /// Waits as [`PeerSender::send`](crate::PeerSender::send) does. Cancel-safe.
@@ -106,24 +121,24 @@ impl NamedSender {
     /// # Errors
     /// [`SendError`] for all reasons but [`SendError::Full`].
     pub async fn wait_for_room(&self, len: usize) -> Result<(), SendError> {
-        self.endpoint.check(&self.peer, len)?;
-        if self.peer.outbox.is_ready_for(len)? {
+        if self.has_room(len)? {
             return Ok(());
         }
-        self.until_closed(self.peer.outbox.wait_for_room(len)).await
+        tokio::select! {
+            biased;
+            result = self.peer.outbox.wait_for_room(len) => result,
+            () = self.endpoint.closed() => Err(SendError::Closed),
+        }
     }
 
-    /// The position behind the last queued payload.
-    pub fn position(&self) -> u64 {
+    /// The number of bulk messages and payloads that were queued for the peer so far.
+    pub fn queued(&self) -> u64 {
         self.peer.outbox.bulk_position()
     }
 
-    /// Waits until the payloads before a [`position`](Self::position) have left the queue. Cancel-safe.
-    ///
-    /// # Errors
-    /// [`SendError::Closed`], [`SendError::UnknownPeer`].
-    pub async fn wait_until_taken(&self, position: u64) -> Result<(), SendError> {
-        self.until_closed(self.peer.outbox.wait_until_taken(position)).await
+    /// The shortest round trip that a conn to the peer has measured of late.
+    pub fn round_trip(&self) -> Option<Duration> {
+        self.peer.status().round_trip
     }
 
     /// Adds a request to those that wait for a reply of the peer.
@@ -140,17 +155,6 @@ impl NamedSender {
             self.peer.requests.on_sealed([open.id], session);
         }
         open.reply().await.err().unwrap_or(RequestFailure::Lost)
-    }
-
-    async fn until_closed(
-        &self,
-        wait: impl Future<Output = Result<(), SendError>>,
-    ) -> Result<(), SendError> {
-        tokio::select! {
-            biased;
-            result = wait => result,
-            () = self.endpoint.closed() => Err(SendError::Closed),
-        }
     }
 }
 
@@ -176,6 +180,8 @@ impl OpenRequest<'_> {
 
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
-        self.peer.requests.cancel(self.id);
+        if !self.outcome.is_terminated() {
+            self.peer.requests.cancel(self.id);
+        }
     }
 }

@@ -5,6 +5,7 @@ mod features;
 pub(crate) mod member;
 pub(crate) mod outbox;
 pub(crate) mod pause;
+mod refused_replies;
 pub(crate) mod requests;
 pub(crate) mod retransmits;
 pub(crate) mod route;
@@ -42,6 +43,7 @@ use crate::{
         member::{Membership, Presence},
         outbox::{Outbox, QueueLimits},
         pause::Pause,
+        refused_replies::RefusedReplies,
         requests::Requests,
         retransmits::Retransmits,
         route::{Route, Routes},
@@ -61,6 +63,7 @@ pub(crate) struct Peer {
     pub(crate) outbox: Outbox,
     pub(crate) counters: Arc<EndpointCounters>,
     pub(crate) requests: Requests,
+    pub(crate) refused_replies: RefusedReplies,
     pub(crate) pause: Pause,
     pub(crate) backlog: Backlog,
     state: Mutex<PeerState>,
@@ -142,6 +145,7 @@ impl Peer {
             counters,
             state: Mutex::new(PeerState { session, ..PeerState::default() }),
             requests: Requests::default(),
+            refused_replies: RefusedReplies::default(),
             pause: Pause::default(),
             backlog: Backlog::default(),
             retransmits: Mutex::default(),

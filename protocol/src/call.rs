@@ -1,6 +1,6 @@
 //! A call, from its request to its reply.
 
-use std::{fmt, pin::Pin, sync::Arc, time::Duration};
+use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
@@ -37,7 +37,7 @@ pub struct PendingCall<T = Bytes, E = Bytes> {
 /// A call to any node.
 pub(crate) struct EncodedCall<T, E> {
     pub(crate) dispatcher: Arc<Dispatcher>,
-    pub(crate) name: Box<str>,
+    pub(crate) name: Cow<'static, str>,
     /// The request, or `None` if its body cannot be encoded.
     pub(crate) request: Option<Vec<u8>>,
     pub(crate) timeout: Duration,
@@ -69,7 +69,7 @@ impl EncodedCall<Bytes, Bytes> {
     pub(crate) fn of_bytes(dispatcher: Arc<Dispatcher>, name: &str, body: &[u8]) -> Self {
         let mut request = Request::head(RequestKind::Call, name.as_bytes(), body.len());
         request.extend_from_slice(body);
-        let (name, request) = (name.into(), Some(request));
+        let (name, request) = (name.to_owned().into(), Some(request));
         Self { dispatcher, name, request, timeout: DEFAULT_TIMEOUT, decode: (Some, Some) }
     }
 }
@@ -130,7 +130,10 @@ async fn remote(
     sent: &mut Option<u64>,
 ) -> Result<Bytes, ErrorKind> {
     loop {
-        sender.wait_for_room(request.len()).await.map_err(ErrorKind::of_send)?;
+        if !sender.has_room(request.len()).map_err(ErrorKind::of_send)? {
+            // Boxed, since the future of each call is moved, and few of them wait here.
+            Box::pin(sender.wait_for_room(request.len())).await.map_err(ErrorKind::of_send)?;
+        }
         let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
         let (open, left) = (sender.open_request(), left.ok_or(ErrorKind::NotSent)?);
         Request::stamp(&mut request, open.id(), left);

@@ -21,7 +21,7 @@ use tracing::{Instrument, info_span};
 use crate::{
     error::{ErrorKind, ServeError},
     link::{Link, ReplyTo},
-    service::{Boxed, Job, Service, catch_panic},
+    service::{Boxed, Job, Service, task::catch_panic},
     stats::Stats,
     stream::{Stream, slots::Slots, table::StreamTable},
     wire::{Message, Request, RequestKind, Status, TICKETS_PROTOCOL},
@@ -232,7 +232,7 @@ impl NamedReceiver for Dispatcher {
             Some(Message::Data { stream: id, data }) => match (stream(id), self.link(from)) {
                 (Some(stream), _) => stream.on_data(data),
                 (None, Ok(link)) => {
-                    link.send_or_drop(self.streams.reply_for_ended(from, id).encode())
+                    link.send_or_drop(self.streams.reply_for_ended(from, id).encode());
                 }
                 (None, Err(_)) => (),
             },

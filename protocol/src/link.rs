@@ -1,6 +1,6 @@
 //! The way to one node: through the endpoint, or directly if it is this node.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
@@ -40,10 +40,35 @@ impl Link {
     }
 
     /// Queues a message whose loss its receiver survives. If there is no room, it is dropped and counted.
-    pub(crate) fn send_or_drop(&self, message: Bytes) {
+    /// Returns whether it was queued.
+    pub(crate) fn send_or_drop(&self, message: Bytes) -> bool {
         match self {
-            Self::Local(node, receiver) => receiver.on_message(*node, message),
+            Self::Local(..) => self.send(message).is_ok(),
             Self::Remote(sender) => sender.send_or_drop(NamedKind::Message, message),
+        }
+    }
+
+    /// Waits until the queue to the other node has room for a short message. Cancel-safe.
+    pub(crate) async fn wait_for_room(&self) -> Result<(), SendError> {
+        match self {
+            Self::Local(..) => Ok(()),
+            Self::Remote(sender) => sender.wait_for_room(1).await,
+        }
+    }
+
+    /// The number of messages of any kind that were queued for the other node so far.
+    pub(crate) fn queued(&self) -> u64 {
+        match self {
+            Self::Local(..) => 0,
+            Self::Remote(sender) => sender.queued(),
+        }
+    }
+
+    /// The round trip to the other node, if it was measured.
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        match self {
+            Self::Local(..) => None,
+            Self::Remote(sender) => sender.round_trip(),
         }
     }
 
@@ -69,7 +94,7 @@ impl ReplyTo {
     pub(crate) fn send_now(self, reply: Bytes) {
         match self {
             Self::Local(sender) => sender.send(reply).unwrap_or_default(),
-            Self::Remote(sender, id) => sender.send_or_drop(NamedKind::Reply(id), reply),
+            Self::Remote(sender, id) => _ = sender.send_or_drop(NamedKind::Reply(id), reply),
         }
     }
 
@@ -79,6 +104,17 @@ impl ReplyTo {
             Self::Local(_) => true,
             Self::Remote(sender, _) => len <= sender.max_message(),
         }
+    }
+
+    /// Sends a reply if there is room now, and otherwise returns it.
+    pub(crate) fn try_send(self, reply: Bytes) -> Result<(), (Self, Bytes)> {
+        let Self::Remote(sender, id) = &self else {
+            self.send_now(reply);
+            return Ok(());
+        };
+        let is_blocked = sender.has_room(reply.len()) == Ok(false)
+            || sender.try_send(NamedKind::Reply(*id), reply.clone()) == Err(SendError::Full);
+        if is_blocked { Err((self, reply)) } else { Ok(()) }
     }
 
     /// Sends a reply once there is room. It is dropped if the peer was removed.

@@ -17,8 +17,8 @@ use crate::{
 /// A name, a handler and its limits.
 ///
 /// The name has up to 64 ASCII characters and should end with a version, as in `orders/1`. Each handler
-/// gets a clone of a state, as in axum, and runs in a task of its own. A handler that panics fails only
-/// its own call.
+/// gets a clone of a state, as in axum, and handlers run concurrently. One that panics fails only its own
+/// call.
 #[must_use = "a protocol does nothing until a node serves it"]
 pub struct Protocol {
     name: Box<str>,

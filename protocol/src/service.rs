@@ -1,24 +1,16 @@
-//! Runs the handlers of one protocol: a bounded number at a time, from a queue of its own.
+//! Admits the calls of one protocol: a bounded number runs at a time, and the others wait in its queue.
 
 mod queue;
+pub(crate) mod task;
 
-use std::{
-    collections::BTreeMap,
-    future::poll_fn,
-    panic::{AssertUnwindSafe, catch_unwind},
-    pin::{Pin, pin},
-    sync::Arc,
-    task::Poll,
-    time::Duration,
-};
+use std::{collections::BTreeMap, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::{NodeId, sync::Mutex};
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
+use rumormill_transport_api::{
+    NodeId,
+    sync::{Mutex, MutexGuard},
 };
-use tracing::{Instrument, info_span, warn};
+use tokio::{sync::watch, time::Instant};
 
 use self::queue::FairQueue;
 use crate::{link::ReplyTo, stats::ProtocolStats, wire::Status};
@@ -53,6 +45,8 @@ struct State {
     /// Peers whose replies wait for room, and how many. Their calls stay queued meanwhile, so a peer
     /// that does not read takes no handler from others, and its replies do not pile up.
     blocked: BTreeMap<NodeId, usize>,
+    /// Jobs that count as running, and wait for the task that starts them together.
+    batch: Vec<Job>,
     /// The moving average of the time that a handler takes.
     handling_time: Duration,
     stats: ProtocolStats,
@@ -68,6 +62,7 @@ impl Service {
         let state = Mutex::new(State {
             queue: FairQueue::new(max_queued, MAX_QUEUED_BYTES),
             blocked: BTreeMap::new(),
+            batch: Vec::new(),
             handling_time: Duration::ZERO,
             stats: ProtocolStats::default(),
         });
@@ -79,8 +74,7 @@ impl Service {
         let mut state = self.state.lock();
         if state.stats.running < self.concurrency && !state.blocked.contains_key(&job.from) {
             state.stats.running += 1;
-            drop(state);
-            return self.spawn(job);
+            return self.start(state, [job]);
         }
         // A call that would wait for most of its time is refused now, while its caller can still try
         // another node. Otherwise an overloaded node would finish each call just too late.
@@ -118,46 +112,21 @@ impl Service {
         ProtocolStats { queued: state.queue.len(), ..state.stats.clone() }
     }
 
-    /// Runs a job that is counted as running. Its task ends with its deadline, or with the node.
-    fn spawn(self: &Arc<Self>, job: Job) {
-        let span = info_span!("handle", protocol = &*self.name, from = %job.from, call = job.id);
-        let (service, mut is_closed) = (self.clone(), self.is_closed.clone());
-        let task = async move {
-            tokio::select! {
-                biased;
-                () = service.run(job) => (),
-                _ = is_closed.wait_for(|is_closed| *is_closed) => (),
-            }
-        };
-        tokio::spawn(task.instrument(span));
-    }
-
-    async fn run(self: &Arc<Self>, job: Job) {
-        let Job { from, body, arrival, deadline, reply_to, .. } = job;
-        let start = Instant::now();
-        let handling =
-            catch_panic(&self.name, async { (self.handler)(from, deadline, body).await });
-        let reply = timeout_at(deadline, handling).await.map(|reply| match reply {
-            Some(reply) if reply_to.carries(reply.len()) => reply,
-            Some(_) => Status::InvalidReply.encode(),
-            None => Status::Panicked.encode(),
-        });
-        let status = reply.as_ref().ok().and_then(|reply| Status::decode(reply.clone()));
-        let mut sending = pin!(async {
-            if let Ok(reply) = reply {
-                reply_to.send(reply).await;
-            }
-        });
-        let is_blocked = poll_fn(|cx| Poll::Ready(sending.as_mut().poll(cx).is_pending())).await;
-        self.update(|state| {
-            state.on_handled(status.map(|(status, _)| status), arrival, start);
-            if is_blocked {
-                *state.blocked.entry(from).or_default() += 1;
-            }
-        });
-        if is_blocked {
-            let has_expired = timeout_at(deadline, sending).await.is_err();
-            self.update(|state| state.on_unblocked(from, has_expired));
+    /// Starts jobs that are counted as running.
+    fn start(
+        self: &Arc<Self>,
+        mut state: MutexGuard<'_, State>,
+        jobs: impl IntoIterator<Item = Job>,
+    ) {
+        if !state.is_quick() {
+            drop(state);
+            return jobs.into_iter().for_each(|job| self.spawn(job));
+        }
+        let needs_task = state.batch.is_empty();
+        state.batch.extend(jobs);
+        drop(state);
+        if needs_task {
+            tokio::spawn(self.clone().run_batch());
         }
     }
 
@@ -177,17 +146,20 @@ impl Service {
                 stats.expired += 1;
             }
         }
-        drop(state);
-        if !*self.is_closed.borrow() {
-            jobs.into_iter().for_each(|job| self.spawn(job));
+        if !jobs.is_empty() && !*self.is_closed.borrow() {
+            self.start(state, jobs);
         }
     }
 }
 
 impl State {
+    /// Whether the handlers are known to end so soon that a task for each would cost more than they do.
+    fn is_quick(&self) -> bool {
+        self.handling_time < MAX_QUICK_TIME && self.stats.ok + self.stats.failed >= MIN_QUICK_CALLS
+    }
+
     /// Counts the end of a handler; without a status, its deadline has passed.
-    fn on_handled(&mut self, status: Option<Status>, arrival: Instant, start: Instant) {
-        let now = Instant::now();
+    fn on_handled(&mut self, status: Option<Status>, [arrival, start, now]: [Instant; 3]) {
         self.stats.running -= 1;
         self.stats.latency.record(now - arrival);
         self.handling_time = (self.handling_time * 15 + (now - start)) / 16;
@@ -205,19 +177,8 @@ impl State {
     }
 }
 
-/// Runs a handler of the protocol `name`. Returns `None` if it panics.
-pub(crate) async fn catch_panic<T>(name: &str, handler: impl Future<Output = T>) -> Option<T> {
-    let mut handler = pin!(handler);
-    poll_fn(|cx| {
-        let polled = catch_unwind(AssertUnwindSafe(|| handler.as_mut().poll(cx).map(Some)));
-        polled.unwrap_or_else(|_| {
-            warn!(protocol = name, "a handler panicked");
-            Poll::Ready(None)
-        })
-    })
-    .await
-}
-
 /// The bytes of the calls in one protocol's queue. Beyond it, the peer with most gets `Busy`.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 const MAX_COPIED_BODY: usize = 32 << 10;
+const MAX_QUICK_TIME: Duration = Duration::from_micros(50);
+const MIN_QUICK_CALLS: u64 = 32;

@@ -1,9 +1,11 @@
 //! Streams of bytes between two nodes.
 
 mod driver;
+mod peer;
 pub(crate) mod slots;
 pub(crate) mod table;
 
+mod congestion;
 mod recv_buffer;
 mod send_buffer;
 
@@ -88,17 +90,18 @@ impl AsyncRead for Stream {
             into.put_slice(&bytes);
         }
         self.driver.grow(&mut state);
-        if state.recv.is_ack_due() {
-            self.driver.control.notify_one();
-        }
-        if into.remaining() < before || before == 0 || state.recv.is_complete() {
-            return Poll::Ready(Ok(()));
-        }
-        if let Some(kind) = state.error {
-            return Poll::Ready(Err(self.error(kind)));
-        }
-        state.reader = Some(cx.waker().clone());
-        Poll::Pending
+        let polled = if into.remaining() < before || before == 0 || state.recv.is_complete() {
+            Poll::Ready(Ok(()))
+        } else if let Some(kind) = state.error {
+            Poll::Ready(Err(self.error(kind)))
+        } else {
+            state.reader = Some(cx.waker().clone());
+            Poll::Pending
+        };
+        let ack = state.recv.due_ack().filter(|_| !state.recv.is_complete());
+        drop(state);
+        self.driver.send_ack(ack);
+        polled
     }
 }
 

@@ -70,6 +70,8 @@ pub(crate) struct Data {
     pub(crate) is_end: bool,
     /// Whether the sender has used all of its window.
     pub(crate) is_blocked: bool,
+    /// Whether a later piece will ask for the ack of this one.
+    pub(crate) needs_no_ack: bool,
     pub(crate) bytes: Bytes,
 }
 
@@ -136,8 +138,13 @@ impl Status {
 
     /// Splits a reply into its status and its body.
     pub(crate) fn decode(mut reply: Bytes) -> Option<(Self, Bytes)> {
-        let byte = reply.try_get_u8().ok()?;
-        Some((STATUSES.into_iter().find(|status| *status as u8 == byte)?, reply))
+        let status = Self::of_reply(&reply)?;
+        reply.advance(1);
+        Some((status, reply))
+    }
+
+    pub(crate) fn of_reply(reply: &[u8]) -> Option<Self> {
+        STATUSES.get(usize::from(*reply.first()?)).copied()
     }
 }
 
@@ -174,7 +181,11 @@ impl Message {
             DATA => {
                 let (offset, flags) = (number()?, bytes.try_get_u8().ok()?);
                 let (is_end, is_blocked) = (flags & END != 0, flags & BLOCKED != 0);
-                Self::Data { stream, data: Data { offset, is_end, is_blocked, bytes } }
+                let needs_no_ack = flags & NO_ACK != 0;
+                Self::Data {
+                    stream,
+                    data: Data { offset, is_end, is_blocked, needs_no_ack, bytes },
+                }
             }
             _ => return None,
         })
@@ -184,7 +195,7 @@ impl Message {
 impl Data {
     /// Returns a piece without bytes.
     pub(crate) fn empty(offset: u64) -> Self {
-        Self { offset, is_end: false, is_blocked: false, bytes: Bytes::new() }
+        Self { offset, is_end: false, is_blocked: false, needs_no_ack: false, bytes: Bytes::new() }
     }
 
     /// Returns what is sent before the bytes.
@@ -192,7 +203,9 @@ impl Data {
         let mut head = [DATA; DATA_HEAD];
         head[1..9].copy_from_slice(&stream.to_be_bytes());
         head[9..17].copy_from_slice(&self.offset.to_be_bytes());
-        head[17] = (u8::from(self.is_end) * END) | (u8::from(self.is_blocked) * BLOCKED);
+        head[17] = (u8::from(self.is_end) * END)
+            | (u8::from(self.is_blocked) * BLOCKED)
+            | (u8::from(self.needs_no_ack) * NO_ACK);
         head
     }
 }
@@ -220,6 +233,7 @@ const RESET: u8 = 3;
 
 const END: u8 = 1;
 const BLOCKED: u8 = 2;
+const NO_ACK: u8 = 4;
 
 const STATUSES: [Status; 8] = [
     Status::Ok,

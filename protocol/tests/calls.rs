@@ -1,10 +1,13 @@
 //! Calls, and each of their errors.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use rumormill_endpoint::{Class, Features};
 use rumormill_protocol::{CallError, Caller, ErrorKind, Protocol, Protocols, ServeError};
 use rumormill_transport_api::NodeId;
-use tokio::time::Instant;
+use rumormill_transport_mem::Network;
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
 
@@ -129,4 +132,56 @@ async fn names_are_checked_added_and_removed() {
     assert_eq!(error.kind(), Some(ErrorKind::UnknownProtocol));
     a.protocols.close();
     assert_eq!(a.protocols.serve(echo("a/1", MS)), Err(ServeError::Closed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn among_quick_calls_one_that_waits_or_panics_holds_up_no_other() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::bytes("mixed/1", (), async |(), _, bytes: Bytes| {
+        match &bytes[..] {
+            b"wait" => pause(SECOND).await,
+            b"hang" => pause(60 * SECOND).await,
+            b"panic" => panic!("as the test asks"),
+            _ => (),
+        }
+        Ok(bytes)
+    }));
+    let call = |text| a.protocols.call_bytes(b.id, "mixed/1", text).timeout(2 * SECOND);
+    for _ in 0..100 {
+        call("").await.unwrap();
+    }
+    let start = Instant::now();
+    let timed = async |text| {
+        let reply = call(text).await.map_err(|error| error.kind());
+        (reply, start.elapsed().as_secs())
+    };
+    let replies = tokio::join!(timed("wait"), timed("hang"), timed("panic"), timed("quick"));
+    let failed = |kind, seconds| (Err(Some(kind)), seconds);
+    assert_eq!((replies.0, replies.3), ((Ok("wait".into()), 1), (Ok("quick".into()), 0)));
+    assert_eq!(
+        (replies.1, replies.2),
+        (failed(ErrorKind::Timeout, 2), failed(ErrorKind::Panicked, 0))
+    );
+    pause(SECOND).await;
+    let stats = &b.protocols.stats().served["mixed/1"];
+    assert_eq!((stats.ok, stats.panicked, stats.expired, stats.running), (102, 1, 1, 0));
+}
+
+/// Only tokio's default runtime runs a woken task before those that were ready earlier.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn concurrent_calls_share_frames() {
+    let (a, b) = pair(&Network::new(7), "stream").await;
+    b.serve(echo("echo/1", Duration::ZERO));
+    let mut callers = JoinSet::new();
+    for _ in 0..64 {
+        let (protocols, to) = (a.protocols.clone(), b.id);
+        callers.spawn(async move {
+            for _ in 0..20 {
+                protocols.call_bytes(to, "echo/1", "").timeout(600 * SECOND).await.unwrap();
+            }
+        });
+    }
+    callers.join_all().await;
+    let frames = [a, b].map(|peer| peer.endpoint.snapshot().carriers[0].frames_out);
+    assert!(frames.iter().all(|frames| *frames < 64 * 20 / 4), "{frames:?}");
 }

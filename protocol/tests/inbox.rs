@@ -3,7 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rumormill_endpoint::{Class, Dropped, Endpoint, Inbox, SendError};
+use bytes::Bytes;
+use rumormill_endpoint::{Class, Dropped, Endpoint, Inbox, RequestFailure, SendError};
 use rumormill_transport_api::NodeId;
 use tokio::{
     task::{JoinHandle, JoinSet},
@@ -86,6 +87,32 @@ async fn a_request_that_is_given_up_in_the_queue_is_not_sent() {
     assert_eq!(b.inbox.take().unwrap().recv().await.unwrap().bytes, "later");
     let dropped = a.endpoint.snapshot().class(Class::Bulk).dropped.clone();
     assert!(dropped.contains(&(Dropped::Displaced, 1)), "{dropped:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_reply_ends_its_request_unless_it_is_tried_again() {
+    for is_tried_again in [false, true] {
+        let (a, mut b) = pair(&network(), "stream").await;
+        let (mut requests, start) = (JoinSet::new(), Instant::now());
+        for _ in 0..64 {
+            let (endpoint, to) = (a.endpoint.clone(), b.id);
+            requests.spawn(async move { endpoint.request_with_reason(to, "", 600 * SECOND).await });
+        }
+        let (reply, mut refused) = (Bytes::from(vec![0; 1_000_000]), Vec::new());
+        for _ in 0..64 {
+            let request = b.inbox.as_mut().unwrap().recv().await.unwrap();
+            refused.extend(b.endpoint.reply(&request, reply.clone()).is_err().then_some(request));
+        }
+        for request in refused.iter().filter(|_| is_tried_again) {
+            pause(SECOND).await;
+            b.endpoint.reply(request, "shorter").unwrap();
+        }
+        let failures: Vec<_> =
+            requests.join_all().await.into_iter().filter_map(Result::err).collect();
+        let expected = if is_tried_again { 0 } else { refused.len() };
+        assert_eq!(failures, vec![RequestFailure::ReplyDropped; expected]);
+        assert!(refused.len() > 8 && (is_tried_again || start.elapsed() < 5 * SECOND));
+    }
 }
 
 #[tokio::test(start_paused = true)]

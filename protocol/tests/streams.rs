@@ -8,6 +8,7 @@ use rumormill_transport_mem::Link;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy, sink, split},
     sync::mpsc,
+    task::JoinSet,
     time::{Instant, timeout},
 };
 
@@ -121,6 +122,53 @@ async fn the_window_grows_to_fill_a_long_link() {
         "{:?} for what the link carries in 4 s",
         start.elapsed()
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_take_few_round_trips_beside_streams_that_fill_the_link() {
+    for (bytes_per_second, latency, streams) in
+        [(12_500_000, 2, 1), (1_250_000, 20, 1), (12_500_000, 5, 8)]
+    {
+        let (network, bandwidth) = (network(), NonZeroU64::new(bytes_per_second));
+        network.set_default_link(Link { latency: latency * MS, bandwidth, ..Link::default() });
+        let (a, b) = pair(&network, "stream").await;
+        b.serve(echo("echo/1", Duration::ZERO));
+        let call = async || {
+            let start = Instant::now();
+            a.protocols.call_bytes(b.id, "echo/1", "").await.unwrap();
+            start.elapsed()
+        };
+        let (_, idle, mut transfers) = (call().await, call().await, JoinSet::new());
+        let start = Instant::now();
+        for _ in 0..streams {
+            let (from, to) = open(&a, &b).await;
+            transfers.spawn(transfer(from, to, (3 * bytes_per_second / streams) as usize));
+        }
+        let mut longest = Duration::ZERO;
+        while transfers.try_join_next().transpose().unwrap().is_none() {
+            let took = call().await;
+            // The window has to learn the link first.
+            longest = if start.elapsed() < SECOND { took } else { longest.max(took) };
+        }
+        let case = format!("{streams} at {bytes_per_second} B/s");
+        assert!(longest <= 3 * idle, "{case}: {longest:?}, and {idle:?} without streams");
+        assert!(start.elapsed() > 2 * SECOND, "{case}: one stream has had more than its share");
+        transfers.join_all().await;
+        assert!(start.elapsed() < 3500 * MS, "{case}: {:?} for 3 s of the link", start.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_are_dropped_leave_their_part_of_the_link_to_others() {
+    let network = network();
+    let (a, b) = pair(&network, "stream").await;
+    let (from, to) = open(&a, &b).await;
+    for _ in 0..4 {
+        let (mut cut, other_end) = open(&a, &b).await;
+        drop(other_end);
+        cut.write_all(&vec![0; 1 << 20]).await.unwrap_err();
+    }
+    transfer(from, to, 1 << 20).await;
 }
 
 #[tokio::test(start_paused = true)]

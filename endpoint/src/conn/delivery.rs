@@ -12,9 +12,10 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::context::ConnContext,
+    endpoint::error::RequestFailure,
     frame::{
         Class, INBOX_CANCEL, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST,
-        opened_frame::OpenedFrame, piece::Piece,
+        REPLY_DROPPED, opened_frame::OpenedFrame, piece::Piece,
     },
     inbox::{message_batch::MessageBatch, reassembly::Reassembled},
     peer::RequestOutcome,
@@ -72,6 +73,13 @@ impl ConnContext<'_> {
             INBOX_RESUME => peer.pause.end(),
             INBOX_CANCEL => match bytes.try_get_u64() {
                 Ok(id) => endpoint.inbox(Class::Bulk).cancel(peer.node, id),
+                Err(_) => endpoint.counters.rejected(Rejected::Malformed),
+            },
+            REPLY_DROPPED => match bytes.try_get_u64() {
+                Ok(id) => {
+                    _ = peer
+                        .complete_request(id, RequestOutcome::Ended(RequestFailure::ReplyDropped))
+                }
                 Err(_) => endpoint.counters.rejected(Rejected::Malformed),
             },
             _ => {

@@ -12,7 +12,10 @@ use tokio::time::{Duration, Instant};
 
 use crate::{
     ack::Ack,
-    conn::pacer::{Flight, Pacer},
+    conn::{
+        pacer::{Flight, Pacer},
+        spare_buffers::SpareBuffers,
+    },
     frame::{Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain},
     handshake::message,
     peer::outbox::long::SentPiece,
@@ -44,6 +47,7 @@ pub(crate) struct SentFrames {
     highest: [u64; 3],
     last_activity: Instant,
     pacer: Pacer,
+    pub(crate) spare: SpareBuffers,
 }
 
 /// A sent frame, which may have to be sent again over another conn. Its receiver opens it only
@@ -255,6 +259,7 @@ impl SentFrames {
             highest: [0; 3],
             last_activity: now,
             pacer: Pacer::new(now),
+            spare: SpareBuffers::default(),
         }
     }
 
@@ -354,6 +359,7 @@ impl SentFrames {
                 if !frame.is_carried {
                     add(&mut carried, &frame);
                 }
+                frame.bytes.into_iter().for_each(|bytes| self.spare.keep(bytes));
             } else if is_lossy && is_far_back(&frame) {
                 self.on_removed(&frame);
                 lost.push(frame);

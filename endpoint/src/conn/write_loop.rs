@@ -9,7 +9,10 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{AnyWriter, Batch, Delivery, Writer};
-use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
+use tokio::{
+    task::yield_now,
+    time::{Instant, Sleep, sleep_until, timeout, timeout_at},
+};
 
 use crate::{
     conn::{
@@ -17,9 +20,10 @@ use crate::{
         coop::CoopBudget,
         link::{ABORTED, DRAINING, OPEN, Scope},
         sent_frames::{NextAction, SentFrame},
+        spare_buffers::SpareBuffers,
     },
     frame::{
-        HEAD, Kind, Lane, MAX_ACK_BYTES, encoded_payloads::EncodedPayloads,
+        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, encoded_payloads::EncodedPayloads,
         piece::MAX_SHORT_MESSAGE,
     },
     peer::{
@@ -51,6 +55,8 @@ pub(crate) struct WriteLoop<'a> {
     sequence: Option<Sequence>,
     /// Until when what is too long for datagrams waits for a stream, in each lane.
     stream_deadlines: [Option<Instant>; 3],
+    /// Whether the last frame with bulk messages had several.
+    has_coalesced: bool,
     /// Ends the wait for something to do.
     timer: Pin<Box<Sleep>>,
     is_timer_over: bool,
@@ -70,6 +76,7 @@ impl<'a> WriteLoop<'a> {
             sealing: None,
             sequence: context.sequence.clone(),
             stream_deadlines: [None; 3],
+            has_coalesced: false,
             timer: Box::pin(sleep_until(Instant::now())),
             is_timer_over: true,
         }
@@ -79,6 +86,9 @@ impl<'a> WriteLoop<'a> {
     pub(crate) async fn run(&mut self, writer: &mut AnyWriter) -> CloseReason {
         let ConnContext { endpoint, peer, link, .. } = self.context;
         loop {
+            if self.expects_more() {
+                yield_now().await;
+            }
             let now = Instant::now();
             self.budget.observe(peer.outbox.taken(Lane::Urgent), now);
             let lost = link.sent_frames().take_lost(&self.context.ack_timeouts, now);
@@ -138,6 +148,16 @@ impl<'a> WriteLoop<'a> {
                 _ => return CloseReason::LocallyClosed,
             }
         }
+    }
+
+    /// Whether other tasks that are ready may add to the next frame. tokio runs a woken task next, so
+    /// without a yield each of their messages would cost a system call. A single caller, whose frames
+    /// take turns with those of the peer, does not wait.
+    fn expects_more(&self) -> bool {
+        let ConnContext { peer, link, .. } = self.context;
+        self.lane == Lane::Bulk
+            && (self.has_coalesced || !link.pending_acks().has_new())
+            && peer.outbox.has_little_bulk()
     }
 
     /// Chooses the session key for the next frames. Returns false if none may be used any more: the
@@ -234,6 +254,7 @@ impl<'a> WriteLoop<'a> {
             () = changed => true,
             () = &mut self.timer => {
                 self.is_timer_over = true;
+                link.sent_frames().spare = SpareBuffers::default();
                 Instant::now() < link.idle_at(endpoint.config.idle)
             }
         }
@@ -300,6 +321,7 @@ impl<'a> WriteLoop<'a> {
         let (count, messages) = (payloads.count(), payloads.messages());
         if lane == Lane::Bulk {
             peer.requests.on_sealed(payloads.request_ids(), session.theirs.session);
+            self.has_coalesced = messages[Class::Bulk as usize] > 1;
         }
         let is_encrypted_by_transport = self.context.is_authenticated_by_transport();
         let mut position = None;

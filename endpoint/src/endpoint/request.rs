@@ -10,7 +10,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{Delivery, NodeId};
 use tokio::{
     sync::oneshot,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
         error::{RequestError, RequestFailure, SendError},
         inner::EndpointInner,
     },
-    frame::{Class, INBOX_CANCEL, Kind, Lane, Payload},
+    frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED},
     inbox::message_batch::Message,
     peer::{Peer, RequestOutcome},
 };
@@ -86,11 +86,21 @@ impl Endpoint {
     /// Replies to a request. Does nothing if `to` is not a request.
     ///
     /// # Errors
-    /// As for [`send`](Self::send).
+    /// As for [`send`](Self::send). The request can then get another reply. Once the queue has had room for
+    /// two seconds without one, a caller of this version gets [`RequestFailure::ReplyDropped`].
     pub fn reply(&self, to: &Message, reply: impl Into<Bytes>) -> Result<(), SendError> {
         let Some(id) = to.question else { return Ok(()) };
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes: reply.into() };
-        self.send_in(to.from, Lane::Bulk, payload)
+        let sent = self.send_in(to.from, Lane::Bulk, payload);
+        let Some(peer) = self.inner.peer(to.from) else { return sent };
+        match sent {
+            Ok(()) => peer.refused_replies.remove(id),
+            Err(_) if peer.refused_replies.add(id) => {
+                self.inner.spawn(report_refused_replies(self.inner.clone(), peer));
+            }
+            Err(_) => (),
+        }
+        sent
     }
 
     /// Sends a request up to `attempts` times, and waits for the reply.
@@ -165,6 +175,27 @@ async fn wait_for(
     }
 }
 
+/// Notifies the callers whose replies were refused, and are not tried again.
+async fn report_refused_replies(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
+    let report = async {
+        loop {
+            let watched = peer.refused_replies.watch();
+            if watched.is_empty() || peer.outbox.wait_for_room(0).await.is_err() {
+                return;
+            }
+            sleep_until(Instant::now() + REPLY_AGAIN_TIMEOUT).await;
+            for id in peer.refused_replies.take_settled(watched) {
+                endpoint.signal(&peer, REPLY_DROPPED, Bytes::copy_from_slice(&id.to_be_bytes()));
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = endpoint.closed() => (),
+        () = report => (),
+    }
+}
+
 /// Takes a retry from the budget of the endpoint, if there is one left.
 fn may_retry(endpoint: &EndpointInner) -> bool {
     endpoint.retry_budget.lock().spend()
@@ -185,3 +216,6 @@ impl Drop for CancelOnDrop<'_> {
         }
     }
 }
+
+/// How long an application has to reply again once there is room.
+const REPLY_AGAIN_TIMEOUT: Duration = Duration::from_secs(2);

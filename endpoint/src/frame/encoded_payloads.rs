@@ -15,13 +15,10 @@ use crate::frame::{
 /// costs less than an allocation for each message.
 #[derive(Debug, Default)]
 pub(crate) struct EncodedPayloads {
-    /// At least [`HEAD`] bytes that are not used, then the payloads, then bytes to be overwritten. That
-    /// costs less than to append.
+    /// At least [`HEAD`] bytes that are not used, then the payloads.
     buffer: Vec<u8>,
     /// The position of the first payload.
     start: usize,
-    /// The position behind the last payload.
-    end: usize,
     count: usize,
     /// The length of the payloads without their heads, in bytes.
     contents: usize,
@@ -38,6 +35,14 @@ impl EncodedPayloads {
         encoded
     }
 
+    /// Like [`with_capacity`](Self::with_capacity), in the empty buffer that `take` returns for a length.
+    pub(crate) fn in_buffer(bytes: usize, take: impl FnOnce(usize) -> Vec<u8>) -> Self {
+        let buffer = take(HEAD + bytes + MAX_ACK_BYTES + SIGNATURE_LEN);
+        let mut encoded = Self { buffer, ..Self::default() };
+        encoded.reserve(bytes);
+        encoded
+    }
+
     pub(crate) fn of<'a>(payloads: impl Iterator<Item = &'a Payload> + Clone) -> Self {
         let len = payloads.clone().map(|payload| PAYLOAD_HEAD + payload.bytes.len()).sum();
         let mut encoded = Self::with_capacity(len);
@@ -45,13 +50,13 @@ impl EncodedPayloads {
         encoded
     }
 
-    fn reserve(&mut self, bytes: usize) {
-        if self.buffer.is_empty() {
-            (self.start, self.end) = (HEAD, HEAD);
-        }
-        let needed = self.end + bytes + MAX_ACK_BYTES + SIGNATURE_LEN;
-        if self.buffer.len() < needed {
-            self.buffer.resize(needed.max(2 * self.buffer.len()), 0);
+    /// Makes room for payloads of so many more bytes.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        let head = HEAD.saturating_sub(self.buffer.len());
+        self.buffer.reserve(head + bytes + MAX_ACK_BYTES + SIGNATURE_LEN);
+        if head > 0 {
+            self.buffer.resize(HEAD, 0);
+            self.start = HEAD;
         }
     }
 
@@ -69,8 +74,8 @@ impl EncodedPayloads {
     ) {
         self.reserve(PAYLOAD_HEAD + len);
         let (head, head_len) = PayloadHead { class, kind, len }.encode();
-        self.append_slice(&head[..head_len]);
-        contents.into_iter().for_each(|slice| self.append_slice(slice));
+        self.buffer.extend_from_slice(&head[..head_len]);
+        contents.into_iter().for_each(|slice| self.buffer.extend_from_slice(slice));
         self.count += 1;
         self.contents += len;
         self.largest = self.largest.max(len);
@@ -80,14 +85,8 @@ impl EncodedPayloads {
     /// Adds a payload that is no message, and whose slices begin with its head.
     pub(crate) fn push_encoded(&mut self, slices: &[&[u8]]) {
         self.reserve(slices.iter().map(|slice| slice.len()).sum());
-        slices.iter().for_each(|slice| self.append_slice(slice));
+        slices.iter().for_each(|slice| self.buffer.extend_from_slice(slice));
         self.count += 1;
-    }
-
-    fn append_slice(&mut self, bytes: &[u8]) {
-        let end = self.end + bytes.len();
-        self.buffer[self.end..end].copy_from_slice(bytes);
-        self.end = end;
     }
 
     /// Adds bulk messages, as long as the payloads have at most `max` bytes. Returns the first one
@@ -98,8 +97,11 @@ impl EncodedPayloads {
         max: usize,
         expected: usize,
     ) -> Option<&'a [u8]> {
-        self.reserve(max.saturating_sub(self.len()).min(expected));
-        let (mut end, mut count, mut contents) = (self.end, 0, 0);
+        let room = max.saturating_sub(self.len()).min(expected);
+        self.reserve(room);
+        let (mut end, mut count, mut contents) = (self.buffer.len(), 0, 0);
+        // Overwriting costs less than appending each short message.
+        self.buffer.resize(end + room, 0);
         let refused = loop {
             let Some(message) = messages.next() else { break None };
             let next = end + MESSAGE_HEAD + message.len();
@@ -112,7 +114,8 @@ impl EncodedPayloads {
             (end, count, contents) = (next, count + 1, contents + message.len());
             self.largest = self.largest.max(message.len());
         };
-        (self.end, self.count, self.contents) = (end, self.count + count, self.contents + contents);
+        self.buffer.truncate(end);
+        (self.count, self.contents) = (self.count + count, self.contents + contents);
         self.messages[Class::Bulk as usize] += count as u32;
         refused
     }
@@ -124,7 +127,7 @@ impl EncodedPayloads {
             return;
         }
         self.reserve(other.len());
-        self.append_slice(&other.buffer[other.start..other.end]);
+        self.buffer.extend_from_slice(&other.buffer[other.start..]);
         self.count += other.count;
         self.contents += other.contents;
         self.largest = self.largest.max(other.largest);
@@ -133,7 +136,7 @@ impl EncodedPayloads {
 
     /// Returns the ids of the requests among the payloads.
     pub(crate) fn request_ids(&self) -> impl Iterator<Item = u64> {
-        let mut rest = &self.buffer[self.start..self.end];
+        let mut rest = &self.buffer[self.start..];
         let ids = std::iter::from_fn(move || {
             let head = PayloadHead::read(&mut rest).ok()?;
             let contents = rest.split_off(..head.len)?;
@@ -173,9 +176,9 @@ impl EncodedPayloads {
 
     /// Returns the head of the first payload, and the position of its contents.
     fn first(&self) -> Option<(PayloadHead, Range<usize>)> {
-        let mut rest = &self.buffer[self.start..self.end];
+        let mut rest = &self.buffer[self.start..];
         let head = PayloadHead::read(&mut rest).ok()?;
-        let begin = self.end - rest.len();
+        let begin = self.buffer.len() - rest.len();
         Some((head, begin..begin + head.len))
     }
 
@@ -193,7 +196,7 @@ impl EncodedPayloads {
 
     /// Returns the length of the payloads with their heads, in bytes.
     pub(crate) fn len(&self) -> usize {
-        self.end - self.start
+        self.buffer.len() - self.start
     }
 
     /// Returns the length of the payloads without their heads, in bytes.
@@ -225,7 +228,6 @@ impl EncodedPayloads {
         self.reserve(0);
         let begin = self.start - head.len();
         self.buffer[begin..self.start].copy_from_slice(head);
-        self.buffer.truncate(self.end);
         let mut frame = BytesMut::from(Bytes::from(self.buffer));
         frame.advance(begin);
         frame

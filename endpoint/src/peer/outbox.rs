@@ -235,23 +235,9 @@ impl Outbox {
         queue.taken + queue.len as u64
     }
 
-    /// Waits until the bulk messages before `position` were taken, and there is room. Cancel-safe.
-    ///
-    /// # Errors
-    /// [`SendError::UnknownPeer`] after [`close`](Self::close).
-    pub(crate) async fn wait_until_taken(&self, position: u64) -> Result<(), SendError> {
-        loop {
-            let mut taken = pin!(self.room.notified());
-            taken.as_mut().enable();
-            {
-                let queue = &self.lock()[Class::Bulk as usize];
-                if queue.taken >= position || queue.len == 0 || self.is_closed.load(Relaxed) {
-                    break;
-                }
-            }
-            taken.await;
-        }
-        self.wait_for_room(MAX_SHORT_MESSAGE).await
+    /// Whether there are bulk messages, and so few that they are hardly worth a frame.
+    pub(crate) fn has_little_bulk(&self) -> bool {
+        (1..MIN_WORTHWHILE_BYTES).contains(&self.lock()[Class::Bulk as usize].cost)
     }
 
     /// Puts payloads that were taken before back to the front, even if there is no room.
@@ -542,7 +528,7 @@ impl Queued {
     }
 
     /// Returns the length of the messages with their heads, in bytes.
-    fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Encoded(encoded) => encoded.len(),
             Self::Single(payload) => PAYLOAD_HEAD + payload.bytes.len(),
@@ -578,6 +564,8 @@ const MAX_ENCODED_BYTES: usize = 64 << 10;
 /// The bytes that senders which wait for room queue ahead of the conn. With more, messages leave the
 /// processor's cache before they are encrypted.
 const MAX_AHEAD: usize = 1 << 20;
+/// The bytes from which the system call of a frame costs less than its encryption.
+const MIN_WORTHWHILE_BYTES: usize = 96 << 10;
 /// The index of the queue for urgent messages that are too long for packets.
 const URGENT_STREAM: usize = 3;
 /// The cost of a message beyond its length, so that empty ones are not free.

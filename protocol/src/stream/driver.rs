@@ -1,15 +1,16 @@
-//! The state of an open stream, and the task that sends its pieces, acks and probes.
+//! The state of an open stream, and the task that sends its pieces and probes.
 
 use std::{pin::pin, sync::Arc, task::Waker, time::Duration};
 
 use rumormill_endpoint::SendError;
 use rumormill_transport_api::sync::Mutex;
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    sync::{Notify, OwnedSemaphorePermit},
     time::{Instant, sleep_until},
 };
 
 use super::{
+    peer::PeerStreams,
     recv_buffer::{RecvBuffer, Violation},
     send_buffer::SendBuffer,
 };
@@ -26,18 +27,9 @@ pub(crate) struct Driver {
     remote_id: u64,
     peer: Arc<PeerStreams>,
     pub(super) state: Mutex<State>,
-    /// Wake the loop that sends acks and probes, and the one that sends pieces.
+    /// Wake the loop that sends probes, and the one that sends pieces.
     pub(super) control: Notify,
     pub(super) data: Notify,
-}
-
-/// What all streams to one peer share.
-pub(crate) struct PeerStreams {
-    /// Streams take turns with this lock. It has the positions of the last pieces in the endpoint's
-    /// queue, which holds no more than these, so that calls do not wait behind a long transfer.
-    turn: tokio::sync::Mutex<[u64; MAX_QUEUED_PIECES]>,
-    /// The bytes by which windows may still grow: those of this peer, and those of the node.
-    growth: [Arc<Semaphore>; 2],
 }
 
 pub(super) struct State {
@@ -47,19 +39,14 @@ pub(super) struct State {
     pub(super) is_dropped: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
-    /// What the window has taken of `PeerStreams::growth`.
+    /// The memory that the window has reserved.
     grown: Vec<OwnedSemaphorePermit>,
     last_heard: Instant,
     /// Since when the next probe is awaited, and how many were sent without progress.
     probe_since: Instant,
     probes: u32,
-}
-
-impl PeerStreams {
-    pub(crate) fn new(node_growth: Arc<Semaphore>) -> Self {
-        let growth = [Arc::new(Semaphore::new(MAX_PEER_GROWTH)), node_growth];
-        Self { turn: tokio::sync::Mutex::default(), growth }
-    }
+    /// When the loop that sends probes wakes at the latest.
+    wakes_at: Instant,
 }
 
 impl Driver {
@@ -76,24 +63,49 @@ impl Driver {
             last_heard: now,
             probe_since: now,
             probes: 0,
+            wakes_at: now,
         });
         Self { link, remote_id, peer, state, control: Notify::new(), data: Notify::new() }
     }
 
     pub(crate) fn on_data(&self, data: Data) {
-        self.on_heard(|state| {
-            if state.error.is_none() && state.recv.on_data(data) == Err(Violation) {
-                state.error = Some(ErrorKind::Reset);
-            }
-        });
+        let mut state = self.state.lock();
+        state.last_heard = Instant::now();
+        if state.error.is_none() && state.recv.on_data(data) == Err(Violation) {
+            drop(state);
+            return self.fail(ErrorKind::Reset);
+        }
+        let (reader, ack, is_over) = (state.reader.take(), state.recv.due_ack(), state.is_over());
+        drop(state);
+        reader.into_iter().for_each(Waker::wake);
+        if is_over {
+            self.control.notify_one();
+        } else {
+            self.send_ack(ack);
+        }
     }
 
     pub(crate) fn on_ack(&self, ack: Ack) {
-        self.on_heard(|state| {
-            if state.send.on_ack(ack, state.last_heard) {
-                (state.probe_since, state.probes) = (state.last_heard, 0);
-            }
-        });
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        let (unacked, had_probed) = (state.send.unacked(), state.probes > 0);
+        let (has_progress, sample) = state.send.on_ack(ack, now);
+        state.last_heard = now;
+        if has_progress {
+            (state.probe_since, state.probes) = (now, 0);
+        }
+        let acked = unacked - state.send.unacked();
+        let may_write = state.send.has_room() || state.send.is_done();
+        let writer = state.writer.take_if(|_| may_write);
+        let (is_due, has_missing) = (had_probed || state.is_over(), state.send.has_missing());
+        drop(state);
+        self.peer.on_acked(&self.link, acked, sample, now);
+        writer.into_iter().for_each(Waker::wake);
+        if is_due {
+            self.control.notify_one();
+        }
+        if has_missing {
+            self.data.notify_one();
+        }
     }
 
     pub(crate) fn on_reset(&self, received: u64) {
@@ -103,10 +115,13 @@ impl Driver {
 
     /// Ends the stream with an error, unless it has one.
     pub(crate) fn fail(&self, kind: ErrorKind) {
-        self.on_heard(|state| {
-            state.error.get_or_insert(kind);
-            state.send.clear();
-        });
+        let mut state = self.state.lock();
+        state.error.get_or_insert(kind);
+        let wakers = [state.reader.take(), state.writer.take()];
+        drop(state);
+        self.give_up_unacked();
+        wakers.into_iter().flatten().for_each(Waker::wake);
+        self.control.notify_one();
     }
 
     /// Runs until both directions have ended, or the stream has failed or was dropped.
@@ -117,7 +132,10 @@ impl Driver {
             kind = self.data_loop() => Some(kind),
             kind = self.link.ended() => Some(kind),
         };
-        failure.into_iter().for_each(|kind| self.fail(kind));
+        match failure {
+            Some(kind) => self.fail(kind),
+            None => self.give_up_unacked(),
+        }
     }
 
     /// Returns the last message of a stream that has ended: an ack if it was complete, or else a reset.
@@ -133,55 +151,44 @@ impl Driver {
 
     /// Sends a short message. One that is dropped is made up for by a probe.
     pub(crate) fn send(&self, message: &Message) {
-        self.link.send_or_drop(message.encode());
+        let send = || self.link.send_or_drop(message.encode()).then_some(()).ok_or(());
+        self.peer.send(send).unwrap_or_default();
     }
 
-    /// Lets the window grow, if it is due and both the peer and the node have the memory.
+    /// Sends an ack, if there is one. The state must not be locked.
+    pub(super) fn send_ack(&self, ack: Option<Ack>) {
+        ack.into_iter().for_each(|ack| self.send(&Message::Ack { stream: self.remote_id, ack }));
+    }
+
+    /// Lets the window grow, if it is due and there is memory.
     pub(super) fn grow(&self, State { recv, grown, .. }: &mut State) {
-        recv.grow(|bytes| {
-            let reserve =
-                |growth: &Arc<Semaphore>| growth.clone().try_acquire_many_owned(bytes as u32);
-            let [Ok(of_peer), Ok(of_node)] = self.peer.growth.each_ref().map(reserve) else {
-                return false;
-            };
-            grown.extend([of_peer, of_node]);
-            true
-        });
+        recv.grow(|bytes| self.peer.reserve(bytes).map(|permits| grown.extend(permits)).is_some());
     }
 
-    /// Changes the state for a message of the peer, and wakes all that may wait for it.
-    fn on_heard(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.state.lock();
-        state.last_heard = Instant::now();
-        change(&mut state);
-        let (wakers, has_next) =
-            ([state.reader.take(), state.writer.take()], state.send.has_next());
-        drop(state);
-        wakers.into_iter().flatten().for_each(Waker::wake);
-        self.control.notify_one();
-        if has_next {
-            self.data.notify_one();
-        }
+    /// Frees the bytes that will not be sent any more, and their part of the congestion window.
+    fn give_up_unacked(&self) {
+        let unacked = self.state.lock().send.clear();
+        self.peer.on_acked(&self.link, unacked, None, Instant::now());
     }
 
     async fn control_loop(&self) -> Result<(), ErrorKind> {
         let mut timer = pin!(sleep_until(Instant::now()));
         loop {
-            let (ack, probe, next) = {
+            let probe = {
                 let mut state = self.state.lock();
                 if state.is_over() {
                     return Ok(());
                 }
                 let probe = state.take_probe(Instant::now())?;
-                (state.recv.is_ack_due().then(|| state.recv.take_ack()), probe, state.probe_at())
+                // A timer that is early costs less than one for each piece.
+                if state.probe_at() < timer.deadline() || timer.is_elapsed() {
+                    state.wakes_at = state.probe_at();
+                    timer.as_mut().reset(state.wakes_at);
+                }
+                probe
             };
             let stream = self.remote_id;
-            ack.into_iter().for_each(|ack| self.send(&Message::Ack { stream, ack }));
             probe.into_iter().for_each(|data| self.send(&Message::Data { stream, data }));
-            // A timer that is early costs less than one for each piece.
-            if next < timer.deadline() || timer.is_elapsed() {
-                timer.as_mut().reset(next);
-            }
             tokio::select! {
                 biased;
                 () = self.control.notified() => (),
@@ -192,7 +199,7 @@ impl Driver {
 
     async fn data_loop(&self) -> ErrorKind {
         loop {
-            while !self.state.lock().send.has_next() {
+            while !self.state.lock().has_next() {
                 self.data.notified().await;
             }
             match self.send_piece().await {
@@ -205,30 +212,45 @@ impl Driver {
     }
 
     async fn send_piece(&self) -> Result<(), SendError> {
-        let mut positions = self.peer.turn.lock().await;
-        if let Link::Remote(sender) = &self.link {
-            sender.wait_until_taken(positions[0]).await?;
-        }
+        // Missing pieces need no turn: the window may be full of them.
+        let turn = tokio::select! {
+            biased;
+            turn = self.peer.turn() => Some(turn),
+            () = self.missing() => None,
+        };
+        self.link.wait_for_room().await?;
         let (piece, writer) = {
             let (mut state, now) = (self.state.lock(), Instant::now());
             if !state.send.awaits_ack() {
                 (state.probe_since, state.probes) = (now, 0);
-                self.control.notify_one();
+                if now + state.send.probe_timeout() < state.wakes_at {
+                    self.control.notify_one();
+                }
             }
-            let piece = if state.error.is_none() { state.send.next(now) } else { None };
-            (piece, state.writer.take())
+            let mut piece = state.send.next_missing(now);
+            if piece.is_none() && turn.is_some() && state.error.is_none() {
+                piece = state.send.next(&mut self.peer.congestion.lock(), now);
+            }
+            let may_write = state.send.has_room();
+            (piece, state.writer.take_if(|_| may_write))
         };
         writer.into_iter().for_each(Waker::wake);
-        piece.map_or(Ok(()), |piece| self.link.send(piece))?;
-        if let Link::Remote(sender) = &self.link {
-            positions[0] = sender.position();
-            positions.rotate_left(1);
+        piece.map_or(Ok(()), |piece| self.peer.send(|| self.link.send(piece)))
+    }
+
+    /// Waits until a piece may have to be retransmitted. Cancel-safe.
+    async fn missing(&self) {
+        while !self.state.lock().send.has_missing() {
+            self.data.notified().await;
         }
-        Ok(())
     }
 }
 
 impl State {
+    fn has_next(&self) -> bool {
+        self.error.is_none() && self.send.has_next()
+    }
+
     fn is_over(&self) -> bool {
         let is_unread = self.is_dropped || self.recv.is_complete();
         self.error.is_some()
@@ -258,9 +280,6 @@ impl State {
     }
 }
 
-const MAX_QUEUED_PIECES: usize = 3;
-/// The bytes by which the windows of one peer's streams grow. Beyond it, they keep their size.
-const MAX_PEER_GROWTH: usize = 64 << 20;
 const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// An idle stream asks this often whether its peer still has it, since a reset can be lost.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);

@@ -51,9 +51,9 @@ impl RecvBuffer {
     }
 
     pub(crate) fn on_data(&mut self, data: Data) -> Result<(), Violation> {
-        let Data { offset, is_end, is_blocked, bytes } = data;
+        let Data { offset, is_end, is_blocked, needs_no_ack, bytes } = data;
         let end = offset.saturating_add(bytes.len() as u64);
-        self.is_ack_due = true;
+        self.is_ack_due |= !needs_no_ack || offset != self.received || !self.early.is_empty();
         if bytes.is_empty() && !is_end {
             self.highest = self.highest.max(end.min(self.limit + 1));
             return Ok(());
@@ -115,8 +115,8 @@ impl RecvBuffer {
         self.end == Some(self.received)
     }
 
-    pub(crate) fn is_ack_due(&self) -> bool {
-        self.is_ack_due
+    pub(crate) fn due_ack(&mut self) -> Option<Ack> {
+        self.is_ack_due.then(|| self.take_ack())
     }
 
     pub(crate) fn take_ack(&mut self) -> Ack {

@@ -8,7 +8,7 @@ use std::{
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::Semaphore;
 
-use super::driver::{Driver, PeerStreams};
+use super::{driver::Driver, peer::PeerStreams};
 use crate::{error::ErrorKind, link::Link, wire::Message};
 
 /// The streams of a node, by peer and id.

@@ -9,6 +9,7 @@ use crate::{
     features::Features,
     frame::{
         HEAD, Kind, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
+        encoded_payloads::EncodedPayloads,
         piece::{MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
     peer::{
@@ -79,7 +80,7 @@ impl WriteLoop<'_> {
             }
         }
         let has_taken = !taken.is_empty();
-        self.add(lane, taken.into_iter());
+        self.add(lane, taken);
         has_taken
     }
 
@@ -146,10 +147,19 @@ impl WriteLoop<'_> {
     }
 
     /// Adds messages to the next frame, except those that are too long for it and abandoned requests.
-    fn add(&mut self, lane: Lane, taken: impl Iterator<Item = Queued>) {
+    fn add(&mut self, lane: Lane, taken: Vec<Queued>) {
         let (peer, max_len) = (self.context.peer, self.max_message());
         let has_abandoned = lane == Lane::Bulk && peer.requests.has_abandoned();
+        let mut rest: usize = taken.iter().map(Queued::len).sum();
         for queued in taken {
+            // A first buffer of short messages becomes the frame.
+            if !self.payloads.is_empty() {
+                self.payloads.reserve(rest);
+            } else if matches!(queued, Queued::Single(_)) {
+                let take = |len| self.context.link.sent_frames().spare.take(len);
+                self.payloads = EncodedPayloads::in_buffer(rest, take);
+            }
+            rest -= queued.len();
             match queued {
                 Queued::Encoded(mut encoded) if has_abandoned || encoded.largest() > max_len => {
                     std::iter::from_fn(|| encoded.pop())
