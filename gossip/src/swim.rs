@@ -27,7 +27,7 @@ use crate::{
     broadcast_queue::{BroadcastQueue, UpdateKey},
     config::Config,
     counters::Counters,
-    detector::{awareness::Awareness, probe::Prober, sweep::Sweeper},
+    detector::{awareness::Awareness, contacts::Contacts, probe::Prober, sweep::Sweeper},
     members::{
         forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
         metadata::MetadataStore, table::MemberTable,
@@ -71,6 +71,7 @@ pub struct Swim<S> {
     leave: Option<Leave>,
     timers: Timers,
     exchanges: exchange::Exchanges,
+    contacts: Contacts,
     /// The accusations of each accuser in the current minute, and when that minute began.
     accusation_counts: BTreeMap<NodeId, (Time, usize)>,
     page_limit: PageLimit,
@@ -160,6 +161,7 @@ impl<S: Signer> Swim<S> {
             rumor_surplus: 0,
             leave: None,
             exchanges: exchange::Exchanges::default(),
+            contacts: Contacts::default(),
             accusation_counts: BTreeMap::new(),
             page_limit: PageLimit::new(now),
             owes_record: false,

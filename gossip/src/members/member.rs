@@ -20,9 +20,9 @@ pub struct Member {
     pub(crate) standing: MemberStatus,
     pub(crate) since: Time,
     /// The suspicion, while it is suspected.
-    pub(crate) suspicion: Option<Suspicion>,
+    pub(crate) suspicion: Option<Box<Suspicion>>,
     /// The accusation by which it was declared failed.
-    pub(crate) failure: Option<Accusation>,
+    pub(crate) failure: Option<Box<Accusation>>,
     /// Whether an event has announced it to the user. Members that had failed or left before this
     /// node joined are known without an event, so that this node looks for them and does not take
     /// them for new.

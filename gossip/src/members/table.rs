@@ -259,7 +259,7 @@ impl MemberTable {
         let evicted = self.make_room(record.node, now);
         let mut member = Member::new(record, grant, now);
         member.set_status(MemberStatus::Failed, now);
-        (member.failure, member.is_announced) = (Some(failure), false);
+        (member.failure, member.is_announced) = (Some(Box::new(failure)), false);
         self.put(member);
         evicted
     }
@@ -283,12 +283,12 @@ impl MemberTable {
         match &mut member.suspicion {
             Some(suspicion) => suspicion.confirm(accusation.by),
             none => {
-                *none = Some(Suspicion::new(accusation.by, now, timing));
+                *none = Some(Box::new(Suspicion::new(accusation.by, now, timing)));
                 member.set_status(MemberStatus::Suspected, now);
             }
         }
         if accusation.kind == AccusationKind::Failed {
-            member.suspicion.iter_mut().for_each(Suspicion::hasten);
+            member.suspicion.iter_mut().for_each(|suspicion| suspicion.hasten());
         }
         self.put(member);
         is_first
@@ -298,7 +298,7 @@ impl MemberTable {
     pub(crate) fn fail(&mut self, accusation: Accusation, now: Time) {
         let Some(mut member) = self.take(accusation.about) else { return };
         member.set_status(MemberStatus::Failed, now);
-        (member.suspicion, member.failure) = (None, Some(accusation));
+        (member.suspicion, member.failure) = (None, Some(Box::new(accusation)));
         self.put(member);
     }
 

@@ -108,7 +108,7 @@ impl<S: Signer> Swim<S> {
 
     /// Exchanges state with `wanted`, or in a large cluster with a member that has a stream already.
     pub(super) fn exchange_out_of_turn(&mut self, wanted: NodeId, now: Time, rng: &mut impl Rng) {
-        if self.prober.has_only_neighbors() {
+        if self.prober.has_only_neighbors() && !self.spares_handshakes(now) {
             return self.exchange(wanted);
         }
         let is_alive = |node| self.table.get(node).map(Member::status) == Some(MemberStatus::Alive);

@@ -55,6 +55,9 @@ impl<S: Signer> Swim<S> {
             self.inform_other_session(from);
         }
         self.answer_forgotten(from);
+        if self.spares_handshakes(now) {
+            self.contacts.add(from);
+        }
         self.handle_body(now, from, body, rng);
         self.request_rumors(now);
         self.ask_topic_watermarks(from);

@@ -7,6 +7,7 @@ use tracing::trace;
 
 use crate::{
     broadcast_queue::UpdateKey,
+    detector::{contacts::FEW_MEMBERS, neighbors::MAX_NEIGHBORS},
     message::{Body, encode_accusation, encode_body, encode_record},
     output::{Output, Via},
     push_pull::{self, LocalState},
@@ -48,7 +49,7 @@ impl<S: Signer> Swim<S> {
     /// that it can refute it.
     pub(super) fn acknowledge(&mut self, to: NodeId, via: Via, number: u32) {
         let mut buf = encode_body(&Body::Ack { number, digest: self.digest() });
-        let failure = self.table.get(to).and_then(|member| member.failure.as_ref());
+        let failure = self.table.get(to).and_then(|member| member.failure.as_deref());
         buf.extend(failure.into_iter().flat_map(encode_accusation));
         self.send_with(to, via, buf, None);
     }
@@ -85,6 +86,10 @@ impl<S: Signer> Swim<S> {
     /// Sends updates to random members, and to some that failed recently.
     pub(super) fn gossip(&mut self, now: Time, rng: &mut impl Rng) {
         let mut targets = self.prober.random_members(self.config.gossip_fanout, self.node(), rng);
+        if self.spares_handshakes(now) {
+            let is_live = |node| self.table.get(node).is_some_and(|it| it.standing.is_live());
+            targets = self.contacts.choose(targets, is_live, rng);
+        }
         targets.extend(self.random_recently_failed(now, rng));
         for to in targets {
             let (mut buf, empty) = (encode_body(&Body::Gossip), encode_body(&Body::Gossip).len());
@@ -94,6 +99,13 @@ impl<S: Signer> Swim<S> {
             }
             self.gossip_forgotten(to);
         }
+    }
+
+    /// Whether this node has joined many members so lately that its probes have not reached all neighbors.
+    pub(super) fn spares_handshakes(&self, now: Time) -> bool {
+        let round = self.config.probe_interval.saturating_mul(MAX_NEIGHBORS as u32);
+        self.table.live_count() > FEW_MEMBERS
+            && self.process.member_since.is_some_and(|since| now.since(since) < round)
     }
 
     /// Returns a member that failed recently, with the chance that it would have among all members.

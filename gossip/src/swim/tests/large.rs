@@ -45,10 +45,20 @@ fn targets(sent: &[(u8, Via, Message)], over: Via) -> BTreeSet<u8> {
 fn packets_go_to_neighbors_and_exchanges_out_of_turn_to_few_members() {
     let config = Config { exchange_interval: Some(Duration::from_secs(1 << 30)), ..Config::lan() };
     let sent = run(&mut TestNode::new(200, config), 50, 0);
-    assert_eq!(targets(&sent, Via::Packet).len(), MAX_NEIGHBORS);
+    // A new node also gossips with the member from which it has its members.
+    assert_eq!((&targets(&sent, Via::Packet) - &BTreeSet::from([1])).len(), MAX_NEIGHBORS);
     let exchanges = sent.iter().filter(|(.., it)| matches!(it.body, Body::StateRequest(_))).count();
     assert!(exchanges > 20, "{exchanges}");
     assert_eq!(targets(&sent, Via::Stream).len(), 4);
+}
+
+#[test]
+fn a_new_node_gossips_with_few_members_until_it_has_probed_the_others() {
+    let mut local = TestNode::new(30, Config::lan());
+    let sent = run(&mut local, 3, 0);
+    assert!(sent.iter().filter(|(.., it)| matches!(it.body, Body::Gossip)).count() >= 40);
+    assert!(targets(&sent, Via::Packet).len() <= 8, "{:?}", targets(&sent, Via::Packet));
+    assert_eq!(targets(&run(&mut local, 60, 0), Via::Packet).len(), 30);
 }
 
 #[test]
