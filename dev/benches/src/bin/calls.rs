@@ -1,7 +1,8 @@
 //! What programs do with a `Node`, between two processes on tokio's default runtime: calls, single
 //! messages and streams, each beside a peer in interleaved rounds.
 //!
-//! `calls [--quick] [ROW]` runs the rows whose names contain `ROW`. The feature `tonic` adds that peer.
+//! `calls [--quick] [ROW [RIVAL]]` runs the rows whose names contain `ROW`, and for a profile only one
+//! of their rivals. The feature `tonic` adds that peer.
 #![expect(clippy::print_stdout, reason = "it prints its results")]
 
 #[path = "calls/bare.rs"]
@@ -37,6 +38,7 @@ type Rival<'a> = (&'static str, Box<dyn Fn() -> BoxFuture<'a, Outcome<f64>> + Se
 
 struct Options {
     only: String,
+    rival: Option<String>,
     rounds: usize,
     time: Duration,
 }
@@ -48,7 +50,8 @@ async fn main() -> Outcome<()> {
         return serve().await;
     }
     let (rounds, millis) = if args.iter().any(|arg| arg == "--quick") { (1, 20) } else { (7, 150) };
-    let only = args.into_iter().find(|arg| arg != "--quick").unwrap_or_default();
+    let mut names = args.into_iter().filter(|arg| arg != "--quick");
+    let (only, rival) = (names.next().unwrap_or_default(), names.next());
     let mut command = Command::new(env::current_exe()?);
     command.arg("--serve").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let mut server = command.spawn()?;
@@ -56,7 +59,8 @@ async fn main() -> Outcome<()> {
     let line = lines.next_line().await?.ok_or("the server has not started")?;
     let addrs = line.split(' ').map(String::from).collect();
     // A service works in tasks. The thread of `main` is none of the workers.
-    tokio::spawn(run(Options { only, rounds, time: Duration::from_millis(millis) }, addrs)).await?
+    tokio::spawn(run(Options { only, rival, rounds, time: Duration::from_millis(millis) }, addrs))
+        .await?
 }
 
 /// Prints the addresses of all servers, and runs them until the standard input ends.
@@ -132,6 +136,10 @@ async fn compare(options: &Options, name: &str, rivals: &[Rival<'_>]) -> Outcome
     if !name.contains(&options.only) {
         return Ok(());
     }
+    let rivals: Vec<_> = rivals
+        .iter()
+        .filter(|it| options.rival.as_ref().is_none_or(|rival| rival == it.0))
+        .collect();
     let mut figures = vec![Vec::new(); rivals.len()];
     for _ in 0..options.rounds {
         for ((_, round), figures) in rivals.iter().zip(&mut figures) {

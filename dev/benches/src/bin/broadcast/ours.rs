@@ -19,6 +19,8 @@ pub(crate) async fn start(recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {
         let node = Node::builder("broadcast", Admission::Open)
             .listen("tcp://127.0.0.1:0")
             .join_all(nodes.first().map(Node::addresses).unwrap_or_default())
+            // Otherwise the first node would relay the conns between all others.
+            .set("reach.loopback", "true")
             .set("gossip.rumors.per_second", "1000000")
             .set("gossip.rumors.burst", "1000000")
             .set("gossip.rumors.bytes_per_second", "1GiB")
