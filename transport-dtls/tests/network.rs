@@ -82,11 +82,12 @@ async fn forged_and_replayed_hellos_do_not_end_a_conn() {
     let ((_, alice), (_, bob)) = (node(), node());
     let mut listener = listen(&alice).await;
     for version in ["1.2", "1.3"] {
-        let (relay, (sender, recorded)) = (Relay::to(listener.addr()).await, mpsc::channel());
+        let (relay, (sender, recorded)) =
+            (Relay::to(listener.addr()).await, mpsc::sync_channel(64));
         relay.set(move |to, datagram| {
             // The first record is not encrypted, and has a ClientHello.
             if to == To::Listener && datagram[0] == 22 && datagram[13] == 1 {
-                let _ = sender.send(datagram.to_vec());
+                let _ = sender.try_send(datagram.to_vec());
             }
             vec![datagram.to_vec()]
         });

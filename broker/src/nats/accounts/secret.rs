@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn bcrypt_runs_on_a_thread_beside_the_runtime() {
         let secret = Secret::parse("$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW");
-        let (sender, started) = std::sync::mpsc::channel();
+        let (sender, started) = std::sync::mpsc::sync_channel(8);
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.on_thread_start(move || _ = sender.send(())).build().unwrap();
         assert!(runtime.block_on(secret.unwrap().matches("U*U")));
