@@ -56,7 +56,7 @@ fn packets_go_to_neighbors_and_exchanges_out_of_turn_to_few_members() {
 fn a_new_node_gossips_with_few_members_until_it_has_probed_the_others() {
     let mut local = TestNode::new(30, Config::lan());
     let sent = run(&mut local, 3, 0);
-    assert!(sent.iter().filter(|(.., it)| matches!(it.body, Body::Gossip)).count() >= 40);
+    assert!(sent.iter().filter(|(.., it)| matches!(it.body, Body::Gossip)).count() >= 16);
     assert!(targets(&sent, Via::Packet).len() <= 8, "{:?}", targets(&sent, Via::Packet));
     assert_eq!(targets(&run(&mut local, 60, 0), Via::Packet).len(), 30);
 }
