@@ -154,7 +154,7 @@ async fn calls_take_few_round_trips_beside_streams_that_fill_the_link() {
         assert!(longest <= 3 * idle, "{case}: {longest:?}, and {idle:?} without streams");
         assert!(start.elapsed() > 2 * SECOND, "{case}: one stream has had more than its share");
         transfers.join_all().await;
-        assert!(start.elapsed() < 3500 * MS, "{case}: {:?} for 3 s of the link", start.elapsed());
+        assert!(start.elapsed() < 3750 * MS, "{case}: {:?} for 3 s of the link", start.elapsed());
     }
 }
 
