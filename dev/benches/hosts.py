@@ -47,7 +47,7 @@ def main() -> None:
     parser.add_argument("rumormill", type=Path, help="a release build of the program")
     parser.add_argument("--nodes", type=int, default=200)
     parser.add_argument("--interval", type=float, default=0, help="seconds from one start to the next")
-    parser.add_argument("--settle", type=int, default=60, help="seconds before the cluster counts as at rest")
+    parser.add_argument("--settle", type=int, default=120, help="seconds before the cluster counts as at rest")
     parser.add_argument("--seconds", type=int, default=30, help="for which the rest is measured")
     parser.add_argument("--rounds", type=int, default=3)
     arguments = parser.parse_args()
