@@ -45,6 +45,8 @@ impl AdminNode {
             ..Config::preset("administered", Admission::Open, Preset::Local)
         };
         config.node.name = name.into();
+        // On a busy machine, the timings of `local` would get members suspected.
+        config.gossip = rumormill::gossip::Config::lan();
         configure(&mut config, &directory);
         let (node, inbox) = Node::start(config).await.expect("a node");
         timeout(DEADLINE, node.ready()).await.expect("in time");

@@ -91,6 +91,7 @@ fn json_output_has_an_object_in_each_line() {
     let line = bob.wait_for_stdout(|line| line.contains("\"joined\""));
     let joined: Value = serde_json::from_str(&line).unwrap();
     assert_eq!((&joined["name"], &joined["addresses"]), (&json!("alice"), &json!([addr])));
+    bob.wait_for_stdout(|line| line.contains("\"ready\""));
     bob.signal(Signal::TERM);
     let bob = bob.finish();
     let parsed = bob.stdout.iter().map(|line| serde_json::from_str::<Value>(line).unwrap());

@@ -28,7 +28,7 @@ fn ping_prints_a_line_for_each_reply_and_a_summary() {
 fn lost_late_and_duplicate_replies_are_distinguished() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let addr = format!("udp://{}", socket.local_addr().unwrap());
-    let ping = Process::start(&["ping", &addr, "-c", "3", "-i", "500ms", "-W", "400ms"]);
+    let ping = Process::start(&["ping", &addr, "-c", "3", "-i", "2s", "-W", "1900ms"]);
     let recv = || {
         let mut message = [0; 64];
         let (len, from) = socket.recv_from(&mut message).unwrap();
@@ -46,12 +46,12 @@ fn lost_late_and_duplicate_replies_are_distinguished() {
 
     let ping = ping.finish();
     assert_eq!((ping.code, ping.stdout.len()), (Some(0), 8), "{ping:?}");
-    assert_eq!(ping.stdout[0], "no reply to seq=1 within 400ms");
+    assert_eq!(ping.stdout[0], "no reply to seq=1 within 1.9s");
     for (line, begin, end) in [
         (1, "seq=2 time=", " ms"),
         (2, "seq=2 time=", " ms (duplicate)"),
         (3, "seq=1 time=", " ms (late)"),
-        (4, "no reply to seq=3", " 400ms"),
+        (4, "no reply to seq=3", " 1.9s"),
         (6, "3 sent, 2 received, 1 duplicates, 33.3% lost", ""),
     ] {
         let line = &ping.stdout[line];

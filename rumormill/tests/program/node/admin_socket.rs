@@ -4,10 +4,12 @@ use std::{
     fs::{self, Permissions},
     os::unix::fs::PermissionsExt,
     process::Command,
+    time::Duration,
 };
 
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::{daemon::DaemonCommand, folder};
 
@@ -67,9 +69,12 @@ fn the_reload_command_prints_the_result() {
     node.wait_for_line("ready");
     let unchanged = run_in(runtime, &["reload", "--dry-run"]);
     assert_eq!(unchanged, (Some(0), "this was a dry run; no key would change\n".into()));
+    let changed = Instant::now();
     write("node.name = 'new'\n");
     let (code, text) = run_in(runtime, &["reload", "--dry-run"]);
-    assert!(code == Some(0) && text.contains("node.name"), "{text}");
+    assert_eq!(code, Some(0), "{text}");
+    // The node reloads a changed file by itself, but not before a second has passed.
+    assert!(text.contains("node.name") || changed.elapsed() >= Duration::from_secs(1), "{text}");
     let (code, text) = run_in(runtime, &["reload"]);
     assert!(code == Some(0), "{text}");
     node.wait_for_stderr(|line| line == "reloaded: node.name: \"\" -> \"new\"");
