@@ -21,18 +21,22 @@
 //! # }
 //! ```
 
+mod transports;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
 use rumormill_endpoint::Clock;
 use rumormill_identity::SecretKey;
 use rumormill_node::{Admission, Node, NodeBuilder, Preset, StartError};
-use rumormill_registry::Registry;
-use rumormill_transport_api::{Context, NodeId};
+use rumormill_transport_api::NodeId;
 pub use rumormill_transport_mem::{Link, Network};
 use tokio::time::{Instant, sleep_until};
+
+pub use self::transports::Transports;
 
 /// Nodes on a simulated network, by name. Each is a host of the [`Network`] with that name.
 ///
@@ -41,21 +45,32 @@ use tokio::time::{Instant, sleep_until};
 pub struct Cluster {
     seed: u64,
     network: Network,
+    transports: Transports,
     clock: Clock,
     /// All names that were started, with their keys.
     keys: BTreeMap<String, SecretKey>,
     running: BTreeMap<String, Node>,
-    starts: u64,
+    builders: AtomicU64,
 }
 
 impl Cluster {
+    /// The name of the cluster, for which its tickets are signed.
+    pub const NAME: &str = "testing";
+
     /// Creates a cluster without nodes, whose links have a latency of 1 ms. The seed decides keys, faults
     /// of links, and the random choices of the nodes. Must be called inside a tokio runtime.
     pub fn new(seed: u64) -> Self {
         let network = Network::new(seed);
         network.set_default_link(Link { latency: Duration::from_millis(1), ..Link::default() });
         let (keys, running) = (BTreeMap::new(), BTreeMap::new());
-        Self { seed, network, clock: Clock::at(START_NANOS), keys, running, starts: 0 }
+        let (transports, clock) = (Transports::default(), Clock::at(START_NANOS));
+        Self { seed, network, transports, clock, keys, running, builders: 0.into() }
+    }
+
+    /// Sets the transports of the nodes that start from now on. The default is streams only.
+    #[must_use]
+    pub fn with_transports(self, transports: Transports) -> Self {
+        Self { transports, ..self }
     }
 
     /// Starts a node that joins the running ones, with the timings of the preset `local`. A name that has
@@ -79,9 +94,39 @@ impl Cluster {
         if self.running.contains_key(name) {
             self.crash(name).await;
         }
-        let node = configure(self.builder(name)?).start().await?;
+        let new_key = self.key(KEY_OF_NAME, self.keys.len() as u64);
+        let key = self.keys.entry(name.into()).or_insert(new_key).clone();
+        let seeds = self.running.values().take(MAX_SEEDS).filter_map(|node| node.addresses().pop());
+        let builder = self.builder(name, Admission::Open)?.identity(key).join_all(seeds);
+        let node = configure(builder).start().await?;
         self.running.insert(name.into(), node.clone());
         Ok(node)
+    }
+
+    /// Returns the builder of a node that the test starts and keeps itself: one with an inbox or another
+    /// admission, or a second process with the same key. It listens at the host `name` of the
+    /// [`network`](Self::network), has a fresh key and the preset `local`, and joins no node.
+    ///
+    /// The methods that take a name do not know such a node. Dropping it is a crash.
+    ///
+    /// # Errors
+    /// [`StartError::Registry`] if two transports of the program have one scheme.
+    pub fn builder(
+        &self,
+        name: &str,
+        admission: impl Into<Admission>,
+    ) -> Result<NodeBuilder, StartError> {
+        let number = self.builders.fetch_add(1, Relaxed) + 1;
+        let seed = self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number);
+        let builder = Node::builder(Self::NAME, admission)
+            .name(name)
+            .preset(Preset::Local)
+            // With the other presets, too.
+            .set("reach.local", true)
+            .identity(self.key(FRESH_KEY, number))
+            .registry(transports::registry(&self.network, name)?)
+            .simulated(seed, self.clock);
+        Ok(self.transports.addrs(name).fold(builder, NodeBuilder::listen))
     }
 
     /// Stops a node without informing the others, even if the test still has handles of it.
@@ -154,28 +199,16 @@ impl Cluster {
         self.running.remove(name).expect("invariant: it was resumed")
     }
 
-    fn builder(&mut self, name: &str) -> Result<NodeBuilder, StartError> {
-        let mut bytes = [0; 32];
+    fn key(&self, kind: u8, number: u64) -> SecretKey {
+        let mut bytes = [kind; 32];
         bytes[..8].copy_from_slice(&self.seed.to_be_bytes());
-        bytes[8..16].copy_from_slice(&(self.keys.len() as u64).to_be_bytes());
-        let key = self.keys.entry(name.into()).or_insert_with(|| SecretKey::from_bytes(&bytes));
-        let (registry, mut context) = (Registry::linked()?, Context::default());
-        context.extensions.insert(self.network.clone());
-        context.options.insert("host", name);
-        registry.configure("mem", context)?;
-        self.starts += 1;
-        let seed = self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(self.starts);
-        Ok(Node::builder("testing", Admission::Open)
-            .name(name)
-            .preset(Preset::Local)
-            .identity(key.clone())
-            .registry(registry)
-            .simulated(seed, self.clock)
-            .listen(format!("mem://{name}:1"))
-            .join_all(self.running.keys().take(MAX_SEEDS).map(|name| format!("mem://{name}:1"))))
+        bytes[8..16].copy_from_slice(&number.to_be_bytes());
+        SecretKey::from_bytes(&bytes)
     }
 }
 
+const KEY_OF_NAME: u8 = 0;
+const FRESH_KEY: u8 = 1;
 /// The time of day at which each cluster begins.
 const START_NANOS: u64 = 1_800_000_000 * 1_000_000_000;
 const MAX_SEEDS: usize = 3;

@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use rumormill::{
-    MemberStatus, Node, Protocol, StartError,
+    Admission, MemberStatus, Node, Preset, Protocol, StartError,
     protocol::ErrorKind,
-    testing::{Cluster, Link},
+    testing::{Cluster, Link, Transports},
 };
 use tokio::{
     io::{AsyncWriteExt, copy, sink},
@@ -50,6 +50,22 @@ async fn a_paused_node_is_reported_failed_and_suspects_no_other() {
     assert_eq!(["a", "b", "c"].map(live), [1, 1, 2]);
     cluster.resume("c");
     cluster.converged().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_test_keeps_nodes_of_its_own_with_any_preset_and_transport() {
+    let cluster = Cluster::new(1).with_transports(Transports::Both);
+    let builder = |name| cluster.builder(name, Admission::Open).unwrap().preset(Preset::Wan);
+    let (a, mut inbox) = builder("a").start_with_inbox().await.unwrap();
+    let addrs: Vec<_> = a.addresses().iter().map(ToString::to_string).collect();
+    assert_eq!(addrs, ["mem+udp://a:1", "mem://a:1"]);
+    let b = builder("b").join(&addrs[0]).start().await.unwrap();
+    let c = builder("c").join(b.addresses().remove(1)).start().await.unwrap();
+    c.wait_for_members(|members| members.len() == 2).await;
+    c.send(a.id(), "hello").unwrap();
+    assert_eq!(inbox.recv().await.unwrap().from, c.id());
+    let status = c.endpoint().peer_status(a.id()).unwrap();
+    assert!(status.route.is_some() && !status.is_relayed, "{status:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,8 +2,8 @@
 //!
 //! There are two simulators, since each finds faults that the other cannot. [`network`] has only the
 //! state machines of membership. It runs hundreds of clusters in a second and a thousand members in
-//! one, and shows a checker each step of each member. [`nodes`] has whole nodes with endpoints, conns
-//! and drivers, over a transport in memory. [`soak`] runs such nodes for days, to find what accumulates,
+//! one, and shows a checker each step of each member. [`nodes`] has the whole nodes that users start,
+//! on the network of `rumormill::testing`. [`soak`] runs such nodes for days, to find what accumulates,
 //! and [`scale`] runs large clusters of both kinds, to find what grows.
 
 pub mod figures;

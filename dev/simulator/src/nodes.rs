@@ -1,5 +1,5 @@
-//! Whole nodes in virtual time, under a seed: endpoints, sealed messages, conns and membership over
-//! links with programmed faults.
+//! Whole nodes in virtual time, under a seed: those of `rumormill::testing`, over links with
+//! programmed faults.
 //!
 //! A [`Scenario`] says what happens to a cluster. [`run`] runs it and returns a [`RunReport`] with
 //! a log of all events. The same scenario has the same log each time. A [`Check`] reads the log and
@@ -36,7 +36,6 @@ mod random_scenario;
 
 mod node;
 mod partitions;
-pub(crate) mod scheme_transport;
 mod shared_log;
 
 pub use check::{Check, Violation, checks, violations};
@@ -49,8 +48,9 @@ pub use named_scenarios::{SCENARIOS, named_scenario};
 pub use random_clocks::random_clock_scenario;
 pub use random_scenario::random_scenario;
 pub use report::{RunReport, StatusHistory};
+pub use rumormill::{Preset, testing::Transports};
 pub use runner::run;
-pub use scenario::{CrashKind, NodeIndex, Preset, RestartAddr, Scenario, Step, Transports};
+pub use scenario::{CrashKind, NodeIndex, RestartAddr, Scenario, Step};
 pub use summary::summary;
 
 /// Returns the scenario of a seed.

@@ -8,20 +8,15 @@ mod report;
 
 use std::{num::NonZeroU64, time::Duration};
 
-use bytes::Bytes;
-use rumormill_endpoint::{
-    Admission, Class, Clock, Config, Snapshot, Ticket, Tickets, seal::Cluster,
+use rumormill::{
+    Admission, MemberStatus, NodeBuilder,
+    config::Identity,
+    endpoint::{Ticket, seal},
+    testing::{Cluster, Link, Transports},
 };
-use rumormill_gossip::MemberStatus;
-use rumormill_identity::PublicKey;
-use rumormill_transport_api::NodeId;
-use rumormill_transport_mem::{Link, Network};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{
-    nodes::Transports,
-    soak::host::{Host, key, pass},
-};
+use crate::soak::host::{Host, key, pass};
 
 pub use report::{Report, Stage};
 
@@ -38,19 +33,16 @@ pub struct Soak {
     pub seed: u64,
 }
 
-/// The name of the cluster.
-pub const CLUSTER: &str = "soak";
-
 /// Returns admission by the tickets of the issuers with these numbers.
 pub fn issuers(numbers: &[u64]) -> Admission {
-    let public = |number: &u64| PublicKey::of(key(!number).node());
-    Admission::Tickets(Tickets::by(numbers.iter().filter_map(public)).into())
+    Admission::tickets(numbers.iter().map(|number| key(!number).node()))
 }
 
-/// Returns a ticket of the issuer with this number, which is valid until `not_after`.
-pub fn ticket(issuer: u64, node: NodeId, not_after: u64) -> Bytes {
-    let ticket = Ticket { node, name: "".into(), not_after, serial: 1 };
-    ticket.sign(&Cluster::named(CLUSTER), &key(!issuer))
+/// Returns the [`key`] of `number`, with a ticket of this issuer that is valid until `not_after`.
+pub fn identity(issuer: u64, number: u64, not_after: u64) -> Identity {
+    let ticket = Ticket { node: key(number).node(), name: "".into(), not_after, serial: 1 };
+    let ticket = ticket.sign(&seal::Cluster::named(Cluster::NAME), &key(!issuer));
+    Identity::from(key(number)).with_ticket(ticket)
 }
 
 impl Soak {
@@ -76,8 +68,7 @@ impl Soak {
 /// The state of a soak.
 struct Run {
     soak: Soak,
-    network: Network,
-    clock: Clock,
+    cluster: Cluster,
     began: Instant,
     issuer: u64,
     stayers: Vec<Host>,
@@ -86,10 +77,9 @@ struct Run {
 
 impl Run {
     async fn start(soak: Soak) -> Self {
-        let (network, clock, began) = (Network::new(soak.seed), Clock::at(0), Instant::now());
-        network.set_default_link(FAST);
-        let (stayers, report) = (Vec::new(), Report::default());
-        let mut run = Self { soak, network, clock, began, issuer: 0, stayers, report };
+        let cluster = Cluster::new(soak.seed).with_transports(Transports::Both);
+        let (stayers, report, began) = (Vec::new(), Report::default(), Instant::now());
+        let mut run = Self { soak, cluster, began, issuer: 0, stayers, report };
         for number in 0..STAYERS {
             let host = run.start_host(&format!("s{number}"), number).await;
             if let Some(seed) = run.stayers.first() {
@@ -102,12 +92,13 @@ impl Run {
     }
 
     async fn start_host(&self, name: &str, number: u64) -> Host {
-        let config = Config {
-            ticket: ticket(self.issuer, key(number).node(), u64::MAX),
-            clock: self.clock,
-            ..host::config(issuers(&[self.issuer]), self.soak.seed << 32 ^ number)
-        };
-        Host::start((&self.network, Transports::Both), name, number, config).await
+        Host::start(self.builder(name, number, &[self.issuer], self.issuer)).await
+    }
+
+    /// Returns the builder of a node that trusts these issuers, and has a ticket of that one.
+    fn builder(&self, name: &str, number: u64, trusted: &[u64], issuer: u64) -> NodeBuilder {
+        let builder = host::builder(&self.cluster, name, number, issuers(trusted));
+        builder.identity(identity(issuer, number, NEVER))
     }
 
     async fn stage(&mut self, stage: u64) -> Stage {
@@ -129,9 +120,9 @@ impl Run {
             join_bytes: join_bytes / (end - first).max(1),
             failed: most(|host| count_members(host, MemberStatus::Failed)),
             left: most(|host| count_members(host, MemberStatus::Left)),
-            peers: most(|host| host.endpoint.peers().len()),
+            peers: most(|host| host.endpoint().peers().len()),
             conns: most(|host| {
-                let links = host.endpoint.snapshot().links;
+                let links = host.endpoint().snapshot().links;
                 (links.dialled + links.accepted).saturating_sub(links.ended) as usize
             }),
         }
@@ -140,14 +131,14 @@ impl Run {
     /// Replaces the issuer as the manual says, and checks that all nodes still reach each other.
     async fn replace_issuer(&mut self) {
         let (old, new) = (self.issuer, self.issuer + 1);
-        self.stayers
-            .iter()
-            .for_each(|host| drop(host.endpoint.set_admission(issuers(&[old, new]))));
-        for host in &self.stayers {
-            host.set_ticket(ticket(new, host.id(), u64::MAX)).await;
+        for (trusted, issuer) in [(&[old, new][..], old), (&[old, new], new), (&[new], new)] {
+            pass(SETTLE_TIME).await;
+            for (number, host) in (0..).zip(&self.stayers) {
+                let loaded = self.builder(&host.name, number, trusted, issuer).load();
+                let reloaded = host.node.reload(&loaded.expect("invariant: it is valid")).await;
+                self.report.check("a reload", reloaded);
+            }
         }
-        pass(SETTLE_TIME).await;
-        self.stayers.iter().for_each(|host| drop(host.endpoint.set_admission(issuers(&[new]))));
         self.issuer = new;
         self.check_requests("after a rotation").await;
     }
@@ -157,12 +148,12 @@ impl Run {
         let names: Vec<String> = self.stayers.iter().map(|host| host.name.clone()).collect();
         let paused = &names[(stage % STAYERS) as usize];
         let others = || names.iter().filter(|name| *name != paused);
-        others().for_each(|other| self.network.partition_both(paused, other));
+        others().for_each(|other| self.cluster.network().partition_both(paused, other));
         for _ in 0..if stage.is_multiple_of(2) { 30 } else { 3 } {
             self.send_between_stayers();
             pass(Duration::from_secs(1)).await;
         }
-        others().for_each(|other| self.network.heal_both(paused, other));
+        others().for_each(|other| self.cluster.network().heal_both(paused, other));
         pass(4 * SETTLE_TIME).await;
         self.check_requests("after a pause").await;
     }
@@ -174,23 +165,25 @@ impl Run {
         let host = self.start_host(&format!("v{}", number % HOSTS), STAYERS + number).await;
         let link = if (number % HOSTS).is_multiple_of(7) { SLOW } else { FAST };
         for stayer in &self.stayers {
-            self.network.set_link(&host.name, &stayer.name, link);
-            self.network.set_link(&stayer.name, &host.name, link);
+            self.cluster.network().set_link(&host.name, &stayer.name, link);
+            self.cluster.network().set_link(&stayer.name, &host.name, link);
         }
         let (seed, report) = (&self.stayers[(number % STAYERS) as usize], &mut self.report);
         report.check(&format!("visitor {number} has not joined"), host.join(seed).await);
-        report.sent += u64::from(host.endpoint.send(seed.id(), Class::Bulk, "hello").is_ok());
+        report.sent += u64::from(host.node.send(seed.id(), "hello").is_ok());
         report.check(&format!("a request of visitor {number}"), host.request(seed.id(), "?").await);
-        let join_bytes = bytes_received(&host.endpoint.snapshot());
+        let join_bytes = bytes_received(&host);
         report.check(&format!("a request to visitor {number}"), seed.request(host.id(), "?").await);
-        let is_crash = number.is_multiple_of(CRASH_EVERY);
-        report.count_losses(&if is_crash { host.endpoint.snapshot() } else { host.leave().await });
+        if !number.is_multiple_of(CRASH_EVERY) {
+            host.node.leave().await;
+        }
+        report.count_losses(&host.endpoint().snapshot());
         join_bytes
     }
 
     fn send_between_stayers(&mut self) {
         for (from, to) in self.stayers.iter().zip(self.stayers.iter().cycle().skip(1)) {
-            self.report.sent += u64::from(from.endpoint.send(to.id(), Class::Bulk, "tick").is_ok());
+            self.report.sent += u64::from(from.node.send(to.id(), "tick").is_ok());
         }
     }
 
@@ -207,25 +200,28 @@ impl Run {
         pass(12 * SETTLE_TIME).await;
         self.check_requests("at the end").await;
         for host in &self.stayers {
-            let live = host.gossip.live_members().len();
+            let live = host.node.live_members().len();
             let is_right = live + 1 == self.stayers.len();
             self.report.check("live members at the end", is_right.then_some(()).ok_or(live));
             self.report.received += host.received();
-            self.report.count_losses(&host.endpoint.snapshot());
+            self.report.count_losses(&host.endpoint().snapshot());
         }
         self.report
     }
 }
 
 fn count_members(host: &Host, status: MemberStatus) -> usize {
-    host.gossip.members().iter().filter(|member| member.status() == status).count()
+    host.node.members().iter().filter(|member| member.status() == status).count()
 }
 
-fn bytes_received(snapshot: &Snapshot) -> u64 {
-    let transports = Transports::Both.schemes().iter().filter_map(|it| snapshot.transport(it));
+fn bytes_received(host: &Host) -> u64 {
+    let (snapshot, addrs) = (host.endpoint().snapshot(), host.node.addresses());
+    let transports = addrs.iter().filter_map(|addr| snapshot.transport(addr.scheme()));
     transports.map(|transport| transport.bytes_in).sum()
 }
 
+/// The end of tickets that do not expire: the year 5138.
+pub const NEVER: u64 = 100_000_000_000;
 const STAYERS: u64 = 5;
 /// One in so many visitors crashes, and the others leave.
 const CRASH_EVERY: u64 = 8;

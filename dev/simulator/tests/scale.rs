@@ -41,7 +41,7 @@ async fn members_that_are_no_neighbors_reach_each_other_through_a_relay() {
     pass(130 * SECOND).await;
     let from = cluster.hosts().last().unwrap();
     let has_no_conn =
-        |to: &&Host| from.endpoint.peer_status(to.id()).is_some_and(|it| it.route.is_none());
+        |to: &&Host| from.endpoint().peer_status(to.id()).is_some_and(|it| it.route.is_none());
     let targets: Vec<&Host> = cluster.hosts().filter(has_no_conn).take(5).collect();
     assert_eq!(targets.len(), 5);
     for to in targets {

@@ -98,7 +98,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("kv", &["rumormill"]),
     (
         "simulator",
-        &["endpoint", "gossip", "identity", "registry", "transport-api", "transport-mem"],
+        &["endpoint", "gossip", "identity", "rumormill", "transport-api", "transport-mem"],
     ),
     (
         "fuzz",

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use rumormill::config;
 use rumormill_gossip::{Config, Event, MemberStatus, Version};
 use rumormill_transport_api::NodeId;
 use rumormill_transport_mem::Link;
@@ -60,7 +61,7 @@ impl GroundTruth {
     #[must_use]
     pub fn new(scenario: &Scenario) -> Self {
         let mut truth = Self {
-            config: scenario.preset.config(),
+            config: config::Config::preset("", config::Admission::Open, scenario.preset).gossip,
             now: Duration::ZERO,
             processes: BTreeMap::new(),
             views: BTreeMap::new(),

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use rumormill_transport_mem::Link;
-
-use crate::nodes::scenario::{
-    CrashKind, NodeIndex, Preset, RestartAddr, Scenario, Step, Transports,
+use rumormill::{
+    Preset,
+    testing::{Link, Transports},
 };
+
+use crate::nodes::scenario::{CrashKind, NodeIndex, RestartAddr, Scenario, Step};
 
 /// The names and descriptions of all scenarios, in alphabetical order.
 pub const SCENARIOS: &[(&str, &str)] = &[

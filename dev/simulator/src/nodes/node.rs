@@ -1,19 +1,13 @@
-//! A node of a scenario: its endpoint, its membership and the tasks that log them.
+//! A node of a scenario, and the tasks that log what it reports.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_endpoint::{Admission, Class, Clock, Config, DialPolicy, Endpoint, Inbox, Inboxes};
-use rumormill_gossip::{
-    Event, Gossip, LeaveReport, MemberInfo, Profile, RumorEvent, RumorReceiver, pack, pack_features,
-};
+use rumormill::{Admission, NodeBuilder, Preset, StartError, node::WeakNode, testing};
+use rumormill_endpoint::{Clock, Inbox};
+use rumormill_gossip::{Event, LeaveReport, MemberInfo, RumorEvent, RumorReceiver};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
-use rumormill_transport_mem::Network;
 use tokio::{
     sync::broadcast,
     task::{JoinSet, yield_now},
@@ -22,18 +16,15 @@ use tokio::{
 
 use crate::nodes::{
     log::{Cluster, LogEvent, MemberView, MessageId, NodeStats, ProcessId},
-    scenario::{NodeIndex, Preset, Transports},
-    scheme_transport,
+    scenario::NodeIndex,
     shared_log::SharedLog,
 };
 
 /// What all nodes of a run share.
-#[derive(Clone)]
 pub(crate) struct SharedContext {
-    pub(crate) network: Network,
+    pub(crate) hosts: testing::Cluster,
     pub(crate) clock: Clock,
     pub(crate) seed: u64,
-    pub(crate) transports: Transports,
     pub(crate) preset: Preset,
     pub(crate) log: SharedLog,
     pub(crate) join_addrs: JoinAddrs,
@@ -65,10 +56,8 @@ pub(crate) struct NodeSetup {
 /// A running node, from one start to the next.
 pub(crate) struct Node {
     pub(crate) setup: NodeSetup,
-    pub(crate) id: NodeId,
-    pub(crate) profile: Profile,
-    endpoint: Arc<Endpoint>,
-    gossip: Arc<Gossip>,
+    node: rumormill::Node,
+    metadata: String,
     /// The tasks that a crash ends first.
     tasks: JoinSet<()>,
     /// The task that receives messages, until the endpoint ends.
@@ -115,52 +104,47 @@ impl JoinAddrs {
     }
 }
 
-impl Node {
-    pub(crate) async fn start(setup: NodeSetup, context: &SharedContext) -> Self {
-        let registry =
-            scheme_transport::registry(&context.network, &setup.host, context.transports);
-        let seed = seed(context.seed, setup.process);
-        let config = Config {
-            reach: DialPolicy { local: true, ..DialPolicy::default() },
-            clock: setup.clock,
-            seed: Some(seed),
-            ..Config::new(setup.cluster.name(), Admission::Open)
-        };
-        let started = Endpoint::start(registry, key(setup.key), config);
-        let (endpoint, Inboxes { control, gossip, bulk }) =
-            started.expect("invariant: these settings are good");
-        let mut addrs = Vec::new();
-        for scheme in context.transports.schemes() {
-            addrs.push(listen(&endpoint, scheme, &setup.host).await);
-        }
-        let (id, endpoint) = (endpoint.node(), Arc::new(endpoint));
-        let features = pack_features(rumormill_endpoint::Features::SUPPORTED);
-        let profile = Profile {
-            name: name(setup.key).into(),
-            addresses: addrs.iter().filter_map(pack).chain([features]).collect(),
-            ..Profile::default()
-        };
-        let (inboxes, config) = ([control, gossip], context.preset.config());
-        let gossip = Gossip::start(endpoint.clone(), inboxes, config, profile.clone(), Some(seed));
-        let gossip = Arc::new(gossip.expect("invariant: the profile is short"));
-        context.join_addrs.insert(&setup, addrs);
-        let (tasks, receiving) = (JoinSet::new(), JoinSet::new());
-        let log = context.log.clone();
-        let mut node = Self { setup, id, profile, endpoint, gossip, tasks, receiving, log };
-        node.spawn_tasks(bulk, context.join_addrs.clone(), seed);
-        node
+impl NodeSetup {
+    fn builder(&self, context: &SharedContext) -> NodeBuilder {
+        let builder = context.hosts.builder(&self.host, Admission::Open);
+        builder
+            .expect("invariant: each scheme has one transport")
+            .set("node.cluster", self.cluster.name())
+            .name(name(self.key))
+            .identity(key(self.key))
+            .preset(context.preset)
+            .simulated(seed(context.seed, self.process), self.clock)
     }
 
-    fn spawn_tasks(&mut self, bulk: Inbox, join_addrs: JoinAddrs, seed: u64) {
-        let (process, node, cluster) = (self.setup.process, self.id, self.setup.cluster);
-        self.log.write(LogEvent::Started { process, node, cluster });
-        let (events, log) = (self.gossip.events(), self.log.clone());
-        self.tasks.spawn(log_membership(process, self.gossip.clone(), events, log));
-        self.tasks.spawn(log_rumors(process, self.gossip.rumors(), self.log.clone()));
-        let rng = StdRng::seed_from_u64(seed);
-        self.tasks.spawn(join_loop(self.setup.serial, self.gossip.clone(), join_addrs, rng));
-        let weak = Arc::downgrade(&self.endpoint);
-        self.receiving.spawn(receive(process, bulk, weak, self.log.clone()));
+    /// Starts the node as soon as the one that had its addresses is gone.
+    async fn start(&self, context: &SharedContext) -> (rumormill::Node, Inbox) {
+        for _ in 0..YIELDS {
+            match Box::pin(self.builder(context).start_with_inbox()).await {
+                Err(StartError::Listen { .. }) => yield_now().await,
+                started => return started.expect("invariant: these settings are valid"),
+            }
+        }
+        panic!("the addresses of {} are in use", self.host);
+    }
+}
+
+impl Node {
+    pub(crate) async fn start(setup: NodeSetup, context: &SharedContext) -> Self {
+        let (node, inbox) = setup.start(context).await;
+        context.join_addrs.insert(&setup, node.addresses());
+        let (process, cluster, log) = (setup.process, setup.cluster, context.log.clone());
+        log.write(LogEvent::Started { process, node: node.id(), cluster });
+        let (mut tasks, mut receiving) = (JoinSet::new(), JoinSet::new());
+        tasks.spawn(log_membership(process, node.clone(), node.events(), log.clone()));
+        tasks.spawn(log_rumors(process, node.rumors(), log.clone()));
+        let rng = StdRng::seed_from_u64(seed(context.seed, process));
+        tasks.spawn(join_loop(setup.serial, node.clone(), context.join_addrs.clone(), rng));
+        receiving.spawn(receive(process, inbox, node.downgrade(), log.clone()));
+        Self { setup, node, metadata: String::new(), tasks, receiving, log }
+    }
+
+    pub(crate) fn name(&self) -> Box<str> {
+        self.node.name()
     }
 
     pub(crate) fn process(&self) -> ProcessId {
@@ -168,7 +152,7 @@ impl Node {
     }
 
     pub(crate) fn send(&self, id: MessageId) {
-        if self.endpoint.send(id.to, Class::Bulk, id.bytes()).is_ok() {
+        if self.node.send(id.to, id.bytes()).is_ok() {
             self.log.write(LogEvent::Sent(id));
         }
     }
@@ -177,12 +161,11 @@ impl Node {
     pub(crate) fn request(&mut self, id: MessageId) {
         // For an unknown peer, it shows only later whether the endpoint accepts the request. Such a
         // request is not sent.
-        if self.endpoint.peers().iter().any(|peer| peer.node == id.to) {
+        if self.node.endpoint().peers().iter().any(|peer| peer.node == id.to) {
             self.log.write(LogEvent::Sent(id));
-            let (endpoint, log) = (Arc::downgrade(&self.endpoint), self.log.clone());
+            let (node, log) = (self.node.clone(), self.log.clone());
             self.tasks.spawn(async move {
-                let Some(endpoint) = endpoint.upgrade() else { return };
-                let reply = endpoint.request(id.to, id.bytes(), REQUEST_TIMEOUT).await;
+                let reply = node.request(id.to, id.bytes(), REQUEST_TIMEOUT).await;
                 let is_right = reply.ok().map(|reply| *reply == *id.bytes());
                 log.write(LogEvent::RequestFinished { process: id.from, is_right });
             });
@@ -191,18 +174,21 @@ impl Node {
 
     pub(crate) async fn broadcast(&mut self, len: u16) {
         // A rumor over the limit is rejected, and uses no number.
-        if let Ok(id) = self.gossip.broadcast(rumor_bytes(self.id, len.into())).await {
+        if let Ok(id) = self.node.broadcast(rumor_bytes(self.node.id(), len.into())).await {
             self.log.write(LogEvent::RumorSent { process: self.process(), id });
         }
     }
 
-    pub(crate) async fn update_profile(&mut self, profile: Profile) {
-        self.profile = profile.clone();
-        self.gossip.change(profile).await.expect("invariant: the profile is short");
+    /// Reloads its configuration, with this name and other metadata.
+    pub(crate) async fn update_profile(&mut self, name: &str, context: &SharedContext) {
+        self.metadata.push('+');
+        let builder = self.setup.builder(context).name(name).set("node.metadata", &self.metadata);
+        let loaded = builder.load().expect("invariant: these settings are valid");
+        self.node.reload(&loaded).await.expect("invariant: both keys are live");
     }
 
     pub(crate) async fn leave(&self) -> Option<LeaveReport> {
-        self.gossip.leave(LEAVE_TIMEOUT).await
+        self.node.leave().await.leave
     }
 
     /// Whether it knows that another process has its key.
@@ -211,11 +197,11 @@ impl Node {
     }
 
     pub(crate) fn measure(&self) {
-        let snapshot = self.endpoint.snapshot();
+        let snapshot = self.node.endpoint().snapshot();
         let links = snapshot.links;
         let gauge = NodeStats {
-            members: self.gossip.members().len() as u64,
-            peers: self.endpoint.peers().len() as u64,
+            members: self.node.members().len() as u64,
+            peers: self.node.endpoint().peers().len() as u64,
             conns: (links.dialled + links.accepted).saturating_sub(links.ended),
             waiting: snapshot.classes.iter().map(|class| class.in_flight()).sum(),
             sent: snapshot.classes.iter().map(|class| class.sent).sum(),
@@ -231,30 +217,16 @@ impl Node {
     /// Ends it as a crash would.
     pub(crate) async fn crash(mut self) {
         self.tasks.shutdown().await;
-        let Self { endpoint, gossip, mut receiving, .. } = self;
-        drop((endpoint, gossip));
-        while receiving.join_next().await.is_some() {}
+        drop(self.node);
+        while self.receiving.join_next().await.is_some() {}
     }
 
     /// Closes its endpoint, and logs the final counters.
     pub(crate) async fn close(mut self) {
         self.tasks.shutdown().await;
-        let (process, log) = (self.process(), self.log.clone());
-        let Self { mut endpoint, gossip, mut receiving, .. } = self;
-        drop(gossip);
-        for _ in 0..YIELDS {
-            match Arc::try_unwrap(endpoint) {
-                Ok(endpoint) => {
-                    let report = endpoint.close(CLOSE_TIMEOUT).await;
-                    while receiving.join_next().await.is_some() {}
-                    let snapshot = Box::new(report.snapshot);
-                    return log.write(LogEvent::Closed { process, snapshot });
-                }
-                Err(shared) => endpoint = shared,
-            }
-            yield_now().await;
-        }
-        panic!("something holds the endpoint of {process:?}");
+        let snapshot = Box::new(self.node.endpoint().close(CLOSE_TIMEOUT).await.snapshot);
+        while self.receiving.join_next().await.is_some() {}
+        self.log.write(LogEvent::Closed { process: self.process(), snapshot });
     }
 }
 
@@ -263,23 +235,11 @@ fn seed(run_seed: u64, process: ProcessId) -> u64 {
     run_seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ own
 }
 
-/// Listens as soon as the node that had the address before is gone.
-async fn listen(endpoint: &Endpoint, scheme: &str, host: &str) -> Addr {
-    let addr: Addr = format!("{scheme}://{host}").parse().expect("invariant: it is an address");
-    for _ in 0..YIELDS {
-        if let Ok(bound) = endpoint.listen(&addr).await {
-            return bound;
-        }
-        yield_now().await;
-    }
-    panic!("{addr} is in use");
-}
-
 /// Logs the events of a node and the changes of its member list: after each event, and once in an
 /// interval.
 async fn log_membership(
     process: ProcessId,
-    gossip: Arc<Gossip>,
+    node: rumormill::Node,
     mut events: broadcast::Receiver<Event>,
     log: SharedLog,
 ) {
@@ -297,7 +257,7 @@ async fn log_membership(
         while let Ok(event) = events.try_recv() {
             log.write(LogEvent::MemberEvent { process, event });
         }
-        log_member_changes(process, &gossip.members(), &mut logged, &log);
+        log_member_changes(process, &node.members(), &mut logged, &log);
     }
 }
 
@@ -320,19 +280,21 @@ fn log_member_changes(
 
 /// Joins by a node that started earlier, until that one is a live member, and again whenever no
 /// live member is left.
-async fn join_loop(serial: usize, gossip: Arc<Gossip>, join_addrs: JoinAddrs, mut rng: StdRng) {
+async fn join_loop(serial: usize, node: rumormill::Node, join_addrs: JoinAddrs, mut rng: StdRng) {
     while let Some(addr) = join_addrs.pick_older(serial, &mut rng) {
-        let contact = timeout(JOIN_TIMEOUT, gossip.join(&addr)).await;
+        let contact = timeout(JOIN_TIMEOUT, node.join(&addr)).await;
         if let Ok(Ok(contact)) = contact {
             let is_there = |members: &Vec<MemberInfo>| {
                 members.iter().any(|member| member.node == contact && member.standing.is_live())
             };
-            if timeout(JOIN_TIMEOUT, gossip.wait_for(is_there)).await.is_ok_and(|it| is_there(&it))
+            if timeout(JOIN_TIMEOUT, node.gossip().wait_for(is_there))
+                .await
+                .is_ok_and(|it| is_there(&it))
             {
                 let is_alone = |members: &Vec<MemberInfo>| {
                     !members.iter().any(|member| member.standing.is_live())
                 };
-                gossip.wait_for(is_alone).await;
+                node.gossip().wait_for(is_alone).await;
             }
         }
         sleep_until(Instant::now() + POLL_INTERVAL).await;
@@ -362,21 +324,20 @@ async fn log_rumors(process: ProcessId, mut rumors: RumorReceiver, log: SharedLo
 }
 
 /// Logs the messages that a node receives, and replies to each request with its own content.
-async fn receive(process: ProcessId, mut bulk: Inbox, endpoint: Weak<Endpoint>, log: SharedLog) {
-    while let Some(message) = bulk.recv().await {
+async fn receive(process: ProcessId, mut inbox: Inbox, node: WeakNode, log: SharedLog) {
+    while let Some(message) = inbox.recv().await {
         let label = MessageId::read(&message.bytes).expect("invariant: only labels are sent");
         log.write(LogEvent::Received { process, from: message.from, label });
-        let Some(endpoint) = endpoint.upgrade().filter(|_| message.question.is_some()) else {
+        let Some(node) = node.upgrade().filter(|_| message.question.is_some()) else {
             continue;
         };
-        if endpoint.reply(&message, message.bytes.clone()).is_ok() {
+        if node.reply(&message, message.bytes.clone()).is_ok() {
             log.write(LogEvent::Replied(process));
         }
     }
 }
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a join, and of waiting until the contact is a live member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);

@@ -3,11 +3,12 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_transport_mem::Link;
-
-use crate::nodes::scenario::{
-    CrashKind, NodeIndex, Preset, RestartAddr, Scenario, Step, Transports,
+use rumormill::{
+    Preset,
+    testing::{Link, Transports},
 };
+
+use crate::nodes::scenario::{CrashKind, NodeIndex, RestartAddr, Scenario, Step};
 
 /// Returns the scenario of a seed.
 #[must_use]

@@ -10,9 +10,8 @@ use std::{
     time::Duration,
 };
 
+use rumormill::testing::{self, Link};
 use rumormill_endpoint::Clock;
-use rumormill_gossip::Profile;
-use rumormill_transport_mem::{Link, Network};
 use tokio::{
     runtime::{Builder, Handle},
     task::{JoinSet, yield_now},
@@ -37,7 +36,7 @@ use crate::{
 /// Runs a scenario in virtual time, on a runtime of its own.
 ///
 /// # Panics
-/// If no runtime can be created, or if a node does not release its endpoint or its address.
+/// If no runtime can be created, or if a node does not release its addresses.
 #[must_use]
 pub fn run(scenario: &Scenario) -> RunReport {
     let wakes = Arc::new(AtomicU64::new(0));
@@ -88,15 +87,15 @@ struct SystemClock {
 
 impl Runner {
     fn new(scenario: &Scenario, wakes: Arc<AtomicU64>) -> Self {
-        let network = Network::new(scenario.seed);
+        let hosts = testing::Cluster::new(scenario.seed).with_transports(scenario.transports);
+        let network = hosts.network().clone();
         network.record(MAX_RECORDED_EVENTS);
         network.set_default_link(scenario.link);
         let (log, now) = (SharedLog::new(scenario), Instant::now());
         let context = SharedContext {
-            network: network.clone(),
+            hosts,
             clock: Clock::at(START_MILLIS * 1_000_000),
             seed: scenario.seed,
-            transports: scenario.transports,
             preset: scenario.preset,
             log,
             join_addrs: JoinAddrs::default(),
@@ -168,7 +167,7 @@ impl Runner {
             }
             Step::SetLinks(link) => {
                 self.link = *link;
-                self.context.network.set_default_link(*link);
+                self.context.hosts.network().set_default_link(*link);
                 self.log_done(step)
             }
             Step::Crash(index, how) => self.crash(step, *index, *how).await,
@@ -318,15 +317,10 @@ impl Runner {
         index: NodeIndex,
         holder: Option<NodeIndex>,
     ) -> bool {
-        let name = match holder {
-            Some(holder) => self.nodes.get(&holder).map(|node| node.profile.name.clone()),
-            None => self.nodes.get(&index).map(|node| node.profile.name.clone()),
-        };
+        let name = self.nodes.get(&holder.unwrap_or(index)).map(Node::name);
         let (Some(name), Some(node)) = (name, self.nodes.get_mut(&index)) else { return false };
-        let metadata = [&node.profile.metadata[..], b"+"].concat().into();
-        let profile = Profile { name, metadata, ..node.profile.clone() };
         self.context.log.write(LogEvent::StepDone(step.clone()));
-        node.update_profile(profile).await;
+        node.update_profile(&name, &self.context).await;
         true
     }
 
@@ -369,7 +363,7 @@ impl Runner {
         let (latency, jitter) =
             (self.link.latency.min(MAX_FINAL_LATENCY), self.link.jitter.min(MAX_FINAL_LATENCY));
         let link = Link { latency, jitter, ..Link::default() };
-        self.context.network.set_default_link(link);
+        self.context.hosts.network().set_default_link(link);
         self.log_done(&Step::SetLinks(link));
     }
 
@@ -402,7 +396,7 @@ impl Runner {
     }
 
     async fn tick(&mut self) {
-        for event in self.context.network.take_events() {
+        for event in self.context.hosts.network().take_events() {
             network_stats::count(&event, &mut self.tally);
         }
         let wakes = self.wakes.load(Relaxed);
@@ -435,7 +429,7 @@ impl Runner {
             node.close().await;
         }
         self.tick().await;
-        self.tally.add("events missed", self.context.network.events_overflowed());
+        self.tally.add("events missed", self.context.hosts.network().events_overflowed());
         // Tasks that were ended are gone after the next yield.
         yield_now().await;
         self.write(LogEvent::TasksLeft { tasks: Handle::current().metrics().num_alive_tasks() });

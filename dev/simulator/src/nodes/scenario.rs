@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_gossip::Config;
+use rumormill::{Preset, testing::Transports};
 use rumormill_transport_mem::Link;
 
 /// Steps for a cluster of whole nodes. The scenario with its seed determines the run.
@@ -16,7 +16,7 @@ pub struct Scenario {
     pub nodes: NodeIndex,
     /// The transports by which nodes are reached.
     pub transports: Transports,
-    /// The configuration of membership.
+    /// The preset of the nodes.
     pub preset: Preset,
     /// The properties of all links at the start.
     pub link: Link,
@@ -27,28 +27,6 @@ pub struct Scenario {
 
 /// The index of a node. A node that restarts keeps it; a process with a copied key has its own.
 pub type NodeIndex = u16;
-
-/// The transports by which nodes are reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Transports {
-    /// Only streams.
-    Stream,
-    /// Only datagrams.
-    Datagram,
-    /// Both, for each node.
-    Both,
-}
-
-/// A preset of gossip's configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Preset {
-    /// [`Config::local`].
-    Local,
-    /// [`Config::lan`].
-    Lan,
-    /// [`Config::wan`].
-    Wan,
-}
 
 /// A step of a scenario.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,8 +42,7 @@ pub enum Step {
     },
     /// All partitions end, also one-way ones.
     Heal,
-    /// Nothing passes to or from a node for a while, as if its process were paused. Its own timers
-    /// go on, because a task cannot be stopped from outside.
+    /// Nothing passes to or from a node for a while, while its own timers go on.
     Pause(NodeIndex),
     /// The pause of a node ends.
     Resume(NodeIndex),
@@ -144,18 +121,6 @@ pub enum RestartAddr {
     Same,
     /// An address that no node has had.
     New,
-}
-
-impl Preset {
-    /// Returns the configuration of the preset.
-    #[must_use]
-    pub fn config(self) -> Config {
-        match self {
-            Self::Local => Config::local(),
-            Self::Lan => Config::lan(),
-            Self::Wan => Config::wan(),
-        }
-    }
 }
 
 impl Scenario {

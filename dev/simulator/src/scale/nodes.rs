@@ -10,9 +10,13 @@ use std::{
 };
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_endpoint::{Admission, Rejected, Snapshot};
+use rumormill::{
+    Admission, Node,
+    testing::{Cluster, Transports},
+};
+use rumormill_endpoint::{Rejected, Snapshot};
 use rumormill_gossip::{Event, MemberInfo, RumorEvent, RumorReceiver};
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::NodeId;
 use rumormill_transport_mem::{EventKind, Link, Network};
 use tokio::{
     sync::broadcast::{self, error::TryRecvError},
@@ -21,14 +25,13 @@ use tokio::{
 };
 
 use crate::{
-    nodes::Transports,
     scale::{Cost, HEADERS, LATENCY, Meter, SECOND, SETTLE_TIME, START_TIMEOUT, rest_time},
     soak::host::{self, Host, pass},
 };
 
 /// Whole nodes with the `lan` preset. It needs a runtime with one thread and a paused clock.
 pub struct NodeCluster {
-    network: Network,
+    cluster: Cluster,
     rng: StdRng,
     running: Vec<Watched>,
     /// The number of nodes that were started.
@@ -58,11 +61,11 @@ pub struct Churn {
 
 /// A node, and what it reports.
 struct Watched {
-    host: Arc<Host>,
+    host: Host,
     events: broadcast::Receiver<Event>,
     /// The rumors that it has received or broadcast, and its gaps.
     rumors: Arc<[AtomicU64; 2]>,
-    tasks: JoinSet<()>,
+    _counting: JoinSet<()>,
 }
 
 const RUMORS_PER_SECOND: u32 = 10;
@@ -75,16 +78,17 @@ impl NodeCluster {
     /// Starts `size` nodes at once, which join the first. Returns them with the time until all see all;
     /// `None` if they do not within two minutes.
     pub async fn start(size: usize, seed: u64) -> Option<(Self, Duration)> {
-        let (network, rng) = (Network::new(seed), StdRng::seed_from_u64(seed));
-        network.set_default_link(Link { latency: LATENCY, ..Link::default() });
-        let mut cluster = Self { network, rng, running: Vec::new(), started: 0, bytes: 0 };
+        let (cluster, rng) = (Cluster::new(seed), StdRng::seed_from_u64(seed));
+        cluster.network().set_default_link(Link { latency: LATENCY, ..Link::default() });
+        let cluster = cluster.with_transports(Transports::Both);
+        let mut cluster = Self { cluster, rng, running: Vec::new(), started: 0, bytes: 0 };
         let (began, mut waiting) = (Instant::now(), JoinSet::new());
         for _ in 0..size {
-            let host = cluster.add(Some(0).filter(|_| cluster.started > 0)).await;
+            let node = cluster.add(Some(0).filter(|_| cluster.started > 0)).await;
             let sees_all = move |members: &Vec<MemberInfo>| {
                 members.len() + 1 == size && members.iter().all(|it| it.status().is_live())
             };
-            waiting.spawn(async move { drop(host.gossip.wait_for(sees_all).await) });
+            waiting.spawn(async move { drop(node.gossip().wait_for(sees_all).await) });
         }
         timeout(START_TIMEOUT, waiting.join_all()).await.ok()?;
         Some((cluster, began.elapsed()))
@@ -92,12 +96,12 @@ impl NodeCluster {
 
     /// Returns the running nodes.
     pub fn hosts(&self) -> impl Iterator<Item = &Host> {
-        self.running.iter().map(|watched| &*watched.host)
+        self.running.iter().map(|watched| &watched.host)
     }
 
     /// Returns the network between them.
     pub fn network(&self) -> &Network {
-        &self.network
+        self.cluster.network()
     }
 
     /// Lets the cluster come to rest, and measures it. Also returns the handshakes that a node begins in
@@ -111,7 +115,7 @@ impl NodeCluster {
         }
         let dialled = (self.sum(|it| it.links.dialled) - dialled) as f64;
         let cost = Meter::read(self.bytes).cost_since(before, size, time);
-        self.network.record(0);
+        self.network().record(0);
         (cost, dialled * 60.0 / time.as_secs_f64() / size as f64)
     }
 
@@ -125,20 +129,20 @@ impl NodeCluster {
         for _ in 0..seconds {
             self.count_false_reports(&mut reports);
             let victim = self.running.swap_remove(self.rng.random_range(size / 2..size));
-            turned_away += victim.host.endpoint.snapshot().rejected(Rejected::Crowded);
+            turned_away += victim.host.endpoint().snapshot().rejected(Rejected::Crowded);
             drop(victim);
             let seed = self.rng.random_range(0..size / 2);
             self.add(Some(seed)).await;
             for _ in 0..RUMORS_PER_SECOND {
                 let origin = &self.running[self.rng.random_range(0..size / 2)];
-                let is_sent = origin.host.gossip.broadcast(vec![7; RUMOR_LEN]).await.is_ok();
+                let is_sent = origin.host.node.broadcast(vec![7; RUMOR_LEN]).await.is_ok();
                 origin.rumors[0].fetch_add(is_sent.into(), Relaxed);
                 self.run(SECOND / RUMORS_PER_SECOND).await;
             }
         }
         let cost = Meter::read(self.bytes).cost_since(before, size, SECOND * seconds);
-        self.network.record(0);
-        let links = self.hosts().map(|host| host.endpoint.snapshot().links);
+        self.network().record(0);
+        let links = self.hosts().map(|host| host.endpoint().snapshot().links);
         let most_conns = links.map(|it| (it.dialled + it.accepted).saturating_sub(it.ended)).max();
         pass(AGREEMENT_TIMEOUT).await;
         self.count_false_reports(&mut reports);
@@ -158,30 +162,27 @@ impl NodeCluster {
     }
 
     /// Starts a node, which joins the running one with this index.
-    async fn add(&mut self, seed: Option<usize>) -> Arc<Host> {
-        let (number, config) = (self.started, host::config(Admission::Open, self.rng.random()));
-        let (network, name) = ((&self.network, Transports::Both), format!("h{number}"));
-        let host = Arc::new(Box::pin(Host::start(network, &name, number, config)).await);
-        let (events, rumors) = (host.gossip.events(), Arc::default());
-        let mut watched = Watched { host: host.clone(), events, rumors, tasks: JoinSet::new() };
-        watched.tasks.spawn(count_rumors(host.gossip.rumors(), watched.rumors.clone()));
-        if let Some(addr) = seed.and_then(|seed| self.running[seed].host.addrs.last()) {
-            watched.tasks.spawn(join(host.clone(), addr.clone()));
-        }
-        self.running.push(watched);
+    async fn add(&mut self, seed: Option<usize>) -> Node {
+        let (number, name) = (self.started, format!("h{}", self.started));
+        let addr = seed.and_then(|seed| self.running[seed].host.node.addresses().pop());
+        let builder = host::builder(&self.cluster, &name, number, Admission::Open);
+        let host = Host::start(builder.join_all(addr)).await;
+        let (node, rumors, mut counting) = (host.node.clone(), Arc::default(), JoinSet::new());
+        counting.spawn(count_rumors(node.rumors(), Arc::clone(&rumors)));
+        self.running.push(Watched { host, events: node.events(), rumors, _counting: counting });
         self.started += 1;
-        host
+        node
     }
 
     fn begin_measuring(&self) -> Meter {
-        self.network.record(usize::MAX);
+        self.network().record(usize::MAX);
         Meter::read(self.bytes)
     }
 
     /// Lets time pass, and counts the bytes that were sent, those of handshakes included.
     async fn run(&mut self, time: Duration) {
         pass(time).await;
-        for event in self.network.take_events() {
+        for event in self.network().take_events() {
             if let EventKind::Sent { len } = event.kind {
                 self.bytes += (HEADERS + len) as u64;
             }
@@ -189,7 +190,7 @@ impl NodeCluster {
     }
 
     fn sum(&self, count: impl Fn(&Snapshot) -> u64) -> u64 {
-        self.hosts().map(|host| count(&host.endpoint.snapshot())).sum()
+        self.hosts().map(|host| count(&host.endpoint().snapshot())).sum()
     }
 
     /// Adds the suspicions and the failures of running members that were reported since the last call.
@@ -214,7 +215,7 @@ impl NodeCluster {
     fn wrong_views(&self) -> u64 {
         let running: BTreeSet<NodeId> = self.hosts().map(Host::id).collect();
         let is_wrong = |host: &&Host| {
-            let live = host.gossip.live_members();
+            let live = host.node.live_members();
             live.len() + 1 != running.len() || live.iter().any(|it| !running.contains(&it.node))
         };
         self.hosts().filter(is_wrong).count() as u64
@@ -225,15 +226,6 @@ impl Churn {
     /// Whether no conn was turned away, no running member failed, no rumor is missing and all agree.
     pub fn is_clean(&self) -> bool {
         [self.turned_away, self.false_failures, self.gaps, self.wrong_views] == [0; 4]
-    }
-}
-
-/// Joins, with the delays of a `Node` between the attempts.
-async fn join(host: Arc<Host>, addr: Addr) {
-    let mut delay = SECOND / 2;
-    while Box::pin(host.gossip.join(&addr)).await.is_err() {
-        pass(delay).await;
-        delay = (2 * delay).min(30 * SECOND);
     }
 }
 

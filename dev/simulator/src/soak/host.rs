@@ -1,39 +1,32 @@
-//! A whole node on a host of its own, with streams and datagrams.
+//! A node that replies to requests and counts its messages.
 
 use std::{
     sync::{
-        Arc, Weak,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use bytes::Bytes;
-use rumormill_endpoint::{
-    Admission, Config, DialPolicy, Endpoint, Features, Inbox, Inboxes, RequestFailure, Snapshot,
+use rumormill::{
+    Admission, Inbox, MemberInfo, Node, NodeBuilder, NodeId, Preset,
+    endpoint::{Endpoint, RequestFailure},
+    identity::SecretKey,
+    node::WeakNode,
+    testing::Cluster,
 };
-use rumormill_gossip::{Config as GossipConfig, Gossip, MemberInfo, Profile, pack, pack_features};
-use rumormill_identity::SecretKey;
-use rumormill_transport_api::{Addr, NodeId};
-use rumormill_transport_mem::Network;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::nodes::{Transports, scheme_transport};
-
-/// A node with the `lan` preset. It replies to each request with the same bytes, unless they begin
-/// with [`IGNORED`]. Dropping it is a crash.
+/// A node that replies to each request with the same bytes, unless they begin with [`IGNORED`].
+/// Dropping it is a crash.
 pub struct Host {
     /// Its name in the network.
     pub name: String,
-    /// Its endpoint.
-    pub endpoint: Arc<Endpoint>,
-    /// Its membership.
-    pub gossip: Gossip,
-    /// Its addresses, the best first.
-    pub addrs: Vec<Addr>,
+    /// The node.
+    pub node: Node,
     received: Arc<AtomicU64>,
     _receiving: JoinSet<()>,
 }
@@ -46,10 +39,13 @@ pub fn key(number: u64) -> SecretKey {
     SecretKey::from_bytes(blake3::hash(&number.to_be_bytes()).as_bytes())
 }
 
-/// Returns the default configuration of an endpoint, with the seed of its random numbers.
-pub fn config(admission: Admission, seed: u64) -> Config {
-    let reach = DialPolicy { local: true, ..DialPolicy::default() };
-    Config { reach, seed: Some(seed), ..Config::new(super::CLUSTER, admission) }
+/// Returns the builder of a node at this host, with the preset `lan` and the [`key`] of `number`.
+///
+/// # Panics
+/// If the transports of the program conflict.
+pub fn builder(cluster: &Cluster, host: &str, number: u64, admission: Admission) -> NodeBuilder {
+    let builder = cluster.builder(host, admission).expect("each scheme has one transport");
+    builder.preset(Preset::Lan).identity(key(number))
 }
 
 /// Lets virtual time pass.
@@ -58,35 +54,25 @@ pub async fn pass(duration: Duration) {
 }
 
 impl Host {
-    /// Starts the node with the [`key`] of `number`.
+    /// Starts a node.
     ///
     /// # Panics
     /// If the configuration is invalid, or another node runs on that host.
-    pub async fn start(
-        (network, transports): (&Network, Transports),
-        name: &str,
-        number: u64,
-        config: Config,
-    ) -> Self {
-        let (registry, seed) = (scheme_transport::registry(network, name, transports), config.seed);
-        let started = Endpoint::start(registry, key(number), config);
-        let (endpoint, Inboxes { control, gossip, bulk }) = started.expect("a valid configuration");
-        let (endpoint, mut addrs) = (Arc::new(endpoint), Vec::new());
-        for scheme in transports.schemes() {
-            let addr = Addr::new(scheme, name).expect("a valid name");
-            addrs.push(endpoint.listen(&addr).await.expect("the host is free"));
-        }
-        let (inboxes, config) = ([control, gossip], GossipConfig::lan());
-        let gossip = Gossip::start(endpoint.clone(), inboxes, config, profile(&addrs), seed);
-        let gossip = gossip.expect("invariant: the profile is short");
+    pub async fn start(builder: NodeBuilder) -> Self {
+        let (node, inbox) = Box::pin(builder.start_with_inbox()).await.expect("a node starts");
         let (received, mut receiving) = (Arc::<AtomicU64>::default(), JoinSet::new());
-        receiving.spawn(receive(bulk, Arc::downgrade(&endpoint), received.clone()));
-        Self { name: name.into(), endpoint, gossip, addrs, received, _receiving: receiving }
+        receiving.spawn(receive(inbox, node.downgrade(), received.clone()));
+        Self { name: node.name().into(), node, received, _receiving: receiving }
     }
 
     /// Returns its id.
     pub fn id(&self) -> NodeId {
-        self.endpoint.node()
+        self.node.id()
+    }
+
+    /// Returns its endpoint.
+    pub fn endpoint(&self) -> &Endpoint {
+        self.node.endpoint()
     }
 
     /// Returns how many messages it has received, without requests.
@@ -99,10 +85,10 @@ impl Host {
     /// # Errors
     /// Why the node is no member.
     pub async fn join(&self, seed: &Self) -> Result<(), String> {
-        let addr = seed.addrs.last().ok_or("the seed has no address")?;
-        self.gossip.join(addr).await.map_err(|error| error.to_string())?;
+        let addr = seed.node.addresses().pop().ok_or("the seed has no address")?;
+        self.node.join(&addr).await.map_err(|error| error.to_string())?;
         let is_here = |member: &MemberInfo| member.node == self.id() && member.status().is_live();
-        let known = seed.gossip.wait_for(|members| members.iter().any(is_here));
+        let known = seed.node.wait_for_members(|members| members.iter().any(is_here));
         timeout(DEADLINE, known).await.map(drop).map_err(|_| "the seed does not list it".into())
     }
 
@@ -112,40 +98,21 @@ impl Host {
     /// Why no reply came.
     pub async fn request(&self, to: NodeId, text: &str) -> Result<Duration, RequestFailure> {
         let since = Instant::now();
-        self.endpoint.request_with_reason(to, text.to_owned(), DEADLINE).await?;
+        self.node.request_with_reason(to, text.to_owned(), DEADLINE).await?;
         Ok(since.elapsed())
     }
-
-    /// Presents another ticket, in handshakes and in its record.
-    pub async fn set_ticket(&self, ticket: Bytes) {
-        self.endpoint.set_ticket(ticket);
-        self.gossip.change(profile(&self.addrs)).await.expect("invariant: the profile is short");
-    }
-
-    /// Leaves the cluster, closes the endpoint, and returns its counters.
-    pub async fn leave(&self) -> Snapshot {
-        self.gossip.leave(LEAVE_TIMEOUT).await;
-        self.endpoint.close(CLOSE_TIMEOUT).await.snapshot
-    }
 }
 
-fn profile(addrs: &[Addr]) -> Profile {
-    let addresses = addrs.iter().filter_map(pack).chain([pack_features(Features::SUPPORTED)]);
-    Profile { addresses: addresses.collect(), ..Profile::default() }
-}
-
-async fn receive(mut bulk: Inbox, endpoint: Weak<Endpoint>, received: Arc<AtomicU64>) {
-    while let (Some(message), Some(endpoint)) = (bulk.recv().await, endpoint.upgrade()) {
+async fn receive(mut inbox: Inbox, node: WeakNode, received: Arc<AtomicU64>) {
+    while let (Some(message), Some(node)) = (inbox.recv().await, node.upgrade()) {
         if message.question.is_none() {
             received.fetch_add(1, Relaxed);
         } else if !message.bytes.starts_with(IGNORED.as_bytes()) {
             // The requester notices a reply that was not sent.
-            endpoint.reply(&message, message.bytes.clone()).ok();
+            node.reply(&message, message.bytes.clone()).ok();
         }
     }
 }
 
 /// The deadline of requests and joins.
 const DEADLINE: Duration = Duration::from_secs(60);
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

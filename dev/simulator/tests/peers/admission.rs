@@ -1,49 +1,59 @@
 //! Tests that admission is a fact about now.
 
-use std::{collections::BTreeSet, sync::Arc};
-
-use rumormill_endpoint::{Admission, Class, Clock, Config, Event};
+use rumormill::{
+    Admission, NodeBuilder,
+    endpoint::{Clock, Event},
+    testing::Link,
+};
 use rumormill_simulator::{
     nodes::Transports,
     soak::{
-        host::{self, Host, key, pass},
-        issuers, ticket,
+        NEVER,
+        host::{Host, pass},
+        identity, issuers,
     },
 };
-use rumormill_transport_mem::Link;
 
-use crate::peers::{Lan, SECOND, assert_all_reach_each_other, open};
+use crate::peers::{Lan, SECOND, assert_all_reach_each_other, cluster};
 
-fn with_ticket(number: u64, not_after: u64) -> Config {
-    let ticket = ticket(0, key(number).node(), not_after);
-    Config { ticket, clock: Clock::at(0), ..host::config(issuers(&[0]), number) }
+/// Returns the builder of a node that trusts these issuers, and has a ticket of that one.
+fn with_ticket(lan: &Lan, number: u64, trusted: &[u64], issuer: u64) -> NodeBuilder {
+    lan.builder(number, issuers(trusted)).identity(identity(issuer, number, NEVER))
 }
 
-fn only(hosts: &[&Host]) -> Admission {
-    Admission::Nodes(Arc::new(hosts.iter().map(|host| host.id()).collect::<BTreeSet<_>>()))
+async fn reload(host: &Host, builder: NodeBuilder) {
+    host.node.reload(&builder.load().expect("valid settings")).await.expect("live keys");
 }
 
 #[tokio::test(start_paused = true)]
 async fn replacing_the_issuer_disconnects_no_member() {
     let lan = Lan::new(Transports::Both);
-    let hosts = lan.cluster(4, |number| with_ticket(number, u64::MAX)).await;
+    let hosts = cluster((0..4).map(|number| with_ticket(&lan, number, &[0], 0))).await;
     assert_all_reach_each_other(&hosts).await;
-    hosts.iter().for_each(|host| assert_eq!(host.endpoint.set_admission(issuers(&[0, 1])), []));
-    for host in &hosts {
-        host.set_ticket(ticket(1, host.id(), u64::MAX)).await;
+    let mut events = hosts[0].endpoint().events();
+    for (trusted, issuer) in [(&[0, 1][..], 0), (&[0, 1], 1), (&[1], 1)] {
+        pass(3 * SECOND).await;
+        for (number, host) in (0..).zip(&hosts) {
+            reload(host, with_ticket(&lan, number, trusted, issuer)).await;
+        }
     }
-    pass(3 * SECOND).await;
-    hosts.iter().for_each(|host| assert_eq!(host.endpoint.set_admission(issuers(&[1])), []));
     assert_all_reach_each_other(&hosts).await;
+    assert_eq!(events.try_recv().ok(), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_renewed_ticket_keeps_the_conns_open() {
     let lan = Lan::new(Transports::Stream);
-    let hosts = lan.cluster(2, |number| with_ticket(number, 30)).await;
-    let mut events = hosts[0].endpoint.events();
-    for host in &hosts {
-        host.set_ticket(ticket(0, host.id(), 60)).await;
+    // A ticket is also checked against the clock of the system, when it is read.
+    let clock = Clock::at(LATER * 1_000_000_000);
+    let until = |number, seconds| {
+        let builder = lan.builder(number, issuers(&[0])).simulated(number, clock);
+        builder.identity(identity(0, number, LATER + seconds))
+    };
+    let hosts = cluster((0..2).map(|number| until(number, 30))).await;
+    let mut events = hosts[0].endpoint().events();
+    for (number, host) in (0..).zip(&hosts) {
+        reload(host, until(number, 60)).await;
     }
     pass(45 * SECOND).await;
     assert_eq!(events.try_recv().ok(), None);
@@ -54,14 +64,14 @@ async fn a_renewed_ticket_keeps_the_conns_open() {
 #[tokio::test(start_paused = true)]
 async fn a_member_that_is_admitted_again_has_its_addresses() {
     let lan = Lan::new(Transports::Both);
-    let hosts = lan.cluster(2, open).await;
+    let hosts = lan.cluster(2).await;
     let (a, b) = (&hosts[0], &hosts[1]);
-    assert_eq!(a.endpoint.set_admission(only(&[a])), [b.id()]);
+    reload(a, lan.builder(0, Admission::nodes([a.id()]))).await;
     pass(2 * SECOND).await;
-    assert_eq!(a.endpoint.peers(), []);
-    a.endpoint.set_admission(Admission::Open);
+    assert_eq!(a.endpoint().peers(), []);
+    reload(a, lan.open(0)).await;
     pass(6 * SECOND).await;
-    assert_eq!(a.endpoint.peers()[0].routes, b.addrs);
+    assert_eq!(a.endpoint().peers()[0].routes, b.node.addresses());
     assert!(a.request(b.id(), "?").await.is_ok());
 }
 
@@ -71,17 +81,21 @@ async fn a_node_that_is_removed_during_its_handshake_is_not_heard() {
     for transports in [Transports::Stream, Transports::Datagram] {
         for step in 0..16 {
             let lan = Lan::new(transports);
-            lan.0.set_default_link(Link { latency: SECOND / 10, ..Link::default() });
-            let (a, b) = (lan.start(0, open(0)).await, lan.start(1, open(1)).await);
+            lan.network().set_default_link(Link { latency: SECOND / 10, ..Link::default() });
+            let (a, b) = (lan.start(0).await, lan.start(1).await);
             let remove = async {
                 pass(SECOND / 40 + step * SECOND / 20).await;
-                a.endpoint.set_admission(only(&[&a]));
+                reload(&a, lan.builder(0, Admission::nodes([a.id()]))).await;
             };
-            let (_, ()) = tokio::join!(b.endpoint.connect(&a.addrs[0]), remove);
-            b.endpoint.send(a.id(), Class::Bulk, "still here").ok();
+            let addr = &a.node.addresses()[0];
+            let (_, ()) = tokio::join!(b.endpoint().connect(addr), remove);
+            b.node.send(a.id(), "still here").ok();
             pass(10 * SECOND).await;
-            let seen = (a.received(), a.endpoint.live_session(b.id()));
+            let seen = (a.received(), a.endpoint().live_session(b.id()));
             assert_eq!(seen, (0, None), "{transports:?}, step {step}");
         }
     }
 }
+
+/// A time of day in the year 2096.
+const LATER: u64 = 4_000_000_000;

@@ -11,7 +11,7 @@ use rumormill_simulator::{
 use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
 
-use crate::peers::{Lan, SECOND, open};
+use crate::peers::{Lan, SECOND};
 
 const ALL: [Transports; 3] = [Transports::Stream, Transports::Datagram, Transports::Both];
 
@@ -32,7 +32,7 @@ async fn interrupt<T>(
 }
 
 async fn pair(lan: &Lan) -> (Host, Host) {
-    let mut hosts = lan.cluster(2, open).await;
+    let mut hosts = lan.cluster(2).await;
     (hosts.remove(0), hosts.remove(0))
 }
 
@@ -44,7 +44,7 @@ async fn a_request_ends_when_its_peer_restarts() {
         let outcome = interrupt((&a, b.id()), IGNORED, async {
             drop(b);
             pass(SECOND / 10).await;
-            let b = lan.start(1, open(100)).await;
+            let b = lan.start(1).await;
             Box::pin(b.join(&a)).await.unwrap();
             b
         });
@@ -58,8 +58,11 @@ async fn a_request_ends_when_its_peer_fails() {
         let lan = Lan::new(transports);
         let (a, b) = pair(&lan).await;
         let outcome = interrupt((&a, b.id()), IGNORED, async {
-            lan.0.partition_both(&a.name, &b.name);
-            a.gossip.wait_for(|members: &Vec<MemberInfo>| !members[0].status().is_live()).await;
+            lan.network().partition_both(&a.name, &b.name);
+            a.node
+                .gossip()
+                .wait_for(|members: &Vec<MemberInfo>| !members[0].status().is_live())
+                .await;
         });
         assert_eq!(outcome.await, (Err(RequestFailure::PeerFailed), Duration::ZERO));
     }
@@ -70,7 +73,7 @@ async fn a_request_ends_when_its_peer_has_left() {
     for transports in ALL {
         let lan = Lan::new(transports);
         let (a, b) = pair(&lan).await;
-        let (outcome, after) = interrupt((&a, b.id()), IGNORED, b.leave()).await;
+        let (outcome, after) = interrupt((&a, b.id()), IGNORED, b.node.leave()).await;
         assert_eq!(outcome, Err(RequestFailure::PeerLeft));
         let limit = if transports == Transports::Datagram { 6 * SECOND } else { SECOND / 10 };
         assert!(after < limit, "{transports:?}: {after:?}");
@@ -81,8 +84,8 @@ async fn a_request_ends_when_its_peer_has_left() {
 async fn a_request_ends_when_its_own_node_leaves() {
     let lan = Lan::new(Transports::Both);
     let (a, b) = pair(&lan).await;
-    let old = a.endpoint.request_idempotent(b.id(), IGNORED, 60 * SECOND);
-    let (since, new) = (Instant::now(), interrupt((&a, b.id()), IGNORED, a.leave()));
+    let old = a.endpoint().request_idempotent(b.id(), IGNORED, 60 * SECOND);
+    let (since, new) = (Instant::now(), interrupt((&a, b.id()), IGNORED, a.node.leave()));
     let (old, new) = tokio::join!(old, new);
     assert_eq!(new, (Err(RequestFailure::Closed), Duration::ZERO));
     assert_eq!(old, Err(RequestError::Uncertain));
@@ -96,10 +99,10 @@ async fn a_request_that_waits_for_a_conn_goes_to_the_restarted_peer() {
     let id = b.id();
     drop(b);
     pass(SECOND / 10).await;
-    lan.0.partition_both("h0", "h1");
+    lan.network().partition_both("h0", "h1");
     let (outcome, _) = interrupt((&a, id), "?", async {
-        let b = lan.start(1, open(100)).await;
-        lan.0.heal_both("h0", "h1");
+        let b = lan.start(1).await;
+        lan.network().heal_both("h0", "h1");
         Box::pin(b.join(&a)).await.unwrap();
         b
     })
