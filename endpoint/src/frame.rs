@@ -453,3 +453,27 @@ impl From<TryGetError> for Malformed {
         Self::Short
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_documented_vectors_of_reserved_ids_are_current() {
+        let request = 7_u64.to_be_bytes();
+        for (name, id, contents) in [
+            ("inbox pause", INBOX_PAUSE, &[][..]),
+            ("inbox resume", INBOX_RESUME, &[]),
+            ("inbox cancel", INBOX_CANCEL, &request),
+            ("reply dropped", REPLY_DROPPED, &request),
+        ] {
+            let head =
+                PayloadHead { class: Class::Bulk, kind: Kind::Reply(id), len: contents.len() };
+            let (head, len) = head.encode();
+            let hex: String =
+                head[..len].iter().chain(contents).map(|it| format!("{it:02x}")).collect();
+            let row = format!("{name}: {hex}\n");
+            assert!(include_str!("../../docs/reference/wire.md").contains(&row), "{row}");
+        }
+    }
+}

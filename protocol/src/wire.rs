@@ -258,6 +258,7 @@ mod tests {
             Bytes::from(encoded)
         };
         let data = Data { is_end: true, bytes: "hi".into(), ..Data::empty(256) };
+        let piece = Data { is_blocked: true, needs_no_ack: true, is_end: false, ..data.clone() };
         let ack = Ack { received: 256, gap_end: 258, limit: 1 << 18 };
         let vectors = [
             (0, request(RequestKind::Call, b"hi")),
@@ -265,6 +266,7 @@ mod tests {
             (1, Status::Ok.with_body(b"hi")),
             (2, Message::Cancel { id: 7 }.encode()),
             (2, Message::Data { stream: 9, data }.encode()),
+            (2, Message::Data { stream: 9, data: piece }.encode()),
             (2, Message::Ack { stream: 8, ack }.encode()),
             (2, Message::Reset { stream: 8, received: 256 }.encode()),
         ];
