@@ -251,6 +251,9 @@ def main() -> None:
     show_info(control.start("nkey"), "INFO with an nkey")
     show_info(control.start("tls"), "INFO with TLS")
     max_subscriptions(control.start("few-subscriptions"))
+    login = connect(user="alice", **{"pass": "test-password"})
+    subscriptions = b"SUB orders 1\r\nSUB orders others 2\r\nSUB orders workers 3\r\nPUB orders 2\r\nhi\r\n"
+    run(control.start("group"), {"permission for one queue group": login + subscriptions})
 
 
 def run(port: int, cases: dict[str, bytes], *, sort: bool = False) -> None:

@@ -24,9 +24,11 @@ NKEY = "UCFIRY65OQE7DFP5KLNS2PF2LVZMUZYJX4OZIEQ36N2IQANUB5XVZ45L"
 MAX_SUBSCRIPTIONS = 3
 START_TIMEOUT = 30
 
-# In `certificate-users` and `anonymous`, the user `guest` may not subscribe to `secret`.
+# In `certificate-users` and `anonymous`, the user `guest` may not subscribe to `secret`. In `group`, the
+# user may subscribe to `orders` only in the group `workers`.
 TLS_SETUPS = ("tls", "tls-1.2", "tls-first", "mutual-tls", "certificate-users")
-SETUPS = ("plain", "restartable", "few-subscriptions", "token", "user", "nkey", *TLS_SETUPS, "bcrypt", "anonymous")
+LOGIN_SETUPS = ("token", "user", "nkey", "bcrypt", "anonymous", "group")
+SETUPS = ("plain", "restartable", "few-subscriptions", *LOGIN_SETUPS, *TLS_SETUPS)
 
 
 class Server(ABC):
@@ -140,6 +142,7 @@ class NatsServer(Server):
         ca = {"ca_file": f"{self.folder}/ca.pem"}
         guest = {"user": "guest", "permissions": {"subscribe": {"deny": ["secret"]}}}
         alice = {"user": USER, "password": PASSWORD}
+        in_group = {"subscribe": {"allow": ["orders workers"]}}
         configs: dict[str, dict[str, object]] = {
             "token": {"authorization": {"token": TOKEN, "timeout": 30}},
             "user": {"authorization": {"user": USER, "password": PASSWORD, "timeout": 30}},
@@ -156,6 +159,7 @@ class NatsServer(Server):
                 "authorization": {"users": [alice, {**guest, "password": "unused"}], "timeout": 30},
                 "no_auth_user": "guest",
             },
+            "group": {"authorization": {"users": [{**alice, "permissions": in_group}], "timeout": 30}},
             "few-subscriptions": {"max_subscriptions": MAX_SUBSCRIPTIONS},
         }
         config = {"host": "127.0.0.1", "port": self.port or -1, "http": "127.0.0.1:-1", **configs.get(self.setup, {})}
@@ -183,6 +187,9 @@ class Rumormill(Server):
             command += ["--set", f"server.max_subscriptions={MAX_SUBSCRIPTIONS}"]
         if self.setup in ("certificate-users", "anonymous"):
             command += ["--config", self._write(f'[[topics]]\nname = "secret"\nsubscribe = ["name:{USER}"]')]
+        if self.setup == "group":
+            access = f'subscribe = []\nsubscribe_in_group = ["name:{USER} workers"]'
+            command += ["--config", self._write(f'[[topics]]\nname = "orders"\n{access}')]
         return command
 
     def _options(self) -> list[str]:
@@ -198,6 +205,7 @@ class Rumormill(Server):
         accounts = {
             "token": f"token {TOKEN}",
             "user": f"user {USER} {PASSWORD}",
+            "group": f"user {USER} {PASSWORD}",
             "nkey": f"nkey {NKEY}",
             "certificate-users": f"certificate {USER} CN=client\ncertificate guest guest@example.org",
             "bcrypt": f"user {USER} {BCRYPT}",
