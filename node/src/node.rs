@@ -15,6 +15,7 @@ mod interfaces;
 mod join_loop;
 mod join_status;
 mod lost_addresses;
+mod member_lookup;
 mod metrics;
 mod own_addresses;
 mod own_profile;

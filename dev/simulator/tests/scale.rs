@@ -6,19 +6,28 @@ use rumormill_simulator::{
     scale::{MachineCluster, NodeCluster},
     soak::host::{Host, pass},
 };
+use tokio::runtime::Builder;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-#[tokio::test(start_paused = true)]
-async fn whole_nodes_cost_no_more_in_a_larger_cluster_and_survive_churn() {
-    let (small, _) = NodeCluster::start(16, 1).await.unwrap().0.rest().await;
-    let (mut cluster, took) = NodeCluster::start(48, 1).await.unwrap();
-    assert!(took < 5 * SECOND, "{took:?}");
-    let (large, handshakes) = cluster.rest().await;
-    assert!(large.bytes <= 1.3 * small.bytes, "{large:?} against {small:?}");
-    assert!(handshakes < 4.0, "{handshakes} in a minute");
-    let churn = cluster.churn(5).await;
-    assert!(churn.is_clean(), "{churn:?}");
+#[test]
+fn whole_nodes_cost_no_more_in_a_larger_cluster_and_survive_churn() {
+    let [small, large] = [16, 48].map(|size| {
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime = runtime.unwrap();
+        let (mut cluster, took) = runtime.block_on(NodeCluster::start(size, 1)).unwrap();
+        assert!(took < 5 * SECOND, "{size}: {took:?}");
+        let (cost, handshakes) = runtime.block_on(cluster.rest());
+        assert!(handshakes < 4.0, "{size}: {handshakes} in a minute");
+        // They stand for the processor time, which depends on the machine.
+        let allocations = allocation_counter::measure(|| runtime.block_on(pass(30 * SECOND)));
+        if size > 16 {
+            let churn = runtime.block_on(cluster.churn(5));
+            assert!(churn.is_clean(), "{churn:?}");
+        }
+        [cost.bytes, allocations.count_total as f64 / size as f64]
+    });
+    assert!((0..2).all(|at| large[at] <= 1.3 * small[at]), "{large:?} against {small:?}");
 }
 
 #[test]

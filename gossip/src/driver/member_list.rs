@@ -8,6 +8,14 @@ use tokio::sync::watch;
 
 use crate::{Member, Signer, Swim, Time, driver::MemberInfo, unpack, unpack_broker};
 
+impl super::Gossip {
+    /// Calls `read` with the [members](Self::members), which are not copied. Gossip waits meanwhile.
+    #[doc(hidden)]
+    pub fn read_members<T>(&self, read: impl FnOnce(&[MemberInfo]) -> T) -> T {
+        read(&self.members.borrow())
+    }
+}
+
 /// What is published about the members. Each list is sorted by id.
 #[derive(Debug, Default)]
 pub(super) struct MemberList {

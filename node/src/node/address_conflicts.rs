@@ -10,7 +10,10 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::own_addresses::OwnAddressReader;
+use super::{
+    member_lookup::{find, member_ids},
+    own_addresses::OwnAddressReader,
+};
 
 /// Warns once of each member that advertises only addresses of this very node, as copies of a
 /// configuration or of a virtual machine do.
@@ -69,7 +72,7 @@ impl AddressConflicts {
     }
 
     fn note_all(&mut self) {
-        self.changed.extend(self.gossip.members().iter().map(|member| member.node));
+        self.changed.extend(member_ids(&self.gossip, |_| true));
     }
 
     /// Checks the members whose records changed before the last call.
@@ -78,10 +81,12 @@ impl AddressConflicts {
         if due.is_empty() {
             return;
         }
-        let (own_addrs, members) = (self.own_addrs.read(), self.gossip.members());
-        self.reported.retain(|node| members.iter().any(|member| member.node == *node));
-        let mut conflicts = Vec::new();
-        for member in members.iter().filter(|member| due.contains(&member.node)) {
+        let members: Vec<MemberInfo> = self.gossip.read_members(|all| {
+            self.reported.retain(|node| find(all, *node).is_some());
+            due.iter().filter_map(|node| find(all, *node)).cloned().collect()
+        });
+        let (own_addrs, mut conflicts) = (self.own_addrs.read(), Vec::new());
+        for member in &members {
             if member.standing == MemberStatus::Suspected {
                 self.changed.insert(member.node);
             } else if let Some(addr) = conflict(member, |addr| own_addrs.contains(addr))

@@ -33,7 +33,11 @@ use tracing::debug;
 pub(super) use self::discovery::Discovery;
 pub use self::source_task::SourceStatus;
 use self::{discovery::Gains, lookups::Lookups, screen::Screen};
-use super::{join_status::JoinStatus, own_addresses::OwnAddressReader};
+use super::{
+    join_status::JoinStatus,
+    member_lookup::{find, member_ids},
+    own_addresses::OwnAddressReader,
+};
 use crate::config::Settings;
 
 /// The task that keeps a node joined.
@@ -110,7 +114,7 @@ impl JoinLoop {
             let addrs = self.join_addrs.borrow_and_update().clone();
             let has_seeds = !addrs.is_empty() || self.discovery.is_configured();
             let has_any = has_seeds || self.discovery.has_sources();
-            let is_done = !has_any || !is_alone(&self.gossip.members());
+            let is_done = !has_any || !self.gossip.read_members(is_alone);
             // A node that only remembers members does not wait for them.
             if !has_seeds {
                 self.set_joined();
@@ -219,20 +223,32 @@ impl JoinLoop {
 
 /// Notes when no member admits this node any more, or one does again. Returns only if the runtime ends.
 async fn watch_admission(endpoint: &Endpoint, gossip: &Gossip, status: &JoinStatus) {
-    let mut ticks = interval(LOOK_INTERVAL);
+    let (mut ticks, mut last_reached) = (interval(LOOK_INTERVAL), None);
+    // Members that refuse this node soon count as failed here.
+    let counts = |member: &MemberInfo| member.standing != MemberStatus::Left;
+    let is_reached =
+        |node: &NodeId| endpoint.peer_status(*node).is_some_and(|it| it.route.is_some());
     loop {
         ticks.tick().await;
-        let members = gossip.members();
-        // Members that refuse this node soon count as failed here.
-        let others = members.iter().filter(|member| member.standing != MemberStatus::Left);
-        let peers: Vec<_> = others.filter_map(|member| endpoint.peer_status(member.node)).collect();
         // Members of version 0.1 do not say why they refuse a node.
         let own = endpoint.admits(endpoint.node(), &endpoint.ticket());
         if matches!(own, Err(Denied::Expired | Denied::Revoked)) {
             status.set_cut_off(true);
-        } else if peers.is_empty() || peers.iter().any(|peer| peer.route.is_some()) {
+            continue;
+        }
+        // As long as one member is reached, the others need no look.
+        let is_listed =
+            |node: &NodeId| gossip.read_members(|all| find(all, *node).is_some_and(counts));
+        if last_reached.filter(is_listed).filter(is_reached).is_some() {
             status.set_cut_off(false);
-        } else if peers.iter().any(|peer| peer.is_refused) {
+            continue;
+        }
+        let others = member_ids(gossip, counts);
+        last_reached = others.iter().copied().find(is_reached);
+        let mut peers = others.iter().filter_map(|node| endpoint.peer_status(*node)).peekable();
+        if last_reached.is_some() || peers.peek().is_none() {
+            status.set_cut_off(false);
+        } else if peers.any(|peer| peer.is_refused) {
             status.set_cut_off(true);
         }
     }

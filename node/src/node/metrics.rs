@@ -147,7 +147,7 @@ impl Metrics {
             gossip: gossip.counters(),
             unsent: gossip.unsent(),
             pool: endpoint.pool().snapshot(),
-            members: count_by_status(&gossip.members()),
+            members: gossip.read_members(count_by_status),
         }
     }
 

@@ -19,7 +19,10 @@ use tokio::{
 use tracing::debug;
 
 use super::{Admitter, task::Context};
-use crate::tickets::revocation_set::{decode, encode};
+use crate::{
+    node::member_lookup::member_ids,
+    tickets::revocation_set::{decode, encode},
+};
 
 /// The exchanges that this node has begun.
 struct Exchanges<'a> {
@@ -109,10 +112,10 @@ impl Admitter {
 impl Exchanges<'_> {
     /// Begins exchanges with as many members as `count` returns for their number.
     fn with_random(&mut self, count: impl FnOnce(usize) -> usize) {
-        let live = self.context.gossip.live_members();
+        let live = member_ids(&self.context.gossip, |member| member.status().is_live());
         self.members = live.len();
         let chosen: Vec<_> = live.sample(&mut self.rng, count(live.len())).collect();
-        chosen.into_iter().for_each(|member| self.begin(member.node));
+        chosen.into_iter().for_each(|node| self.begin(*node));
     }
 
     /// Lets a few members of the cluster begin an exchange with one that was away.

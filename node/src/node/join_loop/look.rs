@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{JoinLoop, LOOK_INTERVAL, MAX_CONCURRENT_JOINS, is_advertised, source_task::Answer};
-use crate::node::own_addresses::OwnAddresses;
+use crate::node::{member_lookup::find, own_addresses::OwnAddresses};
 
 impl JoinLoop {
     /// Now and then dials one of the addresses to join or of the sources, unless a live member is there. So
@@ -28,8 +28,8 @@ impl JoinLoop {
                 _ = ticks.tick() => false,
                 () = self.gains.next() => true,
             };
-            let members = self.gossip.members();
-            let live = members.iter().filter(|member| member.standing.is_live()).count() + 1;
+            let is_live = |member: &&MemberInfo| member.standing.is_live();
+            let live = self.gossip.read_members(|all| all.iter().filter(is_live).count()) + 1;
             if !self.rng.random_bool((LOOKERS / live as f64).min(1.0)) {
                 continue;
             }
@@ -38,6 +38,7 @@ impl JoinLoop {
                 // A name may resolve to another node now.
                 self.refresh(addrs, &mut found).await;
             }
+            let members = self.gossip.members();
             let mut candidates =
                 self.unknown(found.values().flatten().cloned().collect(), &members);
             candidates.shuffle(&mut self.rng);
@@ -65,10 +66,9 @@ impl JoinLoop {
     /// Returns the addresses of an answer, without those that it has for this node and for live members.
     pub(super) fn addrs_of(&self, answer: &Answer, members: &[MemberInfo]) -> Vec<Addr> {
         let is_known = |node: NodeId| {
-            let member = members.binary_search_by_key(&node, |member| member.node).ok();
             // Gossip itself dials remembered members that have failed or left.
-            let counts = |index: usize| answer.is_remembered || members[index].standing.is_live();
-            node == self.endpoint.node() || member.is_some_and(counts)
+            let counts = |member: &MemberInfo| answer.is_remembered || member.standing.is_live();
+            node == self.endpoint.node() || find(members, node).is_some_and(counts)
         };
         let unknown = answer.candidates.iter().filter(|it| !it.node.is_some_and(is_known));
         unknown.map(|candidate| candidate.addr.clone()).collect()
