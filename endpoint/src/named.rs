@@ -81,6 +81,11 @@ impl NamedSender {
         self.endpoint.max_message_to(&self.peer, usize::MAX)
     }
 
+    /// Whether a payload of this length can be sent at all. For a short one, that takes no lock.
+    pub fn carries(&self, len: usize) -> bool {
+        len <= self.endpoint.max_message_to(&self.peer, len)
+    }
+
     /// Queues a payload. Never waits.
     ///
     /// # Errors

@@ -102,7 +102,7 @@ impl ReplyTo {
     pub(crate) fn carries(&self, len: usize) -> bool {
         match self {
             Self::Local(_) => true,
-            Self::Remote(sender, _) => len <= sender.max_message(),
+            Self::Remote(sender, _) => sender.carries(len),
         }
     }
 

@@ -6,7 +6,7 @@
 
 use std::{
     future::poll_fn,
-    mem::take,
+    mem::{replace, take},
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
     sync::Arc,
@@ -27,7 +27,7 @@ impl Service {
         let (service, span) = (self.clone(), self.span(&job));
         let task = async move {
             let mut job = Some(job);
-            let begin = |cx: &mut Context<'_>| job.take().and_then(|job| service.begin(job, cx));
+            let begin = |cx: &mut Context<'_>| service.begin(job.take()?, &mut Instant::now(), cx);
             if let Some(rest) = poll_once(begin).await {
                 service.clone().wait_for(rest).await;
             }
@@ -38,14 +38,15 @@ impl Service {
     /// Starts the jobs of the batch. Those that are added meanwhile get another task.
     pub(super) async fn run_batch(self: Arc<Self>) {
         let mut jobs = take(&mut self.state.lock().batch).into_iter();
-        let until = Instant::now() + MAX_BATCH_TIME;
+        let mut now = Instant::now();
+        let until = now + MAX_BATCH_TIME;
         let begin_all = |cx: &mut Context<'_>| {
             for job in jobs.by_ref() {
                 let span = self.span(&job);
-                if let Some(rest) = span.in_scope(|| self.begin(job, cx)) {
+                if let Some(rest) = span.in_scope(|| self.begin(job, &mut now, cx)) {
                     tokio::spawn(self.clone().wait_for(rest).instrument(span));
                 }
-                if Instant::now() > until {
+                if now > until {
                     break;
                 }
             }
@@ -58,19 +59,24 @@ impl Service {
         info_span!("handle", protocol = &*self.name, from = %job.from, call = job.id)
     }
 
-    /// Calls the handler, and polls it once. Returns it if it has to wait.
-    fn begin(self: &Arc<Self>, mut job: Job, cx: &mut Context<'_>) -> Option<Waiting> {
-        let start = Instant::now();
+    /// Calls the handler, and polls it once. Returns it if it has to wait. `now` is read again afterwards.
+    fn begin(
+        self: &Arc<Self>,
+        mut job: Job,
+        now: &mut Instant,
+        cx: &mut Context<'_>,
+    ) -> Option<Waiting> {
         let polled = without_panic(&self.name, || {
             let mut handling = (self.handler)(job.from, job.deadline, take(&mut job.body));
             (handling.as_mut().poll(cx), handling)
         });
+        let start = replace(now, Instant::now());
         let reply = match polled {
             Some((Poll::Pending, handling)) => return Some(Waiting { job, handling, start }),
             Some((Poll::Ready(reply), _)) => reply,
             None => Status::Panicked.encode(),
         };
-        self.finish(job, Some(reply), start);
+        self.finish(job, Some(reply), [start, *now]);
         None
     }
 
@@ -79,21 +85,20 @@ impl Service {
         let handling = catch_panic(&self.name, handling);
         if let Some(reply) = self.until_closed(timeout_at(job.deadline, handling)).await {
             let reply = reply.map(|reply| reply.unwrap_or_else(|| Status::Panicked.encode()));
-            self.finish(job, reply.ok(), start);
+            self.finish(job, reply.ok(), [start, Instant::now()]);
         }
     }
 
     /// Counts the end of a handler, and sends its reply; `None` if its deadline has passed.
-    fn finish(self: &Arc<Self>, job: Job, reply: Option<Bytes>, start: Instant) {
+    fn finish(self: &Arc<Self>, job: Job, reply: Option<Bytes>, [start, end]: [Instant; 2]) {
         let Job { from, arrival, deadline, reply_to, .. } = job;
         let reply = reply.map(|reply| {
             if reply_to.carries(reply.len()) { reply } else { Status::InvalidReply.encode() }
         });
         let status = reply.as_deref().and_then(Status::of_reply);
-        let times = [arrival, start, Instant::now()];
         let blocked = reply.and_then(|reply| reply_to.try_send(reply).err());
         self.update(|state| {
-            state.on_handled(status, times);
+            state.on_handled(status, [arrival, start, end]);
             if blocked.is_some() {
                 *state.blocked.entry(from).or_default() += 1;
             }
