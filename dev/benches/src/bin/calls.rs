@@ -49,7 +49,8 @@ async fn main() -> Outcome<()> {
     if args == ["--serve"] {
         return serve().await;
     }
-    let (rounds, millis) = if args.iter().any(|arg| arg == "--quick") { (1, 20) } else { (11, 400) };
+    let (rounds, millis) =
+        if args.iter().any(|arg| arg == "--quick") { (1, 20) } else { (11, 400) };
     let mut names = args.into_iter().filter(|arg| arg != "--quick");
     let (only, rival) = (names.next().unwrap_or_default(), names.next());
     let mut command = Command::new(env::current_exe()?);
