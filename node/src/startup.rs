@@ -1,5 +1,7 @@
 //! Starts nodes and broker servers, and the admin API above them.
 
+use std::pin::Pin;
+
 use rumormill_endpoint::Inbox;
 use rumormill_registry::Registry;
 
@@ -12,6 +14,8 @@ use crate::{
     config::{self, Config, Identity, Loaded},
     node::{StartError, StartOptions},
 };
+
+type Starting<'a> = Pin<Box<dyn Future<Output = Result<(Node, Inbox), StartError>> + Send + 'a>>;
 
 impl Node {
     /// Starts a node with the transports of this program. The inbox receives the messages that
@@ -63,7 +67,16 @@ impl Node {
         Self::start_with_options(registry, loaded, StartOptions::default()).await
     }
 
-    pub(crate) async fn start_with_options(
+    /// Boxed, so that the future is small, and is compiled here and not in each crate that awaits it.
+    pub(crate) fn start_with_options(
+        registry: Registry,
+        loaded: &Loaded,
+        options: StartOptions,
+    ) -> Starting<'_> {
+        Box::pin(Self::start_with_admin(registry, loaded, options))
+    }
+
+    async fn start_with_admin(
         registry: Registry,
         loaded: &Loaded,
         options: StartOptions,
@@ -73,8 +86,7 @@ impl Node {
         // Before the node, which would otherwise meet other members although it cannot stay.
         #[cfg(feature = "admin")]
         let admin = listen(&loaded.config.admin).await?;
-        // Boxed, since it holds all settings, and would make the futures of callers large.
-        let started = Box::pin(Self::start_without_admin(registry, loaded, options)).await;
+        let started = Self::start_without_admin(registry, loaded, options).await;
         #[cfg(feature = "admin")]
         match (admin, &started) {
             (Some(admin), Ok((node, _))) => {

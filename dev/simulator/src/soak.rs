@@ -50,7 +50,7 @@ impl Soak {
     ///
     /// # Panics
     /// If no runtime can be built.
-    pub fn run(self, mut on_stage: impl FnMut(&Stage)) -> Report {
+    pub fn run(self, on_stage: fn(&Stage)) -> Report {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.enable_time().start_paused(true).build().expect("a runtime");
         runtime.block_on(async {
