@@ -138,7 +138,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
       containers:
         - name: node
-          image: registry.example/rumormill:0.1.0
+          image: registry.example/rumormill:0.4.0
           args:
             - node
             - --config=/etc/rumormill/node.toml
