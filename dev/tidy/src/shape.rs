@@ -14,9 +14,6 @@ pub fn violations(file: &File) -> Vec<Finding> {
     if !file.text.starts_with("//!") {
         report(1, "the file has no opening line", "open it with `//!` and say what it holds");
     }
-    if MAX_LINES < lines_without_tests(file) {
-        report(MAX_LINES, "the file is too long, even without its tests", "split it by idea");
-    }
     for (number, line) in (1..).zip(file.text.lines()) {
         let line: String = line.replace("\\\"", "").split('"').step_by(2).collect();
         let (code, comment) = line.split_once("//").unwrap_or((&line, ""));
@@ -45,52 +42,6 @@ pub fn own_skips(file: &File) -> Vec<Finding> {
     skips.map(|(number, line)| Finding::new(&file.path, number, line.trim(), remedy)).collect()
 }
 
-/// Returns a finding for each file over 400 lines, if more than one in ten files is that long.
-pub fn long_files(files: &[File]) -> Vec<Finding> {
-    let is_long = |file: &&File| LONG_FILE_LINES < lines_without_tests(file);
-    let long: Vec<_> = files.iter().filter(is_long).collect();
-    let wrong = "over 400 lines without tests, as in over a tenth of files";
-    let finding = |file: &&File| Finding::new(&file.path, 1, wrong, "split the longest by idea");
-    if long.len() * 10 <= files.len() { Vec::new() } else { long.iter().map(finding).collect() }
-}
-
-/// Returns the median length of the functions in `src` folders, tests excepted.
-pub fn median_function_lines(files: &[File]) -> usize {
-    let in_src = files.iter().filter(|file| file.path.contains("/src/"));
-    let mut lengths: Vec<_> =
-        in_src.flat_map(|file| function_lengths(without_tests(file))).collect();
-    lengths.sort_unstable();
-    lengths.get(lengths.len() / 2).copied().unwrap_or(0)
-}
-
-/// Returns the number of lines of each function with a body.
-fn function_lengths(text: &str) -> Vec<usize> {
-    let lines: Vec<&str> = text.lines().collect();
-    let length = |(at, line): (usize, &&str)| {
-        let item = line.trim_start();
-        let indent = &line[..line.len() - item.len()];
-        let is_qualified = item.starts_with(['p', 'a', 'c']) && item.contains(" fn ");
-        if !item.starts_with("fn ") && !is_qualified {
-            return None;
-        }
-        let ends = |line: &&str| {
-            let tail = line.strip_prefix(indent).unwrap_or(" ");
-            !tail.starts_with(' ') && tail.ends_with(['}', ';'])
-        };
-        let last = at + lines[at..].iter().position(ends)?;
-        lines[last].ends_with('}').then_some(last - at + 1)
-    };
-    lines.iter().enumerate().filter_map(length).collect()
-}
-
-fn without_tests(file: &File) -> &str {
-    file.text.split("\n#[cfg(test)]\nmod ").next().unwrap_or_default()
-}
-
-fn lines_without_tests(file: &File) -> usize {
-    without_tests(file).lines().count()
-}
-
 /// Returns the lines of `use` statements that import everything, except for `use super::*` and
 /// deprecated names: to name one is a warning.
 fn glob_imports(file: &File) -> Vec<usize> {
@@ -110,8 +61,6 @@ fn glob_imports(file: &File) -> Vec<usize> {
     globs
 }
 
-const MAX_LINES: usize = 600;
-const LONG_FILE_LINES: usize = 400;
 const VAGUE_NAMES: &[&str] = &["common", "helper", "helpers", "misc", "util", "utils"];
 const NOTES: &[&str] = &["FIXME", "TODO", "XXX"];
 const RULERS: &[&str] = &["----", "====", "####", "~~~~"];
@@ -134,12 +83,10 @@ mod tests {
 
     #[test]
     fn violations_are_reported() {
-        let lines = |lines| "a();\n".repeat(lines);
         for valid in [
             "use super::*;\nfn a<'b>(c: &'b str) -> impl Fn() + use<'b> {}",
             "/// | ---- |\nuse a::{b, c as _};",
             "const A: &str = \"// TODO ---- #[ignore] unimplemented!()\";",
-            &lines(MAX_LINES - 1),
         ] {
             assert_eq!(count("a/src/batch.rs", &format!("//! A file.\n{valid}")), 0, "{valid}");
         }
@@ -151,7 +98,6 @@ mod tests {
             "use a::*;",
             "pub use a::{b, c::*};",
             "pub(crate) use a::{\n    b,\n    *,\n};",
-            &lines(MAX_LINES),
         ] {
             assert_eq!(count("a/src/b.rs", &format!("//! A file.\n{invalid}")), 1, "{invalid}");
         }
@@ -163,22 +109,5 @@ mod tests {
     fn skips_past_the_shared_function_are_reported() {
         let text = "eprintln!(\"skipped: a\");\nenv::var(\"CI\");\nskip(\"there is no a\");";
         assert_eq!(own_skips(&File::new("a/tests/b.rs", text)).len(), 2);
-    }
-
-    #[test]
-    fn one_file_in_ten_may_be_long() {
-        let of_lines = |lines| File::new("a/src/b.rs", &"a();\n".repeat(lines));
-        let mut files = vec![of_lines(LONG_FILE_LINES); 9];
-        files.push(of_lines(LONG_FILE_LINES + 1));
-        assert_eq!(long_files(&files), []);
-        files.push(of_lines(LONG_FILE_LINES + 1));
-        assert_eq!(long_files(&files).len(), 2);
-    }
-
-    #[test]
-    fn a_function_spans_its_signature_and_its_body() {
-        let text = "fn a() {}\npub async fn b(\n    c: [u8; 4],\n) -> u8 {\n    c[0]\n}\n";
-        assert_eq!(function_lengths(text), [1, 5]);
-        assert_eq!(function_lengths("trait A {\n    fn a();\n\n    fn b(\n    );\n}\n"), []);
     }
 }

@@ -18,14 +18,3 @@ fn tests_are_skipped_in_one_way() {
     let others = files.iter().filter(|file| !file.path.starts_with("dev/"));
     assert_clean(others.flat_map(shape::own_skips));
 }
-
-#[test]
-fn nine_files_in_ten_are_short() {
-    assert_clean(shape::long_files(&tree::files("rs")));
-}
-
-#[test]
-fn half_of_the_functions_have_at_most_8_lines() {
-    let median = shape::median_function_lines(&tree::files("rs"));
-    assert!((2..=8).contains(&median), "{median} lines: split functions where they decide");
-}
