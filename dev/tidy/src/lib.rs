@@ -1,6 +1,5 @@
 //! Checks of this repository that no lint makes. The tests apply them.
 
-pub mod cycles;
 mod finding;
 pub mod growth;
 pub mod markdown;

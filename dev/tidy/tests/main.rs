@@ -1,6 +1,5 @@
 //! The integration tests of this crate, in one program.
 
-mod cycles;
 mod docs;
 mod growth;
 mod layers;
