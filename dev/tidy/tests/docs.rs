@@ -13,7 +13,6 @@ fn every_link_leads_somewhere() {
 #[test]
 fn the_pages_have_what_readers_look_for() {
     assert!(tree::text("README.md").contains("cargo test --workspace"), "say how to test");
-    assert!(tree::text("CHANGELOG.md").contains("\n## Unreleased\n"), "open the next section");
 }
 
 #[test]

@@ -6,3 +6,4 @@ mod layers;
 mod packages;
 mod rust_version;
 mod shape;
+mod versions;

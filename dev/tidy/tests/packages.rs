@@ -30,16 +30,6 @@ fn released_crates_depend_on_this_version_of_each_other() {
 }
 
 #[test]
-fn the_npm_package_has_the_version_of_the_crates() {
-    let version = released().first().expect("there are released crates").version.to_string();
-    for file in ["package.json", "package-lock.json"] {
-        let text = tree::text(&format!("clients/typescript/{file}"));
-        let expected = format!("\"name\": \"rumormill-client\",\n  \"version\": \"{version}\"");
-        assert!(text.contains(&expected), "{file}: set the version to {version}");
-    }
-}
-
-#[test]
 fn released_crates_have_a_page_and_licences() {
     let licences = ["LICENSE-MIT", "LICENSE-APACHE"];
     for package in released() {
