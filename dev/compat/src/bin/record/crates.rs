@@ -3,8 +3,6 @@
 /// A crate for users.
 pub(crate) struct Crate {
     pub(crate) package: &'static str,
-    /// The features that those of the facade turn on.
-    pub(crate) features: &'static str,
     pub(crate) reach: Reach,
 }
 
@@ -13,21 +11,26 @@ pub(crate) struct Crate {
 pub(crate) enum Reach {
     /// It depends on the crate.
     Direct,
-    /// Other crates export some of the items. The remaining ones are not for users.
+    /// Other crates export some of the items, which are used by their paths there.
     Reexported,
     /// The facade has all items under this path.
     Under(&'static str),
 }
 
 impl Crate {
-    const fn new(package: &'static str, features: &'static str, reach: Reach) -> Self {
-        Self { package, features, reach }
+    const fn new(package: &'static str, reach: Reach) -> Self {
+        Self { package, reach }
+    }
+
+    /// Returns the name of the crate in code.
+    pub(crate) fn name(&self) -> String {
+        self.package.replace('-', "_")
     }
 
     /// Returns the path of the root of the crate, as a program writes it.
     pub(crate) fn path(&self) -> String {
         match self.reach {
-            Reach::Direct | Reach::Reexported => self.package.replace('-', "_"),
+            Reach::Direct | Reach::Reexported => self.name(),
             Reach::Under(path) => path.into(),
         }
     }
@@ -38,31 +41,41 @@ impl Crate {
     }
 }
 
-/// `rumormill-transport-pipe` is missing, since it has items only on Windows.
+/// All released crates, each of which is recorded with all features.
 pub(crate) const CRATES: &[Crate] = &[
-    Crate::new("rumormill", "", Reach::Direct),
-    Crate::new("rumormill-broker", "nats,nats-tls,stream", Reach::Direct),
-    Crate::new("rumormill-cli", "", Reach::Under("rumormill::cli")),
-    Crate::new("rumormill-endpoint", "stream", Reach::Direct),
-    Crate::new("rumormill-gossip", "stream", Reach::Direct),
-    Crate::new("rumormill-identity", "tls", Reach::Direct),
-    Crate::new("rumormill-node", "admin,broker,identity,nats,stream", Reach::Under("rumormill")),
-    Crate::new("rumormill-protocol", "tower", Reach::Direct),
-    Crate::new("rumormill-registry", "", Reach::Direct),
-    Crate::new("rumormill-state", "typed", Reach::Direct),
-    Crate::new("rumormill-transport-api", "serde", Reach::Direct),
-    Crate::new("rumormill-transport-conformance", "", Reach::Direct),
-    Crate::new("rumormill-transport-dtls", "", Reach::Direct),
-    Crate::new("rumormill-transport-faulty", "", Reach::Direct),
-    Crate::new("rumormill-transport-mem", "", Reach::Direct),
-    Crate::new("rumormill-transport-quic", "", Reach::Direct),
-    Crate::new("rumormill-transport-stdio", "", Reach::Direct),
-    Crate::new("rumormill-transport-tcp", "tls", Reach::Direct),
-    Crate::new("rumormill-transport-udp", "", Reach::Direct),
-    Crate::new("rumormill-transport-unix", "", Reach::Direct),
-    Crate::new("rumormill-transport-webtransport", "", Reach::Direct),
-    Crate::new("rumormill-transport-ws", "wss", Reach::Direct),
-    Crate::new("rumormill-tcp-socket", "tls", Reach::Reexported),
-    Crate::new("rumormill-udp-socket", "", Reach::Reexported),
-    Crate::new("rumormill-web-listener", "tls", Reach::Reexported),
+    Crate::new("rumormill", Reach::Direct),
+    Crate::new("rumormill-broker", Reach::Direct),
+    Crate::new("rumormill-cli", Reach::Under("rumormill::cli")),
+    Crate::new("rumormill-discovery", Reach::Direct),
+    Crate::new("rumormill-discovery-sources", Reach::Direct),
+    Crate::new("rumormill-endpoint", Reach::Direct),
+    Crate::new("rumormill-gossip", Reach::Direct),
+    Crate::new("rumormill-identity", Reach::Direct),
+    Crate::new("rumormill-node", Reach::Under("rumormill")),
+    Crate::new("rumormill-protocol", Reach::Direct),
+    Crate::new("rumormill-registry", Reach::Direct),
+    Crate::new("rumormill-state", Reach::Direct),
+    Crate::new("rumormill-transport-api", Reach::Direct),
+    Crate::new("rumormill-transport-conformance", Reach::Direct),
+    Crate::new("rumormill-transport-dtls", Reach::Direct),
+    Crate::new("rumormill-transport-faulty", Reach::Direct),
+    Crate::new("rumormill-transport-mem", Reach::Direct),
+    Crate::new("rumormill-transport-quic", Reach::Direct),
+    Crate::new("rumormill-transport-stdio", Reach::Direct),
+    Crate::new("rumormill-transport-tcp", Reach::Direct),
+    Crate::new("rumormill-transport-udp", Reach::Direct),
+    Crate::new("rumormill-transport-unix", Reach::Direct),
+    Crate::new("rumormill-transport-webtransport", Reach::Direct),
+    Crate::new("rumormill-transport-ws", Reach::Direct),
+    Crate::new("rumormill-named-pipe", Reach::Reexported),
+    Crate::new("rumormill-socket-file", Reach::Reexported),
+    Crate::new("rumormill-tcp-socket", Reach::Reexported),
+    Crate::new("rumormill-udp-socket", Reach::Reexported),
+    Crate::new("rumormill-web-listener", Reach::Reexported),
 ];
+
+/// It has items only on Windows, which its `tests/released.rs` uses.
+pub(crate) const EMPTY: &str = "rumormill-transport-pipe";
+
+/// A module of `rumormill-node` that the facade has only as `admin::json`.
+pub(crate) const NOT_IN_FACADE: &str = "rumormill::json";

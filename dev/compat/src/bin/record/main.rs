@@ -1,7 +1,7 @@
 //! Records the public API of the crates for users, so that later versions can be checked against it.
 //!
-//! `cargo run -p rumormill-compat --bin record -- 0.3` writes `tests/api/fixtures/v0_3/`. Do that
-//! when a version is released, and never to make the check pass.
+//! `cargo run -p rumormill-compat --bin record -- 0.4` writes `tests/api/fixtures/v0_4/`, with
+//! what the earlier records lack. Do that when a version is released, and never to make the check pass.
 
 mod module;
 
@@ -15,6 +15,8 @@ mod types;
 
 mod crates;
 mod docs;
+mod manifests;
+mod older;
 mod paths;
 
 use std::{
@@ -23,9 +25,11 @@ use std::{
     process::{Command, ExitCode},
 };
 
-use crates::{CRATES, Crate, Reach};
+use crates::{CRATES, Crate, EMPTY, Reach};
 use docs::Docs;
+use manifests::{REPOSITORY, cargo};
 use module::{Missing, Module};
+use older::Older;
 use paths::Paths;
 
 fn main() -> ExitCode {
@@ -52,7 +56,7 @@ fn folder(version: Option<&str>) -> Result<PathBuf, String> {
     let Some((major, minor)) =
         numbers.filter(|(major, minor)| is_number(major) && is_number(minor))
     else {
-        return Err("usage: record MAJOR.MINOR, for example: record 0.3".into());
+        return Err("usage: record MAJOR.MINOR, for example: record 0.4".into());
     };
     let folder = Path::new(FIXTURES).join(format!("v{major}_{minor}"));
     if folder.exists() {
@@ -61,33 +65,85 @@ fn folder(version: Option<&str>) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-/// Writes a module for each crate; returns what it could not write and `BY_HAND` does not name.
+/// Writes the record; returns what it could not write and `BY_HAND` does not name.
 fn record(folder: &Path) -> Result<Vec<Missing>, String> {
-    let crates = CRATES.iter().map(|row| Ok((row, docs_of(row)?)));
-    let crates = crates.collect::<Result<Vec<_>, String>>()?;
+    let mut names = manifests::names()?;
+    let has_row = |name: &str| name == EMPTY || CRATES.iter().any(|row| row.package == name);
+    if let Some(name) = names.iter().find(|name| !name.contains('/') && !has_row(name)) {
+        return Err(format!("{name} is released: add its row to crates.rs"));
+    }
+    let mut older = Older::default();
+    for file in entries(Path::new(FIXTURES)).flat_map(|record| entries(&record)) {
+        let text = read(&file)?;
+        if file.ends_with(FEATURES) {
+            names.retain(|name| !text.lines().any(|line| line == name));
+        } else {
+            older.add(&text);
+        }
+    }
+    let crates = describe()?;
     let mut paths = Paths::default();
     for (row, docs) in &crates {
-        match row.reach {
-            Reach::Direct | Reach::Under(_) => paths.add(docs),
-            Reach::Reexported => paths.add_reexports(docs, crates.iter().map(|(_, docs)| docs)),
+        if matches!(row.reach, Reach::Reexported) {
+            paths.add_reexports(docs, crates.iter().map(|(_, docs)| docs));
         }
+        paths.add(docs);
     }
     let mut missing = Vec::new();
     let mut modules = String::from("//! Written by `record`: do not edit.\n\n");
     for (row, docs) in &crates {
-        let module = match row.reach {
-            Reach::Direct | Reach::Under(_) => Module::of(docs, &paths),
-            Reach::Reexported => Module::of_reexports(docs, &paths),
-        };
-        write(&folder.join(row.module()).with_extension("rs"), &module.code)?;
-        modules.push_str(&format!("mod {};\n", row.module()));
+        let module = Module::of(docs, &paths, &row.name());
         missing.extend(module.missing.into_iter().filter(|it| !BY_HAND.contains(&&*it.path)));
+        let file = folder.join(row.module()).with_extension("rs");
+        write_code(&file, &module.code)?;
+        if let Some(code) = older.remove_from(&read(&file)?) {
+            write_code(&file, &code)?;
+            modules.push_str(&format!("mod {};\n", row.module()));
+        } else {
+            fs::remove_file(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+        }
     }
-    let root = folder.join("mod.rs");
-    write(&root, &modules)?;
-    match Command::new("rustfmt").args(["--edition", "2024"]).arg(root).status() {
-        Ok(status) if status.success() => Ok(missing),
-        other => Err(format!("what was written could not be formatted: {other:?}")),
+    write(&folder.join(FEATURES), &names.into_iter().map(|name| name + "\n").collect::<String>())?;
+    write_code(&folder.join("mod.rs"), &modules)?;
+    Ok(missing)
+}
+
+/// Has rustdoc describe the crates. Its JSON is unstable, which a variable allows on the stable
+/// toolchain. Cargo builds everything again where that variable changes, hence a target folder of
+/// its own.
+fn describe() -> Result<Vec<(&'static Crate, Docs)>, String> {
+    let target = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let target = Path::new(REPOSITORY).join(target).join("record");
+    let status = cargo()
+        .env("RUSTC_BOOTSTRAP", "1")
+        .env("RUSTDOCFLAGS", "-Z unstable-options --output-format json")
+        .args(["doc", "--quiet", "--lib", "--no-deps", "--all-features", "--target-dir"])
+        .arg(&target)
+        .args(CRATES.iter().flat_map(|row| ["-p", row.package]))
+        .status();
+    if !status.as_ref().is_ok_and(|status| status.success()) {
+        return Err(format!("rustdoc did not describe the crates: {status:?}"));
+    }
+    let docs = |row: &'static Crate| {
+        let text = read(&target.join(format!("doc/{}.json", row.name())))?;
+        Ok((row, Docs::parse(&row.path(), &text)?))
+    };
+    CRATES.iter().map(docs).collect()
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn read(file: &Path) -> Result<String, String> {
+    fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
+}
+
+fn write_code(file: &Path, code: &str) -> Result<(), String> {
+    write(file, code)?;
+    match Command::new("rustfmt").args(["--edition", "2024"]).arg(file).status() {
+        Ok(status) if status.success() => Ok(()),
+        other => Err(format!("{} could not be formatted: {other:?}", file.display())),
     }
 }
 
@@ -97,34 +153,14 @@ fn write(file: &Path, text: &str) -> Result<(), String> {
     written.map_err(|error| format!("{}: {error}", file.display()))
 }
 
-/// Has rustdoc describe a crate. Its JSON is unstable, which a variable allows on the stable
-/// toolchain. Cargo builds everything again where that variable changes, hence a target folder of
-/// its own.
-fn docs_of(row: &Crate) -> Result<Docs, String> {
-    let (root, Crate { package, features, .. }) = (Path::new(REPOSITORY), row);
-    let target = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    let target = root.join(target).join("record");
-    let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .current_dir(root)
-        .env("RUSTC_BOOTSTRAP", "1")
-        .args(["rustdoc", "--quiet", "--lib", "-p", package, "--features", features])
-        .arg("--target-dir")
-        .arg(&target)
-        .args(["--", "-Z", "unstable-options", "--output-format", "json"])
-        .status();
-    if !status.as_ref().is_ok_and(|status| status.success()) {
-        return Err(format!("rustdoc did not describe {package}: {status:?}"));
-    }
-    let name = package.replace('-', "_");
-    let text = fs::read_to_string(target.join(format!("doc/{name}.json")));
-    let text = text.map_err(|error| format!("the docs of {name}: {error}"))?;
-    Docs::parse(&row.path(), &text)
-}
-
 /// What no generated module can use, and `tests/api/by_hand.rs` does.
-const BY_HAND: &[&str] =
-    &["rumormill_transport_api::submit", "rumormill_transport_conformance::suite"];
-const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+const BY_HAND: &[&str] = &[
+    "rumormill_discovery::submit",
+    "rumormill_transport_api::submit",
+    "rumormill_transport_conformance::suite",
+];
+/// The file of a record that names crates and features.
+const FEATURES: &str = "features.txt";
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/api/fixtures");
 
 #[cfg(test)]

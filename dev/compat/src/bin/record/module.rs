@@ -1,6 +1,6 @@
 //! The module that uses everything a crate offers.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem};
 
 use serde_json::Value;
 
@@ -10,7 +10,7 @@ use crate::{
     docs::{Docs, kind, list, text},
     function::{Function, Generics},
     imports::import,
-    paths::{Found, Paths, Public, publics},
+    paths::{Found, Paths, Public, publics, root_paths},
     traits,
     types::Scope,
 };
@@ -32,24 +32,22 @@ pub(crate) struct Missing {
 }
 
 impl Module {
-    /// Uses of everything that the crate offers.
-    pub(crate) fn of(docs: &Docs, paths: &Paths) -> Self {
-        let uses = Uses::of(docs, paths, &publics(docs));
-        Self { code: uses.code(&docs.name), missing: uses.missing }
-    }
-
-    /// Uses of those items of a crate that other crates export, by their paths there.
-    pub(crate) fn of_reexports(docs: &Docs, paths: &Paths) -> Self {
-        let exported = publics(docs).into_iter().filter_map(|Public { item, .. }| {
-            let Found::Here(found) = item else { return None };
-            let path = paths.get(&docs.definition(&found["id"])?)?.into();
-            Some(Public { path, item, others: Vec::new() })
-        });
-        let mut uses = Uses::of(docs, paths, &exported.collect::<Vec<_>>());
-        // A program cannot write what names an item that is not exported.
-        let own = format!("::{}::", docs.name);
-        uses.functions.retain(|function| !function.code(&mut BTreeSet::new()).contains(&own));
-        Self { code: uses.code(&docs.name), missing: uses.missing }
+    /// Uses of everything that the crate offers, each by the path that `paths` has for it. A program that
+    /// depends on the crate itself calls its root `root`.
+    pub(crate) fn of(docs: &Docs, paths: &Paths, root: &str) -> Self {
+        let mut publics = publics(docs);
+        for public in &mut publics {
+            let Found::Here(item) = public.item else { continue };
+            let path = docs.definition(&item["id"]).and_then(|it| paths.get(&it));
+            if let Some(path) = path.filter(|path| *path != public.path) {
+                public.others.push(mem::replace(&mut public.path, path.into()));
+            }
+        }
+        let mut uses = Uses::of(docs, paths, &publics);
+        if root != docs.name {
+            uses.imports.extend(root_paths(docs, root));
+        }
+        Self { code: uses.code(root), missing: uses.missing }
     }
 }
 
@@ -91,7 +89,7 @@ impl Uses {
             }
             ("enum", _) => data::enumeration(scope, path, item),
             ("function", _) => call(scope, path, &Generics::default(), item).map(|it| vec![it]),
-            ("module", _) => return,
+            ("module", _) => return self.imports.push(path.into()),
             ("struct", _) => data::structure(scope, path, item).map(|it| it.into_iter().collect()),
             ("trait", _) => traits::definition(scope, path, item),
             ("type_alias", _) => data::alias(scope, path, item).map(|it| vec![it]),
@@ -167,7 +165,7 @@ impl Uses {
     }
 }
 
-const PATHS: &str = "\n\n/// Further paths, which have to lead somewhere.\n\
+pub(crate) const PATHS: &str = "\n\n/// Further paths, which have to lead somewhere.\n\
 #[expect(unused_imports, reason = \"that they can be imported is all that is checked\")]\n\
 mod paths {\n";
 
@@ -211,7 +209,7 @@ mod tests {
         let docs = docs();
         let mut paths = Paths::default();
         paths.add(&docs);
-        let Module { code, missing } = Module::of(&docs, &paths);
+        let Module { code, missing } = Module::of(&docs, &paths, "own");
         assert!(missing.is_empty());
         assert!(code.contains("use own::{Conn};"), "{code}");
         let literal = "fn _conn(conn: Conn) -> Conn { Conn { id: is::<u8>(conn.id) } }";

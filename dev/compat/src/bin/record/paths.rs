@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::docs::{Docs, kind, list, text};
+use crate::{
+    crates::NOT_IN_FACADE,
+    docs::{Docs, kind, list, text},
+};
 
 /// The public path of each item, by the path of its definition.
 #[derive(Default)]
@@ -32,12 +35,13 @@ pub(crate) enum Found<'a> {
 }
 
 impl Paths {
-    /// Adds the items of a crate.
+    /// Adds the items of a crate that have no path yet.
     pub(crate) fn add(&mut self, docs: &Docs) {
         for public in publics(docs) {
             let Found::Here(item) = public.item else { continue };
-            let definition = docs.definition(&item["id"]);
-            self.0.extend(definition.map(|definition| (definition, public.path)));
+            if let Some(definition) = docs.definition(&item["id"]) {
+                self.0.entry(definition).or_insert(public.path);
+            }
         }
     }
 
@@ -73,6 +77,7 @@ impl Paths {
 pub(crate) fn publics(docs: &Docs) -> Vec<Public<'_>> {
     let mut found = Vec::new();
     walk(docs, docs.root(), &docs.name, &mut found);
+    found.retain(|(path, _)| !format!("{path}::").starts_with(&format!("{NOT_IN_FACADE}::")));
     found.sort_by_key(|(path, _)| (path.matches("::").count(), path.clone()));
     let mut publics: Vec<Public<'_>> = Vec::new();
     for (path, item) in found {
@@ -87,6 +92,14 @@ pub(crate) fn publics(docs: &Docs) -> Vec<Public<'_>> {
     }
     publics.sort_by(|a, b| a.path.cmp(&b.path));
     publics
+}
+
+/// Returns the paths of all that is in the root of a crate, if the root is called `root`.
+pub(crate) fn root_paths(docs: &Docs, root: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    walk(docs, docs.root(), root, &mut found);
+    let paths = found.into_iter().map(|(path, _)| path);
+    paths.filter(|path| path.matches("::").count() == 1).collect()
 }
 
 fn walk<'a>(docs: &'a Docs, module: &'a Value, path: &str, found: &mut Vec<(String, Found<'a>)>) {
@@ -139,6 +152,7 @@ const FOREIGN: &[(&str, &str)] = &[
     ("bytes::bytes", "bytes"),
     ("bytes::bytes_mut", "bytes"),
     ("core::future::future", "std::future"),
+    ("core::future::into_future", "std::future"),
     ("core::iter::traits::collect", "std::iter"),
     ("core::iter::traits::exact_size", "std::iter"),
     ("core::iter::traits::iterator", "std::iter"),
@@ -149,6 +163,7 @@ const FOREIGN: &[(&str, &str)] = &[
     ("core::ops::deref", "std::ops"),
     ("core::ops::function", "std::ops"),
     ("core::ops::range", "std::ops"),
+    ("core::slice::iter", "std::slice"),
     ("core::str::traits", "std::str"),
     ("core::task::poll", "std::task"),
     ("core::task::wake", "std::task"),
@@ -160,11 +175,15 @@ const FOREIGN: &[(&str, &str)] = &[
     ("rustls::error", "rustls"),
     ("rustls::server::server_conn", "rustls"),
     ("rustls::server::server_conn::ResolvesServerCert", "rustls::server"),
+    ("rustls::verify", "rustls::client::danger"),
     ("rustls::verify::ClientCertVerifier", "rustls::server::danger"),
+    ("rustls::versions", "rustls"),
     ("rustls_pki_types", "rustls::pki_types"),
     ("serde_core::de", "serde"),
+    ("serde_core::de::DeserializeOwned", "serde::de"),
     ("serde_core::ser", "serde"),
     ("serde_json::value", "serde_json"),
+    ("socket2::socket", "socket2"),
     ("std::collections::hash::map", "std::collections"),
     ("std::collections::hash::set", "std::collections"),
     ("std::ffi::os_str", "std::ffi"),
@@ -174,6 +193,7 @@ const FOREIGN: &[(&str, &str)] = &[
     ("tokio::io::async_write", "tokio::io"),
     ("tokio::io::read_buf", "tokio::io"),
     ("tokio::net::tcp::split_owned", "tokio::net::tcp"),
+    ("tokio::net::tcp::stream", "tokio::net"),
     ("tokio::net::unix::split_owned", "tokio::net::unix"),
     ("tokio::runtime::handle", "tokio::runtime"),
     ("tokio::sync::mpsc::bounded", "tokio::sync::mpsc"),

@@ -43,7 +43,7 @@ pub(crate) fn definition(
             ("assoc_const", body) => functions.push(Function {
                 path: format!("{path}::{name}"),
                 generics: generics.clone(),
-                output: scope.ty(&body["type"])?,
+                output: Scope { elided: "'static", ..*scope }.ty(&body["type"])?,
                 body: format!("{THIS}::{name}"),
                 ..Function::default()
             }),
@@ -109,7 +109,8 @@ fn is_hidden(scope: &Scope<'_>, ty: &Value) -> bool {
 
 /// What one `impl` says.
 fn implementation(scope: &Scope<'_>, body: &Value) -> Result<Implementations, String> {
-    let mut generics = Generics::of(scope, &body["generics"])?;
+    let this = scope.ty(&body["for"])?;
+    let mut generics = Generics::of(&Scope { this: &this, ..*scope }, &body["generics"])?;
     if body["is_synthetic"] == true {
         generics.types = declared(scope, &body["for"])?;
     }
