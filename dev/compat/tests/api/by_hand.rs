@@ -1,9 +1,16 @@
 //! What `record` cannot write: traits as users implement them, and macros.
 
+use std::net::SocketAddr;
+
+use rumormill_discovery::{self as discovery, AnySource, Candidate, Source};
 use rumormill_gossip::Signer;
 use rumormill_identity::{Purpose, SIGNATURE};
+use rumormill_protocol::{Call, Never};
+use rumormill_state::Merge;
 use rumormill_transport_api::{AnyTransport, Caps, Error, Factory, NodeId, submit};
 use rumormill_transport_conformance::{Fixture, suite};
+use rumormill_udp_socket::{Gate, Verdict};
+use serde::{Deserialize, Serialize};
 
 /// A signer with the methods alone that have to be there. (The traits of transports are implemented
 /// in `tests/programs/transport.rs`.)
@@ -21,6 +28,34 @@ fn _signer(node: NodeId) -> impl Signer {
     }
 
     Own(node)
+}
+
+/// Implements further traits, with the items alone that have to be there.
+#[derive(Clone, Default, Deserialize, Serialize)]
+struct Own;
+
+impl Call for Own {
+    const NAME: &str = "own/1";
+    type Reply = ();
+    type Error = Never;
+}
+
+impl Gate for Own {
+    fn check(&self, _from: SocketAddr, _datagram: &[u8]) -> Verdict {
+        Verdict::Open
+    }
+}
+
+impl Merge for Own {
+    fn merge(&mut self, _other: Self) -> bool {
+        false
+    }
+}
+
+impl Source for Own {
+    async fn candidates(&self) -> Result<Vec<Candidate>, discovery::Error> {
+        Ok(Vec::new())
+    }
 }
 
 /// The tests that the macro makes; within a function they are compiled, and not run.
@@ -46,4 +81,13 @@ submit! {
         options: &[],
         build: |_| Err(Error::unsupported("carrying messages", "take a real transport")),
     }
+}
+
+#[test]
+fn a_submitted_source_is_linked() {
+    assert!(discovery::Factory::linked().iter().any(|factory| factory.scheme == "submitted"));
+}
+
+discovery::submit! {
+    discovery::Factory::new("submitted", "a program for 0.3", |_| Ok(AnySource::new(Own)))
 }
