@@ -1,13 +1,15 @@
 //! Nodes, brokers and clients of each release work together with those of this commit.
 //!
 //! `.ci/run releases` builds the programs and runs these tests. `RUMORMILL_RELEASES` names another
-//! folder with `rumormill-0.1` and `rumormill-0.2`, and `RUMORMILL` another current program.
+//! folder with `rumormill-0.1` and the later ones, and `RUMORMILL` another current program.
 #![cfg(target_os = "linux")]
 
+mod admission;
 mod brokers;
 mod clusters;
 mod long_messages;
 mod protocols;
+mod state;
 mod topics;
 
 mod node;
@@ -34,7 +36,7 @@ macro_rules! tests {
 
             #[test]
             fn calls_fail_with_their_reason_when_a_node_is_rolled_back_under_load() -> Outcome {
-                crate::protocols::check(&Programs::of($release)?)
+                crate::protocols::check(&Programs::of($release)?, $release)
             }
 
             #[test]
@@ -68,6 +70,52 @@ tests!(v0_2, "0.2",
     both_versions_form_one_cluster_over_unix: "unix",
     both_versions_form_one_cluster_over_ws: "ws"
 );
+tests!(v0_3, "0.3",
+    both_versions_form_one_cluster_over_quic: "quic",
+    both_versions_form_one_cluster_over_tcp: "tcp",
+    both_versions_form_one_cluster_over_udp: "udp",
+    both_versions_form_one_cluster_over_unix: "unix",
+    both_versions_form_one_cluster_over_ws: "ws"
+);
+
+/// What the releases before 0.3 cannot do.
+mod since_0_3 {
+    use crate::{
+        Outcome, admission,
+        programs::{Programs, Version},
+        protocols, state, topics,
+    };
+
+    #[test]
+    fn a_released_node_calls_a_handler() -> Outcome {
+        protocols::check_handler(&Programs::of("0.3")?)
+    }
+
+    #[test]
+    fn topics_cross_between_the_versions() -> Outcome {
+        topics::check_both_directions(&Programs::of("0.3")?)
+    }
+
+    #[test]
+    fn tags_cross_between_the_versions() -> Outcome {
+        state::check(&Programs::of("0.3")?)
+    }
+
+    #[test]
+    fn a_secret_admits_both_versions() -> Outcome {
+        admission::check_secret(&Programs::of("0.3")?)
+    }
+
+    #[test]
+    fn a_released_issuer_invites_and_removes() -> Outcome {
+        admission::check_invitations(&Programs::of("0.3")?, Version::Released)
+    }
+
+    #[test]
+    fn released_nodes_are_invited_and_removed() -> Outcome {
+        admission::check_invitations(&Programs::of("0.3")?, Version::Current)
+    }
+}
 
 /// How a test ends.
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;

@@ -1,14 +1,11 @@
 //! A node that runs the program of one version, and is administered by that of the other one.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path, thread, time::Duration};
 
 use serde_json::{Value, json};
 
 use super::{
-    Outcome,
+    DEADLINE, Outcome,
     process::Process,
     programs::{Programs, Version},
 };
@@ -20,7 +17,8 @@ pub(crate) struct Node {
     pub(crate) addr: String,
     pub(crate) process: Process,
     programs: Programs,
-    config: PathBuf,
+    /// Those behind `rumormill node`.
+    arguments: Vec<String>,
     pub(crate) admin: String,
 }
 
@@ -35,7 +33,7 @@ impl Node {
     ) -> Outcome<Self> {
         let [key, admin, config] = ["key", "admin", "toml"].map(|it| folder.join(it));
         fs::create_dir(folder)?;
-        let keygen = ["keygen", key.to_str().ok_or("a strange path")?];
+        let keygen = ["keygen", path_text(&key)?];
         Process::start(programs.path(version), &keygen)?.finish()?;
         let join: Vec<&str> = join.map(|node| &*node.addr).into_iter().collect();
         // 0.1 dials no sockets in other directories.
@@ -46,26 +44,45 @@ impl Node {
              admin.socket = {admin:?}\nleave.deadline = \"1m\"\nreach.directories = [{reach:?}]\n"
         );
         fs::write(&config, text)?;
-        Self::start(programs, version, config)
+        Self::start(programs, version, &admin, &["--config", path_text(&config)?])
     }
 
-    fn start(programs: &Programs, version: Version, config: PathBuf) -> Outcome<Self> {
-        let path = config.to_str().ok_or("a strange path")?;
-        let admin = config.with_file_name("admin").display().to_string();
+    /// Returns a released node and a current one, which have joined each other over TCP.
+    pub(crate) fn pair(programs: &Programs, folder: &Path) -> Outcome<[Self; 2]> {
+        let create = |name, version, join| {
+            Self::create(programs, version, &folder.join(name), "tcp://127.0.0.1:0", join)
+        };
+        let released = create("released", Version::Released, None)?;
+        let current = create("current", Version::Current, Some(&released))?;
+        released.wait_for("joined", &current.id)?;
+        current.wait_for("joined", &released.id)?;
+        Ok([released, current])
+    }
+
+    /// Starts `rumormill node` with these arguments, which give it this admin socket.
+    pub(crate) fn start(
+        programs: &Programs,
+        version: Version,
+        admin: &Path,
+        arguments: &[&str],
+    ) -> Outcome<Self> {
+        let admin = path_text(admin)?.into();
         let process =
-            Process::start(programs.path(version), &["node", "--json", "--config", path])?;
+            Process::start(programs.path(version), &[&["node", "--json"], arguments].concat())?;
+        let arguments = arguments.iter().map(ToString::to_string).collect();
         let id = text(&process.wait_for(&json!({ "event": "started" }))?["node"])?;
         let addr = text(&process.wait_for(&json!({ "event": "listening" }))?["address"])?;
         process.wait_for(&json!({ "event": "ready" }))?;
-        Ok(Self { version, id, addr, process, programs: programs.clone(), config, admin })
+        Ok(Self { version, id, addr, process, programs: programs.clone(), arguments, admin })
     }
 
     /// Stops the node, and starts the other version with the same key and configuration.
     pub(crate) fn replace(self) -> Outcome<Self> {
         self.command(&["leave"])?.finish()?;
-        let Self { version, process, programs, config, .. } = self;
+        let Self { version, process, programs, arguments, admin, .. } = self;
         process.finish()?;
-        Self::start(&programs, version.other(), config)
+        let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+        Self::start(&programs, version.other(), Path::new(&admin), &arguments)
     }
 
     /// Starts a command of the other version that asks this node.
@@ -79,12 +96,35 @@ impl Node {
         Ok(self.command(arguments)?.finish()?.join("\n"))
     }
 
+    /// Repeats such a command until `is_expected` accepts what it prints as JSON.
+    pub(crate) fn ask_until(
+        &self,
+        arguments: &[&str],
+        is_expected: impl Fn(&Value) -> bool,
+    ) -> Outcome {
+        let mut printed = Value::Null;
+        for _ in 0..DEADLINE.as_millis() / PAUSE.as_millis() {
+            printed = serde_json::from_str(&self.ask(&[arguments, &["--json"]].concat())?)?;
+            if is_expected(&printed) {
+                return Ok(());
+            }
+            thread::sleep(PAUSE);
+        }
+        Err(format!("{arguments:?} still prints {printed}").into())
+    }
+
     /// Waits until this node reports an event of another one.
     pub(crate) fn wait_for(&self, event: &str, node: &str) -> Outcome {
         self.process.wait_for(&json!({ "event": event, "node": node })).map(drop)
     }
 }
 
+pub(crate) fn path_text(path: &Path) -> Outcome<&str> {
+    Ok(path.to_str().ok_or("a strange path")?)
+}
+
 fn text(value: &Value) -> Outcome<String> {
     Ok(value.as_str().ok_or("no text")?.into())
 }
+
+const PAUSE: Duration = Duration::from_millis(100);

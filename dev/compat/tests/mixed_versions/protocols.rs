@@ -1,8 +1,9 @@
-//! A node that is called without a break is rolled back.
+//! Calls of named protocols between the versions.
 
 use std::time::Duration;
 
-use rumormill::{Admission, NodeId, Preset, protocol::ErrorKind};
+use bytes::Bytes;
+use rumormill::{Admission, Caller, NodeId, Preset, Protocol, protocol::ErrorKind};
 use tempfile::tempdir;
 use tokio::{
     runtime,
@@ -17,8 +18,11 @@ use super::{
     programs::{Programs, Version},
 };
 
-/// Calls get a typed error from each version, and the released node refuses nothing that it is sent.
-pub(crate) fn check(programs: &Programs) -> Outcome {
+/// A node that is called without a break is rolled back. Calls get a typed error from each version, and
+/// the released node refuses nothing that it is sent.
+pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
+    let has_protocols = !["0.1", "0.2"].contains(&release);
+    let expected = if has_protocols { ErrorKind::UnknownProtocol } else { ErrorKind::Unsupported };
     let folder = tempdir()?;
     let folder = folder.path().join("server");
     let server = Node::create(programs, Version::Current, &folder, "tcp://127.0.0.1:0", None)?;
@@ -32,12 +36,50 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
         let replace = || server.replace().map_err(|error| error.to_string());
         let server = spawn_blocking(replace).await??;
         caller.join(&server.addr.parse()?).await?;
-        wait_for_error(&caller, id, ErrorKind::Unsupported).await?;
+        wait_for_error(&caller, id, expected).await?;
         let opened = caller.open(id, "load/1").await;
-        assert_eq!(opened.err().map(|error| error.kind()), Some(ErrorKind::Unsupported));
+        assert_eq!(opened.err().map(|error| error.kind()), Some(expected));
         assert_eq!(caller.request(id, "as before", DEADLINE).await?, "as before");
         check_nothing_is_malformed(&server, "rumormill_rejected_total")
     })
+}
+
+/// A released node gets the reply and the error of a handler of this commit.
+pub(crate) fn check_handler(programs: &Programs) -> Outcome {
+    let folder = tempdir()?;
+    let folder = folder.path().join("caller");
+    let caller = Node::create(programs, Version::Released, &folder, "tcp://127.0.0.1:0", None)?;
+    let handler = async |(), caller: Caller, request: Bytes| {
+        if request.is_empty() {
+            return Err(Bytes::from("the request is empty"));
+        }
+        Ok(Bytes::from([caller.node().to_string().as_bytes(), &request].concat()))
+    };
+    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let server = rumormill::Node::builder("mixed", Admission::Open)
+            .preset(Preset::Local)
+            .listen("tcp://127.0.0.1:0")
+            .join(&caller.addr)
+            .serve(Protocol::bytes("echo/1", (), handler))
+            .start()
+            .await?;
+        let id = server.id().to_string();
+        let called = spawn_blocking(move || call(&caller, &id).map_err(|error| error.to_string()));
+        Ok(called.await??)
+    })
+}
+
+fn call(caller: &Node, server: &str) -> Outcome {
+    caller.wait_for("joined", server)?;
+    // The second one travels in pieces.
+    for request in ["short".into(), "x".repeat(120_000)] {
+        let reply = caller.ask(&["call", server, "echo/1", &request, "--deadline", "1m"])?;
+        assert!(reply == caller.id.clone() + &request, "the reply is another one");
+    }
+    let failed = caller.ask(&["call", server, "echo/1", "--deadline", "1m"]);
+    let error = failed.err().ok_or("an empty request has a reply")?.to_string();
+    assert!(error.contains("the request is empty"), "{error}");
+    check_nothing_is_malformed(caller, "rumormill_")
 }
 
 /// Sends calls, opens and requests, and gives up most of them, so that their cancels are sent too.

@@ -27,7 +27,7 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
     }
     second.wait_for("joined", &first.id)?;
 
-    // Released programs know no topics.
+    // The programs of 0.1 and 0.2 know no topics.
     let command = |node: &Node, arguments: &[&str]| {
         Process::start(programs.path(Current), &[arguments, &["--admin", &node.admin]].concat())
     };
@@ -47,4 +47,23 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
     [&first, &released, &second]
         .iter()
         .try_for_each(|node| check_nothing_is_malformed(node, "rumormill_"))
+}
+
+/// A node of each version gets the messages of the other one, in their order.
+pub(crate) fn check_both_directions(programs: &Programs) -> Outcome {
+    let folder = tempdir()?;
+    let [released, current] = Node::pair(programs, folder.path())?;
+    for (from, to) in [(&released, &current), (&current, &released)] {
+        let events = to.command(&["events", "--topic", "news", "--json"])?;
+        events.wait_for(&json!({ "event": "node" }))?;
+        let texts = ["one", "two", "three"];
+        for text in texts {
+            from.ask(&["broadcast", "--topic", "news", text])?;
+        }
+        for text in texts {
+            assert_eq!(events.wait_for(&json!({ "origin": from.id }))?["payload"]["text"], text);
+        }
+        check_nothing_is_malformed(to, "rumormill_")?;
+    }
+    Ok(())
 }
