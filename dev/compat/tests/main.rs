@@ -2,6 +2,7 @@
 
 mod api;
 mod programs;
+mod state_dirs;
 
 // The recorded modules of `api` name it at the root.
 use api::is;
