@@ -239,6 +239,8 @@ pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
 pub use transport::{Listener, MAX_RECV, Reader, Transport, Writer};
 
 // Parts that transports are built from.
+#[doc(hidden)]
+pub use parts::option_table;
 pub use parts::{
     accept_errors::AcceptErrors,
     event_loops::{EventLoop, EventLoops},

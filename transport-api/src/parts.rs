@@ -3,6 +3,8 @@
 pub(crate) mod host_port;
 pub(crate) mod ip;
 pub(crate) mod ip_network;
+#[doc(hidden)]
+pub mod option_table;
 pub mod race;
 pub(crate) mod tuning;
 

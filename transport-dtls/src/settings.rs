@@ -2,7 +2,10 @@
 
 use std::{num::NonZeroUsize, ops::RangeInclusive, time::Duration};
 
-use rumormill_transport_api::{Caps, End, Error, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Caps, End, Error, OptionSpec, Options, Result,
+    option_table::{Time, capacity, concat},
+};
 use rumormill_udp_socket::Settings as UdpSettings;
 
 /// Settings of a [`Dtls`](crate::Dtls) transport, or of one listener or dial.
@@ -31,38 +34,18 @@ pub enum Version {
     V13,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            handshake: Duration::from_secs(5),
-            handshakes: const { NonZeroUsize::new(1024).unwrap() },
-            udp: UdpSettings { max_message: MAX_MESSAGE, ..UdpSettings::default() },
-            version: Version::default(),
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { udp: UdpSettings { max_message: MAX_MESSAGE, ..UdpSettings::default() }, .. }
+
+    pub(crate) const OPTIONS = [
+        ..UDP_OPTIONS;
+        handshake = "5s", Time(HANDSHAKE), "how long a dialer's handshake may take, 1ms to 1h";
+        handshakes = "1024", capacity, "handshakes that may be pending, 1 to 65535";
+        version = "1.3", version, "the version to dial with, 1.2 or 1.3";
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &{
-        const UDP: &[OptionSpec] = UdpSettings::OPTIONS;
-        const OWN: &[OptionSpec] = &[
-            OptionSpec::new("handshake", "5s", "how long a dialer's handshake may take, 1ms to 1h"),
-            OptionSpec::new("handshakes", "1024", "handshakes that may be pending, 1 to 65535"),
-            OptionSpec::new("version", "1.3", "the version to dial with, 1.2 or 1.3"),
-        ];
-        let mut all = [OWN[0]; UDP.len() + OWN.len()];
-        let mut at = 0;
-        while at < all.len() {
-            all[at] = if at < UDP.len() { UDP[at] } else { OWN[at - UDP.len()] };
-            if let b"max_message" = all[at].name.as_bytes() {
-                let help = "the longest message, both ways, 1 to 16384 bytes";
-                all[at] = OptionSpec::new("max_message", "16KiB", help);
-            }
-            at += 1;
-        }
-        all
-    };
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -73,20 +56,13 @@ impl Settings {
         }
         options.check(Self::OPTIONS)?;
         options.size("max_message", 1..=MAX_MESSAGE)?;
-        let handshakes = options.number("handshakes", 1..=65_535)?.and_then(NonZeroUsize::new);
-        Ok(Self {
-            handshake: options.duration_within("handshake", HANDSHAKE)?.unwrap_or(self.handshake),
-            handshakes: handshakes.unwrap_or(self.handshakes),
-            udp: self.udp.overridden(options)?,
-            version: version(options)?.unwrap_or(self.version),
-        })
+        Ok(Self { udp: self.udp.overridden(options)?, ..self.with_rows(options)? })
     }
 
     pub(crate) fn in_range(self) -> Self {
         let mut udp = self.udp.in_range();
         udp.max_message = udp.max_message.min(MAX_MESSAGE);
-        let handshake = self.handshake.clamp(*HANDSHAKE.start(), *HANDSHAKE.end());
-        Self { udp, handshake, ..self }
+        Self { udp, ..self.clamped() }
     }
 
     /// The settings of the socket, whose messages are records.
@@ -101,12 +77,12 @@ impl Settings {
     }
 }
 
-fn version(options: &Options) -> Result<Option<Version>> {
-    match options.get("version") {
+fn version(options: &Options, key: &str) -> Result<Option<Version>> {
+    match options.get(key) {
         None => Ok(None),
         Some("1.2") => Ok(Some(Version::V12)),
         Some("1.3") => Ok(Some(Version::V13)),
-        Some(_) => Err(Error::option("version", "is no version of DTLS; write 1.2 or 1.3")),
+        Some(_) => Err(Error::option(key, "is no version of DTLS; write 1.2 or 1.3")),
     }
 }
 
@@ -117,6 +93,17 @@ pub(crate) const CAPS: Caps = Caps {
     end: End::Whole,
     secure: true,
     ..Caps::DATAGRAM
+};
+/// The options of UDP, with the length that a record can hold.
+const UDP_OPTIONS: [OptionSpec; UdpSettings::OPTIONS.len()] = {
+    let mut all = concat(&[UdpSettings::OPTIONS]);
+    let mut at = 0;
+    while !matches!(all[at].name.as_bytes(), b"max_message") {
+        at += 1;
+    }
+    all[at].default = "16KiB";
+    all[at].doc = "the longest message, both ways, 1 to 16384 bytes";
+    all
 };
 /// The maximum length of a message: what a record may hold (RFC 9147, section 4.1).
 const MAX_MESSAGE: usize = 1 << 14;

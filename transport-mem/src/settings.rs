@@ -2,7 +2,10 @@
 
 use std::{num::NonZeroUsize, ops::RangeInclusive};
 
-use rumormill_transport_api::{Caps, Delivery, Error, OptionSpec, Options, Result, excerpt};
+use rumormill_transport_api::{
+    Caps, Delivery, Error, Options, Result, excerpt,
+    option_table::{Number, Size},
+};
 
 use crate::mem_addr::check_host;
 
@@ -29,35 +32,20 @@ pub struct Settings {
     pub window: usize,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            backlog: const { NonZeroUsize::new(1024).unwrap() },
-            delivery: Delivery::Stream,
-            host: "local".into(),
-            max_message: Caps::MAX_MESSAGE,
-            window: 256 << 10,
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { .. }
+
+    pub(crate) const OPTIONS = [
+        backlog = "1024", Number(BACKLOG), "conns that may wait to be accepted, at least 1";
+        delivery = "stream", delivery, "stream or datagram";
+        host = "local", host, "the host that dials come from; links lie between hosts";
+        max_message = "10MiB", Size(ANY),
+            "the longest message, both ways; of datagrams 65507 bytes";
+        window = "256KiB", Size(ANY), "bytes on their way or unread, in one direction of a conn";
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &[
-        OptionSpec::new("backlog", "1024", "conns that may wait to be accepted, at least 1"),
-        OptionSpec::new("delivery", "stream", "stream or datagram"),
-        OptionSpec::new("host", "local", "the host that dials come from; links lie between hosts"),
-        OptionSpec::new(
-            "max_message",
-            "10MiB",
-            "the longest message, both ways; of datagrams 65507 bytes",
-        ),
-        OptionSpec::new(
-            "window",
-            "256KiB",
-            "bytes on their way or unread, in one direction of a conn",
-        ),
-    ];
-
     pub(crate) const CAPS: Caps = Caps { local_only: true, tells_cuts: true, ..Caps::STREAM };
 
     /// Returns these settings, overridden by `options`.
@@ -66,13 +54,7 @@ impl Settings {
     /// [`Error::Option`] for an unknown key, or a value that is malformed or out of range.
     pub fn with(self, options: &Options) -> Result<Self> {
         options.check(Self::OPTIONS)?;
-        let set = Self {
-            backlog: options.number("backlog", BACKLOG)?.unwrap_or(self.backlog),
-            delivery: delivery(options)?.unwrap_or(self.delivery),
-            host: options.get("host").map_or(self.host, str::to_owned),
-            max_message: options.size("max_message", ANY)?.unwrap_or(self.max_message),
-            window: options.size("window", ANY)?.unwrap_or(self.window),
-        };
+        let set = self.with_rows(options)?;
         check_host(&set.host)?;
         Ok(set)
     }
@@ -105,14 +87,18 @@ impl Settings {
     }
 }
 
-fn delivery(options: &Options) -> Result<Option<Delivery>> {
-    let Some(text) = options.get("delivery") else { return Ok(None) };
+fn host(options: &Options, key: &str) -> Result<Option<String>> {
+    Ok(options.get(key).map(str::to_owned))
+}
+
+fn delivery(options: &Options, key: &str) -> Result<Option<Delivery>> {
+    let Some(text) = options.get(key) else { return Ok(None) };
     match &*text.trim().to_ascii_lowercase() {
         "stream" => Ok(Some(Delivery::Stream)),
         "datagram" => Ok(Some(Delivery::Datagram)),
         _ => {
             let text = excerpt(text);
-            Err(Error::option("delivery", format!("is '{text}', not stream or datagram")))
+            Err(Error::option(key, format!("is '{text}', not stream or datagram")))
         }
     }
 }
@@ -129,10 +115,8 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_shown_are_the_defaults() {
-        let shown = Settings::OPTIONS.iter().map(|spec| (spec.name, spec.default));
-        let shown: Options = shown.collect();
-        assert_eq!(Settings::default().with(&shown).unwrap(), Settings::default());
+    fn the_factory_shows_the_default_capabilities() {
+        assert_eq!(Settings::default().caps(), Settings::CAPS);
     }
 
     #[test]

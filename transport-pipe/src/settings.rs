@@ -30,15 +30,3 @@ impl Settings {
 
 /// A stream that cannot leave the machine.
 pub(crate) const CAPS: Caps = Caps { local_only: true, ..Caps::STREAM };
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn documented_defaults_are_the_defaults() {
-        let documented: Options =
-            Settings::OPTIONS.iter().map(|option| (option.name, option.default)).collect();
-        assert_eq!(Settings::default().with(&documented).unwrap(), Settings::default());
-    }
-}

@@ -2,7 +2,10 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use rumormill_transport_api::{Caps, Error, Framing, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Caps, Error, Framing, OptionSpec, Options, Result,
+    option_table::{Number, Size, Time, TimeOrNever},
+};
 
 /// Settings of a [`Quic`](crate::Quic) transport, or of one listener or dial.
 ///
@@ -68,61 +71,40 @@ pub struct Settings {
     pub source_connections: usize,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            backlog: 128,
-            conn_window: 1 << 20,
-            connections: 4096,
-            conns: 1536,
-            framing: Framing::default(),
-            handshake: Duration::from_secs(5),
-            handshakes: 1024,
-            idle: Duration::from_secs(30),
-            keep_alive: Some(Duration::from_secs(10)),
-            mtu: 1452,
-            peer_window: 64 << 20,
-            recv_buffer: Some(2 << 20),
-            resumption: true,
-            retry: 64,
-            send_buffer: Some(2 << 20),
-            send_window: 8 << 20,
-            source_connections: 2048,
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { framing: Framing::default(), .. }
+
+    pub(crate) const OPTIONS = [
+        backlog = "128", Number(1..=65_536), "conns that may wait to be accepted, 1 to 65536";
+        ..[Framing::BUFFER];
+        conn_window = "1MiB", Size(16 << 10..=1 << 30),
+            "bytes that a conn brings ahead of its reader";
+        connections = "4096", Number(1..=1 << 20),
+            "accepted connections, 1 to 1048576; more are refused";
+        conns = "1536", Number(1..=65_536), "conns on one accepted connection, 1 to 65536";
+        ..[EARLY];
+        handshake = "5s", Time(HANDSHAKE), "how long a handshake may take, 100ms to 1m";
+        handshakes = "1024", Number(2..=65_536), "handshakes under way at a listener, 2 to 65536";
+        idle = "30s", Time(IDLE), "silence that ends a connection, 1s to 1h";
+        keep_alive = "10s", TimeOrNever(KEEP_ALIVE),
+            "silence before a keep-alive, at most idle / 3; 0s: none";
+        ..[Framing::MAX_MESSAGE];
+        mtu = "1452", Number(MTU), "the largest UDP payload to try, 1200 to 9000 bytes";
+        peer_window = "64MiB", Size(64 << 10..=u32::MAX),
+            "bytes that all conns of a connection bring ahead";
+        recv_buffer = "2MiB", Options::kernel_buffer, "bytes that the kernel keeps; 0: its default";
+        resumption = "true", Options::flag, "whether handshakes may build on earlier ones";
+        retry = "64", Number(0..=usize::MAX), "handshakes beyond which addresses have to be proven";
+        send_buffer = "2MiB", Options::kernel_buffer,
+            "bytes that the kernel takes ahead; 0: its default";
+        send_window = "8MiB", Size(64 << 10..=1 << 30),
+            "bytes on a connection that are not acknowledged";
+        source_connections = "2048", Number(1..=1 << 20),
+            "accepted connections of one source address";
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &[
-        OptionSpec::new("backlog", "128", "conns that may wait to be accepted, 1 to 65536"),
-        Framing::BUFFER,
-        OptionSpec::new("conn_window", "1MiB", "bytes that a conn brings ahead of its reader"),
-        OptionSpec::new(
-            "connections",
-            "4096",
-            "accepted connections, 1 to 1048576; more are refused",
-        ),
-        OptionSpec::new("conns", "1536", "conns on one accepted connection, 1 to 65536"),
-        EARLY,
-        OptionSpec::new("handshake", "5s", "how long a handshake may take, 100ms to 1m"),
-        OptionSpec::new("handshakes", "1024", "handshakes under way at a listener, 2 to 65536"),
-        OptionSpec::new("idle", "30s", "silence that ends a connection, 1s to 1h"),
-        OptionSpec::new(
-            "keep_alive",
-            "10s",
-            "silence before a keep-alive, at most idle / 3; 0s: none",
-        ),
-        Framing::MAX_MESSAGE,
-        OptionSpec::new("mtu", "1452", "the largest UDP payload to try, 1200 to 9000 bytes"),
-        OptionSpec::new("peer_window", "64MiB", "bytes that all conns of a connection bring ahead"),
-        OptionSpec::new("recv_buffer", "2MiB", "bytes that the kernel keeps; 0: its default"),
-        OptionSpec::new("resumption", "true", "whether handshakes may build on earlier ones"),
-        OptionSpec::new("retry", "64", "handshakes beyond which addresses have to be proven"),
-        OptionSpec::new("send_buffer", "2MiB", "bytes that the kernel takes ahead; 0: its default"),
-        OptionSpec::new("send_window", "8MiB", "bytes on a connection that are not acknowledged"),
-        OptionSpec::new("source_connections", "2048", "accepted connections of one source address"),
-    ];
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -132,27 +114,7 @@ impl Settings {
             return Ok(self);
         }
         options.check(Self::OPTIONS)?;
-        Ok(Self {
-            backlog: options.number("backlog", BACKLOG)?.unwrap_or(self.backlog),
-            conn_window: window(options, "conn_window", CONN_WINDOW)?.unwrap_or(self.conn_window),
-            connections: options.number("connections", CONNECTIONS)?.unwrap_or(self.connections),
-            conns: options.number("conns", CONNS)?.unwrap_or(self.conns),
-            framing: self.framing.with(options)?,
-            handshake: options.duration_within("handshake", HANDSHAKE)?.unwrap_or(self.handshake),
-            handshakes: options.number("handshakes", HANDSHAKES)?.unwrap_or(self.handshakes),
-            idle: options.duration_within("idle", IDLE)?.unwrap_or(self.idle),
-            keep_alive: keep_alive(options)?.unwrap_or(self.keep_alive),
-            mtu: options.number("mtu", MTU)?.unwrap_or(self.mtu),
-            peer_window: window(options, "peer_window", PEER_WINDOW)?.unwrap_or(self.peer_window),
-            recv_buffer: options.kernel_buffer("recv_buffer")?.unwrap_or(self.recv_buffer),
-            resumption: options.flag("resumption")?.unwrap_or(self.resumption),
-            retry: options.number("retry", 0..=usize::MAX)?.unwrap_or(self.retry),
-            send_buffer: options.kernel_buffer("send_buffer")?.unwrap_or(self.send_buffer),
-            send_window: window(options, "send_window", SEND_WINDOW)?.unwrap_or(self.send_window),
-            source_connections: options
-                .number("source_connections", CONNECTIONS)?
-                .unwrap_or(self.source_connections),
-        })
+        Ok(Self { framing: self.framing.with(options)?, ..self.with_rows(options)? })
     }
 
     /// Returns these settings, overridden by the options in the address of a dial.
@@ -174,21 +136,7 @@ impl Settings {
     }
 
     pub(crate) fn in_range(self) -> Self {
-        Self {
-            backlog: within(self.backlog, BACKLOG),
-            conn_window: within(self.conn_window, CONN_WINDOW),
-            connections: within(self.connections, CONNECTIONS),
-            conns: within(self.conns, CONNS),
-            handshake: within(self.handshake, HANDSHAKE),
-            handshakes: within(self.handshakes, HANDSHAKES),
-            idle: within(self.idle, IDLE),
-            keep_alive: self.keep_alive.map(|interval| within(interval, KEEP_ALIVE)),
-            mtu: within(self.mtu, MTU),
-            peer_window: within(self.peer_window, PEER_WINDOW),
-            send_window: within(self.send_window, SEND_WINDOW),
-            source_connections: within(self.source_connections, CONNECTIONS),
-            ..self
-        }
+        self.clamped()
     }
 
     /// Returns how often keep-alives are sent: early enough for two of them to get lost before the
@@ -214,22 +162,6 @@ pub(crate) fn early_bytes(options: &Options) -> Result<Option<usize>> {
     options.size(EARLY.name, EARLY_BYTES)
 }
 
-fn within<T: Ord + Copy>(value: T, range: RangeInclusive<T>) -> T {
-    value.clamp(*range.start(), *range.end())
-}
-
-fn window(options: &Options, key: &str, range: RangeInclusive<u32>) -> Result<Option<u32>> {
-    let bytes = options.size(key, *range.start() as usize..=*range.end() as usize)?;
-    Ok(bytes.and_then(|bytes| u32::try_from(bytes).ok()))
-}
-
-fn keep_alive(options: &Options) -> Result<Option<Option<Duration>>> {
-    match options.duration("keep_alive")? {
-        Some(Duration::ZERO) => Ok(Some(None)),
-        _ => Ok(options.duration_within("keep_alive", KEEP_ALIVE)?.map(Some)),
-    }
-}
-
 /// The bytes that a dialer may send before its handshake is done: about as many as QUIC sends at once.
 pub(crate) const MAX_EARLY_BYTES: u32 = 16 << 10;
 
@@ -239,19 +171,12 @@ const CONN_OPTIONS: &[&str] = &["buffer", "max_message"];
 const EARLY: OptionSpec =
     OptionSpec::new("early", "0", "bytes of requests that handshakes may bring; 0: none");
 
-const CONNS: RangeInclusive<u32> = 1..=1 << 16;
-const CONN_WINDOW: RangeInclusive<u32> = 16 << 10..=1 << 30;
-const BACKLOG: RangeInclusive<usize> = 1..=1 << 16;
 const EARLY_BYTES: RangeInclusive<usize> = 0..=1 << 30;
 const HANDSHAKE: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(60);
-const HANDSHAKES: RangeInclusive<usize> = 2..=1 << 16;
 const IDLE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
 const KEEP_ALIVE: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
-const CONNECTIONS: RangeInclusive<usize> = 1..=1 << 20;
 /// From the length that every path supports (RFC 9000, section 14) to jumbo frames.
 const MTU: RangeInclusive<u16> = 1200..=9000;
-const PEER_WINDOW: RangeInclusive<u32> = 64 << 10..=u32::MAX;
-const SEND_WINDOW: RangeInclusive<u32> = 64 << 10..=1 << 30;
 
 #[cfg(test)]
 mod tests {
@@ -259,14 +184,6 @@ mod tests {
 
     fn options(key: &str, value: &str) -> Options {
         [(key, value)].into_iter().collect()
-    }
-
-    #[test]
-    fn documented_defaults_are_the_defaults() {
-        let documented: Options =
-            Settings::OPTIONS.iter().map(|option| (option.name, option.default)).collect();
-        assert_eq!(Settings::default().with(&documented).unwrap(), Settings::default());
-        assert_eq!(Settings::default().in_range(), Settings::default());
     }
 
     #[test]

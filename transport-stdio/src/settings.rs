@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::{Caps, Error, Framing, OptionSpec, Options, Result, excerpt};
+use rumormill_transport_api::{Caps, Error, Framing, Options, Result, excerpt, option_table::Time};
 
 use crate::words;
 
@@ -25,41 +25,27 @@ pub struct Settings {
     pub grace: Duration,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            args: Vec::new(),
-            dir: None,
-            env: Vec::new(),
-            framing: Framing::default(),
-            grace: Duration::from_secs(2),
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { framing: Framing::default(), .. }
+
+    pub(crate) const OPTIONS = [
+        args = "", words, "arguments of the program; quote those with spaces: a 'b c'";
+        ..[Framing::BUFFER];
+        dir = "", directory, "absolute path of the directory in which the program starts";
+        env = "", variables, "variables for the program: A=1 'B=two words'";
+        grace = "2s", Time(GRACE), "how long the program may outlive its conn, up to 1h";
+        ..[Framing::MAX_MESSAGE];
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &[
-        OptionSpec::new("args", "", "arguments of the program; quote those with spaces: a 'b c'"),
-        Framing::BUFFER,
-        OptionSpec::new("dir", "", "absolute path of the directory in which the program starts"),
-        OptionSpec::new("env", "", "variables for the program: A=1 'B=two words'"),
-        OptionSpec::new("grace", "2s", "how long the program may outlive its conn, up to 1h"),
-        Framing::MAX_MESSAGE,
-    ];
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
     /// [`Error::Option`] for an unknown key, or a value that is malformed or out of range.
     pub fn with(&self, options: &Options) -> Result<Self> {
         options.check(Self::OPTIONS)?;
-        Ok(Self {
-            args: words(options, "args")?.unwrap_or_else(|| self.args.clone()),
-            dir: directory(options)?.unwrap_or_else(|| self.dir.clone()),
-            env: variables(options)?.unwrap_or_else(|| self.env.clone()),
-            framing: self.framing.with(options)?,
-            grace: options.duration_within("grace", GRACE)?.unwrap_or(self.grace),
-        })
+        Ok(Self { framing: self.framing.with(options)?, ..self.clone().with_rows(options)? })
     }
 
     pub(crate) fn caps(&self) -> Caps {
@@ -78,26 +64,26 @@ fn words(options: &Options, key: &str) -> Result<Option<Vec<String>>> {
         .map_err(|problem| Error::option(key, format!("is '{}', which {problem}", excerpt(text))))
 }
 
-fn variables(options: &Options) -> Result<Option<Vec<(String, String)>>> {
-    let Some(words) = words(options, "env")? else { return Ok(None) };
+fn variables(options: &Options, key: &str) -> Result<Option<Vec<(String, String)>>> {
+    let Some(words) = words(options, key)? else { return Ok(None) };
     let variable = |word: String| match word.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.into(), value.into())),
         _ => Err(Error::option(
-            "env",
+            key,
             format!("has '{}', which is no variable; write NAME=value", excerpt(&word)),
         )),
     };
     words.into_iter().map(variable).collect::<Result<_>>().map(Some)
 }
 
-fn directory(options: &Options) -> Result<Option<Option<PathBuf>>> {
-    match options.get("dir") {
+fn directory(options: &Options, key: &str) -> Result<Option<Option<PathBuf>>> {
+    match options.get(key) {
         None => Ok(None),
         Some("") => Ok(Some(None)),
         Some(path) if Path::new(path).is_absolute() => Ok(Some(Some(path.into()))),
         Some(path) => {
             let problem = format!("is '{}', a relative path; write an absolute one", excerpt(path));
-            Err(Error::option("dir", problem))
+            Err(Error::option(key, problem))
         }
     }
 }
@@ -130,13 +116,6 @@ mod tests {
         assert_eq!(settings.grace, Duration::from_secs(5));
         assert_eq!(settings.caps().max_message, 1 << 20);
         assert_eq!(settings.with(&Options::default()).unwrap(), settings);
-    }
-
-    #[test]
-    fn documented_defaults_are_the_defaults() {
-        let documented: Options =
-            Settings::OPTIONS.iter().map(|option| (option.name, option.default)).collect();
-        assert_eq!(Settings::default().with(&documented).unwrap(), Settings::default());
     }
 
     #[test]

@@ -2,7 +2,9 @@
 //!
 //! There is no option `recv_buffer`, since it has no effect on Unix sockets in Linux.
 
-use rumormill_transport_api::{Caps, Error, Framing, OptionSpec, Options, Result, excerpt};
+use rumormill_transport_api::{
+    Caps, Error, Framing, Options, Result, excerpt, option_table::Number,
+};
 
 /// Settings of a [`Unix`](crate::Unix) transport, or of one listener or dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,29 +23,19 @@ pub struct Settings {
     pub send_buffer: Option<u32>,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self { backlog: 1024, framing: Framing::default(), mode: 0o660, send_buffer: None }
-    }
+rumormill_transport_api::option_table! {
+    Settings { framing: Framing::default(), .. }
+
+    pub(crate) const OPTIONS = [
+        backlog = "1024", Number(1..=65_535), "conns that may wait to be accepted, 1 to 65535";
+        ..[Framing::BUFFER, Framing::MAX_MESSAGE];
+        mode = "0660", mode, "permissions of the socket file, octal; who may write may connect";
+        send_buffer = "0", Options::kernel_buffer,
+            "bytes that the kernel takes ahead of the peer; 0: 208KiB on Linux";
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &[
-        OptionSpec::new("backlog", "1024", "conns that may wait to be accepted, 1 to 65535"),
-        Framing::BUFFER,
-        Framing::MAX_MESSAGE,
-        OptionSpec::new(
-            "mode",
-            "0660",
-            "permissions of the socket file, octal; who may write may connect",
-        ),
-        OptionSpec::new(
-            "send_buffer",
-            "0",
-            "bytes that the kernel takes ahead of the peer; 0: 208KiB on Linux",
-        ),
-    ];
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -53,12 +45,7 @@ impl Settings {
             return Ok(self);
         }
         options.check(Self::OPTIONS)?;
-        Ok(Self {
-            backlog: options.number("backlog", 1..=65_535)?.unwrap_or(self.backlog),
-            framing: self.framing.with(options)?,
-            mode: mode(options)?.unwrap_or(self.mode),
-            send_buffer: options.kernel_buffer("send_buffer")?.unwrap_or(self.send_buffer),
-        })
+        Ok(Self { framing: self.framing.with(options)?, ..self.with_rows(options)? })
     }
 
     pub(crate) fn caps(&self) -> Caps {
@@ -76,8 +63,8 @@ impl Settings {
 /// although each side knows the identity of the other.
 pub(crate) const CAPS: Caps = Caps { local_only: true, ..Caps::STREAM };
 
-fn mode(options: &Options) -> Result<Option<u32>> {
-    let Some(text) = options.get("mode") else { return Ok(None) };
+fn mode(options: &Options, key: &str) -> Result<Option<u32>> {
+    let Some(text) = options.get(key) else { return Ok(None) };
     let text = text.trim();
     // The prefix of octal numbers in TOML.
     let digits = text.strip_prefix("0o").unwrap_or(text);
@@ -86,14 +73,14 @@ fn mode(options: &Options) -> Result<Option<u32>> {
     let Some(mode) = mode else {
         let text = excerpt(text);
         let problem = format!("is '{text}', not an octal mode such as \"0660\" or 0o660");
-        return Err(Error::option("mode", problem));
+        return Err(Error::option(key, problem));
     };
     if mode & OWNER_WRITE == 0 {
         let problem = format!(
             "is '{text}', an octal mode that keeps even the owner out; write \"0600\", or \"0660\" to \
              let the owner's group connect"
         );
-        return Err(Error::option("mode", problem));
+        return Err(Error::option(key, problem));
     }
     Ok(Some(mode))
 }
@@ -131,13 +118,6 @@ mod tests {
         for (text, mode) in [("777", 0o777), ("0o660", 0o660), (" 0600 ", 0o600)] {
             assert_eq!(with(&[("mode", text)]).unwrap().mode, mode, "{text}");
         }
-    }
-
-    #[test]
-    fn documented_defaults_are_the_defaults() {
-        let documented: Options =
-            Settings::OPTIONS.iter().map(|option| (option.name, option.default)).collect();
-        assert_eq!(Settings::default().with(&documented).unwrap(), Settings::default());
     }
 
     #[test]

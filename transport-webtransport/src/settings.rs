@@ -2,7 +2,10 @@
 
 use std::{num::NonZeroUsize, ops::RangeInclusive, path::PathBuf, time::Duration};
 
-use rumormill_transport_api::{Addr, Caps, End, Framing, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Addr, Caps, End, Framing, OptionSpec, Options, Result,
+    option_table::{Time, capacity, optional_path, parsed},
+};
 use rumormill_web_listener::{Origins, UrlPath, WebFiles};
 
 use crate::CertHashes;
@@ -45,47 +48,27 @@ pub struct Settings {
     pub web: Option<WebFiles>,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            ca: None,
-            cert_hash: None,
-            datagrams: false,
-            framing: Framing::default(),
-            handshake: Duration::from_secs(5),
-            handshakes: const { NonZeroUsize::new(1024).unwrap() },
-            idle: Duration::from_secs(30),
-            origins: Origins::default(),
-            path: UrlPath::default(),
-            web: None,
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { framing: Framing::default(), web: None, .. }
+
+    pub(crate) const OPTIONS = [
+        ..[Framing::BUFFER];
+        ca = "", optional_path, "file of authorities, or system, to dial a web server by its name";
+        ..[OptionSpec::new("cert", "", "file of the certificate that a listener shows")];
+        cert_hash = "", cert_hashes, "SHA-256 of the certificates that a listener may show";
+        datagrams = "false", Options::flag, "whether messages are datagrams, on both sides";
+        handshake = "5s", Time(HANDSHAKE), "how long a handshake may take, 100ms to 1m";
+        handshakes = "1024", capacity, "handshakes that may be pending, 1 to 65535";
+        idle = "30s", Time(IDLE), "silence that cuts a conn, 1s to 1h";
+        ..[OptionSpec::new("key", "", "file of the secret key of cert")];
+        ..[Framing::MAX_MESSAGE];
+        origins = "", parsed,
+            "web pages that may connect, as https://a.example,https://b.example; *: all";
+        path = "/", parsed, "path in the URL, the same for both sides";
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &[
-        Framing::BUFFER,
-        OptionSpec::new(
-            "ca",
-            "",
-            "file of authorities, or system, to dial a web server by its name",
-        ),
-        OptionSpec::new("cert", "", "file of the certificate that a listener shows"),
-        OptionSpec::new("cert_hash", "", "SHA-256 of the certificates that a listener may show"),
-        OptionSpec::new("datagrams", "false", "whether messages are datagrams, on both sides"),
-        OptionSpec::new("handshake", "5s", "how long a handshake may take, 100ms to 1m"),
-        OptionSpec::new("handshakes", "1024", "handshakes that may be pending, 1 to 65535"),
-        OptionSpec::new("idle", "30s", "silence that cuts a conn, 1s to 1h"),
-        OptionSpec::new("key", "", "file of the secret key of cert"),
-        Framing::MAX_MESSAGE,
-        OptionSpec::new(
-            "origins",
-            "",
-            "web pages that may connect, as https://a.example,https://b.example; *: all",
-        ),
-        OptionSpec::new("path", "/", "path in the URL, the same for both sides"),
-    ];
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -96,25 +79,10 @@ impl Settings {
             return Ok(self.clone());
         }
         options.check(Self::OPTIONS)?;
-        let ca = options.get("ca").map(|path| Some(path).filter(|it| !it.is_empty()));
-        let cert_hash = options.get("cert_hash").map(|hashes| match hashes {
-            "" => Ok(None),
-            hashes => hashes.parse().map(Some),
-        });
-        let handshakes = options.number("handshakes", 1..=65_535)?.and_then(NonZeroUsize::new);
-        let origins = options.get("origins").map(str::parse).transpose()?;
-        let path = options.get("path").map(str::parse).transpose()?;
         Ok(Self {
-            ca: ca.map_or_else(|| self.ca.clone(), |path| path.map(PathBuf::from)),
-            cert_hash: cert_hash.transpose()?.unwrap_or_else(|| self.cert_hash.clone()),
-            datagrams: options.flag("datagrams")?.unwrap_or(self.datagrams),
             framing: self.framing.with(options)?,
-            handshake: options.duration_within("handshake", HANDSHAKE)?.unwrap_or(self.handshake),
-            handshakes: handshakes.unwrap_or(self.handshakes),
-            idle: options.duration_within("idle", IDLE)?.unwrap_or(self.idle),
-            origins: origins.unwrap_or_else(|| self.origins.clone()),
-            path: path.unwrap_or_else(|| self.path.clone()),
             web: WebFiles::overridden(self.web.as_ref(), options)?,
+            ..self.clone().with_rows(options)?
         })
     }
 
@@ -134,6 +102,13 @@ impl Settings {
             (CAPS, self.framing.max_message)
         };
         Caps { secure, ..caps }.with_max_message(max_message)
+    }
+}
+
+fn cert_hashes(options: &Options, key: &str) -> Result<Option<Option<CertHashes>>> {
+    match options.get(key) {
+        Some("") => Ok(Some(None)),
+        _ => Ok(parsed(options, key)?.map(Some)),
     }
 }
 

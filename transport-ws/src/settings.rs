@@ -3,7 +3,10 @@
 use std::{num::NonZeroUsize, ops::RangeInclusive, time::Duration};
 
 use rumormill_tcp_socket::{self as tcp, ProxyProtocol};
-use rumormill_transport_api::{Addr, Caps, End, Error, EventLoops, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Addr, Caps, End, Error, EventLoops, Options, Result,
+    option_table::{Time, TimeOrNever, capacity, parsed},
+};
 use rumormill_web_listener::{Origins, UrlPath};
 
 use crate::HttpProxy;
@@ -40,52 +43,28 @@ pub struct Settings {
     pub tcp: tcp::Settings,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            event_loops: None,
-            handshake: Duration::from_secs(5),
-            handshakes: const { NonZeroUsize::new(1024).unwrap() },
-            health: paths(HEALTH).expect("invariant: the default is valid"),
-            origins: Origins::default(),
-            path: UrlPath::default(),
-            ping: Some(Duration::from_secs(4)),
-            proxy: HttpProxy::default(),
-            proxy_protocol: ProxyProtocol::default(),
-            tcp: tcp::Settings::default(),
-        }
+rumormill_transport_api::option_table! {
+    Settings {
+        event_loops: None,
+        proxy_protocol: ProxyProtocol::default(),
+        tcp: tcp::Settings::default(),
+        ..
     }
+
+    pub(crate) const OPTIONS = [
+        ..tcp::Settings::OPTIONS;
+        handshake = "5s", Time(HANDSHAKE), "how long a dialer's handshake may take, 1ms to 1h";
+        handshakes = "1024", capacity, "handshakes that may be pending, 1 to 65535";
+        health = HEALTH, paths, "paths at which a listener answers health checks";
+        origins = "", parsed,
+            "web pages that may connect, as https://a.example,https://b.example; *: all";
+        path = "/", parsed, "path in the URL, the same for both sides";
+        ping = "4s", TimeOrNever(PING), "interval of pings while nothing arrives; 0s: never";
+        proxy = "env", parsed, "proxy of a dialer: env (HTTPS_PROXY), off or http://host:port";
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &{
-        const TCP: &[OptionSpec] = tcp::Settings::OPTIONS;
-        const OWN: &[OptionSpec] = &[
-            OptionSpec::new("handshake", "5s", "how long a dialer's handshake may take, 1ms to 1h"),
-            OptionSpec::new("handshakes", "1024", "handshakes that may be pending, 1 to 65535"),
-            OptionSpec::new("health", HEALTH, "paths at which a listener answers health checks"),
-            OptionSpec::new(
-                "origins",
-                "",
-                "web pages that may connect, as https://a.example,https://b.example; *: all",
-            ),
-            OptionSpec::new("path", "/", "path in the URL, the same for both sides"),
-            OptionSpec::new("ping", "4s", "interval of pings while nothing arrives; 0s: never"),
-            OptionSpec::new(
-                "proxy",
-                "env",
-                "proxy of a dialer: env (HTTPS_PROXY), off or http://host:port",
-            ),
-        ];
-        let mut all = [OWN[0]; TCP.len() + OWN.len()];
-        let mut at = 0;
-        while at < all.len() {
-            all[at] = if at < TCP.len() { TCP[at] } else { OWN[at - TCP.len()] };
-            at += 1;
-        }
-        all
-    };
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -107,26 +86,11 @@ impl Settings {
 
     /// Like [`with`](Self::with), but ignores unknown keys, which the caller has checked.
     pub(crate) fn overridden(&self, options: &Options) -> Result<Self> {
-        let handshakes = options.number("handshakes", 1..=65_535)?.and_then(NonZeroUsize::new);
-        let origins = options.get("origins").map(str::parse).transpose()?;
-        let path = options.get("path").map(str::parse).transpose()?;
-        let health = options.get("health").map(paths).transpose()?;
-        let proxy = options.get("proxy").map(str::parse).transpose()?;
-        let ping = match options.duration("ping")? {
-            Some(Duration::ZERO) => None,
-            _ => options.duration_within("ping", PING)?.or(self.ping),
-        };
         Ok(Self {
             event_loops: EventLoops::count(options)?.unwrap_or(self.event_loops),
-            handshake: options.duration_within("handshake", HANDSHAKE)?.unwrap_or(self.handshake),
-            handshakes: handshakes.unwrap_or(self.handshakes),
-            health: health.unwrap_or_else(|| self.health.clone()),
-            origins: origins.unwrap_or_else(|| self.origins.clone()),
-            path: path.unwrap_or_else(|| self.path.clone()),
-            ping,
-            proxy: proxy.unwrap_or_else(|| self.proxy.clone()),
             proxy_protocol: self.proxy_protocol.overridden(options)?,
             tcp: self.tcp.overridden(options)?,
+            ..self.clone().with_rows(options)?
         })
     }
 
@@ -135,10 +99,11 @@ impl Settings {
     }
 }
 
-fn paths(list: &str) -> Result<Vec<UrlPath>> {
+fn paths(options: &Options, key: &str) -> Result<Option<Vec<UrlPath>>> {
+    let Some(list) = options.get(key) else { return Ok(None) };
     let paths = list.split(',').filter(|path| !path.is_empty()).map(str::parse);
-    let wrong = |_| Error::option("health", format!("is no list of paths; write it as {HEALTH}"));
-    paths.collect::<Result<_>>().map_err(wrong)
+    let wrong = |_| Error::option(key, format!("is no list of paths; write it as {HEALTH}"));
+    paths.collect::<Result<_>>().map(Some).map_err(wrong)
 }
 
 const HEALTH: &str = "/health,/healthz";
@@ -180,14 +145,6 @@ mod tests {
         };
         assert_eq!(all.unwrap(), expected);
         assert_eq!(with(&[]).unwrap(), Settings::default());
-    }
-
-    #[test]
-    fn documented_defaults_are_the_defaults() {
-        let documented: Options =
-            Settings::OPTIONS.iter().map(|option| (option.name, option.default)).collect();
-        assert_eq!(documented.iter().count(), Settings::OPTIONS.len());
-        assert_eq!(Settings::default().with(&documented).unwrap(), Settings::default());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, time::Duration};
 
 use rumormill_transport_api::{
-    Caps, EventLoops, Framing, OptionSpec, Options, Result, request_buffer_size,
+    Caps, EventLoops, Framing, Options, Result, option_table::Number, request_buffer_size,
 };
 use socket2::SockRef;
 use tokio::net::TcpSocket;
@@ -33,46 +33,26 @@ pub struct Settings {
     pub send_buffer: Option<u32>,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            backlog: 1024,
-            framing: Framing::default(),
-            keepalive: Some(Duration::from_secs(30)),
-            nodelay: true,
-            recv_buffer: None,
-            send_buffer: None,
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { framing: Framing::default(), .. }
+
+    /// The options that set the fields of the same names, and those for [event loops](EventLoops::OPTION)
+    /// and [proxies](ProxyProtocol::OPTION), which the transports parse.
+    pub const OPTIONS = [
+        backlog = "1024", Number(1..=65_535), "conns that may wait to be accepted, 1 to 65535";
+        ..[Framing::BUFFER];
+        keepalive = "30s", keepalive, "silence after which the kernel probes the peer; 0s: never";
+        ..[EventLoops::OPTION, Framing::MAX_MESSAGE];
+        nodelay = "true", Options::flag, "whether small writes go out at once";
+        ..[ProxyProtocol::OPTION];
+        recv_buffer = "0", Options::kernel_buffer,
+            "bytes that the kernel keeps for the reader; 0: it adapts";
+        send_buffer = "0", Options::kernel_buffer,
+            "bytes that the kernel takes ahead of the peer; 0: it adapts";
+    ];
 }
 
 impl Settings {
-    /// The options that set the fields of the same names, and those for [event loops](EventLoops::OPTION)
-    /// and [proxies](ProxyProtocol::OPTION), which the transports parse.
-    pub const OPTIONS: &[OptionSpec] = &[
-        OptionSpec::new("backlog", "1024", "conns that may wait to be accepted, 1 to 65535"),
-        Framing::BUFFER,
-        OptionSpec::new(
-            "keepalive",
-            "30s",
-            "silence after which the kernel probes the peer; 0s: never",
-        ),
-        EventLoops::OPTION,
-        Framing::MAX_MESSAGE,
-        OptionSpec::new("nodelay", "true", "whether small writes go out at once"),
-        ProxyProtocol::OPTION,
-        OptionSpec::new(
-            "recv_buffer",
-            "0",
-            "bytes that the kernel keeps for the reader; 0: it adapts",
-        ),
-        OptionSpec::new(
-            "send_buffer",
-            "0",
-            "bytes that the kernel takes ahead of the peer; 0: it adapts",
-        ),
-    ];
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -94,14 +74,7 @@ impl Settings {
     pub fn overridden(self, options: &Options) -> Result<Self> {
         EventLoops::count(options)?;
         ProxyProtocol::default().overridden(options)?;
-        Ok(Self {
-            backlog: options.number("backlog", 1..=65_535)?.unwrap_or(self.backlog),
-            framing: self.framing.with(options)?,
-            keepalive: keepalive(options)?.unwrap_or(self.keepalive),
-            nodelay: options.flag("nodelay")?.unwrap_or(self.nodelay),
-            recv_buffer: options.kernel_buffer("recv_buffer")?.unwrap_or(self.recv_buffer),
-            send_buffer: options.kernel_buffer("send_buffer")?.unwrap_or(self.send_buffer),
-        })
+        Ok(Self { framing: self.framing.with(options)?, ..self.with_rows(options)? })
     }
 
     /// Returns the capabilities of a plain TCP conn with these settings.
@@ -133,12 +106,12 @@ impl Settings {
     }
 }
 
-fn keepalive(options: &Options) -> Result<Option<Option<Duration>>> {
+fn keepalive(options: &Options, key: &str) -> Result<Option<Option<Duration>>> {
     let max = Duration::from_secs(32_767);
-    match options.duration("keepalive")? {
+    match options.duration(key)? {
         Some(Duration::ZERO) => Ok(Some(None)),
-        Some(interval) if interval < Duration::from_secs(1) || max < interval => {
-            Err(options.out_of_range("keepalive", "use 0s, or 1s to 32767s"))
+        Some(interval) if interval < Duration::from_secs(1) || interval > max => {
+            Err(options.out_of_range(key, "use 0s, or 1s to 32767s"))
         }
         interval => Ok(interval.map(Some)),
     }

@@ -2,7 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use rumormill_transport_api::{Caps, Error, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Caps, Error, Options, Result,
+    option_table::{Number, Size},
+};
 
 /// Settings of a transport over UDP, or of one listener or dial.
 ///
@@ -40,56 +43,29 @@ pub struct Settings {
     pub socket_bytes: usize,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            backlog: 128,
-            conn_bytes: 1 << 20,
-            conn_messages: 1024,
-            max_message: MAX_MESSAGE,
-            offload: true,
-            peers: 4096,
-            recv_buffer: Some(1 << 20),
-            send_buffer: None,
-            socket_bytes: 32 << 20,
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { .. }
+
+    /// The options that set the fields of the same names.
+    pub const OPTIONS = [
+        backlog = "128", Number(1..=65_536), "newcomers that may wait to be accepted, 1 to 65536";
+        conn_bytes = "1MiB", Size(BYTES), "bytes that may wait for one reader, 128KiB to 1GiB";
+        conn_messages = "1024", Number(1..=1 << 20),
+            "messages that may wait for one reader, 1 to 1048576";
+        max_message = "65507", Size(1..=MAX_MESSAGE),
+            "the longest message, both ways, 1 to 65507 bytes";
+        offload = "true", Options::flag, "give the system many datagrams in one piece";
+        peers = "4096", Number(1..=1 << 20),
+            "conns of one socket, 1 to 1048576; one more evicts another";
+        recv_buffer = "1MiB", Options::kernel_buffer,
+            "bytes that the kernel keeps for a socket; 0: its default";
+        send_buffer = "0", Options::kernel_buffer,
+            "bytes that the kernel takes ahead of the network, likewise";
+        socket_bytes = "32MiB", Size(BYTES), "bytes that may wait for all readers, 128KiB to 1GiB";
+    ];
 }
 
 impl Settings {
-    /// The options that set the fields of the same names.
-    pub const OPTIONS: &[OptionSpec] = &[
-        OptionSpec::new("backlog", "128", "newcomers that may wait to be accepted, 1 to 65536"),
-        OptionSpec::new("conn_bytes", "1MiB", "bytes that may wait for one reader, 128KiB to 1GiB"),
-        OptionSpec::new(
-            "conn_messages",
-            "1024",
-            "messages that may wait for one reader, 1 to 1048576",
-        ),
-        OptionSpec::new("max_message", "65507", "the longest message, both ways, 1 to 65507 bytes"),
-        OptionSpec::new("offload", "true", "give the system many datagrams in one piece"),
-        OptionSpec::new(
-            "peers",
-            "4096",
-            "conns of one socket, 1 to 1048576; one more evicts another",
-        ),
-        OptionSpec::new(
-            "recv_buffer",
-            "1MiB",
-            "bytes that the kernel keeps for a socket; 0: its default",
-        ),
-        OptionSpec::new(
-            "send_buffer",
-            "0",
-            "bytes that the kernel takes ahead of the network, likewise",
-        ),
-        OptionSpec::new(
-            "socket_bytes",
-            "32MiB",
-            "bytes that may wait for all readers, 128KiB to 1GiB",
-        ),
-    ];
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -107,33 +83,13 @@ impl Settings {
     /// # Errors
     /// [`Error::Option`] for a value that is malformed or out of range.
     pub fn overridden(self, options: &Options) -> Result<Self> {
-        Ok(Self {
-            backlog: options.number("backlog", BACKLOG)?.unwrap_or(self.backlog),
-            conn_bytes: options.size("conn_bytes", BYTES)?.unwrap_or(self.conn_bytes),
-            conn_messages: options.number("conn_messages", COUNT)?.unwrap_or(self.conn_messages),
-            max_message: options.size("max_message", MESSAGE)?.unwrap_or(self.max_message),
-            offload: options.flag("offload")?.unwrap_or(self.offload),
-            peers: options.number("peers", COUNT)?.unwrap_or(self.peers),
-            recv_buffer: options.kernel_buffer("recv_buffer")?.unwrap_or(self.recv_buffer),
-            send_buffer: options.kernel_buffer("send_buffer")?.unwrap_or(self.send_buffer),
-            socket_bytes: options.size("socket_bytes", BYTES)?.unwrap_or(self.socket_bytes),
-        })
+        self.with_rows(options)
     }
 
     /// Returns these settings, with the nearest value in range for each field.
     #[must_use]
     pub fn in_range(self) -> Self {
-        let within =
-            |value: usize, range: RangeInclusive<usize>| value.clamp(*range.start(), *range.end());
-        Self {
-            backlog: within(self.backlog, BACKLOG),
-            conn_bytes: within(self.conn_bytes, BYTES),
-            conn_messages: within(self.conn_messages, COUNT),
-            max_message: within(self.max_message, MESSAGE),
-            peers: within(self.peers, COUNT),
-            socket_bytes: within(self.socket_bytes, BYTES),
-            ..self
-        }
+        self.clamped()
     }
 
     /// Returns the capabilities of the best possible conn: within this machine even the longest
@@ -174,11 +130,8 @@ const CONN_OPTIONS: &[&str] = &["conn_bytes", "conn_messages", "max_message"];
 /// (65,535 − 20 − 8), and into an IPv6 packet too.
 pub const MAX_MESSAGE: usize = Caps::DATAGRAM.max_message;
 
-const BACKLOG: RangeInclusive<usize> = 1..=1 << 16;
 /// The longest message fits if nothing else waits.
 const BYTES: RangeInclusive<usize> = 128 << 10..=1 << 30;
-const COUNT: RangeInclusive<usize> = 1..=1 << 20;
-const MESSAGE: RangeInclusive<usize> = 1..=MAX_MESSAGE;
 
 #[cfg(test)]
 mod tests {
@@ -189,10 +142,8 @@ mod tests {
     }
 
     #[test]
-    fn documented_defaults_are_the_defaults() {
-        let documented = Settings::OPTIONS.iter().map(|spec| (spec.name, spec.default));
-        let documented: Options = documented.collect();
-        assert_eq!(Settings::default().with(&documented).unwrap(), Settings::default());
+    fn by_default_a_message_may_fill_a_datagram() {
+        assert_eq!(Settings::default().max_message, MAX_MESSAGE);
     }
 
     #[test]

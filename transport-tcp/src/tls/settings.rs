@@ -2,7 +2,10 @@
 
 use std::{num::NonZeroUsize, ops::RangeInclusive, time::Duration};
 
-use rumormill_transport_api::{Caps, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Caps, Options, Result,
+    option_table::{Time, capacity},
+};
 
 use super::FACTORY;
 
@@ -23,34 +26,18 @@ pub struct Settings {
     pub tcp: crate::Settings,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            handshake: Duration::from_secs(5),
-            handshakes: const { NonZeroUsize::new(1024).unwrap() },
-            resumption: true,
-            tcp: crate::Settings::default(),
-        }
-    }
+rumormill_transport_api::option_table! {
+    Settings { tcp: crate::Settings::default(), .. }
+
+    pub(crate) const OPTIONS = [
+        ..crate::Settings::OPTIONS;
+        handshake = "5s", Time(HANDSHAKE), "how long a dialer's handshake may take, 1ms to 1h";
+        handshakes = "1024", capacity, "handshakes that may be pending, 1 to 65535";
+        resumption = "true", Options::flag, "whether sessions are kept and resumed";
+    ];
 }
 
 impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &{
-        const TCP: &[OptionSpec] = crate::Settings::OPTIONS;
-        const OWN: &[OptionSpec] = &[
-            OptionSpec::new("handshake", "5s", "how long a dialer's handshake may take, 1ms to 1h"),
-            OptionSpec::new("handshakes", "1024", "handshakes that may be pending, 1 to 65535"),
-            OptionSpec::new("resumption", "true", "whether sessions are kept and resumed"),
-        ];
-        let mut all = [OWN[0]; TCP.len() + OWN.len()];
-        let mut at = 0;
-        while at < all.len() {
-            all[at] = if at < TCP.len() { TCP[at] } else { OWN[at - TCP.len()] };
-            at += 1;
-        }
-        all
-    };
-
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -61,13 +48,7 @@ impl Settings {
             return Ok(self);
         }
         options.check(Self::OPTIONS)?;
-        let handshakes = options.number("handshakes", 1..=65_535)?.and_then(NonZeroUsize::new);
-        Ok(Self {
-            handshake: options.duration_within("handshake", HANDSHAKE)?.unwrap_or(self.handshake),
-            handshakes: handshakes.unwrap_or(self.handshakes),
-            resumption: options.flag("resumption")?.unwrap_or(self.resumption),
-            tcp: self.tcp.overridden(options)?,
-        })
+        Ok(Self { tcp: self.tcp.overridden(options)?, ..self.with_rows(options)? })
     }
 
     pub(super) fn caps(&self) -> Caps {
@@ -108,11 +89,10 @@ mod tests {
     }
 
     #[test]
-    fn documented_defaults_are_the_defaults() {
+    fn no_option_of_tcp_is_listed_again() {
         let documented: Options =
             Settings::OPTIONS.iter().map(|option| (option.name, option.default)).collect();
         assert_eq!(documented.iter().count(), Settings::OPTIONS.len());
-        assert_eq!(Settings::default().with(&documented).unwrap(), Settings::default());
     }
 
     #[test]

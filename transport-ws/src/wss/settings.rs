@@ -2,13 +2,15 @@
 
 use std::path::PathBuf;
 
-use rumormill_transport_api::{Addr, Caps, OptionSpec, Options, Result};
+use rumormill_transport_api::{
+    Addr, Caps, OptionSpec, Options, Result, option_table::optional_path,
+};
 use rumormill_web_listener::{UrlPath, WebFiles};
 
 use super::FACTORY;
 
 /// Settings of a [`Wss`](super::Wss) transport, or of one listener or dial.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Settings {
     /// The authorities of web servers, in PEM, for dialing. One of them must have certified the host
@@ -21,27 +23,18 @@ pub struct Settings {
     pub ws: crate::Settings,
 }
 
-impl Settings {
-    pub(crate) const OPTIONS: &[OptionSpec] = &{
-        const WS: &[OptionSpec] = crate::Settings::OPTIONS;
-        const OWN: &[OptionSpec] = &[
-            OptionSpec::new("ca", "", "file of authorities, or system, to dial only a web server"),
-            OptionSpec::new(
-                "cert",
-                "",
-                "file of the certificate that a listener shows to browsers",
-            ),
-            OptionSpec::new("key", "", "file of the secret key of cert"),
-        ];
-        let mut all = [OWN[0]; WS.len() + OWN.len()];
-        let mut at = 0;
-        while at < all.len() {
-            all[at] = if at < WS.len() { WS[at] } else { OWN[at - WS.len()] };
-            at += 1;
-        }
-        all
-    };
+rumormill_transport_api::option_table! {
+    Settings { web: None, ws: crate::Settings::default(), .. }
 
+    pub(crate) const OPTIONS = [
+        ..crate::Settings::OPTIONS;
+        ca = "", optional_path, "file of authorities, or system, to dial only a web server";
+        ..[OptionSpec::new("cert", "", "file of the certificate that a listener shows to browsers")];
+        ..[OptionSpec::new("key", "", "file of the secret key of cert")];
+    ];
+}
+
+impl Settings {
     /// Returns these settings, overridden by `options`.
     ///
     /// # Errors
@@ -52,11 +45,10 @@ impl Settings {
             return Ok(self.clone());
         }
         options.check(Self::OPTIONS)?;
-        let ca = options.get("ca").map(|path| Some(path).filter(|it| !it.is_empty()));
         Ok(Self {
-            ca: ca.map_or_else(|| self.ca.clone(), |path| path.map(PathBuf::from)),
             web: WebFiles::overridden(self.web.as_ref(), options)?,
             ws: self.ws.overridden(options)?,
+            ..self.clone().with_rows(options)?
         })
     }
 
