@@ -69,9 +69,9 @@ pub mod testing;
 /// What the macros of this crate use.
 #[doc(hidden)]
 pub mod __private {
-    pub use inventory;
+    pub use rumormill_transport_api::submit_to;
 
-    pub use crate::registry::Submission;
+    pub use crate::registry::FACTORIES;
 }
 
 #[doc(no_inline)]

@@ -1,53 +1,22 @@
 //! Finds the factories of the linked crates by name.
-//!
-//! On Linux the macro has a constructor of its own, as that of transports has: `inventory::submit!`
-//! causes a warning in the calling crate that no macro can silence. Both kinds of submissions are found.
 
-use std::{iter::successors, sync::OnceLock};
-
-use rumormill_transport_api::sync::Mutex;
+use rumormill_transport_api::__private::Submissions;
 
 use crate::{AnySource, Context, Error, Factory};
 
 /// Submits a [`Factory`], so that every program that links the crate has the source. It is written outside
 /// of functions.
-#[cfg(target_os = "linux")]
 #[macro_export]
 macro_rules! submit {
     ($factory:expr) => {
-        const _: () = {
-            static SUBMISSION: $crate::__private::Submission =
-                $crate::__private::Submission::new($factory);
-
-            extern "C" fn submit() {
-                SUBMISSION.submit();
-            }
-
-            // The system calls the functions in this section before `main`.
-            #[used]
-            #[unsafe(link_section = ".init_array")]
-            static CONSTRUCTOR: extern "C" fn() = submit;
-        };
-    };
-}
-
-/// Submits a [`Factory`], so that every program that links the crate has the source. It is written outside
-/// of functions.
-#[cfg(not(target_os = "linux"))]
-#[macro_export]
-macro_rules! submit {
-    ($factory:expr) => {
-        $crate::__private::inventory::submit! { $factory }
+        $crate::__private::submit_to! { $crate::__private::FACTORIES, $crate::Factory, $factory }
     };
 }
 
 impl Factory {
     /// Returns the factories that the linked crates have submitted, sorted by scheme.
     pub fn linked() -> Vec<Self> {
-        let last = *LAST.lock();
-        let submitted = successors(last, |submission| submission.previous.get().copied().flatten());
-        let mut factories: Vec<_> = submitted.map(|submission| submission.factory).collect();
-        factories.extend(inventory::iter::<Self>.into_iter().copied());
+        let mut factories: Vec<_> = FACTORIES.all().collect();
         factories.sort_by_key(|factory| (factory.scheme, factory.provider));
         factories
     }
@@ -60,28 +29,6 @@ impl Context {
     /// [`Error::Config`], [`Error::Duplicate`] or [`Error::Unknown`].
     pub fn build(&self) -> Result<AnySource, Error> {
         find(&Factory::linked(), self.source.scheme())?.build(self)
-    }
-}
-
-/// A submitted factory, and the one that was submitted before.
-#[derive(Debug)]
-pub struct Submission {
-    factory: Factory,
-    previous: OnceLock<Option<&'static Self>>,
-}
-
-impl Submission {
-    #[doc(hidden)]
-    pub const fn new(factory: Factory) -> Self {
-        Self { factory, previous: OnceLock::new() }
-    }
-
-    #[doc(hidden)]
-    pub fn submit(&'static self) {
-        let mut last = LAST.lock();
-        if self.previous.set(*last).is_ok() {
-            *last = Some(self);
-        }
     }
 }
 
@@ -100,8 +47,8 @@ fn find(linked: &[Factory], scheme: &str) -> Result<Factory, Error> {
     }
 }
 
-/// The head of a list that needs no allocation, since it is built before `main`.
-static LAST: Mutex<Option<&'static Submission>> = Mutex::new(None);
+/// The submitted factories of sources.
+pub static FACTORIES: Submissions<Factory> = Submissions::empty();
 
 #[cfg(test)]
 mod tests {

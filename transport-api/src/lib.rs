@@ -214,7 +214,7 @@ mod deprecated;
 /// What the macros of this crate use.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::factory::submit::Submission;
+    pub use crate::factory::submit::{FACTORIES, Submission, Submissions};
 }
 
 pub use bytes;

@@ -1,6 +1,7 @@
-//! How a transport's crate makes its factory known to the programs that link it.
+//! How a transport's crate makes its factory known to the programs that link it. The crates of sources
+//! of addresses do it in the same way.
 //!
-//! On Linux the macro has a constructor of its own. `inventory::submit!` expands to conditions for
+//! On Linux the macros have a constructor of their own. `inventory::submit!` expands to conditions for
 //! systems that older compilers do not know, and no macro can silence their warning
 //! (rust-lang/rust#155118). Factories that were submitted in either way are found.
 
@@ -30,16 +31,25 @@ use crate::{Factory, sync::Mutex};
 /// assert!(Factory::linked().any(|factory| factory.scheme == "example"));
 /// # }
 /// ```
-#[cfg(target_os = "linux")]
 #[macro_export]
 macro_rules! submit {
     ($factory:expr) => {
+        $crate::submit_to! { $crate::__private::FACTORIES, $crate::Factory, $factory }
+    };
+}
+
+/// Adds a constant to a static of the type [`Submissions`] before `main`.
+#[cfg(target_os = "linux")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! submit_to {
+    ($list:expr, $type:ty, $value:expr) => {
         const _: () = {
-            static SUBMISSION: $crate::__private::Submission =
-                $crate::__private::Submission::new($factory);
+            static SUBMISSION: $crate::__private::Submission<$type> =
+                $crate::__private::Submission::new($value);
 
             extern "C" fn submit() {
-                SUBMISSION.submit();
+                $list.add(&SUBMISSION);
             }
 
             // The system calls the functions in this section before `main`.
@@ -50,47 +60,65 @@ macro_rules! submit {
     };
 }
 
-/// `inventory::submit!` for a [`Factory`].
+/// Submits a constant to `inventory`, where [`Submissions`] finds it, too.
 #[cfg(not(target_os = "linux"))]
+#[doc(hidden)]
 #[macro_export]
-macro_rules! submit {
-    ($factory:expr) => {
-        $crate::inventory::submit! { $factory }
+macro_rules! submit_to {
+    ($list:expr, $type:ty, $value:expr) => {
+        $crate::inventory::submit! { $value }
     };
-}
-
-/// A submitted factory, and the one that was submitted before.
-#[derive(Debug)]
-pub struct Submission {
-    factory: Factory,
-    previous: OnceLock<Option<&'static Self>>,
-}
-
-/// The factory that was submitted last. A list that needs no allocation, since it is built before
-/// `main`.
-static LAST: Mutex<Option<&'static Submission>> = Mutex::new(None);
-
-impl Submission {
-    #[doc(hidden)]
-    pub const fn new(factory: Factory) -> Self {
-        Self { factory, previous: OnceLock::new() }
-    }
-
-    #[doc(hidden)]
-    pub fn submit(&'static self) {
-        let mut last = LAST.lock();
-        if self.previous.set(*last).is_ok() {
-            *last = Some(self);
-        }
-    }
 }
 
 impl Factory {
     /// The factories that the linked crates have submitted, in no particular order.
     pub fn linked() -> impl Iterator<Item = Self> {
-        let last = *LAST.lock();
-        let submitted = successors(last, |submission| submission.previous.get().copied().flatten());
-        let by_inventory = inventory::iter::<Self>.into_iter().copied();
-        submitted.map(|submission| submission.factory).chain(by_inventory)
+        FACTORIES.all()
     }
 }
+
+/// The submitted values of one type: a list that needs no allocation, since it is built before `main`.
+#[derive(Debug)]
+pub struct Submissions<T: 'static> {
+    last: Mutex<Option<&'static Submission<T>>>,
+}
+
+/// A submitted value, and the one that was submitted before.
+#[derive(Debug)]
+pub struct Submission<T: 'static> {
+    value: T,
+    previous: OnceLock<Option<&'static Self>>,
+}
+
+impl<T: Copy + inventory::Collect> Submissions<T> {
+    /// Returns a list without values.
+    pub const fn empty() -> Self {
+        Self { last: Mutex::new(None) }
+    }
+
+    /// Adds a submission, unless it was added before.
+    pub fn add(&self, submission: &'static Submission<T>) {
+        let mut last = self.last.lock();
+        if submission.previous.set(*last).is_ok() {
+            *last = Some(submission);
+        }
+    }
+
+    /// Returns the values of this list and those of `inventory`, in no particular order.
+    pub fn all(&self) -> impl Iterator<Item = T> + use<T> {
+        let last = *self.last.lock();
+        let submitted = successors(last, |submission| submission.previous.get().copied().flatten());
+        let by_inventory = inventory::iter::<T>.into_iter().copied();
+        submitted.map(|submission| submission.value).chain(by_inventory)
+    }
+}
+
+impl<T> Submission<T> {
+    /// Returns a submission that is in no list.
+    pub const fn new(value: T) -> Self {
+        Self { value, previous: OnceLock::new() }
+    }
+}
+
+/// The submitted factories of transports.
+pub static FACTORIES: Submissions<Factory> = Submissions::empty();
