@@ -239,8 +239,6 @@ pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
 pub use transport::{Listener, MAX_RECV, Reader, Transport, Writer};
 
 // Parts that transports are built from.
-#[doc(hidden)]
-pub use parts::option_table;
 pub use parts::{
     accept_errors::AcceptErrors,
     event_loops::{EventLoop, EventLoops},
@@ -256,6 +254,8 @@ pub use parts::{
     },
     tuning::{request_buffer_size, request_option},
 };
+#[doc(hidden)]
+pub use parts::{frame::poll_write_each, option_table};
 
 // Tools that all crates share.
 pub use primitives::{

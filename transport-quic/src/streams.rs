@@ -10,6 +10,7 @@ use std::{
 };
 
 use quinn::{RecvStream, SendStream, StoppedError, VarInt};
+use rumormill_transport_api::poll_write_each;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{
@@ -66,27 +67,12 @@ impl AsyncWrite for ByteWriter {
         Pin::new(&mut self.stream).poll_write(cx, bytes).map_err(failure::of_write)
     }
 
-    /// quinn takes one slice at a time. The next one is written as long as quinn takes them whole.
     fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut written = 0;
-        for slice in slices.iter().filter(|slice| !slice.is_empty()) {
-            match self.as_mut().poll_write(cx, slice) {
-                Poll::Ready(Ok(taken)) => {
-                    written += taken;
-                    if taken < slice.len() {
-                        break;
-                    }
-                }
-                // The next call returns the error again.
-                Poll::Ready(Err(_)) | Poll::Pending if 0 < written => break,
-                unwritten => return unwritten,
-            }
-        }
-        Poll::Ready(Ok(written))
+        poll_write_each(self, cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
