@@ -1,7 +1,8 @@
 //! Decides how a listener answers an HTTP request. Does no I/O.
 
-use std::{fmt::Write, net::SocketAddr};
+use std::net::SocketAddr;
 
+use rumormill_web_listener::http::{PLAIN_TEXT, response_head};
 use tungstenite::{
     Error,
     error::ProtocolError,
@@ -130,18 +131,11 @@ impl Refusal {
     /// Returns the response, after which the stream is closed.
     pub(crate) fn response(&self) -> String {
         let (status, headers, text) = self.parts();
-        let mut response = format!("HTTP/1.1 {status}\r\n{headers}");
         if text.is_empty() {
-            return response + "Content-Length: 0\r\n\r\n";
+            return format!("HTTP/1.1 {status}\r\n{headers}Content-Length: 0\r\n\r\n");
         }
-        let len = text.len() + 1;
-        write!(
-            response,
-            "Content-Type: text/plain; charset=utf-8\r\nContent-Length: {len}\r\n\
-             X-Content-Type-Options: nosniff\r\n\r\n{text}\n"
-        )
-        .expect("invariant: a string takes all that is written");
-        response
+        let body = format!("{text}\n");
+        response_head(status, headers, PLAIN_TEXT, body.len()) + &body
     }
 
     /// Returns the status with its reason.

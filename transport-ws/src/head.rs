@@ -3,6 +3,7 @@
 use std::io;
 
 use rumormill_transport_api::{HostPort, bytes::BytesMut};
+use rumormill_web_listener::http::{self, MAX_HEAD_LEN};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tungstenite::http::HeaderMap;
 
@@ -31,7 +32,7 @@ pub(crate) async fn read_head<S: AsyncRead + Unpin>(
         if !is_start(buffer) {
             return Err(HeadError::NotHttp);
         }
-        if MAX_HEAD <= buffer.len() {
+        if buffer.len() >= MAX_HEAD_LEN {
             return Err(HeadError::TooLong);
         }
         searched = buffer.len();
@@ -80,11 +81,9 @@ pub(crate) fn authority(host_port: &HostPort, default_port: Option<u16>) -> Stri
 /// Whether the headers of this name list `token`, in any case (RFC 9110, section 5.6.1).
 pub(crate) fn lists(headers: &HeaderMap, name: &str, token: &str) -> bool {
     let values = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|item| item.trim().eq_ignore_ascii_case(token))
+    http::lists(values, token)
 }
 
-/// The length at which a head is too long. Browsers send cookies of the same host, whatever the port.
-const MAX_HEAD: usize = 16 << 10;
 const MIN_READ: usize = 1 << 10;
 /// More letters than any common method has.
 const MAX_METHOD: usize = 16;
@@ -133,10 +132,10 @@ mod tests {
         assert!(matches!(read(b"\x16\x03\x01").await.0, Err(HeadError::NotHttp)));
         assert!(matches!(read(b"get / HTTP/1.1").await.0, Err(HeadError::NotHttp)));
         assert!(matches!(read(&[b'A'; 17]).await.0, Err(HeadError::NotHttp)));
-        let endless = [b"GET / HTTP/1.1\r\na: ", &[b'b'; 2 * MAX_HEAD][..]].concat();
+        let endless = [b"GET / HTTP/1.1\r\na: ", &[b'b'; 2 * MAX_HEAD_LEN][..]].concat();
         let (error, buffer) = read(&endless).await;
         assert!(matches!(error, Err(HeadError::TooLong)));
-        assert!(buffer.capacity() <= 2 * MAX_HEAD);
+        assert!(buffer.capacity() <= 2 * MAX_HEAD_LEN);
         assert!(matches!(read(b"GET").await.0, Err(HeadError::Io(_))));
     }
 }

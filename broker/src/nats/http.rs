@@ -3,6 +3,7 @@
 use std::io;
 
 use httparse::{EMPTY_HEADER, Status};
+use rumormill_web_listener::http::{MAX_HEAD_LEN, PLAIN_TEXT, lists, response_head};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{input::Input, stream::Stream};
@@ -36,7 +37,7 @@ impl Request {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             // A head that arrives byte by byte is parsed once for each line.
-            if 0 < searched && bytes.len() <= MAX_HEAD_LEN && !bytes[searched..].contains(&b'\n') {
+            if searched > 0 && bytes.len() <= MAX_HEAD_LEN && !bytes[searched..].contains(&b'\n') {
                 continue;
             }
             match Self::parse(&bytes) {
@@ -68,8 +69,9 @@ impl Request {
         let headers = parsed.headers.iter();
         let headers = headers.map(|it| (it.name.into(), String::from_utf8_lossy(it.value).into()));
         let method = parsed.method.unwrap_or_default().into();
-        let (path, query, headers) = (path.into(), query.into(), headers.collect());
-        Ok(Some((Self { method, path, query, headers }, len)))
+        let request =
+            Self { method, path: path.into(), query: query.into(), headers: headers.collect() };
+        Ok(Some((request, len)))
     }
 
     /// Returns the values of all headers of a name.
@@ -80,8 +82,7 @@ impl Request {
 
     /// Returns whether a header lists a word.
     pub(super) fn lists(&self, name: &str, word: &str) -> bool {
-        let mut words = self.headers(name).flat_map(|value| value.split(','));
-        words.any(|it| it.trim().eq_ignore_ascii_case(word))
+        lists(self.headers(name), word)
     }
 
     /// Returns a parameter of the query as it was sent, unless it is empty.
@@ -93,8 +94,7 @@ impl Request {
 
 impl Response {
     pub(super) fn text(status: &'static str, text: &str) -> Self {
-        let content_type = "text/plain; charset=utf-8";
-        Self { status, headers: "", content_type, body: format!("{text}\n") }
+        Self { status, headers: "", content_type: PLAIN_TEXT, body: format!("{text}\n") }
     }
 
     pub(super) fn json(status: &'static str, value: &serde_json::Value) -> Self {
@@ -109,11 +109,9 @@ impl Response {
     /// Returns the response to a request with this method.
     pub(super) fn encode(&self, method: &str) -> String {
         let Self { status, headers, content_type, body } = self;
-        let (len, body) = (body.len(), if method == "HEAD" { "" } else { body });
-        format!(
-            "HTTP/1.1 {status}\r\n{headers}Connection: close\r\nContent-Type: {content_type}\r\n\
-             Content-Length: {len}\r\nX-Content-Type-Options: nosniff\r\n\r\n{body}"
-        )
+        let headers = format!("{headers}Connection: close\r\n");
+        let head = response_head(status, &headers, content_type, body.len());
+        if method == "HEAD" { head } else { head + body }
     }
 
     /// Sends the response, and waits until the client has closed the conn. The caller has a deadline.
@@ -126,6 +124,4 @@ impl Response {
 }
 
 const MIN_READ_LEN: usize = 1 << 10;
-/// Browsers send the cookies of the same host, whatever the port.
-const MAX_HEAD_LEN: usize = 16 << 10;
 const MAX_HEADERS: usize = 100;

@@ -2,6 +2,8 @@
 //! the URL, and the certificate that browsers accept.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[doc(hidden)]
+pub mod http;
 mod origins;
 mod refused_pages;
 mod url_path;
