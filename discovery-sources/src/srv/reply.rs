@@ -19,7 +19,8 @@ impl Reply {
     /// Parses a DNS message. A name that does not exist has an empty reply.
     ///
     /// # Errors
-    /// What the server has done, as a predicate.
+    /// If the message is malformed or reports a failure. The text continues a sentence that begins with
+    /// the server, as in "has sent a malformed reply".
     pub fn parse(message: &[u8]) -> Result<Self, String> {
         let packet = Packet::parse(message).map_err(|_| "has sent a malformed reply")?;
         if !matches!(packet.rcode(), RCODE::NoError | RCODE::NameError) {

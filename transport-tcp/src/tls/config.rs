@@ -26,6 +26,6 @@ impl TlsConfig {
 
 impl std::fmt::Debug for TlsConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Side").field(&self.tls).finish()
+        f.debug_tuple("TlsConfig").field(&self.tls).finish()
     }
 }
