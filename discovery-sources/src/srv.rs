@@ -3,7 +3,6 @@
 //! All targets are candidates, whatever their priority and weight. A target has the addresses that the
 //! reply carries for it; otherwise the node resolves its name.
 
-mod query;
 mod reply;
 mod resolver;
 

@@ -60,7 +60,6 @@ mod error;
 mod context;
 mod factory;
 mod list;
-mod registry;
 mod template;
 
 #[cfg(any(feature = "testing", test))]
@@ -71,7 +70,7 @@ pub mod testing;
 pub mod __private {
     pub use rumormill_transport_api::submit_to;
 
-    pub use crate::registry::FACTORIES;
+    pub use crate::factory::FACTORIES;
 }
 
 #[doc(no_inline)]

@@ -14,12 +14,10 @@ mod dtls_credentials;
 mod ecdsa_certificate;
 mod error;
 mod live_credentials;
-mod name_verifier;
 mod named_server;
 mod node_verifier;
 mod server_name;
 mod session_certificate;
-mod session_storage;
 mod web_verifier;
 
 use std::{net::SocketAddr, sync::Arc};
@@ -33,7 +31,7 @@ use rustls::{
     crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName},
     server::{
-        ResolvesServerCert, ServerSessionMemoryCache, WebPkiClientVerifier,
+        ResolvesServerCert, ServerSessionMemoryCache, StoresServerSessions, WebPkiClientVerifier,
         danger::ClientCertVerifier,
     },
     sign::{CertifiedKey, SingleCertAndKey},
@@ -49,8 +47,8 @@ pub use named_server::NamedServer;
 pub use web_verifier::web_verifier;
 
 use self::{
-    authority_verifier::AuthorityVerifier, name_verifier::NameVerifier,
-    node_verifier::NodeVerifier, session_storage::NoSessionStorage,
+    authority_verifier::{AuthorityVerifier, NameVerifier},
+    node_verifier::NodeVerifier,
 };
 
 /// The cryptography provider: ring. docs/internals/decisions.md has the reasons for the choice.
@@ -204,7 +202,7 @@ impl Tls {
         let first = certificates.first();
         match self.trust {
             Trust::Nodes => first.and_then(node_verifier::node).map(PeerIdentity::Node),
-            Trust::Names => first.and_then(name_verifier::dns_name).map(PeerIdentity::Name),
+            Trust::Names => first.and_then(authority_verifier::dns_name).map(PeerIdentity::Name),
         }
         .ok_or_else(|| Error::protocol("a dialer shows a certificate that proves who it is"))
     }
@@ -343,6 +341,28 @@ fn roots(authorities: &[Vec<u8>]) -> Result<Arc<RootCertStore>> {
 
 fn unusable(key: &str, problem: &dyn std::fmt::Display) -> Error {
     Error::option(key, format!("cannot be used: {problem}"))
+}
+
+/// Accepts every session and stores none. So the listener sends tickets, which no dialer can use.
+#[derive(Debug)]
+struct NoSessionStorage;
+
+impl StoresServerSessions for NoSessionStorage {
+    fn put(&self, _: Vec<u8>, _: Vec<u8>) -> bool {
+        true
+    }
+
+    fn get(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn take(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn can_cache(&self) -> bool {
+        true
+    }
 }
 
 /// The maximum number of peers whose sessions are kept for dialing, and of sessions that are kept

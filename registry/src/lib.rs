@@ -34,7 +34,6 @@ mod registry;
 
 mod catalog;
 mod error;
-mod lazy_transport;
 
 #[doc(hidden)]
 pub use catalog::Catalog;

@@ -1,18 +1,20 @@
 //! Factories, which transport crates register, and the context from which they build a transport.
 
-pub(crate) mod counters;
 pub(crate) mod submit;
 
 use std::{
     any::{Any, TypeId},
     collections::HashMap,
     fmt,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use zeroize::Zeroizing;
 
-use crate::{AnyTransport, Caps, Counters, NodeId, OptionSpec, Options, Result};
+use crate::{AnyTransport, Caps, NodeId, OptionSpec, Options, Result};
 
 /// Describes a transport and builds it. The transport's crate exports a factory as a `const` and
 /// submits it.
@@ -100,5 +102,42 @@ impl Extensions {
 impl fmt::Debug for Extensions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Extensions({})", self.0.len())
+    }
+}
+
+/// Counters of one transport instance, shared with the code that exports them.
+///
+/// The driver of a conn counts its messages, bytes and errors. These counters cover what is dropped
+/// inside the transport: each drop increments one of them.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// Conns that a full table dropped to admit a newer one.
+    pub conns_evicted: Counter,
+    /// Conns that were refused because of a full table or a limit per peer.
+    pub conns_refused: Counter,
+    /// Conns whose peer left or whose handshake failed before they could be accepted.
+    pub conns_vanished: Counter,
+    /// Messages that arrived and were dropped because their conn's queue was full.
+    pub messages_overflowed: Counter,
+    /// Messages that arrived and were malformed or belonged to no conn.
+    pub messages_rejected: Counter,
+    /// Messages that the local system refused or dropped before they reached the network, such as a
+    /// datagram to a port without a socket.
+    pub messages_unsent: Counter,
+}
+
+/// A counter that only grows.
+#[derive(Debug, Default)]
+pub struct Counter(AtomicU64);
+
+impl Counter {
+    /// Adds `n`.
+    pub fn add(&self, n: u64) {
+        self.0.fetch_add(n, Relaxed);
+    }
+
+    /// Returns the current value.
+    pub fn get(&self) -> u64 {
+        self.0.load(Relaxed)
     }
 }

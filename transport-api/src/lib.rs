@@ -197,7 +197,6 @@ mod options;
 mod serde_text;
 
 mod batch;
-mod idempotent;
 mod received;
 
 mod erased;
@@ -228,15 +227,11 @@ pub use caps::{Caps, Delivery, End};
 pub use conn::{Conn, Expect, Info, PeerIdentity, Target};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
 pub use error::{Error, Result, excerpt, with_causes};
-pub use factory::{
-    Context, Credentials, Extensions, Factory,
-    counters::{Counter, Counters},
-};
-pub use idempotent::Idempotent;
+pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
-pub use transport::{Listener, MAX_RECV, Reader, Transport, Writer};
+pub use transport::{Idempotent, Listener, MAX_RECV, Reader, Transport, Writer};
 
 // Parts that transports are built from.
 pub use parts::{

@@ -1,11 +1,11 @@
-//! The four traits of the contract.
+//! The four traits of the contract, and the request that a dial may send early.
 
 use std::future::Future;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
 
-use crate::{Addr, AddrUse, Batch, Caps, Conn, Idempotent, ReceivedBatch, Result, Target};
+use crate::{Addr, AddrUse, Batch, Caps, Conn, ReceivedBatch, Result, Target};
 
 /// A transport of messages, which dials peers and listens for them.
 ///
@@ -294,6 +294,38 @@ pub trait Writer: Send + 'static {
     /// # Cancel safety
     /// As for `send`. The next call of `close` resumes the work.
     fn close(&mut self) -> impl Future<Output = Result<()>> + Send;
+}
+
+/// A request that has the same effect if the peer receives it twice.
+///
+/// Only the caller can know this, and says so by making this value. It is all that
+/// [`Transport::dial_with_request`] takes, the only call that may
+/// send anything before a handshake is done.
+///
+/// ```
+/// use rumormill_transport_api::Idempotent;
+///
+/// let lookup = Idempotent::new("get user 7");
+/// assert_eq!(lookup.into_bytes(), "get user 7");
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Idempotent(Bytes);
+
+impl Idempotent {
+    /// Declares that `request` has the same effect if it is received twice.
+    pub fn new(request: impl Into<Bytes>) -> Self {
+        Self(request.into())
+    }
+
+    /// The message.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Returns the message.
+    pub fn into_bytes(self) -> Bytes {
+        self.0
+    }
 }
 
 /// The maximum number of messages that one [`Reader::recv`] appends, so that its caller can bound

@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -14,12 +15,14 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
 };
 use rumormill_udp_socket::{DatagramSender, UdpReader, UdpWriter};
-use tokio::time::Instant;
+use tokio::{
+    runtime::Handle,
+    time::{Instant, interval},
+};
 
 use crate::{
-    closing,
+    cookies::Restarts,
     handshake::{Established, recv_in_time},
-    restarts::Restarts,
     session::{Events, Session},
     settings::Settings,
 };
@@ -120,7 +123,7 @@ pub(crate) fn open(
 pub(crate) fn refuse(udp: &Conn<UdpReader, UdpWriter>, mut established: Established) {
     let mut events = Events::default();
     established.session.close(&mut events);
-    closing::send(udp.writer.datagram_sender(), events.datagrams);
+    send_and_repeat(udp.writer.datagram_sender(), events.datagrams);
 }
 
 impl Reader for DtlsReader {
@@ -186,7 +189,7 @@ impl DtlsReader {
             self.datagrams.shrink_to(MIN_QUEUE_CAPACITY);
             self.opened = 0;
         }
-        closing::send_all(&self.inner.sender, &events.datagrams);
+        send_all(&self.inner.sender, &events.datagrams);
         drop(session);
         if events.is_closed {
             self.inner.end();
@@ -275,7 +278,7 @@ impl Writer for DtlsWriter {
         }
         self.inner.close();
         if !self.inner.is_ended.load(Relaxed) {
-            closing::repeated().await;
+            repeated().await;
         }
         self.phase = Phase::Finished;
         Ok(())
@@ -298,7 +301,7 @@ impl Inner {
     fn on_time(&self) -> Result<()> {
         let mut events = Events::default();
         let result = self.session().on_time(Instant::now().into_std(), &mut events);
-        closing::send_all(&self.sender, &events.datagrams);
+        send_all(&self.sender, &events.datagrams);
         result
     }
 
@@ -311,7 +314,7 @@ impl Inner {
     fn close(&self) {
         let mut events = Events::default();
         self.session().close(&mut events);
-        closing::send(self.sender.clone(), events.datagrams);
+        send_and_repeat(self.sender.clone(), events.datagrams);
     }
 }
 
@@ -329,7 +332,44 @@ impl fmt::Debug for DtlsWriter {
     }
 }
 
+/// Sends the last datagrams of a conn, and repeats them a few times, since no peer acknowledges them. Those
+/// that arrive twice are dropped by the peer.
+fn send_and_repeat(sender: DatagramSender, datagrams: Batch) {
+    send_all(&sender, &datagrams);
+    // The last half of a conn may be dropped when the runtime has ended.
+    if let (false, Ok(runtime)) = (datagrams.is_empty(), Handle::try_current()) {
+        runtime.spawn(repeat(sender, datagrams));
+    }
+}
+
+async fn repeat(sender: DatagramSender, datagrams: Batch) {
+    for after in REPEATS {
+        pause(after).await;
+        send_all(&sender, &datagrams);
+    }
+}
+
+/// Waits until the datagrams were repeated once: a program may end right after it has closed a conn.
+async fn repeated() {
+    pause(2 * REPEATS[0]).await;
+}
+
+async fn pause(span: Duration) {
+    let mut interval = interval(span);
+    interval.tick().await;
+    interval.tick().await;
+}
+
+/// Sends datagrams without waiting. They may be lost.
+fn send_all(sender: &DatagramSender, datagrams: &Batch) {
+    datagrams.copies().into_iter().flatten().for_each(|datagram| sender.send(datagram));
+}
+
 /// The capacity that an empty queue keeps, in datagrams.
 const MIN_QUEUE_CAPACITY: usize = 8;
 /// The length of messages or datagrams that are handled together, if they are not longer themselves.
 const MAX_SHARED_BYTES: usize = 64 << 10;
+/// The times between two repetitions. After a burst, the system of the peer drops datagrams for some
+/// milliseconds.
+const REPEATS: [Duration; 3] =
+    [Duration::from_millis(5), Duration::from_millis(50), Duration::from_millis(200)];

@@ -4,14 +4,14 @@
 //! The library would keep state for each ClientHello. DTLS 1.3 authenticates the first ClientHello
 //! too, so a listener restores it from the second one, which repeats it.
 
-use std::{fmt, net::SocketAddr, time::Duration};
+use std::{fmt, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use ring::{
     hmac::{HMAC_SHA256, Key, sign, verify},
     rand::SystemRandom,
 };
 use rumormill_transport_api::{Error, Result};
-use rumormill_udp_socket::{Gate, Verdict};
+use rumormill_udp_socket::{DatagramSender, Gate, Verdict};
 use tokio::time::Instant;
 
 use crate::{
@@ -98,6 +98,42 @@ impl Gate for Cookies {
 impl fmt::Debug for Cookies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cookies").finish_non_exhaustive()
+    }
+}
+
+/// Recognizes an accepted peer that begins again at the same address, because it has lost the conn.
+#[derive(Debug)]
+pub(crate) struct Restarts {
+    pub(crate) from: SocketAddr,
+    pub(crate) cookies: Arc<Cookies>,
+    /// The number of the handshake that opened the conn.
+    pub(crate) random: [u8; 32],
+}
+
+impl Restarts {
+    /// Handles a datagram that may begin another handshake (RFC 6347, section 4.2.8).
+    ///
+    /// The peer gets a cookie as it would without a conn. When it returns the cookie, the conn is over, and
+    /// the peer's next attempt opens another one.
+    ///
+    /// # Errors
+    /// [`Error::Cut`] if the conn is over.
+    pub(crate) fn check(&self, datagram: &[u8], sender: &DatagramSender) -> Result<()> {
+        let Some(hello) = ClientHello::parse(datagram) else { return Ok(()) };
+        if hello.random == self.random {
+            return Ok(());
+        }
+        match self.cookies.check(self.from, datagram) {
+            Verdict::Reject => Ok(()),
+            Verdict::Reply(request) => {
+                sender.send(&request);
+                Ok(())
+            }
+            Verdict::Open => {
+                let source = io::Error::new(io::ErrorKind::ConnectionReset, "the peer began again");
+                Err(Error::Cut { source: Some(source) })
+            }
+        }
     }
 }
 

@@ -46,9 +46,7 @@ mod listener;
 mod conn;
 mod settings;
 
-mod closing;
 mod handshake;
-mod restarts;
 
 mod client_hello;
 mod cookies;

@@ -12,9 +12,8 @@ use crate::{
     Config, DtlsReader, DtlsWriter, FACTORY,
     client_hello::ClientHello,
     conn::{self, DtlsConn},
-    cookies::Cookies,
+    cookies::{Cookies, Restarts},
     handshake::shake_hands,
-    restarts::Restarts,
     session::{Events, Session},
     settings::Settings,
 };

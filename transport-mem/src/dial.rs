@@ -8,9 +8,9 @@ use tokio::{task::coop, time::Instant};
 use crate::{
     EventKind, Mem, MemConn, Settings,
     accept_queue::AdmitError,
-    addr_guard::AddrGuard,
     inbox::Inbox,
     mem_addr::MemAddr,
+    network::AddrGuard,
     pipe::Pipe,
     shared_link::SharedLink,
     writer::{

@@ -69,7 +69,6 @@ mod reader;
 mod writer;
 
 mod accept_queue;
-mod addr_guard;
 mod bindings;
 mod inbox;
 mod mem_addr;

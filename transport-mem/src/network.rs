@@ -13,8 +13,8 @@ use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::{
-    Event, Link, bindings::Bindings, event::Log, link_model::LinkModel, rng::LinkRng,
-    shared_link::SharedLink,
+    Event, Link, bindings::Bindings, event::Log, link_model::LinkModel, mem_addr::MemAddr,
+    rng::LinkRng, shared_link::SharedLink,
 };
 
 /// A network within the process. Clones are the same network.
@@ -196,5 +196,27 @@ impl Network {
 impl fmt::Debug for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Network").field("seed", &self.0.seed).finish_non_exhaustive()
+    }
+}
+
+/// Holds the two addresses of a conn, and releases them when it is dropped.
+pub(crate) struct AddrGuard {
+    pub(crate) network: Network,
+    pub(crate) local: MemAddr,
+    pub(crate) remote: MemAddr,
+}
+
+impl Drop for AddrGuard {
+    fn drop(&mut self) {
+        self.network.bindings().remove_conn(&self.local, &self.remote);
+    }
+}
+
+impl fmt::Debug for AddrGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AddrGuard")
+            .field("local", &self.local)
+            .field("remote", &self.remote)
+            .finish()
     }
 }

@@ -7,7 +7,7 @@ use rumormill_transport_api::{Error, Reader, Result};
 use tokio::{task::coop, time::Instant};
 
 use crate::{
-    addr_guard::AddrGuard,
+    network::AddrGuard,
     pipe::Pipe,
     shared_link::SharedLink,
     wait::{Due, wait},

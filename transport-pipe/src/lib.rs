@@ -28,22 +28,20 @@
 
 #![cfg(windows)]
 
-mod dial;
 mod listen;
-
-mod conn;
-mod name;
 mod settings;
 
 pub use listen::PipeListener;
 pub use settings::Settings;
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
-use rumormill_named_pipe::{PipeReader as ReadHalf, PipeWriter as WriteHalf};
+use rumormill_named_pipe::{
+    PipeName, PipeReader as ReadHalf, PipeStream, PipeWriter as WriteHalf, connect,
+};
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, FrameReader, FrameWriter, Result,
-    Target, Transport, submit,
+    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Error, Factory, FrameReader, FrameWriter,
+    Info, Result, Target, Transport, submit,
 };
 
 /// The half of a pipe conn that receives.
@@ -93,7 +91,7 @@ impl Transport for Pipe {
     async fn dial(&self, target: &Target) -> Result<PipeConn> {
         target.refuse_expectation()?;
         target.refuse_from()?;
-        dial::dial(&target.addr, &self.settings.with(target.addr.options())?).await
+        dial(&target.addr, &self.settings.with(target.addr.options())?).await
     }
 
     async fn listen(&self, addr: &Addr) -> Result<PipeListener> {
@@ -102,6 +100,47 @@ impl Transport for Pipe {
 
     fn check_addr(&self, addr: &Addr, _: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
-        name::parse(addr).map(drop)
+        pipe_name(addr).map(drop)
     }
+}
+
+async fn dial(addr: &Addr, settings: &Settings) -> Result<PipeConn> {
+    let stream = connect(&pipe_name(addr)?).await.map_err(|source| failure(addr, source))?;
+    Ok(conn(stream, unnamed_addr()?, addr.clone().without_options(), settings))
+}
+
+fn failure(addr: &Addr, source: io::Error) -> Error {
+    match source.kind() {
+        io::ErrorKind::NotFound => Error::Unreachable { addr: addr.clone(), source },
+        io::ErrorKind::PermissionDenied => Error::Refused {
+            problem: "the pipe belongs to another user, or to a process with elevated rights"
+                .into(),
+        },
+        _ => Error::io(format!("dialling {addr}"), source),
+    }
+}
+
+/// Returns the conn over `stream`, with these addresses.
+fn conn(stream: PipeStream, local: Addr, remote: Addr, settings: &Settings) -> PipeConn {
+    let (reader, writer) = stream.into_split();
+    PipeConn {
+        info: Info::new(local, remote, settings.caps()),
+        reader: FrameReader::new(reader, settings.framing),
+        writer: FrameWriter::new(writer, settings.framing),
+    }
+}
+
+/// Returns the address of a dialer, which is empty.
+fn unnamed_addr() -> Result<Addr> {
+    Addr::new(FACTORY.scheme, "")
+}
+
+/// Returns the pipe that `addr` names.
+///
+/// # Errors
+/// [`Error::Address`] for a name that no pipe can have.
+fn pipe_name(addr: &Addr) -> Result<PipeName> {
+    addr.rest()
+        .parse()
+        .map_err(|error: rumormill_named_pipe::Error| addr.malformed(error.to_string()))
 }

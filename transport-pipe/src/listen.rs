@@ -5,11 +5,7 @@ use std::{io, sync::Arc};
 use rumormill_named_pipe::Error as PipeError;
 use rumormill_transport_api::{Addr, Counters, Error, Listener, Result};
 
-use crate::{
-    PipeConn, PipeReader, PipeWriter, Settings,
-    conn::{conn, unnamed_addr},
-    name,
-};
+use crate::{PipeConn, PipeReader, PipeWriter, Settings, conn, pipe_name, unnamed_addr};
 
 /// The [`Listener`] of a [`Pipe`](crate::Pipe) transport.
 #[derive(Debug)]
@@ -22,7 +18,7 @@ pub struct PipeListener {
 
 impl PipeListener {
     pub(crate) fn bind(at: &Addr, settings: Settings, counters: Arc<Counters>) -> Result<Self> {
-        let pipe = rumormill_named_pipe::PipeListener::bind(&name::parse(at)?)
+        let pipe = rumormill_named_pipe::PipeListener::bind(&pipe_name(at)?)
             .map_err(|error| failure(at, error))?;
         Ok(Self { pipe, addr: at.clone().without_options(), settings, counters })
     }

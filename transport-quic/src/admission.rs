@@ -7,9 +7,11 @@
 use std::{
     collections::{HashMap, VecDeque},
     net::IpAddr,
+    sync::Arc,
     time::Duration,
 };
 
+use rumormill_transport_api::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::{Settings, settings::MAX_EARLY_BYTES};
@@ -217,6 +219,25 @@ impl Source {
     /// which one host may have any number.
     pub(crate) fn of(ip: IpAddr) -> Self {
         Self(rumormill_transport_api::source_of(ip))
+    }
+}
+
+/// Counts one connection of a listener until it is dropped.
+pub(crate) struct ConnectionPermit {
+    admission: Arc<Mutex<Admission>>,
+    source: Source,
+}
+
+impl ConnectionPermit {
+    /// The connection is counted in `admission` already.
+    pub(crate) fn new(admission: Arc<Mutex<Admission>>, source: Source) -> Self {
+        Self { admission, source }
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        self.admission.lock().ended(self.source);
     }
 }
 

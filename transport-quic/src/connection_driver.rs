@@ -15,12 +15,12 @@ use tokio::{
 
 use crate::{
     QuicConn, Settings,
-    conn::conn,
-    connection_permit::ConnectionPermit,
+    admission::ConnectionPermit,
     early_conn::FirstConn,
     failure::{GONE, UNWANTED},
     initial_conns::raise_limit,
     shared_connection::SharedConnection,
+    streams::conn,
 };
 
 /// The state of the task. It ends with the connection. The connection is closed after it had no

@@ -8,12 +8,12 @@ use rumormill_transport_api::{
 
 use crate::{
     Inner, QuicConn,
-    conn::conn,
     conn_cache::{Attempt, ConnKey},
     early_request::EarlyRequest,
     failure,
     shared_connection::SharedConnection,
     socket::{Socket, addr, source_towards},
+    streams::conn,
 };
 
 /// Dials `target`. Cancel-safe: connections that were opened for this dial alone are closed.

@@ -18,10 +18,10 @@ use tokio::sync::{Notify, mpsc};
 use crate::{
     QuicConn, Settings,
     admission::{Admission, HandshakeId},
-    conn::conn,
     failure::GONE,
     shared_connection::SharedConnection,
     socket::addrs,
+    streams::conn,
 };
 
 /// Counters of the requests that arrive before the handshake of their dialer is done.

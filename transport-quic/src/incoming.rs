@@ -16,10 +16,12 @@ use tokio::{
 
 use crate::{
     QuicConn, Settings,
-    admission::{AddressValidation, Admission, AdmissionLimits, Decision, HandshakeId, Source},
+    admission::{
+        AddressValidation, Admission, AdmissionLimits, ConnectionPermit, Decision, HandshakeId,
+        Source,
+    },
     config,
     connection_driver::ConnectionDriver,
-    connection_permit::ConnectionPermit,
     early_conn::{EarlyAcceptor, EarlyCounters, FirstConn},
     failure::{FULL, UNPROVEN},
     full_mtu_hosts::FullMtuHosts,

@@ -112,7 +112,6 @@
 mod dial;
 mod listener;
 
-mod conn;
 mod settings;
 mod streams;
 
@@ -131,7 +130,6 @@ mod shared_connection;
 
 mod admission;
 mod connection_driver;
-mod connection_permit;
 mod early_conn;
 mod incoming;
 

@@ -1,4 +1,4 @@
-//! The two directions of a stream, as byte streams for the framing.
+//! The two directions of a stream, as byte streams for the framing, and the conn over them.
 
 use std::{
     fmt,
@@ -10,10 +10,13 @@ use std::{
 };
 
 use quinn::{RecvStream, SendStream, StoppedError, VarInt};
-use rumormill_transport_api::poll_write_each;
+use rumormill_transport_api::{
+    Addr, Conn, FrameReader, FrameWriter, Info, PeerIdentity, poll_write_each,
+};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{
+    QuicConn, Settings,
     failure::{self, CUT},
     shared_connection::SharedConnection,
 };
@@ -35,6 +38,23 @@ pub struct ByteWriter {
 
 type Acknowledged =
     Pin<Box<dyn Future<Output = Result<Option<VarInt>, StoppedError>> + Send + Sync>>;
+
+/// Returns the conn over a pair of streams of `connection`. The peer has a verified identity, unless the
+/// handshake is not done yet.
+pub(crate) fn conn(
+    connection: &Arc<SharedConnection>,
+    (send, recv): (SendStream, RecvStream),
+    remote: Addr,
+    proof: Option<PeerIdentity>,
+    settings: &Settings,
+) -> QuicConn {
+    let info = Info::new(connection.local().clone(), remote, settings.caps());
+    Conn {
+        info: Info { early: proof.is_none(), proof, ..info },
+        reader: FrameReader::new(ByteReader::new(recv, connection.clone()), settings.framing),
+        writer: FrameWriter::new(ByteWriter::new(send, connection.clone()), settings.framing),
+    }
+}
 
 impl ByteReader {
     pub(crate) fn new(stream: RecvStream, connection: Arc<SharedConnection>) -> Self {

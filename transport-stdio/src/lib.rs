@@ -43,16 +43,12 @@
 mod dial;
 mod listen;
 
-mod conn;
 mod process;
-mod program;
 mod reader;
 mod settings;
 mod standard_streams;
 mod streams;
-mod words;
 
-pub use conn::{StdioConn, StdioWriter};
 pub use listen::StdioListener;
 pub use process::wait_for_programs;
 pub use reader::StdioReader;
@@ -60,8 +56,16 @@ pub use settings::Settings;
 pub use streams::Output;
 
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Error, Factory, Result, Target, Transport, inventory,
+    Addr, AddrUse, AnyTransport, Caps, Conn, Error, Factory, FrameReader, FrameWriter, Info,
+    Result, Target, Transport, inventory,
 };
+
+use crate::{process::ExitReceiver, streams::Input};
+
+/// The half of a conn that sends.
+pub type StdioWriter = FrameWriter<Output>;
+/// A conn to a program, or to the process that has started this one.
+pub type StdioConn = Conn<StdioReader, StdioWriter>;
 
 /// Registers this crate under the scheme `stdio`.
 pub const FACTORY: Factory = Factory {
@@ -110,13 +114,33 @@ impl Transport for Stdio {
         self.settings.with(addr.options())?;
         match purpose {
             AddrUse::Listen => listen::check(addr),
-            AddrUse::Dial => program::parse(addr).map(drop),
+            AddrUse::Dial => dial::program_of(addr).map(drop),
             _ => Err(Error::unsupported(
                 "an address of stdio:// that another program has sent",
                 "write it into the configuration of this one",
             )),
         }
     }
+}
+
+/// Makes a conn. `exit` belongs to the program at the other end, if this process has started it.
+fn conn(
+    info: Info,
+    input: Input,
+    output: Output,
+    exit: Option<ExitReceiver>,
+    settings: &Settings,
+) -> StdioConn {
+    StdioConn {
+        info,
+        reader: StdioReader::new(FrameReader::new(input, settings.framing), exit),
+        writer: FrameWriter::new(output, settings.framing),
+    }
+}
+
+/// Returns the address of this process.
+fn own_addr() -> Result<Addr> {
+    Addr::new(FACTORY.scheme, "")
 }
 
 #[cfg(all(test, unix))]

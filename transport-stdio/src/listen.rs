@@ -5,8 +5,7 @@ use std::io::{IsTerminal, stdin, stdout};
 use rumormill_transport_api::{Addr, Error, Info, Listener, Result};
 
 use crate::{
-    Settings, StdioConn, StdioReader, StdioWriter,
-    conn::{conn, own_addr},
+    Settings, StdioConn, StdioReader, StdioWriter, conn, own_addr,
     standard_streams::StandardStreams,
 };
 

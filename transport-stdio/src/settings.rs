@@ -7,8 +7,6 @@ use std::{
 
 use rumormill_transport_api::{Caps, Error, Framing, Options, Result, excerpt, option_table::Time};
 
-use crate::words;
-
 /// Settings of a [`Stdio`](crate::Stdio) transport, or of one listener or dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -58,7 +56,7 @@ pub(crate) const CAPS: Caps = Caps { local_only: true, ..Caps::STREAM };
 
 fn words(options: &Options, key: &str) -> Result<Option<Vec<String>>> {
     let Some(text) = options.get(key) else { return Ok(None) };
-    let words = words::split(text);
+    let words = split_words(text);
     words
         .map(Some)
         .map_err(|problem| Error::option(key, format!("is '{}', which {problem}", excerpt(text))))
@@ -86,6 +84,39 @@ fn directory(options: &Options, key: &str) -> Result<Option<Option<PathBuf>>> {
             Err(Error::option(key, problem))
         }
     }
+}
+
+/// Splits `text` at white space, as a shell does, but expands nothing: single quotes keep everything
+/// as it is, and in double quotes or none a backslash keeps the next character.
+///
+/// Arguments are one option, quoted as in a shell, since an address has each option once. Nothing
+/// is expanded.
+///
+/// # Errors
+/// What is wrong, and what to write instead.
+fn split_words(text: &str) -> std::result::Result<Vec<String>, &'static str> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        match (quote, c) {
+            (Some(open), _) if open == c => quote = None,
+            (None, '\'' | '"') => {
+                quote = Some(c);
+                word.get_or_insert_default();
+            }
+            (None | Some('"'), '\\') => match chars.next() {
+                Some(escaped) => word.get_or_insert_default().push(escaped),
+                None => return Err("ends with a backslash; write \\\\ for a backslash"),
+            },
+            (None, _) if c.is_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(c),
+        }
+    }
+    if quote.is_some() {
+        return Err("has a quote that does not end; write \\' or \\\" for a quote itself");
+    }
+    words.extend(word);
+    Ok(words)
 }
 
 const GRACE: std::ops::RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(3600);
@@ -130,6 +161,31 @@ mod tests {
         ] {
             let message = with(&[(key, value)]).unwrap_err().to_string();
             assert!(message.contains(key) && message.contains(hint), "{message}");
+        }
+    }
+
+    #[test]
+    fn quotes_and_backslashes_keep_white_space() {
+        for (text, words) in [
+            ("", &[][..]),
+            ("  ", &[]),
+            ("--flag x", &["--flag", "x"]),
+            (" a\tb ", &["a", "b"]),
+            ("'a b' \"c d\" e\\ f", &["a b", "c d", "e f"]),
+            ("'' a''b", &["", "ab"]),
+            (r#"'a\b' "a\"b" a\\b"#, &[r"a\b", "a\"b", r"a\b"]),
+            ("$HOME * ~ `x` ; #a", &["$HOME", "*", "~", "`x`", ";", "#a"]),
+        ] {
+            assert_eq!(split_words(text).unwrap(), words, "{text}");
+        }
+    }
+
+    #[test]
+    fn unfinished_words_are_refused() {
+        for (text, hint) in
+            [("'a", "does not end"), ("a \"b", "does not end"), ("a\\", "backslash")]
+        {
+            assert!(split_words(text).unwrap_err().contains(hint), "{text}");
         }
     }
 }

@@ -24,23 +24,20 @@
 //! in addresses and configuration.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod conn;
-mod listen;
-
 #[cfg(feature = "tls")]
 pub mod tls;
 
 mod deprecated;
 
 pub use deprecated::*;
-pub use listen::TcpListener;
 pub use rumormill_tcp_socket::{ProxyProtocol, Settings};
 
 use std::{num::NonZeroUsize, sync::Arc};
 
+use rumormill_tcp_socket::{Connected, ListeningSocket};
 use rumormill_transport_api::{
     Addr, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoops, Factory, FrameReader,
-    FrameWriter, HostPort, Result, Target, Transport, inventory,
+    FrameWriter, HostPort, Listener, Result, Target, Transport, inventory,
 };
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -111,7 +108,7 @@ impl Transport for Tcp {
         target.refuse_expectation()?;
         target.refuse_from()?;
         let settings = self.settings.with(target.addr.options())?;
-        conn::conn(rumormill_tcp_socket::dial(&target.addr, settings).await?, &settings)
+        conn(rumormill_tcp_socket::dial(&target.addr, settings).await?, &settings)
     }
 
     async fn listen(&self, addr: &Addr) -> Result<TcpListener> {
@@ -125,4 +122,52 @@ impl Transport for Tcp {
         self.settings.with(addr.options())?;
         HostPort::parse_for_stream(addr, purpose).map(drop)
     }
+}
+
+/// The [`Listener`] of a [`Tcp`] transport.
+#[derive(Debug)]
+pub struct TcpListener {
+    socket: ListeningSocket,
+    settings: Settings,
+}
+
+impl TcpListener {
+    pub(crate) async fn bind(
+        at: &Addr,
+        settings: Settings,
+        event_loops: Option<NonZeroUsize>,
+        proxies: ProxyProtocol,
+        counters: Arc<Counters>,
+    ) -> Result<Self> {
+        let socket = ListeningSocket::bind(FACTORY.scheme, at, settings, counters)
+            .await?
+            .with_proxy_protocol(proxies);
+        Ok(Self { socket: socket.with_event_loops(event_loops)?, settings })
+    }
+}
+
+impl Listener for TcpListener {
+    type Reader = TcpReader;
+    type Writer = TcpWriter;
+
+    fn addr(&self) -> &Addr {
+        self.socket.addr()
+    }
+
+    async fn accept(&mut self) -> Result<TcpConn> {
+        // Cancel-safe: `ListeningSocket::accept` is, and nothing is awaited after it.
+        conn(self.socket.accept().await?, &self.settings)
+    }
+}
+
+/// Returns the conn over a connected stream.
+fn conn(connected: Connected, settings: &Settings) -> Result<TcpConn> {
+    let info = connected.info(FACTORY.scheme, settings.caps())?;
+    let event_loop = connected.event_loop;
+    let (reader, writer) = connected.stream.into_split();
+    Ok(TcpConn {
+        info,
+        reader: FrameReader::new(reader, settings.framing).in_event_loop(event_loop.clone()),
+        writer: FrameWriter::new(writer, settings.framing).in_event_loop(event_loop),
+    })
 }

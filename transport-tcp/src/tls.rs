@@ -35,7 +35,6 @@
 //! The fields of [`Settings`] document all settings and their defaults. The same names are options
 //! in addresses and configuration.
 
-mod config;
 mod dial;
 mod listen;
 mod settings;
@@ -53,10 +52,9 @@ use rumormill_transport_api::{
     Addr, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop, EventLoops,
     Factory, FrameReader, FrameWriter, HostPort, Info, Result, Target, Transport, inventory,
 };
+use rustls::ServerConfig;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsStream;
-
-use self::config::TlsConfig;
+use tokio_rustls::{TlsConnector, TlsStream};
 
 /// The half of a TLS conn that receives.
 pub type TlsReader = FrameReader<ReadHalf>;
@@ -170,6 +168,27 @@ impl Transport for Tls {
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.with(addr.options())?;
         HostPort::parse_for_stream(addr, purpose).map(drop)
+    }
+}
+
+/// The configuration that dials and listeners of a node share.
+struct TlsConfig {
+    tls: rumormill_identity::tls::Tls,
+    connector: TlsConnector,
+    server: Arc<ServerConfig>,
+}
+
+impl TlsConfig {
+    fn new(context: &Context, sessions: Sessions) -> Result<Self> {
+        let tls = rumormill_identity::tls::Tls::new(context, PROTOCOL, sessions)?;
+        let (connector, server) = (tls.client().clone().into(), tls.server().clone());
+        Ok(Self { connector, tls, server })
+    }
+}
+
+impl std::fmt::Debug for TlsConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("TlsConfig").field(&self.tls).finish()
     }
 }
 

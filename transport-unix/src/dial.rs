@@ -7,11 +7,7 @@ use rumormill_transport_api::{Addr, Error, Expect, PeerIdentity, Result, Target}
 use socket2::SockAddr;
 use tokio::net::UnixStream;
 
-use crate::{
-    Settings, UnixConn,
-    conn::{conn, peer_identity, prepare, unnamed_addr},
-    path,
-};
+use crate::{Settings, UnixConn, conn, path, peer_identity, prepare, unnamed_addr};
 
 /// Dials without waiting: the kernel connects at once or returns an error.
 pub(crate) fn dial(target: &Target, settings: &Settings) -> Result<UnixConn> {

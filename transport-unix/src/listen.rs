@@ -7,9 +7,7 @@ use rumormill_transport_api::{AcceptErrors, Addr, Counters, Error, Listener, Res
 use tokio::net::{self, UnixStream};
 
 use crate::{
-    Settings, UnixConn, UnixReader, UnixWriter,
-    conn::{conn, peer_identity, prepare, unnamed_addr},
-    path,
+    Settings, UnixConn, UnixReader, UnixWriter, conn, path, peer_identity, prepare, unnamed_addr,
 };
 
 /// The [`Listener`] of a [`Unix`](crate::Unix) transport.

@@ -18,10 +18,10 @@ use tungstenite::{
 };
 
 use crate::{
-    FACTORY, SUBPROTOCOL, Settings, UrlPath, WsConn,
-    conn::{conn, with_path},
+    FACTORY, SUBPROTOCOL, Settings, UrlPath, WsConn, conn,
     frame::Role,
     head::{HeadError, authority, is_response_start, lists, read_head},
+    with_path,
 };
 
 pub(crate) async fn dial(target: &Target, settings: &Settings) -> Result<WsConn> {

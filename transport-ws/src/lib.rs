@@ -31,7 +31,6 @@
 //! in addresses and configuration.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod conn;
 mod dial;
 mod http_proxy;
 mod listen;
@@ -47,7 +46,6 @@ mod writer;
 mod encoder;
 mod output;
 
-mod close_frame;
 mod frame;
 
 mod answer;
@@ -64,10 +62,15 @@ pub use writer::WsWriter;
 use std::sync::Arc;
 
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, HostPort, Result, Target,
-    Transport, inventory,
+    Addr, AddrUse, AnyTransport, Caps, Conn, Counters, EventLoop, Factory, HostPort, Info, Result,
+    Target, Transport, bytes::BytesMut, inventory,
 };
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::{
+    io::AsyncRead,
+    net::tcp::{OwnedReadHalf, OwnedWriteHalf},
+};
+
+use crate::{frame::Role, output::SharedOutput};
 
 /// A WebSocket conn over TCP.
 pub type WsConn = Conn<WsReader<OwnedReadHalf, OwnedWriteHalf>, WsWriter<OwnedWriteHalf>>;
@@ -123,6 +126,41 @@ impl Transport for Ws {
     fn check_addr(&self, addr: &Addr, purpose: AddrUse) -> Result<()> {
         self.settings.for_addr(addr)?;
         HostPort::parse_for_stream(addr, purpose).map(drop)
+    }
+}
+
+/// Returns the conn over the halves of a stream. `buffer` has what arrived behind the handshake.
+fn conn<R: AsyncRead + Unpin + Send + 'static, W>(
+    (read, write): (R, W),
+    info: Info,
+    role: Role,
+    settings: &Settings,
+    buffer: BytesMut,
+) -> Conn<WsReader<R, W>, WsWriter<W>> {
+    let framing = settings.tcp.framing;
+    let output = SharedOutput::new(write, role, framing.buffer.get());
+    Conn {
+        info,
+        writer: WsWriter::new(output.clone(), framing.max_message),
+        reader: WsReader::new(read, output, role, framing, buffer).with_pings(settings.ping),
+    }
+}
+
+/// Notes in which loop the stream of a conn is registered, and keeps that loop running.
+fn in_event_loop<R, W>(
+    Conn { info, reader, writer }: Conn<WsReader<R, W>, WsWriter<W>>,
+    event_loop: Option<EventLoop>,
+) -> Conn<WsReader<R, W>, WsWriter<W>> {
+    let reader = reader.in_event_loop(event_loop.clone());
+    Conn { info, reader, writer: writer.in_event_loop(event_loop) }
+}
+
+/// Returns `addr` with `path` in the form in which `given` has it: behind the port, or as an option.
+fn with_path(addr: &Addr, path: &UrlPath, given: &Addr) -> Result<Addr> {
+    match path.as_str() {
+        "/" => Ok(addr.clone()),
+        path if given.rest().ends_with(path) => format!("{addr}{path}").parse(),
+        path => format!("{addr}?path={path}").parse(),
     }
 }
 

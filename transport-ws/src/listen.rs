@@ -13,9 +13,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::{
     FACTORY, Settings, WsConn, WsReader, WsWriter,
     answer::{Refusal, answer},
-    conn::{conn, in_event_loop, with_path},
+    conn,
     frame::Role,
     head::{HeadError, is_request_start, read_head},
+    in_event_loop, with_path,
 };
 
 /// The [`Listener`] of a [`Ws`](crate::Ws) transport.

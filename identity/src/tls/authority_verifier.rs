@@ -1,14 +1,16 @@
-//! Verifies listeners by their certificate from an authority.
+//! Verifies peers by their certificate from an authority: listeners by the name that was dialled, and
+//! dialers by any DNS name.
 
 use std::sync::Arc;
 
 use rustls::{
-    CertificateError, DigitallySignedStruct, Error, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
     pki_types::{CertificateDer, ServerName, UnixTime},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
 /// Accepts what the inner verifier accepts, and says of all other authorities that they are unknown.
@@ -61,4 +63,59 @@ pub(super) fn unknown_issuer(error: Error) -> Error {
         }
         error => error,
     }
+}
+
+/// Accepts what the inner verifier accepts, if the certificate has a DNS name. If this were checked
+/// after the handshake, the dialer would not learn the reason.
+#[derive(Debug)]
+pub(super) struct NameVerifier(pub(super) Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for NameVerifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let verified = self.0.verify_client_cert(end_entity, intermediates, now);
+        let verified = verified.map_err(unknown_issuer)?;
+        match dns_name(end_entity) {
+            Some(_) => Ok(verified),
+            None => Err(CertificateError::InvalidPurpose.into()),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
+
+/// Returns the first DNS name of a certificate that an authority has issued. Wildcards do not
+/// count, since they identify no single peer.
+pub(super) fn dns_name(certificate: &CertificateDer<'_>) -> Option<Box<str>> {
+    let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
+    // The library returns wildcards, too.
+    certificate.valid_dns_names().find(|name| !name.contains('*')).map(Into::into)
 }

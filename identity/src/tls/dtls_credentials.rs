@@ -17,8 +17,8 @@ use rustls::{
 use zeroize::Zeroizing;
 
 use super::{
-    Trust, authority_verifier::AuthorityVerifier, client_verifier, expected_name, handshake_error,
-    name_verifier, server_verifier, session_certificate, unusable,
+    Trust, authority_verifier::AuthorityVerifier, authority_verifier::dns_name, client_verifier,
+    expected_name, handshake_error, server_verifier, session_certificate, unusable,
 };
 use crate::{
     SecretKey,
@@ -148,7 +148,7 @@ impl DtlsCredentials {
                 let verified = dialer.verify_client_cert(&der, &[], UnixTime::now());
                 verified
                     .map_err(|e| Error::protocol(format!("its certificate is refused: {e}")))?;
-                name_verifier::dns_name(&der).map(PeerIdentity::Name)
+                dns_name(&der).map(PeerIdentity::Name)
             }
         }
         .ok_or_else(|| Error::protocol("a dialer shows a certificate that proves who it is"))

@@ -11,7 +11,7 @@ use rustls::{
 };
 
 use super::{
-    certified, check_dates, name_verifier, provider, roots, session_storage::NoSessionStorage,
+    NoSessionStorage, authority_verifier::dns_name, certified, check_dates, provider, roots,
     unusable,
 };
 use crate::{Timestamp, read_certificate_key, read_certificates};
@@ -75,6 +75,6 @@ impl NamedServer {
     /// Returns the DNS name that a client has proven, if it has one. Call it after the handshake, with
     /// the certificates that the client presented.
     pub fn client_identity(certificates: &[CertificateDer<'_>]) -> Option<PeerIdentity> {
-        name_verifier::dns_name(certificates.first()?).map(PeerIdentity::Name)
+        dns_name(certificates.first()?).map(PeerIdentity::Name)
     }
 }

@@ -18,7 +18,6 @@
 
 mod socket_file;
 
-mod directory;
 mod lock;
 
 mod error;

@@ -27,5 +27,5 @@ pub use settings::Settings;
 /// What the fuzz targets call.
 #[doc(hidden)]
 pub mod __fuzz {
-    pub use crate::proxy_protocol::header::{Parsed, parse};
+    pub use crate::proxy_protocol::{Parsed, parse};
 }

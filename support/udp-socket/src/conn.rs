@@ -14,8 +14,7 @@ use crate::{
     conn_inner::ConnInner,
     gso::{SegmentLimits, contiguous, segment_count},
     other_addrs::OtherAddrs,
-    route::Route,
-    socket::SendOutcome,
+    socket::{Route, SendOutcome},
 };
 
 /// The [`Reader`] of a conn over UDP.

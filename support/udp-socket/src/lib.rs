@@ -9,13 +9,11 @@ mod sockets;
 
 mod conn;
 mod conn_inner;
-mod gate;
 mod listener;
 mod other_addrs;
 mod settings;
 
 mod path;
-mod route;
 
 mod gso;
 mod socket;
@@ -30,7 +28,7 @@ mod kernel;
 
 pub use conn::{UdpReader, UdpWriter};
 pub use conn_inner::DatagramSender;
-pub use gate::{Gate, Verdict};
+pub use demux::{Gate, Verdict};
 pub use listener::UdpListener;
 pub use settings::{MAX_MESSAGE, Settings, check_dialled};
 pub use sockets::Sockets;

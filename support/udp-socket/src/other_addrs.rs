@@ -7,7 +7,7 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
 };
 
-use crate::{conn_inner::ConnInner, gso::contiguous, route::Route};
+use crate::{conn_inner::ConnInner, gso::contiguous, socket::Route};
 
 /// The addresses of a name that a dialled conn has not tried yet.
 ///

@@ -177,6 +177,13 @@ async fn drive(driver: Driver) {
     }
 }
 
+/// A socket and the path from it to a peer.
+pub(crate) struct Route {
+    pub(crate) socket: Arc<Socket>,
+    pub(crate) remote: SocketAddr,
+    pub(crate) path: Path,
+}
+
 /// The errors that are remembered. There are fewer that sending can return.
 const MAX_FAILURE_KINDS: usize = 16;
 /// How many messages are routed before the driver yields to other tasks.

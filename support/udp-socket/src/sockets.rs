@@ -18,8 +18,7 @@ use crate::{
     Gate, Settings, UdpListener, UdpReader, UdpWriter, conn,
     demux::AcceptState,
     path::Path,
-    route::Route,
-    socket::{Socket, is_unreachable},
+    socket::{Route, Socket, is_unreachable},
 };
 
 /// The sockets of one transport instance.

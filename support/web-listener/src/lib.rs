@@ -5,18 +5,12 @@
 #[doc(hidden)]
 pub mod http;
 mod origins;
-mod refused_pages;
 mod url_path;
 
 #[cfg(feature = "tls")]
 mod web_certificate;
-#[cfg(feature = "tls")]
-mod web_files;
 
-pub use origins::Origins;
-pub use refused_pages::RefusedPages;
+pub use origins::{Origins, RefusedPages};
 pub use url_path::UrlPath;
 #[cfg(feature = "tls")]
-pub use web_certificate::WebCertificate;
-#[cfg(feature = "tls")]
-pub use web_files::WebFiles;
+pub use web_certificate::{WebCertificate, WebFiles};

@@ -1,8 +1,9 @@
-//! The web pages that may connect to a listener.
+//! The web pages that may connect to a listener, and the log of those that were refused.
 
 use std::{net::SocketAddr, str::FromStr, sync::Arc};
 
-use rumormill_transport_api::{Error, excerpt};
+use rumormill_transport_api::{Error, LogLimiter, excerpt, sync::Mutex};
+use tokio::time::Instant;
 
 /// The web pages that may connect to a listener, by their origin (RFC 6454): scheme, host and port.
 ///
@@ -35,6 +36,32 @@ impl Origins {
             Self::Listed(listed) => listed.iter().any(|listed| **listed == *origin),
         };
         is_listed || is_own(&origin, local, page_scheme)
+    }
+}
+
+/// Logs each origin that a listener refuses once, and then ever more rarely, since only the operator
+/// can admit it.
+#[derive(Debug)]
+pub struct RefusedPages(Mutex<LogLimiter<Box<str>>>);
+
+impl RefusedPages {
+    /// Logs that a page of `origin` was refused.
+    pub fn log(&self, origin: &str, peer: SocketAddr) {
+        let origin: Box<str> = excerpt(origin).into();
+        let mut limiter = self.0.lock();
+        if let Some(unlogged) = limiter.admit(origin.clone(), Instant::now()) {
+            tracing::warn!(
+                %peer,
+                %origin,
+                "a web page may not connect; add its origin to the option `origins` to admit it{unlogged}"
+            );
+        }
+    }
+}
+
+impl Default for RefusedPages {
+    fn default() -> Self {
+        Self(Mutex::new(LogLimiter::new(MAX_ORIGINS)))
     }
 }
 
@@ -106,6 +133,9 @@ fn parse_origin(text: &str) -> Result<Box<str>, Error> {
     };
     Ok(format!("{scheme}://{host_port}").into())
 }
+
+/// The number of origins that are remembered.
+const MAX_ORIGINS: usize = 64;
 
 #[cfg(test)]
 mod tests {

@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 
 use crate::{
     Addr, AddrUse, Error, Result,
-    addr::{looks_like_ipv6, url::lacks_port},
+    addr::{lacks_port, looks_like_ipv6},
     canonical, excerpt, race,
 };
 

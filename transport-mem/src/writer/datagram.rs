@@ -9,10 +9,10 @@ use tokio::{task::coop, time::Instant};
 use crate::{
     EventKind, MemConn,
     accept_queue::{AcceptQueue, AdmitError},
-    addr_guard::AddrGuard,
     bindings::DatagramConn,
     inbox::Inbox,
     link_model::DatagramTransit,
+    network::AddrGuard,
     pipe::Pipe,
     reader::{MemReader, OnDrop},
     shared_link::SharedLink,

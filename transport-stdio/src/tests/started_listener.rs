@@ -26,9 +26,9 @@ use tokio::{io::Interest, net::UnixDatagram};
 
 use super::child;
 use crate::{
-    Settings, Stdio, StdioConn, StdioReader, StdioWriter,
-    conn::{conn, own_addr},
-    program,
+    Settings, Stdio, StdioConn, StdioReader, StdioWriter, conn,
+    dial::program_of,
+    own_addr,
     standard_streams::{input, output},
     streams::{Input, Output},
 };
@@ -131,7 +131,7 @@ pub(super) async fn dial_raw(addr: Addr) -> io::Result<tokio::io::Join<Input, Ou
 }
 
 fn socket_path(addr: &Addr) -> PathBuf {
-    let program = program::parse(addr).expect("the path of a program");
+    let program = program_of(addr).expect("the path of a program");
     program.with_extension("socket")
 }
 

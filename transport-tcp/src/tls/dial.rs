@@ -11,7 +11,7 @@ use rumormill_tcp_socket::Connected;
 use rumormill_transport_api::{Addr, Error, HostPort, Result, Target};
 use rustls::pki_types::ServerName;
 
-use super::{FACTORY, PROTOCOL, Settings, TlsConn, config::TlsConfig, conn};
+use super::{FACTORY, PROTOCOL, Settings, TlsConfig, TlsConn, conn};
 
 pub(super) async fn dial(
     target: &Target,

@@ -13,7 +13,7 @@ use rustls::server::Acceptor;
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, server::StartHandshake};
 
-use super::{FACTORY, PROTOCOL, Settings, TlsConn, TlsReader, TlsWriter, config::TlsConfig, conn};
+use super::{FACTORY, PROTOCOL, Settings, TlsConfig, TlsConn, TlsReader, TlsWriter, conn};
 
 /// The [`Listener`] of a [`Tls`](super::Tls) transport.
 #[derive(Debug)]

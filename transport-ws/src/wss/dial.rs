@@ -10,9 +10,9 @@ use rumormill_tcp_socket::tls::split;
 use rumormill_transport_api::{Addr, Error, Expect, HostPort, PeerIdentity, Result, Target};
 use rustls::pki_types::ServerName;
 
-use super::{FACTORY, Settings, WssConn, config::TlsConfig};
+use super::{FACTORY, Settings, TlsConfig, WssConn};
 use crate::{
-    conn::conn,
+    conn,
     dial::{connect, request},
     frame::Role,
     head::authority,

@@ -14,15 +14,13 @@ use rustls::server::Acceptor;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::{LazyConfigAcceptor, server::StartHandshake};
 
-use super::{
-    FACTORY, Settings, WssConn,
-    config::{HTTP, NODES, TlsConfig},
-};
+use super::{FACTORY, HTTP, NODES, Settings, TlsConfig, WssConn};
 use crate::{
-    WsReader, WsWriter,
-    conn::{conn, in_event_loop, with_path},
+    WsReader, WsWriter, conn,
     frame::Role,
+    in_event_loop,
     listen::{Rules, receive_request},
+    with_path,
 };
 
 /// The [`Listener`] of a [`Wss`](super::Wss) transport.
