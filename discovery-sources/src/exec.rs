@@ -50,7 +50,8 @@ impl Source for Exec {
                 "{program} cannot be started: {error}; name a program, and its arguments by ?args="
             ))
         })?;
-        let (mut output, mut messages) = (Vec::new(), Vec::new());
+        let mut output = Vec::new();
+        let mut messages = Vec::new();
         let status = running.finish(&mut output, &mut messages).await;
         match status.map_err(|error| Error::failed(format!("reading {program} failed: {error}")))? {
             Some(status) if !status.success() => {

@@ -39,7 +39,8 @@ fn build(context: &Context) -> Result<AnySource, Error> {
         path if cfg!(windows) && path.get(2..3) == Some(":") => path.trim_start_matches('/'),
         path => path,
     };
-    let (template, seen) = (context.template()?, Mutex::new(None));
+    let template = context.template()?;
+    let seen = Mutex::new(None);
     Ok(AnySource::new(File { path: path.into(), template, seen }))
 }
 
@@ -66,7 +67,8 @@ impl File {
         if !fs::metadata(&self.path).await?.is_file() {
             return Err(io::Error::other("it is no regular file"));
         }
-        let (file, mut bytes) = (fs::File::open(&self.path).await?, Vec::new());
+        let file = fs::File::open(&self.path).await?;
+        let mut bytes = Vec::new();
         file.take(MAX_LIST_BYTES as u64 + 1).read_to_end(&mut bytes).await?;
         Ok(bytes)
     }

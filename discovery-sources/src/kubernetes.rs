@@ -127,7 +127,8 @@ impl Kubernetes {
         namespace: &str,
         found: &mut Vec<Candidate>,
     ) -> Result<(), Error> {
-        let (mut next, mut problem) = (String::new(), None);
+        let mut next = String::new();
+        let mut problem = None;
         for _ in 0..MAX_PAGES {
             let (status, body) = client.get(&self.path(namespace, &next)).await?;
             if status != 200 {
@@ -151,7 +152,8 @@ impl Kubernetes {
 
     fn path(&self, namespace: &str, next: &str) -> String {
         let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
-        let (Resource { api, name, .. }, selector) = (self.resource, encode(&self.selector));
+        let Resource { api, name, .. } = self.resource;
+        let selector = encode(&self.selector);
         let namespace = encode(namespace).to_string().replace("%2D", "-");
         let next =
             if next.is_empty() { String::new() } else { format!("&continue={}", encode(next)) };
@@ -161,7 +163,8 @@ impl Kubernetes {
     }
 
     fn refusal(&self, status: u16, body: &[u8], namespace: &str) -> Error {
-        let (Resource { group, name, .. }, namespace) = (self.resource, excerpt(namespace));
+        let Resource { group, name, .. } = self.resource;
+        let namespace = excerpt(namespace);
         Error::failed(match status {
             401 => format!(
                 "the API server refuses the token in {} (401); mount a current one",

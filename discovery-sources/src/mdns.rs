@@ -99,7 +99,8 @@ impl Mdns {
 
     fn start(&self) -> mdns_sd::Result<Browser> {
         let (sender, instances) = watch::channel(Instances::new());
-        let (daemon, settled_at) = (ServiceDaemon::new()?, Instant::now() + SETTLE_TIME);
+        let daemon = ServiceDaemon::new()?;
+        let settled_at = Instant::now() + SETTLE_TIME;
         // From here on, an error ends the thread.
         let mut browser = Browser { daemon, instances, settled_at, task: JoinSet::new() };
         if let Some(interface) = &self.interface {
@@ -184,7 +185,8 @@ fn instance(mark: &str, node: &Announcement) -> Result<Option<ServiceInfo>, Erro
     let mut record = vec![("cluster".to_owned(), mark), ("node".to_owned(), &*id)];
     let numbered = (0..MAX_ADDRS).zip(&addrs);
     record.extend(numbered.map(|(index, (addr, _))| (format!("addr{index}"), &**addr)));
-    let (name, host) = (&id[..NAME_CHARS], format!("{}.local.", &id[..NAME_CHARS]));
+    let name = &id[..NAME_CHARS];
+    let host = format!("{}.local.", &id[..NAME_CHARS]);
     let instance =
         ServiceInfo::new(SERVICE, name, &host, (), *port, &record[..]).map_err(failed)?;
     let mut instance = instance.enable_addr_auto();

@@ -26,7 +26,8 @@ pub const MAX_LIST_BYTES: usize = 1 << 20;
 /// [`Error::Partial`] with the valid lines, if a line is invalid or the list is too long.
 pub fn parse_list(bytes: &[u8], template: &Template) -> Result<Vec<Candidate>, Error> {
     let mut text = decode(&bytes[..bytes.len().min(MAX_LIST_BYTES)]);
-    let (mut found, mut problem) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut problem = None;
     if bytes.len() > MAX_LIST_BYTES {
         // The last word is cut short.
         text.truncate(text.rfind(char::is_whitespace).unwrap_or(0));

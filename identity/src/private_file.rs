@@ -36,10 +36,10 @@ mod system {
     /// Refuses a file that other users can read, or that belongs to another user.
     pub(crate) fn check_owner(path: &Path, metadata: &Metadata, content: Content) -> Result<()> {
         let user = rustix::process::geteuid().as_raw();
-        check(path, (metadata.uid(), metadata.mode() & 0o7777), user, content)
+        check(path, metadata.uid(), metadata.mode() & 0o7777, user, content)
     }
 
-    fn check(path: &Path, (uid, mode): (u32, u32), user: u32, content: Content) -> Result<()> {
+    fn check(path: &Path, uid: u32, mode: u32, user: u32, content: Content) -> Result<()> {
         let group_may_read = uid == ROOT && (user != ROOT || content != Content::OwnSecret);
         if mode & if group_may_read { 0o037 } else { 0o077 } != 0 {
             return Err(Error::Exposed { path: path.into(), mode });
@@ -59,7 +59,9 @@ mod system {
 
         #[test]
         fn a_group_may_read_a_file_of_root() {
-            let passes = |file, user, content| check(Path::new("key"), file, user, content).is_ok();
+            let passes = |(uid, mode), user, content| {
+                check(Path::new("key"), uid, mode, user, content).is_ok()
+            };
             for mode in [0o640, 0o440] {
                 assert!(passes((ROOT, mode), 1000, Content::OwnSecret));
                 assert!(!passes((ROOT, mode), ROOT, Content::OwnSecret));

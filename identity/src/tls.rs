@@ -329,7 +329,8 @@ fn certified_key_error(error: &rustls::Error) -> Error {
 
 /// Returns the authorities that TLS can use, at least one. Large bundles have some that it cannot.
 fn roots(authorities: &[Vec<u8>]) -> Result<Arc<RootCertStore>> {
-    let (mut roots, mut failure) = (RootCertStore::empty(), None);
+    let mut roots = RootCertStore::empty();
+    let mut failure = None;
     for authority in authorities {
         failure = roots.add(CertificateDer::from(authority.as_slice())).err().or(failure);
     }

@@ -55,7 +55,8 @@ impl Registry {
         factories.sort_by_key(|factory| (factory.scheme, factory.provider));
         let transports = factories.chunk_by(|a, b| a.scheme == b.scheme).map(sole_provider);
         let transports = transports.collect::<Result<_>>()?;
-        let (hints, other_systems) = (BTreeMap::new(), BTreeMap::new());
+        let hints = BTreeMap::new();
+        let other_systems = BTreeMap::new();
         Ok(Self { transports, hints, other_systems, credentials: None })
     }
 

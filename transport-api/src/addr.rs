@@ -292,8 +292,8 @@ impl fmt::Debug for Addr {
 fn missing_scheme(text: &str) -> String {
     let shown = excerpt(text);
     let scheme = text.split(|c: char| !is_scheme_char(c)).next().unwrap_or_default();
-    let (is_valid_scheme, tail) =
-        (check_scheme(scheme).is_ok(), text.get(scheme.len()..).unwrap_or_default());
+    let is_valid_scheme = check_scheme(scheme).is_ok();
+    let tail = text.get(scheme.len()..).unwrap_or_default();
     if text.is_empty() {
         return "is empty; write scheme://…, for example tcp://127.0.0.1:7946".into();
     }

@@ -146,7 +146,8 @@ impl Batch {
     /// Appends a message of `len` bytes, which the caller overwrites.
     #[inline]
     fn push_copy(&mut self, len: usize) -> &mut [u8] {
-        let (start, end) = (self.copied_len, self.copied_len + HEADER_LEN + len);
+        let start = self.copied_len;
+        let end = self.copied_len + HEADER_LEN + len;
         if self.copied.len() < end {
             self.grow(end);
         }
@@ -173,7 +174,8 @@ impl Batch {
 
     /// Adds the message whose parts were appended.
     fn end_parts(&mut self, len: usize) {
-        let (copied, parts) = (self.copied_len, self.parts.len());
+        let copied = self.copied_len;
+        let parts = self.parts.len();
         self.messages.push(Extent { copied, parts, len });
         self.count(len);
     }
@@ -312,7 +314,8 @@ impl Batch {
         }
         self.end_tail();
         other.end_tail();
-        let (copied, parts) = (self.copied_len, self.parts.len());
+        let copied = self.copied_len;
+        let parts = self.parts.len();
         self.copied.truncate(copied);
         self.copied.extend_from_slice(other.copied());
         self.copied_len = self.copied.len();
@@ -365,7 +368,8 @@ impl Batch {
 
     /// Copies the buffer once and makes each copied message a part of that.
     fn share(&self) -> Vec<Bytes> {
-        let (all, mut parts) = (Bytes::copy_from_slice(self.copied()), 0);
+        let all = Bytes::copy_from_slice(self.copied());
+        let mut parts = 0;
         let messages = self.messages().iter().map(|message| {
             let is_copied = mem::replace(&mut parts, message.parts) == message.parts;
             if is_copied { all.slice(message.payload()) } else { Bytes::new() }

@@ -150,7 +150,8 @@ impl Options {
         range: RangeInclusive<Duration>,
     ) -> Result<Option<Duration>> {
         let value = self.duration(key)?;
-        let (min, max) = (format_duration(*range.start()), format_duration(*range.end()));
+        let min = format_duration(*range.start());
+        let max = format_duration(*range.end());
         match value {
             Some(value) if !range.contains(&value) => {
                 Err(self.out_of_range(key, &format!("write a duration from {min} to {max}")))
@@ -176,8 +177,9 @@ impl Options {
     {
         match value {
             Some(value) if !range.contains(&value) => {
-                let (text, min, max) =
-                    (self.get(key).unwrap_or_default(), range.start(), range.end());
+                let text = self.get(key).unwrap_or_default();
+                let min = range.start();
+                let max = range.end();
                 Err(Error::option(key, format!("is '{text}', which is not within {min} and {max}")))
             }
             value => Ok(value),

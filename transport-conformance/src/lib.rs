@@ -123,8 +123,8 @@ macro_rules! suite {
 /// Panics unless `asked` names each of [`CHECKS`]: the macro cannot read the table.
 #[doc(hidden)]
 pub fn every_check_is_asked(asked: &[&str]) {
-    let (mut asked, mut known) =
-        (asked.to_vec(), CHECKS.iter().map(|check| check.name).collect::<Vec<_>>());
+    let mut asked = asked.to_vec();
+    let mut known = CHECKS.iter().map(|check| check.name).collect::<Vec<_>>();
     asked.sort_unstable();
     known.sort_unstable();
     assert_eq!(asked, known, "the macro `suite!` and the table CHECKS differ");

@@ -57,7 +57,8 @@ impl Fixture {
     pub(crate) fn spawn_dials(&self, count: usize, to: &Addr) -> JoinSet<AnyConn> {
         let mut dials = JoinSet::new();
         for _ in 0..count {
-            let (dialer, to) = (self.dialer(), to.clone());
+            let dialer = self.dialer();
+            let to = to.clone();
             dials.spawn(async move {
                 let mut conn = dialer.dial(&to).await;
                 send(&mut conn.writer, [HELLO]).await;
@@ -254,7 +255,8 @@ async fn send_and_recv(
     message: &Bytes,
     resend_delay: Duration,
 ) -> Vec<Bytes> {
-    let (mut arrived, mut is_sent) = (Vec::new(), false);
+    let mut arrived = Vec::new();
+    let mut is_sent = false;
     let mut sending = pin!(send(writer, [message.clone()]));
     while !(is_sent && arrived.contains(message)) {
         tokio::select! {

@@ -69,8 +69,8 @@ pub fn run_alone(path: &str, check: impl FnOnce()) {
         .env(ALONE, "1")
         .output()
         .expect("starting this program again");
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     let ran = out.contains("test result: ok. 1 passed");
     assert!(output.status.success() && ran, "in a process of its own:\n{out}\n{err}");
     out.lines().filter(|line| line.contains(NOT_APPLICABLE)).for_each(process::print_line);

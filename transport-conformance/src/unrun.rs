@@ -44,12 +44,13 @@ async fn report(fixture: &Fixture) -> Option<String> {
     .flatten()
     .collect();
     let count: usize = unrun.iter().map(|unrun| unrun.checks.len()).sum();
-    let (all, scheme) = (CHECKS.len(), fixture.listen.scheme());
+    let all = CHECKS.len();
+    let scheme = fixture.listen.scheme();
     let mut report = format!("\n{count} of {all} conformance checks of {scheme}:// cannot run:\n");
     for Unrun { checks, remedy } in &unrun {
         report += &format!("- {}\n  {remedy}\n", checks.join(", "));
     }
-    (0 < count).then_some(report)
+    (count > 0).then_some(report)
 }
 
 fn without_raw_stream(fixture: &Fixture) -> Option<Unrun> {

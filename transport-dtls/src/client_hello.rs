@@ -35,7 +35,8 @@ impl<'a> ClientHello<'a> {
         if [a, b, c] != fragment_len || body.len() != length(&[a, b, c]) {
             return None;
         }
-        let (start, session_id) = (take(&mut body, 34)?, vector(&mut body, 1)?);
+        let start = take(&mut body, 34)?;
+        let session_id = vector(&mut body, 1)?;
         let cookie = vector(&mut body, 1)?;
         let choices = [vector(&mut body, 2)?, vector(&mut body, 1)?];
         let extensions = extensions(&mut body)?;
@@ -70,7 +71,8 @@ impl<'a> ClientHello<'a> {
     /// DTLS 1.3 authenticates it, too. A client changes nothing else, since the listener asks for no other
     /// key (RFC 8446, section 4.1.2).
     pub(crate) fn first(&self, layout: Layout) -> Vec<u8> {
-        let (mut kinds, padding) = (self.kinds(), layout.padding().map(|len| vec![0; len]));
+        let mut kinds = self.kinds();
+        let padding = layout.padding().map(|len| vec![0; len]);
         kinds.retain(|kind| *kind != PADDING || padding.is_some());
         if padding.is_some() && !kinds.contains(&PADDING) {
             kinds.push(PADDING);
@@ -119,7 +121,8 @@ pub(crate) fn is_answer_of_1_2(datagram: &[u8]) -> bool {
 }
 
 fn extensions<'a>(body: &mut &'a [u8]) -> Option<Vec<Extension<'a>>> {
-    let (mut rest, mut extensions) = (&[][..], Vec::new());
+    let mut rest = &[][..];
+    let mut extensions = Vec::new();
     if !body.is_empty() {
         rest = vector(body, 2)?;
     }

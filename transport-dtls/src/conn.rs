@@ -169,7 +169,8 @@ impl DtlsReader {
         if self.datagrams.is_empty() || self.failure.is_some() {
             return;
         }
-        let (mut events, mut session) = (Events::default(), self.inner.session());
+        let mut events = Events::default();
+        let mut session = self.inner.session();
         let mut result = session.on_time(Instant::now().into_std(), &mut events);
         while result.is_ok() && self.messages.len() < MAX_RECV {
             let Some(datagram) = self.datagrams.get(self.opened) else { break };
@@ -201,7 +202,8 @@ impl DtlsReader {
 
 impl DtlsWriter {
     fn take(&mut self, batch: &mut Batch) -> Result<()> {
-        let (len, max) = (batch.largest(), self.max_message);
+        let len = batch.largest();
+        let max = self.max_message;
         match self.phase {
             Phase::Closing | Phase::Finished => Err(Error::Closed),
             Phase::Open if max < len => Err(Error::TooLarge { len, max }),

@@ -29,7 +29,8 @@ pub(crate) async fn shake_hands(
     mut events: Events,
     conn: &mut Conn<UdpReader, UdpWriter>,
 ) -> Result<Established> {
-    let (mut datagrams, mut repeats) = (Vec::new(), 0);
+    let mut datagrams = Vec::new();
+    let mut repeats = 0;
     loop {
         conn.writer.send(&mut events.datagrams).await?;
         let is_done = session.timer().is_none() || events.is_closed || repeats == MAX_REPEATS;

@@ -52,7 +52,8 @@ impl DtlsListener {
             Handshakes::new(settings.handshakes.get(), settings.handshake, counters.clone());
         let sockets = Sockets::new(FACTORY.scheme, settings.socket(), counters);
         let udp = sockets.listen(at, settings.socket(), Some(cookies.clone())).await?;
-        let (addr, acceptor) = (udp.addr().clone(), Acceptor { config, cookies, settings }.into());
+        let addr = udp.addr().clone();
+        let acceptor = Acceptor { config, cookies, settings }.into();
         let (sender, accepted) = mpsc::channel(settings.udp.backlog);
         let driver = Driver { udp, handshakes, acceptor, accepted: sender };
         Ok(Self { addr, accepted, driver: tokio::spawn(driver.run()).abort_handle() })
@@ -119,7 +120,8 @@ impl Acceptor {
         let Self { config, cookies, settings } = &*self;
         let mut datagrams = Vec::new();
         udp.reader.recv(&mut datagrams).await?;
-        let (mut events, now) = (Events::default(), Instant::now().into_std());
+        let mut events = Events::default();
+        let now = Instant::now().into_std();
         let mut session = Session::listen(&config.dtls, &config.credentials, now);
         session.on_time(now, &mut events)?;
         let mut datagrams = datagrams.into_iter();

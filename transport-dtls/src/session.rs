@@ -60,7 +60,8 @@ impl Session {
         version: Version,
         now: Instant,
     ) -> Self {
-        let (config, certificate) = (config.clone(), certificate(credentials));
+        let config = config.clone();
+        let certificate = certificate(credentials);
         let mut dtls = match version {
             Version::V12 => Dtls::new_12(config, certificate, now),
             Version::V13 => Dtls::new_13(config, certificate, now),

@@ -44,7 +44,7 @@ impl Faults {
     /// Returns the capabilities with these faults. A stream that may lose, repeat or reorder
     /// messages becomes a datagram transport.
     pub(super) fn caps(&self, inner: Caps) -> Caps {
-        let unreliable = [self.drop, self.duplicate, self.reorder].iter().any(|share| 0.0 < *share);
+        let unreliable = [self.drop, self.duplicate, self.reorder].iter().any(|share| *share > 0.0);
         let delivery = if unreliable { Delivery::Datagram } else { inner.delivery };
         Caps { delivery, ..inner }
     }

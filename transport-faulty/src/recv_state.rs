@@ -58,7 +58,7 @@ impl RecvState {
     pub(super) fn advance(&mut self, now: Instant, into: &mut Vec<Bytes>) -> Step {
         self.release_expired(now);
         self.apply_faults(now);
-        if 0 < self.queue.pop_due(now, into) {
+        if self.queue.pop_due(now, into) > 0 {
             return Step::Deliver;
         }
         let until = self.next_wake();

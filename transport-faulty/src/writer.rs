@@ -45,7 +45,8 @@ impl<T: Transport> FaultyWriter<T> {
 
     /// Moves the batch to `outgoing` and applies the faults. After a cut all messages are lost.
     fn take(&mut self, batch: &mut Batch) -> Result<()> {
-        let (len, max) = (batch.largest(), self.max_message);
+        let len = batch.largest();
+        let max = self.max_message;
         if max < len {
             return Err(Error::TooLarge { len, max });
         }

@@ -102,7 +102,8 @@ impl<'a> Dial<'a> {
         let caps = Settings::CAPS.with_max_message(max_message);
         let outgoing = Pipe::new(self.conn, self.out.clone(), queue.settings.window);
         let incoming = Pipe::new(self.conn, self.back.clone(), self.settings.window);
-        let (local, remote) = (&self.local.addr, &queue.local.addr);
+        let local = &self.local.addr;
+        let remote = &queue.local.addr;
         let info = Info::new(remote.clone(), local.clone(), caps);
         let admitted =
             queue.admit((Instant::now(), self.conn), || stream::conn(info, &outgoing, &incoming));

@@ -116,7 +116,7 @@ impl Log {
 
     pub(crate) fn record(&self, capacity: usize) {
         *self.lock() = LogState { capacity, ..LogState::default() };
-        self.is_on.store(0 < capacity, Relaxed);
+        self.is_on.store(capacity > 0, Relaxed);
     }
 
     pub(crate) fn take(&self) -> Vec<Event> {

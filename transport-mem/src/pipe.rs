@@ -78,7 +78,8 @@ pub(crate) enum DeliveryOutcome {
 impl Pipe {
     pub(crate) fn new(conn: u64, link: Arc<SharedLink>, window: usize) -> Arc<Self> {
         let state = Mutex::default();
-        let (readable, writable) = (Notify::new(), Notify::new());
+        let readable = Notify::new();
+        let writable = Notify::new();
         Arc::new(Self { conn, link, window, state, readable, writable })
     }
 

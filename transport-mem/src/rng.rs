@@ -22,7 +22,7 @@ impl LinkRng {
 
     /// Returns true with the given probability. A probability of 0 or less uses no random number.
     pub(crate) fn chance(&mut self, probability: f64) -> bool {
-        0.0 < probability && self.unit() < probability
+        probability > 0.0 && self.unit() < probability
     }
 
     /// Returns a uniformly distributed duration from zero to `max`, both included.

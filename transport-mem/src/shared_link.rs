@@ -94,7 +94,8 @@ impl SharedLink {
 
     pub(crate) fn note(&self, conn: u64, now: Instant, kind: EventKind) {
         if self.log.is_on() {
-            let (from, to) = (self.from.clone(), self.to.clone());
+            let from = self.from.clone();
+            let to = self.to.clone();
             self.log.add(Event { at: self.log.since_start(now), conn, from, to, kind });
         }
     }
@@ -113,7 +114,7 @@ impl LinkState {
 impl Stalled {
     fn is_alive(&self) -> bool {
         let (Self::Queue(pipe) | Self::Notice(pipe)) = self;
-        0 < pipe.strong_count()
+        pipe.strong_count() > 0
     }
 
     fn release(self, model: &mut LinkModel, now: Instant) {

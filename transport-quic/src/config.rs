@@ -80,7 +80,7 @@ pub(crate) fn server(tls: &Tls, settings: &Settings, early_bytes: usize) -> Resu
     if !settings.resumption {
         server.send_tls13_tickets = 0;
     }
-    if 0 < early_bytes {
+    if early_bytes > 0 {
         // QUIC allows no other value (RFC 9001, section 4.6.1). Its own flow control is the limit.
         server.max_early_data_size = u32::MAX;
     }
@@ -112,7 +112,8 @@ pub(crate) fn endpoint(
     local: SocketAddr,
     is_listener: bool,
 ) -> io::Result<EndpointConfig> {
-    let (ids, mut config) = (resets.ids(local), EndpointConfig::new(resets.token_key(local)));
+    let ids = resets.ids(local);
+    let mut config = EndpointConfig::new(resets.token_key(local));
     config
         .cid_generator(move || Box::new(ids.clone()))
         .max_udp_payload_size(settings.mtu.max(ETHERNET))

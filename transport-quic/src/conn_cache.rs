@@ -125,8 +125,8 @@ impl CacheEntry {
 
     fn is_used(&self) -> bool {
         match self {
-            Self::Dialling(attempt) => 0 < attempt.strong_count(),
-            Self::Open(connection) => 0 < connection.strong_count(),
+            Self::Dialling(attempt) => attempt.strong_count() > 0,
+            Self::Open(connection) => connection.strong_count() > 0,
         }
     }
 

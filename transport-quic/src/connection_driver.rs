@@ -64,7 +64,8 @@ impl ConnectionDriver {
     }
 
     pub(crate) async fn run(self, first: FirstConn) {
-        let (connection, conns) = (self.connection.clone(), self.settings.conns);
+        let connection = self.connection.clone();
+        let conns = self.settings.conns;
         // The limit is raised even while the queue of the listener is full.
         tokio::select! {
             biased;
@@ -81,7 +82,7 @@ impl ConnectionDriver {
         }
         let mut idle_deadline = Instant::now() + self.settings.idle;
         loop {
-            let has_conns = 0 < self.shared.strong_count();
+            let has_conns = self.shared.strong_count() > 0;
             if !has_conns && self.inbox.is_none() {
                 return self.connection.close(GONE, b"");
             }
@@ -110,7 +111,8 @@ impl ConnectionDriver {
         };
         let Some(slot) = slot else { return refuse(streams) };
         let shared = self.shared.upgrade().unwrap_or_else(|| {
-            let (local, idle) = (self.local.clone(), self.idle.clone());
+            let local = self.local.clone();
+            let idle = self.idle.clone();
             Arc::new(SharedConnection::accepted(self.connection.clone(), local, idle))
         });
         self.shared = Arc::downgrade(&shared);

@@ -89,7 +89,8 @@ async fn connect(
     context: Arc<DialContext>,
     remote: SocketAddr,
 ) -> Result<(Arc<SharedConnection>, Box<str>)> {
-    let (target, host) = (&context.target, context.host_port.certificate_name());
+    let target = &context.target;
+    let host = context.host_port.certificate_name();
     let server_name = context.inner.tls.server_name(target, &host, remote)?;
     let socket = context.socket_for(remote)?;
     let expect = target.expect.clone();
@@ -113,7 +114,9 @@ fn begin(context: &DialContext, socket: &Socket, key: &ConnKey) -> Result<Arc<At
     let connecting = socket.endpoint().connect_with(client, key.remote, &key.server_name);
     let connecting =
         connecting.map_err(|error| failure::of_connect(&context.target.addr, &error))?;
-    let (local, full_mtu_hosts, mtu) = (addr(local)?, full_mtu_hosts.clone(), settings.mtu);
+    let local = addr(local)?;
+    let full_mtu_hosts = full_mtu_hosts.clone();
+    let mtu = settings.mtu;
     let share = move |connection| SharedConnection::dialled(connection, local, full_mtu_hosts, mtu);
     Ok(match context.early.clone() {
         Some(early) => Attempt::begin(early.connect(connecting), settings.handshake, share),

@@ -67,7 +67,8 @@ impl EarlyAcceptor {
             Ok(early) => early,
             Err(connecting) => return Ok((connecting.await?, FirstConn::None)),
         };
-        let (mut pending, mut done) = (Pending(Some(connection.clone())), pin!(done));
+        let mut pending = Pending(Some(connection.clone()));
+        let mut done = pin!(done);
         let first = tokio::select! {
             biased;
             _ = &mut done => FirstConn::None,
@@ -89,7 +90,8 @@ impl EarlyAcceptor {
     }
 
     fn accept(&self, connection: &Connection, streams: (SendStream, RecvStream)) -> FirstConn {
-        let (slot, addrs) = (self.inbox.try_reserve(), addrs(self.local, connection));
+        let slot = self.inbox.try_reserve();
+        let addrs = addrs(self.local, connection);
         let (Ok(slot), Ok((local, remote)), true) = (slot, addrs, self.is_admitted()) else {
             self.counters.delayed.add(1);
             return FirstConn::Delayed(streams);

@@ -35,14 +35,15 @@ impl FullMtuHosts {
     /// Learns from a connection that ends, and whose [`Settings::mtu`](crate::Settings::mtu) is
     /// `maximum`.
     pub(crate) fn learn(&self, connection: &Connection, maximum: u16) {
-        let (host, path) = (connection.remote_address().ip(), connection.stats().path);
+        let host = connection.remote_address().ip();
+        let path = connection.stats().path;
         let mut hosts = self.lock();
         if maximum <= path.current_mtu {
             if MAX_HOSTS <= hosts.len() {
                 hosts.clear();
             }
             hosts.insert(host);
-        } else if 0 < path.lost_plpmtud_probes {
+        } else if path.lost_plpmtud_probes > 0 {
             hosts.remove(&host);
         }
     }

@@ -168,7 +168,7 @@ impl IncomingHandshakes {
     }
 
     fn early_acceptor(&self, id: HandshakeId) -> Option<EarlyAcceptor> {
-        (0 < self.early.bytes).then(|| EarlyAcceptor {
+        (self.early.bytes > 0).then(|| EarlyAcceptor {
             id,
             local: self.local,
             settings: self.settings,
@@ -197,7 +197,8 @@ impl IncomingHandshakes {
         match self.tls.dialer_identity(&shared_connection::peer_certificates(&connection)) {
             Ok(proof) => match self.connection_driver(connection.clone(), proof, permit) {
                 Ok(driver) => {
-                    let (hosts, maximum) = (self.full_mtu_hosts.clone(), self.settings.mtu);
+                    let hosts = self.full_mtu_hosts.clone();
+                    let maximum = self.settings.mtu;
                     tokio::spawn(async move {
                         driver.run(first).await;
                         hosts.learn(&connection, maximum);

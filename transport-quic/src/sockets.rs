@@ -33,7 +33,7 @@ struct DialSockets {
 impl Sockets {
     pub(crate) fn add_listener(&self, socket: &Arc<Socket>) {
         let mut listening = lock(&self.listening);
-        listening.retain(|_, socket| 0 < socket.strong_count());
+        listening.retain(|_, socket| socket.strong_count() > 0);
         listening.insert(socket.local(), Arc::downgrade(socket));
     }
 

@@ -23,7 +23,8 @@ pub(crate) fn dial(addr: &Addr, settings: &Settings) -> Result<StdioConn> {
     let stdin = child.stdin.take().expect("invariant: it is a pipe");
     let stdout = child.stdout.take().expect("invariant: it is a pipe");
     let exited = process::wait_for(child, remote.clone(), settings.grace);
-    let (input, output) = (Input::new(stdout), Output::new(stdin, Some(exited.clone())));
+    let input = Input::new(stdout);
+    let output = Output::new(stdin, Some(exited.clone()));
     let info = Info::new(own_addr()?, remote, settings.caps());
     Ok(conn(info, input, output, Some(exited), settings))
 }

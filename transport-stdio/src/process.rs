@@ -48,7 +48,7 @@ pub(crate) fn wait_for(child: Child, addr: Addr, grace: Duration) -> ExitReceive
 /// runtimes down without waiting for them (`shutdown_timeout`). Otherwise, programs that ignore the end of their
 /// conn would go on.
 pub fn wait_for_programs() {
-    while 0 < RUNNING.load(Relaxed) {
+    while RUNNING.load(Relaxed) > 0 {
         thread::sleep(POLL_INTERVAL);
     }
 }
@@ -94,7 +94,8 @@ impl Program {
     }
 
     fn warn_of_kill(&self) {
-        let (addr, after) = (&self.addr, self.grace);
+        let addr = &self.addr;
+        let after = self.grace;
         tracing::warn!(%addr, ?after, "killed a program that did not end after its conn");
     }
 

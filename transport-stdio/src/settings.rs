@@ -95,7 +95,9 @@ fn directory(options: &Options, key: &str) -> Result<Option<Option<PathBuf>>> {
 /// # Errors
 /// What is wrong, and what to write instead.
 fn split_words(text: &str) -> std::result::Result<Vec<String>, &'static str> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match (quote, c) {

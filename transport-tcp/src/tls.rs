@@ -160,7 +160,8 @@ impl Transport for Tls {
     async fn listen(&self, addr: &Addr) -> Result<TlsListener> {
         let settings = self.settings.with(addr.options())?;
         let event_loops = EventLoops::count(addr.options())?.unwrap_or(self.event_loops);
-        let (config, counters) = (self.config(&settings), self.counters.clone());
+        let config = self.config(&settings);
+        let counters = self.counters.clone();
         let proxies = self.proxies.overridden(addr.options())?;
         TlsListener::bind(addr, config, settings, event_loops, proxies, counters).await
     }
@@ -181,7 +182,8 @@ struct TlsConfig {
 impl TlsConfig {
     fn new(context: &Context, sessions: Sessions) -> Result<Self> {
         let tls = rumormill_identity::tls::Tls::new(context, PROTOCOL, sessions)?;
-        let (connector, server) = (tls.client().clone().into(), tls.server().clone());
+        let connector = tls.client().clone().into();
+        let server = tls.server().clone();
         Ok(Self { connector, tls, server })
     }
 }

@@ -11,7 +11,8 @@ use crate::{Settings, UnixConn, conn, path, peer_identity, prepare, unnamed_addr
 
 /// Dials without waiting: the kernel connects at once or returns an error.
 pub(crate) fn dial(target: &Target, settings: &Settings) -> Result<UnixConn> {
-    let (addr, expected) = (&target.addr, expected(target)?);
+    let addr = &target.addr;
+    let expected = expected(target)?;
     let to = SockAddr::unix(path::parse(addr)?).map_err(|source| failure(addr, source))?;
     let (stream, proof) = connect(&to, settings).map_err(|source| failure(addr, source))?;
     check(addr, expected, &proof)?;

@@ -35,12 +35,15 @@ enum WriterKind {
 pub(crate) fn conn(
     session: Session,
     stream: Option<(SendStream, RecvStream)>,
-    (local, remote): (Addr, Addr),
+    local: Addr,
+    remote: Addr,
     settings: &Settings,
     counters: Arc<Counters>,
     peer: Peer,
 ) -> WtConn {
-    let (session, caps, framing) = (Arc::new(session), settings.caps(), settings.framing);
+    let session = Arc::new(session);
+    let caps = settings.caps();
+    let framing = settings.framing;
     let (reader, writer) = match stream {
         Some((send, recv)) => (
             ReaderKind::Stream(FrameReader::new(ByteReader::new(recv, session.clone()), framing)),

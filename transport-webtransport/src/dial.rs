@@ -25,7 +25,8 @@ use crate::{
 pub(crate) async fn dial(inner: &Arc<Inner>, target: &Target) -> Result<WtConn> {
     target.refuse_expectation()?;
     target.refuse_from()?;
-    let (addr, settings) = (&target.addr, inner.settings.for_addr(&target.addr)?);
+    let addr = &target.addr;
+    let settings = inner.settings.for_addr(&target.addr)?;
     HostPort::parse_for_stream(addr, AddrUse::Dial)?;
     let host_port = HostPort::parse_named(addr)?;
     let request = ConnectRequest::new(url(addr, &host_port, &settings)?);
@@ -42,7 +43,8 @@ pub(crate) async fn dial(inner: &Arc<Inner>, target: &Target) -> Result<WtConn> 
         Ok(conn(
             session,
             stream,
-            (local, addr.clone()),
+            local,
+            addr.clone(),
             &settings,
             inner.counters.clone(),
             Peer::Program,
@@ -63,10 +65,15 @@ async fn connect(
     let verifier = Arc::new(Verifier::new(addr, settings)?);
     let config = config::client(verifier.clone().config()?, settings)?;
     let remotes = HostPort::resolve_to_dial(addr).await?;
-    let (inner, addr, name) = (inner.clone(), addr.clone(), host_port.certificate_name());
+    let inner = inner.clone();
+    let addr = addr.clone();
+    let name = host_port.certificate_name();
     race(remotes, move |remote: SocketAddr| {
-        let (inner, addr, name) = (inner.clone(), addr.clone(), name.clone());
-        let (config, verifier) = (config.clone(), verifier.clone());
+        let inner = inner.clone();
+        let addr = addr.clone();
+        let name = name.clone();
+        let config = config.clone();
+        let verifier = verifier.clone();
         async move {
             let failed = |source| Error::io(format!("dialling {addr}"), source);
             let socket = inner.sockets.towards(remote).map_err(failed)?;

@@ -60,7 +60,8 @@ pub(crate) async fn open_stream(connection: &Connection) -> Result<(SendStream, 
 /// Accepts the stream of a session.
 pub(crate) async fn accept_stream(connection: &Connection) -> Result<(SendStream, RecvStream)> {
     let (send, mut recv) = connection.accept_bi().await.map_err(cut)?;
-    let (frame, session) = (VarInt::read(&mut recv).await, VarInt::read(&mut recv).await);
+    let frame = VarInt::read(&mut recv).await;
+    let session = VarInt::read(&mut recv).await;
     if frame.is_ok_and(|frame| Frame(frame) == Frame::WEBTRANSPORT) && session == Ok(SESSION) {
         Ok((send, recv))
     } else {

@@ -42,8 +42,8 @@ impl IncomingSessions {
         context: Arc<ListenerContext>,
         inbox: mpsc::Sender<WtConn>,
     ) -> Self {
-        let (Settings { handshakes, handshake, .. }, counters) =
-            (&context.settings, context.inner.counters.clone());
+        let Settings { handshakes, handshake, .. } = &context.settings;
+        let counters = context.inner.counters.clone();
         let handshakes = Handshakes::new(handshakes.get(), *handshake, counters);
         Self { endpoint, handshakes, context, inbox }
     }
@@ -77,7 +77,8 @@ impl IncomingSessions {
             let _ = incoming.retry();
             return;
         }
-        let (context, from) = (self.context.clone(), incoming.remote_address().ip());
+        let context = self.context.clone();
+        let from = incoming.remote_address().ip();
         self.handshakes.start(from, ready(Ok(async move { context.accept(incoming).await })));
     }
 }
@@ -126,9 +127,10 @@ impl ListenerContext {
         let stream =
             if self.settings.datagrams { None } else { Some(accept_stream(&connection).await?) };
         let addr = |addr: SocketAddr| Addr::new(FACTORY.scheme, &addr.to_string());
-        let addrs = (addr(local)?, addr(connection.remote_address())?);
+        let local = addr(local)?;
+        let remote = addr(connection.remote_address())?;
         let session = Session::new(connection, control, (send, recv));
-        Ok(conn(session, stream, addrs, &self.settings, self.inner.counters.clone(), peer))
+        Ok(conn(session, stream, local, remote, &self.settings, self.inner.counters.clone(), peer))
     }
 
     /// Answers a request with the status of its refusal, and waits until the dialer has it.

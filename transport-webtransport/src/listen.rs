@@ -63,7 +63,8 @@ impl WtListener {
             _ => failed(source),
         })?;
         context.local = endpoint.local_addr().map_err(failed)?;
-        let (addr, context) = (context.addr()?, Arc::new(context));
+        let addr = context.addr()?;
+        let context = Arc::new(context);
         let (sender, inbox) = mpsc::channel(BACKLOG);
         let incoming = IncomingSessions::new(endpoint.clone(), context.clone(), sender);
         let incoming_task = tokio::spawn(incoming.run()).abort_handle();

@@ -23,7 +23,8 @@ pub(crate) enum Refusal {
 
 /// Returns the URL of the listener at `addr`.
 pub(crate) fn url(addr: &Addr, host_port: &HostPort, settings: &Settings) -> Result<Url> {
-    let (host, port) = (host_port.certificate_name(), host_port.port());
+    let host = host_port.certificate_name();
+    let port = host_port.port();
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     let query = if settings.datagrams { DATAGRAMS } else { "" };
     let separator = if query.is_empty() { "" } else { "?" };

@@ -56,7 +56,8 @@ pub(crate) fn answer(
 /// Whether a request is a health check. HAProxy sends `OPTIONS /` unless it is told otherwise.
 fn is_health_check(head: &[u8], settings: &Settings) -> bool {
     let mut words = head.split(|byte| matches!(byte, b' ' | b'?'));
-    let (method, path) = (words.next(), words.next());
+    let method = words.next();
+    let path = words.next();
     match method {
         Some(b"GET" | b"HEAD") => {
             settings.health.iter().any(|health| Some(health.as_str().as_bytes()) == path)

@@ -207,7 +207,8 @@ impl Encoder {
             let at = gathered.len();
             self.large.extend(parts.map(|part| Large { at, rest: part.clone() }));
         } else {
-            let (capacity, mut start) = (self.capacity.max(MAX_COPIED_MESSAGE), 0);
+            let capacity = self.capacity.max(MAX_COPIED_MESSAGE);
+            let mut start = 0;
             for slice in message.slices() {
                 // What was encoded before, perhaps all of this slice.
                 let skipped = begun.len.saturating_sub(start).min(slice.len());

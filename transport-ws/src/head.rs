@@ -73,7 +73,8 @@ pub(crate) fn is_response_start(bytes: &[u8]) -> bool {
 /// Returns the host and port as a URL has them: without the interface of a link-local address, and
 /// without the default port.
 pub(crate) fn authority(host_port: &HostPort, default_port: Option<u16>) -> String {
-    let (host, port) = (host_port.certificate_name(), host_port.port());
+    let host = host_port.certificate_name();
+    let port = host_port.port();
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     if Some(port) == default_port { host } else { format!("{host}:{port}") }
 }

@@ -104,7 +104,8 @@ impl Proxy {
 
     /// Opens a tunnel to `to`, whose name the proxy resolves.
     pub(crate) async fn tunnel(&self, to: &Addr, settings: tcp::Settings) -> Result<Connected> {
-        let (proxy, host) = (&self.addr, authority(&HostPort::parse_named(to)?, None));
+        let proxy = &self.addr;
+        let host = authority(&HostPort::parse_named(to)?, None);
         let unreachable = |kind, problem: String| Error::Unreachable {
             addr: to.clone(),
             source: io::Error::new(kind, format!("the proxy at {proxy} {problem}")),

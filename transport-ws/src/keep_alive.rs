@@ -49,7 +49,8 @@ impl KeepAlive {
 
 impl<R: AsyncRead + Unpin> Drop for UnreadInput<R> {
     fn drop(&mut self) {
-        let (mut bytes, mut cx) = ([0; 4096], Context::from_waker(Waker::noop()));
+        let mut bytes = [0; 4096];
+        let mut cx = Context::from_waker(Waker::noop());
         for _ in 0..MAX_FINAL_READS {
             let mut buffer = ReadBuf::new(&mut bytes);
             let read = Pin::new(&mut self.0).poll_read(&mut cx, &mut buffer);

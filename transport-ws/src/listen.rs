@@ -55,7 +55,8 @@ impl WsListener {
 
     fn start(&mut self, connected: Connected) -> Result<()> {
         let info = connected.info(FACTORY.scheme, self.rules.settings.caps())?;
-        let (rules, mut stream) = (self.rules.clone(), connected.stream);
+        let rules = self.rules.clone();
+        let mut stream = connected.stream;
         self.handshakes.start(connected.peer.ip(), async move {
             let mut buffer = BytesMut::new();
             let response =

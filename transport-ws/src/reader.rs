@@ -107,7 +107,7 @@ impl<R, W> WsReader<R, W> {
             };
             self.check(&header)?;
             let missing = (header.header_len + header.len).saturating_sub(self.buffer.len());
-            if 0 < missing {
+            if missing > 0 {
                 return Ok(Stop::Missing(missing));
             }
             if header.kind == Kind::Close && before < into.len() {
@@ -134,8 +134,8 @@ impl<R, W> WsReader<R, W> {
 
     /// Checks a header against the limit and the frames before it, as soon as it has arrived.
     fn check(&self, header: &Header) -> std::result::Result<(), Violation> {
-        let (before, max) =
-            (self.fragments.as_ref().map_or(0, BytesMut::len), self.framing.max_message);
+        let before = self.fragments.as_ref().map_or(0, BytesMut::len);
+        let max = self.framing.max_message;
         match (header.kind, &self.fragments) {
             (Kind::Binary, Some(_)) => {
                 Err(Violation::protocol("a message ends before the next one begins"))
@@ -160,7 +160,8 @@ impl<R, W> WsReader<R, W> {
     /// The buffer grows as bytes arrive, at most to twice its content, and never because of a
     /// header alone.
     fn make_room(&mut self, missing: usize) {
-        let (len, capacity) = (self.buffer.len(), self.framing.buffer.get());
+        let len = self.buffer.len();
+        let capacity = self.framing.buffer.get();
         let room = self.buffer.capacity() - len;
         if room < MIN_SPARE_CAPACITY || (room < missing && len < MIN_SPARE_CAPACITY) {
             let needed = (len + missing + MAX_HEADER).clamp(capacity, 2 * len.max(capacity));

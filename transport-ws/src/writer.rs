@@ -53,7 +53,8 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Writer for WsWriter<W> {
     }
 
     async fn close(&mut self) -> Result<()> {
-        let (mut is_started, mut had_messages) = (false, false);
+        let mut is_started = false;
+        let mut had_messages = false;
         // Cancel-safe: as for `send`.
         poll_fn(|cx| {
             let mut output = self.output.lock();

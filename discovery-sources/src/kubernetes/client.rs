@@ -97,7 +97,8 @@ impl Client {
             if error.is::<LengthLimitError>() {
                 return Error::failed("a page is longer than 16 MiB; use the option service");
             }
-            let (server, error) = (self.server.authority(), with_causes(&*error));
+            let server = self.server.authority();
+            let error = with_causes(&*error);
             Error::failed(format!(
                 "the API server {server} cannot be asked: {error}; check that it runs, that network \
                  policies allow it, and that ca.crt is its authority"

@@ -52,7 +52,8 @@ impl Reply {
     /// # Errors
     /// [`Error::Partial`] if a target has no valid host name or port.
     pub fn candidates(&self, template: &Template) -> Result<Vec<Candidate>, Error> {
-        let (mut found, mut problem) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut problem = None;
         for (target, port) in &self.targets {
             let hosts = match self.ips.get(target) {
                 Some(ips) => ips.iter().map(ToString::to_string).collect(),

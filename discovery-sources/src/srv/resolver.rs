@@ -148,7 +148,8 @@ async fn over_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     let len = u16::try_from(query.len()).map_err(io::Error::other)?;
     stream.write_all(&[&len.to_be_bytes()[..], query].concat()).await?;
-    let (len, mut reply) = (stream.read_u16().await?, Vec::new());
+    let len = stream.read_u16().await?;
+    let mut reply = Vec::new();
     stream.take(len.into()).read_to_end(&mut reply).await?;
     if is_reply(&reply, query) { Ok(reply) } else { Err(io::Error::other("it is no reply")) }
 }

@@ -17,8 +17,10 @@ use rustls::{
 use zeroize::Zeroizing;
 
 use super::{
-    Trust, authority_verifier::AuthorityVerifier, authority_verifier::dns_name, client_verifier,
-    expected_name, handshake_error, server_verifier, session_certificate, unusable,
+    Trust,
+    authority_verifier::{AuthorityVerifier, dns_name},
+    client_verifier, expected_name, handshake_error, server_verifier, session_certificate,
+    unusable,
 };
 use crate::{
     SecretKey,

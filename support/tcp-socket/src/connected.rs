@@ -41,7 +41,8 @@ impl Connected {
 
 /// Sets the options of a stream. They only tune it, so a system may refuse them.
 pub(crate) fn prepare(connected: &Connected, settings: &Settings) {
-    let (stream, socket) = (&connected.stream, SockRef::from(&connected.stream));
+    let stream = &connected.stream;
+    let socket = SockRef::from(&connected.stream);
     if settings.nodelay {
         request_option("nodelay", stream.set_nodelay(true));
     }

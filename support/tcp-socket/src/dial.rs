@@ -34,7 +34,8 @@ async fn connect(to: SocketAddr, settings: Settings) -> io::Result<Connected> {
 }
 
 fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
-    let (local, peer) = (stream.local_addr()?, stream.peer_addr()?);
+    let local = stream.local_addr()?;
+    let peer = stream.peer_addr()?;
     // The kernel may choose the dialled port as the local one. TCP then connects the socket to
     // itself. A reset frees the port at once.
     if local == peer {

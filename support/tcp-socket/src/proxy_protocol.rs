@@ -59,9 +59,11 @@ impl FromStr for ProxyProtocol {
 /// Reads the header and nothing behind it. Returns the address of the client, unless the proxy connects
 /// for itself, as for a health check.
 pub(crate) async fn read_client(stream: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
-    let (mut bytes, mut piece) = (Vec::new(), [0; 256]);
+    let mut bytes = Vec::new();
+    let mut piece = [0; 256];
     loop {
-        let (before, peeked) = (bytes.len(), stream.peek(&mut piece).await?);
+        let before = bytes.len();
+        let peeked = stream.peek(&mut piece).await?;
         if peeked == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

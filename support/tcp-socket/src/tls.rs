@@ -163,7 +163,7 @@ impl SharedStream {
             TlsStream::Client(tls) => {
                 let (_, session) = tls.get_ref();
                 // `wants_read` is false while plaintext or a close_notify is buffered.
-                self.has_received || 0 < session.tls13_tickets_received() || !session.wants_read()
+                self.has_received || session.tls13_tickets_received() > 0 || !session.wants_read()
             }
             TlsStream::Server(_) => true,
         }

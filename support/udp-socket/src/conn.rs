@@ -161,7 +161,8 @@ impl UdpWriter {
     }
 
     fn take(&mut self, batch: &mut Batch) -> Result<()> {
-        let (len, max) = (batch.largest(), self.inner.limits.max_message);
+        let len = batch.largest();
+        let max = self.inner.limits.max_message;
         match self.phase {
             Phase::Closing | Phase::Finished => Err(Error::Closed),
             Phase::Open if max < len => Err(Error::TooLarge { len, max }),
@@ -231,7 +232,8 @@ impl UdpWriter {
         let len = self.pending.get(self.sent).map_or(0, |message| message.len());
         let contents = contiguous(&self.pending, self.sent, count, &mut self.send_buffer);
         let segment_size = (1 < count).then_some(len);
-        let (destination, src_ip) = (*remote, *local_ip);
+        let destination = *remote;
+        let src_ip = *local_ip;
         socket.send(&Transmit { destination, ecn: None, contents, segment_size, src_ip }).await
     }
 

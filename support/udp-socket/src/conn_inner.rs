@@ -73,7 +73,8 @@ impl ConnInner {
 
     /// Sends a datagram that may be lost, without waiting.
     pub(crate) fn send_now(&self, contents: &[u8]) {
-        let (destination, src_ip) = (self.remote, self.local_ip);
+        let destination = self.remote;
+        let src_ip = self.local_ip;
         let transmit = Transmit { destination, ecn: None, contents, segment_size: None, src_ip };
         self.socket.send_now(&transmit);
     }

@@ -120,7 +120,8 @@ impl Demux {
         let mut state = self.state();
         let Some(receiver) = &mut state.receiver else { return Poll::Ready(None) };
         let has_icmp_errors = receiver.poll_icmp_errors(cx).is_ready();
-        let (received, errors) = (receiver.poll_recv(cx, batch), receiver.take_icmp_errors(batch));
+        let received = receiver.poll_recv(cx, batch);
+        let errors = receiver.take_icmp_errors(batch);
         let count = match received {
             Poll::Ready(Ok(())) => Ok(batch
                 .datagrams()
@@ -236,7 +237,8 @@ impl Demux {
         datagrams: &CoalescedDatagrams<'_>,
         wakes: &mut WakeList,
     ) -> usize {
-        let (from, mut count) = (canonical(datagrams.from), 0);
+        let from = canonical(datagrams.from);
+        let mut count = 0;
         for messages in datagrams.segments() {
             count += messages.count();
             match state.table.touch(from).map(|peer| peer.inbox.push(messages)) {

@@ -77,7 +77,8 @@ impl Inbox {
     /// the order.
     pub(crate) fn push(&self, messages: Segments<'_>) -> Pushed {
         let counters = &self.limiter.counters;
-        let (count, len) = (messages.count(), messages.len);
+        let count = messages.count();
+        let len = messages.len;
         let mut queue = self.queue();
         if queue.is_reader_dropped || self.limits.max_message < len {
             counters.messages_rejected.add(count as u64);

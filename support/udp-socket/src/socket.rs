@@ -93,7 +93,8 @@ impl Socket {
     /// Counts and logs a datagram that the system has not sent.
     fn report_unsent(&self, transmit: &Transmit<'_>, error: &io::Error) {
         self.demux.counters().messages_unsent.add(1);
-        let (to, len) = (transmit.destination, transmit.contents.len());
+        let to = transmit.destination;
+        let len = transmit.contents.len();
         let mut failures = self.failures.lock();
         let admitted = failures.admit(error.raw_os_error(), Instant::now());
         drop(failures);
@@ -153,8 +154,10 @@ impl Drop for Driver {
 
 /// Reads until the socket is closed.
 async fn drive(driver: Driver) {
-    let (mut batch, mut wakes) = (RecvBatch::new(), WakeList::default());
-    let (mut failures, mut since_yield) = (0, 0);
+    let mut batch = RecvBatch::new();
+    let mut wakes = WakeList::default();
+    let mut failures = 0;
+    let mut since_yield = 0;
     while let Some(routed) = poll_fn(|cx| driver.0.poll_route(cx, &mut batch, &mut wakes)).await {
         wakes.wake();
         match routed {

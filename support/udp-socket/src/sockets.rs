@@ -92,7 +92,7 @@ impl Sockets {
 
     fn add_listener(&self, socket: &Arc<Socket>) {
         let mut listening = lock(&self.listening);
-        listening.retain(|_, socket| 0 < socket.strong_count());
+        listening.retain(|_, socket| socket.strong_count() > 0);
         listening.insert(canonical(socket.local()), Arc::downgrade(socket));
     }
 
@@ -150,7 +150,8 @@ fn existing_routes(
     remotes: &[SocketAddr],
     socket_for: impl Fn(SocketAddr) -> io::Result<Arc<Socket>>,
 ) -> Result<VecDeque<Route>> {
-    let (mut routes, mut failure) = (VecDeque::new(), None);
+    let mut routes = VecDeque::new();
+    let mut failure = None;
     for &remote in remotes {
         match socket_for(remote).and_then(|socket| route(socket, remote)) {
             Ok(route) => routes.push_back(route),

@@ -75,7 +75,8 @@ impl WebCertificate {
             match current.watch.reload(|| server(&self.files, &self.protocol)) {
                 Some(Ok(server)) => current.server = server,
                 Some(Err(error)) => {
-                    let (path, problem) = (self.files.cert.display(), with_causes(&error));
+                    let path = self.files.cert.display();
+                    let problem = with_causes(&error);
                     tracing::warn!(%path, problem, "the earlier certificate stays in use");
                 }
                 None => (),

@@ -120,8 +120,8 @@ impl<T: Send + 'static> Handshakes<T> {
     /// Creates a table for `max` dialers, at least one. `deadline` bounds the time until a dialer
     /// sends its hello, and again the time of its handshake. It is at most an hour.
     pub fn new(max: usize, deadline: Duration, counters: Arc<Counters>) -> Self {
-        let (table, deadline) =
-            (HandshakeTable::new(max, MAX_RUNNING_HANDSHAKES), deadline.min(MAX_DEADLINE));
+        let table = HandshakeTable::new(max, MAX_RUNNING_HANDSHAKES);
+        let deadline = deadline.min(MAX_DEADLINE);
         Self { table, running: HashMap::new(), tasks: JoinSet::new(), deadline, counters }
     }
 

@@ -96,7 +96,8 @@ impl IpNetwork {
     /// Returns the IPv4 network if this is its mapped form (`::ffff:0:0/96`).
     fn mapped(self) -> Option<Self> {
         let IpAddr::V6(addr) = self.addr else { return None };
-        let (addr, prefix) = (addr.to_ipv4_mapped()?, self.prefix.checked_sub(96)?);
+        let addr = addr.to_ipv4_mapped()?;
+        let prefix = self.prefix.checked_sub(96)?;
         Some(Self { addr: addr.into(), prefix })
     }
 }

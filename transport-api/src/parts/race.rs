@@ -11,7 +11,8 @@ use tokio::{task::JoinSet, time::Instant, time::sleep_until};
 /// beginning with that of the first address (RFC 8305, section 4). At most 16 addresses are used,
 /// since a DNS reply may come from an attacker.
 pub fn order(addrs: impl IntoIterator<Item = SocketAddr>) -> VecDeque<SocketAddr> {
-    let (mut first, mut second) = (VecDeque::new(), VecDeque::new());
+    let mut first = VecDeque::new();
+    let mut second = VecDeque::new();
     for addr in addrs.into_iter().take(MAX_ADDRS) {
         if first.front().is_none_or(|front: &SocketAddr| front.is_ipv4() == addr.is_ipv4()) {
             first.push_back(addr)
@@ -50,7 +51,8 @@ where
     if addrs.len() == 1 {
         return connect(addrs[0]).await;
     }
-    let (mut attempts, mut first_error) = (JoinSet::new(), None);
+    let mut attempts = JoinSet::new();
+    let mut first_error = None;
     while let Some(addr) = addrs.pop_front() {
         attempts.spawn(connect(addr));
         let next_attempt = (!addrs.is_empty()).then(|| Instant::now() + ATTEMPT_DELAY);

@@ -138,8 +138,9 @@ where
     H: Fn(Arc<Info>, Bytes) -> F + Send + Sync + 'static,
     F: Future<Output = Option<Bytes>> + Send + 'static,
 {
-    let (mut total, mut backoff, mut conns) =
-        (ServerStats::default(), Backoff::default(), JoinSet::new());
+    let mut total = ServerStats::default();
+    let mut backoff = Backoff::default();
+    let mut conns = JoinSet::new();
     let mut max_conns = limits.max_conns;
     loop {
         tokio::select! {
@@ -291,7 +292,9 @@ async fn write(
 
 /// Reads until the peer closes. On several transports, unread input destroys replies in flight.
 async fn read_to_end(mut reader: impl Reader, stopped: StopReceiver) -> u64 {
-    let (deadline, mut discarded, mut arrived) = (*stopped.borrow(), 0, Vec::new());
+    let deadline = *stopped.borrow();
+    let mut discarded = 0;
+    let mut arrived = Vec::new();
     let deadline = deadline.unwrap_or_else(Instant::now);
     while let Ok(Ok(())) = timeout_at(deadline, reader.recv(&mut arrived)).await {
         discarded += arrived.drain(..).len() as u64;

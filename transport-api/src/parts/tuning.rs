@@ -12,7 +12,8 @@ pub fn request_option(name: &str, set: io::Result<()>) {
 /// Sets the size of the kernel buffer `name` to `bytes`, or to the largest half, quarter and so on that
 /// the system accepts. Linux lowers a size to its limit, but macOS and the BSDs refuse it.
 pub fn request_buffer_size(name: &str, bytes: usize, mut set: impl FnMut(usize) -> io::Result<()>) {
-    let (mut size, mut result) = (bytes, set(bytes));
+    let mut size = bytes;
+    let mut result = set(bytes);
     while result.is_err() && size / 2 >= MIN_BUFFER_SIZE {
         size /= 2;
         result = set(size);

@@ -69,14 +69,16 @@ impl Histogram {
 
 impl Default for Histogram {
     fn default() -> Self {
-        let (buckets, total) = (Vec::new(), Duration::ZERO);
+        let buckets = Vec::new();
+        let total = Duration::ZERO;
         Self { buckets, count: 0, total, min: Duration::MAX, max: Duration::ZERO }
     }
 }
 
 impl fmt::Debug for Histogram {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (median, most) = (self.quantile(0.5), self.quantile(0.99));
+        let median = self.quantile(0.5);
+        let most = self.quantile(0.99);
         write!(f, "Histogram({} of {median:?}, {most:?}, {:?})", self.count, self.max)
     }
 }

@@ -6,7 +6,9 @@ use std::{fmt::Write, time::Duration};
 /// Parses a duration such as `250ms`, `5s` or `1m30s`: whole numbers with units, the longest unit
 /// first. There may be spaces, and units may be written as words.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut units, mut millis) = (text.trim(), DURATION_WORDS, 0_u64);
+    let mut rest = text.trim();
+    let mut units = DURATION_WORDS;
+    let mut millis = 0_u64;
     if rest.is_empty() {
         return None;
     }
@@ -47,7 +49,8 @@ fn split_quantity(text: &str) -> Option<(u64, &str, &str)> {
 
 /// Formats a duration as [`parse_duration`] reads it, rounded down to milliseconds.
 pub fn format_duration(duration: Duration) -> String {
-    let (mut text, mut rest) = (String::new(), duration.as_millis());
+    let mut text = String::new();
+    let mut rest = duration.as_millis();
     for (unit, factor) in UNITS {
         let factor = u128::from(*factor);
         if factor <= rest {
@@ -79,7 +82,7 @@ pub fn size_problem(text: &str) -> Option<&'static str> {
 
 /// Formats a size as [`parse_size`] reads it.
 pub fn format_size(size: usize) -> String {
-    let unit = SIZES.iter().find(|(factor, _)| 0 < size && size.is_multiple_of(*factor));
+    let unit = SIZES.iter().find(|(factor, _)| size > 0 && size.is_multiple_of(*factor));
     unit.map_or_else(|| format!("{size}B"), |(factor, unit)| format!("{}{unit}", size / factor))
 }
 

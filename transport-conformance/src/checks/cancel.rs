@@ -22,8 +22,11 @@ pub(crate) async fn dropped_sends_lose_nothing(fixture: Fixture) -> Applicable {
         return NO_STREAM;
     }
     let Pair { mut dialer, mut accepted, listener: _listener } = fixture.pair().await;
-    let (mut sent, mut arrived, mut drops) = (Vec::new(), Vec::new(), 0);
-    let (small, large) = (100, dialer.info.caps.max_message.min(50_000));
+    let mut sent = Vec::new();
+    let mut arrived = Vec::new();
+    let mut drops = 0;
+    let small = 100;
+    let large = dialer.info.caps.max_message.min(50_000);
     let sending = async {
         while drops < MIN_DROPS && sent.len() < MAX_MESSAGES {
             let next = sent.len() as u64;
@@ -84,7 +87,8 @@ pub(crate) async fn dropped_recvs_lose_nothing(fixture: Fixture) -> Applicable {
     let max_len = dialer.info.caps.max_message.min(30_000);
     let sent: Vec<Bytes> =
         (0..3_000).map(|n| message(n, [9, 100, max_len][n as usize % 3])).collect();
-    let (mut writer, list) = (dialer.writer, sent.clone());
+    let mut writer = dialer.writer;
+    let list = sent.clone();
     let sending = tokio::spawn(async move {
         for chunk in list.chunks(2) {
             send(&mut writer, chunk.iter().cloned()).await;
@@ -92,7 +96,8 @@ pub(crate) async fn dropped_recvs_lose_nothing(fixture: Fixture) -> Applicable {
         }
         writer
     });
-    let (mut arrived, mut drops) = (Vec::new(), 0_u64);
+    let mut arrived = Vec::new();
+    let mut drops = 0_u64;
     let receiving = async {
         while arrived.len() < sent.len() {
             match poll_once(accepted.reader.recv(&mut arrived)).await {
@@ -152,7 +157,8 @@ pub(crate) async fn dropped_closes_lose_nothing(fixture: Fixture) -> Applicable 
 pub(crate) async fn dropped_accepts_lose_no_conn(fixture: Fixture) -> Applicable {
     let mut listener = fixture.listen().await;
     let mut dials = fixture.spawn_dials(DIALERS, &listener.addr().clone());
-    let (mut dialers, mut accepted) = (Vec::new(), Vec::<AnyConn>::new());
+    let mut dialers = Vec::new();
+    let mut accepted = Vec::<AnyConn>::new();
     let accepting = async {
         while accepted.len() < DIALERS {
             match poll_once(listener.accept()).await {
@@ -186,7 +192,8 @@ pub(crate) async fn dropped_dials_and_listens_leave_nothing(fixture: Fixture) ->
     let target = Target::new(listener.addr().clone());
     // The first dial may open resources that all dials share.
     drop(fixture.connect(&mut listener).await);
-    let (before, tasks) = (process::descriptors(), alive_tasks());
+    let before = process::descriptors();
+    let tasks = alive_tasks();
     for _ in 0..200 {
         let _ = poll_once(fixture.transport.dial(&target)).await;
         let _ = poll_once(fixture.transport.listen(&fixture.listen)).await;

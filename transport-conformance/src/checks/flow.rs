@@ -66,7 +66,8 @@ pub(crate) async fn stopped_readers_stop_writers(fixture: Fixture) -> Applicable
         return Applicable::Yes;
     }
     let len = caps.max_message.min(64 << 10);
-    let (mut sent, mut stalled) = (0, Batch::default());
+    let mut sent = 0;
+    let mut stalled = Batch::default();
     while sent * len < MAX_IN_FLIGHT_BYTES {
         stalled = [message(sent as u64, len)].into_iter().collect();
         sent += 1;
@@ -95,7 +96,8 @@ pub(crate) async fn a_thousand_conns_echo(fixture: Fixture) -> Applicable {
     let server = serve(fixture.listen().await, limits, |_, message| ready(Some(message)));
     let mut clients = JoinSet::new();
     for number in 0..CONNS as u64 {
-        let (dialer, to) = (fixture.dialer(), server.addr().clone());
+        let dialer = fixture.dialer();
+        let to = server.addr().clone();
         clients.spawn(async move { (number, dialer.dial(&to).await) });
     }
     let conns = join_all("the next of a thousand dials", clients).await;

@@ -160,7 +160,8 @@ pub(crate) async fn recv_and_recv_batch_agree(fixture: Fixture) -> Applicable {
         }
     };
     let receiving = async {
-        let (mut arrived, mut batch) = (Vec::new(), ReceivedBatch::default());
+        let mut arrived = Vec::new();
+        let mut batch = ReceivedBatch::default();
         for turn in 0_u64.. {
             let received = match turn % 4 {
                 0 => accepted.reader.recv(&mut arrived).await,

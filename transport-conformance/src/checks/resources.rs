@@ -25,7 +25,8 @@ pub(crate) async fn conns_outlive_transport_and_listener(fixture: Fixture) -> Ap
 }
 
 pub(crate) async fn nothing_is_left(fixture: Fixture) -> Applicable {
-    let (descriptors, tasks) = (process::descriptors(), alive_tasks());
+    let descriptors = process::descriptors();
+    let tasks = alive_tasks();
     let path = use_everything(&fixture).await;
     let Fixture { transport, keep: _keep, .. } = fixture;
     drop(transport);
@@ -73,7 +74,8 @@ pub(crate) async fn accept_survives_a_lack_of_descriptors(fixture: Fixture) -> A
         return Applicable::No("this system has no limit of descriptors");
     };
     let mut backoff = Backoff::default();
-    let (mut accepted, mut polls) = (Vec::new(), 0);
+    let mut accepted = Vec::new();
+    let mut polls = 0;
     let accepting = async {
         loop {
             polls += 1;

@@ -42,7 +42,8 @@ impl TlsListener {
 
     fn start(&mut self, connected: Connected) -> Result<()> {
         let info = connected.info(FACTORY.scheme, self.settings.caps())?;
-        let (config, settings) = (self.config.clone(), self.settings);
+        let config = self.config.clone();
+        let settings = self.settings;
         self.handshakes.start(connected.peer.ip(), async move {
             let hello = hello(connected.stream).await?;
             Ok(handshake(hello, config, info, settings, connected.event_loop))

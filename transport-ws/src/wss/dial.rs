@@ -23,7 +23,8 @@ pub(super) async fn dial(
     config: &TlsConfig,
     settings: &Settings,
 ) -> Result<WssConn> {
-    let (addr, host_port) = (&target.addr, HostPort::parse_named(&target.addr)?);
+    let addr = &target.addr;
+    let host_port = HostPort::parse_named(&target.addr)?;
     let host = host_port.certificate_name();
     let web_servers =
         authorities(target, config, settings).map(|ca| config.web_servers(ca)).transpose()?;

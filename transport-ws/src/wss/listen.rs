@@ -64,12 +64,13 @@ impl WssListener {
         let shared = self.shared.clone();
         let max_message = shared.rules.settings.tcp.framing.max_message;
         let info = connected.info(FACTORY.scheme, FACTORY.caps.with_max_message(max_message))?;
-        let addrs = (connected.local, connected.peer);
-        self.handshakes.start(connected.peer.ip(), async move {
+        let local = connected.local;
+        let peer = connected.peer;
+        self.handshakes.start(peer.ip(), async move {
             let hello = LazyConfigAcceptor::new(Acceptor::default(), connected.stream).await;
             let hello = hello.map_err(|e| Error::io("reading a dialer's hello", e))?;
             Ok(async move {
-                let conn = shared.handshake(hello, info, addrs).await?;
+                let conn = shared.handshake(hello, info, local, peer).await?;
                 Ok(conn.map(|conn| in_event_loop(conn, connected.event_loop)))
             })
         });
@@ -82,7 +83,8 @@ impl Shared {
         &self,
         hello: StartHandshake<TcpStream>,
         mut info: Info,
-        (local, peer): (SocketAddr, SocketAddr),
+        local: SocketAddr,
+        peer: SocketAddr,
     ) -> Result<Option<WssConn>> {
         let is_node = hello.client_hello().alpn().is_some_and(|mut it| it.any(|it| it == NODES));
         // Without a certificate for browsers, all clients need one themselves.

@@ -114,7 +114,8 @@ impl Output {
         stream: &mut (impl AsyncWrite + Unpin),
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        let (mut slices, mut used) = ([IoSlice::new(&[]); MAX_IO_SLICES], 0);
+        let mut slices = [IoSlice::new(&[]); MAX_IO_SLICES];
+        let mut used = 0;
         let copied = self.backlog.copied();
         let pieces = pieces(&self.gathered, self.accepted, &self.in_place, copied);
         for (slot, piece) in slices.iter_mut().zip(pieces) {

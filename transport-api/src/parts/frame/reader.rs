@@ -103,7 +103,10 @@ impl<R> FrameReader<R> {
 
     /// Moves complete messages from the buffer to `into` in one block, and returns their number.
     fn split_block(&mut self, into: &mut ReceivedBatch) -> Result<usize> {
-        let (runs, mut run_count, mut count, mut end) = (into.begin_block(), 0, 0, 0);
+        let runs = into.begin_block();
+        let mut run_count = 0;
+        let mut count = 0;
+        let mut end = 0;
         while count < MAX_RECV
             && let Some(run) = next_run(&self.buffer[end..], MAX_RECV - count)
             && run.len <= self.limits.max_message()
@@ -127,7 +130,8 @@ impl<R> FrameReader<R> {
         let Some(header) = self.buffer.first_chunk::<HEADER_LEN>() else {
             return Ok(HEADER_LEN - self.buffer.len());
         };
-        let (len, max) = (u32::from_be_bytes(*header) as usize, self.limits.max_message());
+        let len = u32::from_be_bytes(*header) as usize;
+        let max = self.limits.max_message();
         if len <= max {
             Ok((HEADER_LEN + len).saturating_sub(self.buffer.len()))
         } else {
@@ -149,7 +153,8 @@ impl<R> FrameReader<R> {
     /// The buffer grows as bytes arrive, at most to twice its content, and never because of a
     /// header alone.
     fn make_room(&mut self, missing: usize) {
-        let (len, capacity) = (self.buffer.len(), self.limits.buffer());
+        let len = self.buffer.len();
+        let capacity = self.limits.buffer();
         // If no message refers to the buffer, its beginning is free again.
         let whole = capacity.saturating_sub(len).max(missing);
         if len < MIN_SPARE_CAPACITY && whole <= capacity && self.buffer.try_reclaim(whole) {
@@ -258,7 +263,8 @@ fn next_run(bytes: &[u8], max: usize) -> Option<Run> {
     let header = bytes.first_chunk::<HEADER_LEN>()?;
     let len = u32::from_be_bytes(*header) as usize;
     let stride = HEADER_LEN.checked_add(len)?;
-    let (mut count, mut rest) = (1, bytes.get(stride..)?);
+    let mut count = 1;
+    let mut rest = bytes.get(stride..)?;
     while count < max
         && rest.first_chunk() == Some(header)
         && let Some(behind) = rest.get(stride..)

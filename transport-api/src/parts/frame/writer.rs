@@ -53,7 +53,8 @@ impl<W> FrameWriter<W> {
     }
 
     fn take(&mut self, batch: &mut Batch) -> Result<()> {
-        let (len, max) = (batch.largest(), self.limits.max_message());
+        let len = batch.largest();
+        let max = self.limits.max_message();
         if max < len {
             return Err(Error::TooLarge { len, max });
         }

@@ -67,7 +67,7 @@ impl Backoff {
             && let Some(unreported) = self.reports.admit(now)
         {
             let error = with_causes(error);
-            let unreported = (0 < unreported).then_some(unreported);
+            let unreported = (unreported > 0).then_some(unreported);
             tracing::warn!(%error, unreported, "no conn can be accepted; trying again");
         }
         self.failed(now);

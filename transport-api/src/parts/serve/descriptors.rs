@@ -20,12 +20,13 @@ pub fn warn_if_descriptors_are_exhausted(error: &(dyn error::Error + 'static)) -
     let mut reports = REPORTS.lock();
     if let Some(unreported) = reports.admit(Instant::now()) {
         drop(reports);
-        let (error, open) = (with_causes(error), open());
+        let error = with_causes(error);
+        let open = open();
         tracing::warn!(
             %error,
             open_descriptors = open,
             max_descriptors = limit(open),
-            unreported = (0 < unreported).then_some(unreported),
+            unreported = (unreported > 0).then_some(unreported),
             "no file descriptor is free: no conn can be accepted or dialled; raise the limit \
              (LimitNOFILE, ulimit -n), or allow fewer conns"
         );
@@ -44,7 +45,7 @@ fn is_exhaustion(error: &(dyn error::Error + 'static)) -> bool {
 /// Returns the number of open descriptors. It needs no free one.
 fn open() -> Option<u64> {
     // Linux tells it as the size of this directory since 6.2, and 0 before.
-    fs::metadata("/proc/self/fd").ok().map(|directory| directory.len()).filter(|len| 0 < *len)
+    fs::metadata("/proc/self/fd").ok().map(|directory| directory.len()).filter(|len| *len > 0)
 }
 
 /// Returns the soft limit. Without a free descriptor it cannot be read, and is the one that was
