@@ -60,7 +60,6 @@ mod error;
 mod context;
 mod factory;
 mod list;
-mod registry;
 mod template;
 
 #[cfg(any(feature = "testing", test))]
@@ -69,9 +68,9 @@ pub mod testing;
 /// What the macros of this crate use.
 #[doc(hidden)]
 pub mod __private {
-    pub use inventory;
+    pub use rumormill_transport_api::submit_to;
 
-    pub use crate::registry::Submission;
+    pub use crate::factory::FACTORIES;
 }
 
 #[doc(no_inline)]

@@ -197,7 +197,6 @@ mod options;
 mod serde_text;
 
 mod batch;
-mod idempotent;
 mod received;
 
 mod erased;
@@ -214,7 +213,7 @@ mod deprecated;
 /// What the macros of this crate use.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::factory::submit::Submission;
+    pub use crate::factory::submit::{FACTORIES, Submission, Submissions};
 }
 
 pub use bytes;
@@ -228,15 +227,11 @@ pub use caps::{Caps, Delivery, End};
 pub use conn::{Conn, Expect, Info, PeerIdentity, Target};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
 pub use error::{Error, Result, excerpt, with_causes};
-pub use factory::{
-    Context, Credentials, Extensions, Factory,
-    counters::{Counter, Counters},
-};
-pub use idempotent::Idempotent;
+pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
-pub use transport::{Listener, MAX_RECV, Reader, Transport, Writer};
+pub use transport::{Idempotent, Listener, MAX_RECV, Reader, Transport, Writer};
 
 // Parts that transports are built from.
 pub use parts::{
@@ -254,6 +249,8 @@ pub use parts::{
     },
     tuning::{request_buffer_size, request_option},
 };
+#[doc(hidden)]
+pub use parts::{frame::poll_write_each, option_table};
 
 // Tools that all crates share.
 pub use primitives::{

@@ -1,4 +1,4 @@
-//! The two directions of a stream, as byte streams for the framing.
+//! The two directions of a stream, as byte streams for the framing, and the conn over them.
 
 use std::{
     fmt,
@@ -10,9 +10,13 @@ use std::{
 };
 
 use quinn::{RecvStream, SendStream, StoppedError, VarInt};
+use rumormill_transport_api::{
+    Addr, Conn, FrameReader, FrameWriter, Info, PeerIdentity, poll_write_each,
+};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{
+    QuicConn, Settings,
     failure::{self, CUT},
     shared_connection::SharedConnection,
 };
@@ -34,6 +38,23 @@ pub struct ByteWriter {
 
 type Acknowledged =
     Pin<Box<dyn Future<Output = Result<Option<VarInt>, StoppedError>> + Send + Sync>>;
+
+/// Returns the conn over a pair of streams of `connection`. The peer has a verified identity, unless the
+/// handshake is not done yet.
+pub(crate) fn conn(
+    connection: &Arc<SharedConnection>,
+    (send, recv): (SendStream, RecvStream),
+    remote: Addr,
+    proof: Option<PeerIdentity>,
+    settings: &Settings,
+) -> QuicConn {
+    let info = Info::new(connection.local().clone(), remote, settings.caps());
+    Conn {
+        info: Info { early: proof.is_none(), proof, ..info },
+        reader: FrameReader::new(ByteReader::new(recv, connection.clone()), settings.framing),
+        writer: FrameWriter::new(ByteWriter::new(send, connection.clone()), settings.framing),
+    }
+}
 
 impl ByteReader {
     pub(crate) fn new(stream: RecvStream, connection: Arc<SharedConnection>) -> Self {
@@ -66,27 +87,12 @@ impl AsyncWrite for ByteWriter {
         Pin::new(&mut self.stream).poll_write(cx, bytes).map_err(failure::of_write)
     }
 
-    /// quinn takes one slice at a time. The next one is written as long as quinn takes them whole.
     fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut written = 0;
-        for slice in slices.iter().filter(|slice| !slice.is_empty()) {
-            match self.as_mut().poll_write(cx, slice) {
-                Poll::Ready(Ok(taken)) => {
-                    written += taken;
-                    if taken < slice.len() {
-                        break;
-                    }
-                }
-                // The next call returns the error again.
-                Poll::Ready(Err(_)) | Poll::Pending if 0 < written => break,
-                unwritten => return unwritten,
-            }
-        }
-        Poll::Ready(Ok(written))
+        poll_write_each(self, cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -1,7 +1,8 @@
 //! Decides how a listener answers an HTTP request. Does no I/O.
 
-use std::{fmt::Write, net::SocketAddr};
+use std::net::SocketAddr;
 
+use rumormill_web_listener::http::{PLAIN_TEXT, response_head};
 use tungstenite::{
     Error,
     error::ProtocolError,
@@ -55,7 +56,8 @@ pub(crate) fn answer(
 /// Whether a request is a health check. HAProxy sends `OPTIONS /` unless it is told otherwise.
 fn is_health_check(head: &[u8], settings: &Settings) -> bool {
     let mut words = head.split(|byte| matches!(byte, b' ' | b'?'));
-    let (method, path) = (words.next(), words.next());
+    let method = words.next();
+    let path = words.next();
     match method {
         Some(b"GET" | b"HEAD") => {
             settings.health.iter().any(|health| Some(health.as_str().as_bytes()) == path)
@@ -130,18 +132,11 @@ impl Refusal {
     /// Returns the response, after which the stream is closed.
     pub(crate) fn response(&self) -> String {
         let (status, headers, text) = self.parts();
-        let mut response = format!("HTTP/1.1 {status}\r\n{headers}");
         if text.is_empty() {
-            return response + "Content-Length: 0\r\n\r\n";
+            return format!("HTTP/1.1 {status}\r\n{headers}Content-Length: 0\r\n\r\n");
         }
-        let len = text.len() + 1;
-        write!(
-            response,
-            "Content-Type: text/plain; charset=utf-8\r\nContent-Length: {len}\r\n\
-             X-Content-Type-Options: nosniff\r\n\r\n{text}\n"
-        )
-        .expect("invariant: a string takes all that is written");
-        response
+        let body = format!("{text}\n");
+        response_head(status, headers, PLAIN_TEXT, body.len()) + &body
     }
 
     /// Returns the status with its reason.

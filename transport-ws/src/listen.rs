@@ -13,9 +13,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::{
     FACTORY, Settings, WsConn, WsReader, WsWriter,
     answer::{Refusal, answer},
-    conn::{conn, in_event_loop, with_path},
+    conn,
     frame::Role,
     head::{HeadError, is_request_start, read_head},
+    in_event_loop, with_path,
 };
 
 /// The [`Listener`] of a [`Ws`](crate::Ws) transport.
@@ -54,7 +55,8 @@ impl WsListener {
 
     fn start(&mut self, connected: Connected) -> Result<()> {
         let info = connected.info(FACTORY.scheme, self.rules.settings.caps())?;
-        let (rules, mut stream) = (self.rules.clone(), connected.stream);
+        let rules = self.rules.clone();
+        let mut stream = connected.stream;
         self.handshakes.start(connected.peer.ip(), async move {
             let mut buffer = BytesMut::new();
             let response =

@@ -13,7 +13,7 @@ use rustls::server::Acceptor;
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, server::StartHandshake};
 
-use super::{FACTORY, PROTOCOL, Settings, TlsConn, TlsReader, TlsWriter, config::TlsConfig, conn};
+use super::{FACTORY, PROTOCOL, Settings, TlsConfig, TlsConn, TlsReader, TlsWriter, conn};
 
 /// The [`Listener`] of a [`Tls`](super::Tls) transport.
 #[derive(Debug)]
@@ -42,7 +42,8 @@ impl TlsListener {
 
     fn start(&mut self, connected: Connected) -> Result<()> {
         let info = connected.info(FACTORY.scheme, self.settings.caps())?;
-        let (config, settings) = (self.config.clone(), self.settings);
+        let config = self.config.clone();
+        let settings = self.settings;
         self.handshakes.start(connected.peer.ip(), async move {
             let hello = hello(connected.stream).await?;
             Ok(handshake(hello, config, info, settings, connected.event_loop))
