@@ -90,7 +90,6 @@ mod pings;
 
 mod probe;
 
-mod atomic_write;
 #[cfg(feature = "broker")]
 mod broker_conn;
 mod certificate_help;

@@ -256,6 +256,8 @@ pub use parts::{
 };
 
 // Tools that all crates share.
+#[doc(hidden)]
+pub use primitives::{atomic_file, buffer_pool, json_line::json_line, sync};
 pub use primitives::{
     backoff::backoff_delay,
     histogram::Histogram,
@@ -264,5 +266,3 @@ pub use primitives::{
     rate::{EventLimiter, Rate, RateUsage},
     suggest::nearest,
 };
-#[doc(hidden)]
-pub use primitives::{buffer_pool, json_line::json_line, sync};

@@ -9,6 +9,8 @@ pub mod quantity;
 pub(crate) mod suggest;
 
 #[doc(hidden)]
+pub mod atomic_file;
+#[doc(hidden)]
 pub mod buffer_pool;
 pub(crate) mod histogram;
 #[doc(hidden)]

@@ -6,12 +6,13 @@ use std::{
 };
 
 use clap_complete::Shell;
+use rumormill_transport_api::atomic_file;
 
 use super::{
     error::Error,
     man_page::{self, man_pages},
 };
-use crate::{atomic_write, completions, program_for_help};
+use crate::{completions, program_for_help};
 
 /// A file to install.
 pub(super) struct DocFile {
@@ -51,7 +52,7 @@ impl DocFile {
     pub(super) fn write(&self) -> Result<(), Error> {
         let folder = self.path.parent().expect("invariant: it is below the folder `share`");
         let written = fs::create_dir_all(folder);
-        let written = written.and_then(|()| atomic_write::replace(&self.path, &self.content));
+        let written = written.and_then(|()| atomic_file::replace(&self.path, &self.content));
         written.map_err(|source| Error::Write { path: self.path.clone(), source })
     }
 }

@@ -9,11 +9,11 @@ use std::{
 use rumormill_endpoint::{MAX_NAME, Ticket, seal::Cluster};
 use rumormill_identity::{PublicKey, SecretKey};
 use rumormill_node::tickets::{Ledger, ticket_to_text};
-use rumormill_transport_api::{NodeId, with_causes};
+use rumormill_transport_api::{NodeId, atomic_file, with_causes};
 
 use super::Error;
 use crate::{
-    Result, atomic_write, output,
+    Result, output,
     timestamp::{self, SECONDS_PER_DAY, Timestamp},
 };
 
@@ -66,7 +66,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     }
     match &args.out {
         Some(path) => {
-            atomic_write::replace(path, &signed).map_err(Error::writing(path))?;
+            atomic_file::replace(path, &signed).map_err(Error::writing(path))?;
             output::line(ticket.serial)?;
         }
         None => {

@@ -10,10 +10,10 @@ use std::{
 use rumormill_endpoint::{Denied, MAX_REVOKED, Revocations, Ticket, seal::Cluster};
 use rumormill_identity::{PublicKey, SecretKey};
 use rumormill_node::tickets::Ledger;
-use rumormill_transport_api::{NodeId, excerpt};
+use rumormill_transport_api::{NodeId, atomic_file, excerpt};
 
 use super::{Error, issue::cluster, show};
-use crate::{Result, atomic_write, output};
+use crate::{Result, output};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -67,7 +67,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     }
     // The version goes up by one each time, so it never reaches the maximum.
     list.version = list.version.saturating_add(1);
-    atomic_write::replace(path, &list.sign(&cluster, &key)).map_err(Error::writing(path))?;
+    atomic_file::replace(path, &list.sign(&cluster, &key)).map_err(Error::writing(path))?;
     output::note(format_args!(
         "{} is version {} and holds {count} of {MAX_REVOKED} tickets",
         path.display(),

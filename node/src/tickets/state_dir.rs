@@ -1,13 +1,13 @@
 //! The directory in which a node keeps what it needs for its next start.
 
 use std::{
-    fs::{self, DirBuilder, File},
-    io::{self, Write},
+    fs::{self, DirBuilder},
+    io,
     path::{Path, PathBuf},
 };
 
 use rumormill_identity::SecretKey;
-use rumormill_transport_api::excerpt;
+use rumormill_transport_api::{atomic_file, excerpt};
 
 /// The directory in which a node keeps its key, its ticket, revocations and its configuration.
 ///
@@ -115,33 +115,21 @@ pub(crate) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, StateError> {
 
 /// Replaces a file in one step, or creates it.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StateError> {
-    replace_with(path, |temporary| {
-        let write = |mut file: File| file.write_all(bytes).and_then(|()| file.sync_all());
-        File::create_new(temporary).and_then(write).map_err(StateError::io("writing", path))
-    })
+    atomic_file::replace_through(&free_temporary(path), path, bytes)
+        .map_err(StateError::io("writing", path))
 }
 
 pub(crate) fn replace_key(path: &Path, key: &SecretKey) -> Result<(), StateError> {
-    replace_with(path, |temporary| Ok(key.save(temporary)?))
+    let temporary = free_temporary(path);
+    key.save(&temporary)?;
+    atomic_file::rename(&temporary, path).map_err(StateError::io("writing", path))
 }
 
-fn replace_with(
-    path: &Path,
-    write: impl FnOnce(&Path) -> Result<(), StateError>,
-) -> Result<(), StateError> {
-    // Always the same name, so that crashes leave at most one behind.
+/// Returns the path of a file's next version, and removes what a crash has left there. It is always
+/// the same, so that crashes leave at most one file behind.
+fn free_temporary(path: &Path) -> PathBuf {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
-    let temporary = PathBuf::from(temporary);
     fs::remove_file(&temporary).unwrap_or_default();
-    let rename = || fs::rename(&temporary, path).and_then(|()| sync_directory(path));
-    let replaced =
-        write(&temporary).and_then(|()| rename().map_err(StateError::io("writing", path)));
-    replaced.inspect_err(|_| fs::remove_file(&temporary).unwrap_or_default())
-}
-
-/// Syncs the directory of a file, so that its name survives a crash of the machine.
-fn sync_directory(file: &Path) -> io::Result<()> {
-    let parent = file.parent().filter(|parent| cfg!(unix) && !parent.as_os_str().is_empty());
-    parent.map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    temporary.into()
 }
