@@ -1,6 +1,5 @@
 //! A client of a broker. It publishes and subscribes over one conn, and reconnects when it is lost.
 
-mod client_error;
 mod config;
 mod delivery;
 mod delivery_batch;
@@ -9,14 +8,11 @@ mod headers;
 mod message;
 mod report;
 
-mod connect;
+mod builders;
 mod publish_batch;
-mod publish_builder;
 mod publisher;
 mod replies;
-mod request_builder;
 mod requester;
-mod subscribe_builder;
 mod subscription;
 
 mod connection;
@@ -29,40 +25,68 @@ mod subscriptions;
 
 mod inbox;
 mod publish_ack;
-mod seq_ranges;
 mod topic_queue;
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
 use tokio::sync::broadcast;
 
-pub use client_error::ClientError;
-pub use config::{AckPolicy, ClientConfig, SubscribeOptions};
-pub use connect::connect;
-pub use delivery::{Delivery, Gap, SubscriptionEvent};
-pub use delivery_batch::{DeliveryBatch, DeliveryRef, DeliveryRefs, SubscriptionBatch};
-pub use error::{
-    ConnectAttemptError, ConnectError, DisconnectReason, Ended, PublishError, SubscribeError,
+pub use self::{
+    builders::{PublishBuilder, RequestBuilder, SubscribeBuilder},
+    config::{AckPolicy, ClientConfig, SubscribeOptions},
+    delivery::{Delivery, Gap, SubscriptionEvent},
+    delivery_batch::{DeliveryBatch, DeliveryRef, DeliveryRefs, SubscriptionBatch},
+    error::{
+        ClientError, ConnectAttemptError, ConnectError, DisconnectReason, Ended, PublishError,
+        RequestError, SubscribeError,
+    },
+    headers::{HeaderError, Headers},
+    message::Message,
+    publish_ack::{PublishAckFuture, Receipt},
+    publish_batch::PublishBatch,
+    publisher::Publisher,
+    report::{ClientEvent, ClientReport, ClientStats},
+    requester::Requester,
+    subscription::Subscription,
 };
-pub use headers::{HeaderError, Headers};
-pub use message::Message;
-pub use publish_ack::{PublishAckFuture, Receipt};
-pub use publish_batch::PublishBatch;
-pub use publish_builder::PublishBuilder;
-pub use publisher::Publisher;
-pub use report::{ClientEvent, ClientReport, ClientStats};
-pub use request_builder::RequestBuilder;
-pub use requester::{RequestError, Requester};
-pub use subscribe_builder::SubscribeBuilder;
-pub use subscription::Subscription;
-
+use self::{
+    handle::ClientHandle,
+    inner::{ClientInner, FIRST_CONN},
+    replies::Replies,
+};
 use crate::{TopicName, wire::StartAt};
-use handle::ClientHandle;
-use inner::{ClientInner, FIRST_CONN};
-use replies::Replies;
+
+/// Connects to the broker at an address, over any transport that the program links. The client
+/// reconnects when its connection is lost.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), rumormill_broker::ClientError> {
+/// let client = rumormill_broker::connect("tcp://127.0.0.1:4322").await?;
+/// client.publish_to("events", "hello").await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// Over `tls` and `quic`, the client uses a new key and accepts any broker: the connection is
+/// encrypted, but neither side is authenticated. [`Client::connect`] takes a key, the id of the
+/// expected broker, several addresses, and limits.
+///
+/// Cancel-safe: a connection that was opened is closed.
+///
+/// # Errors
+/// [`ClientError::Address`], [`ClientError::Connect`] and [`ClientError::Registry`].
+///
+/// # Panics
+/// Outside of a tokio runtime with time enabled.
+pub async fn connect(addr: impl AsRef<str>) -> Result<Client, ClientError> {
+    let addr = addr.as_ref().parse().map_err(ClientError::Address)?;
+    let registry = Registry::linked()?.with_credentials(SecretKey::generate().credentials().into());
+    Ok(Client::connect(Arc::new(registry), [addr], ClientConfig::default()).await?)
+}
 
 /// A client of a broker. It reconnects when its conn is lost. Cheap to clone.
 ///
@@ -188,7 +212,7 @@ impl Client {
         topic: impl AsRef<str>,
         batch: &mut PublishBatch,
     ) -> Result<(), ClientError> {
-        let publisher = self.publisher(publish_builder::single_topic(topic.as_ref())?);
+        let publisher = self.publisher(builders::single_topic(topic.as_ref())?);
         Ok(publisher.publish_batch_when_room(batch).await?)
     }
 

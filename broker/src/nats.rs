@@ -51,7 +51,6 @@ mod session;
 mod stream;
 mod subscription;
 mod subscriptions;
-mod traffic;
 mod uplink;
 mod websocket;
 mod write_loop;

@@ -7,7 +7,6 @@
 
 mod accept;
 mod backlog;
-mod bridge;
 mod by_name;
 mod close_reason;
 mod conn;
@@ -19,11 +18,9 @@ mod current_config;
 mod deferred;
 mod direct;
 mod exclusions;
-mod fragment;
 mod group_access;
 mod handshake;
 mod inner;
-mod kept_topics;
 mod limit_log;
 mod members;
 mod outbox;
@@ -31,8 +28,6 @@ mod pattern_index;
 mod pattern_subscription;
 mod patterns;
 mod read_loop;
-mod ready_topic;
-mod rejections;
 mod reload;
 mod restrictions;
 mod session;
@@ -41,31 +36,26 @@ mod sink;
 mod stats;
 mod stop;
 mod timer;
-mod timer_loop;
 mod topic_lookup;
 mod topic_table;
-mod trouble_log;
 mod validate;
 mod write_loop;
 
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,
-    bridge::{Bridge, Outgoing, Receivers},
     by_name::{ByName, Named, is_sparse},
     close_reason::CloseReason,
     conn::ClientConn,
     conn_guard::ConnGuard,
+    crossing::{Bridge, Outgoing, Receivers},
     deferred::Deferred,
     direct::Audience,
-    outbox::WriteAction,
+    outbox::{ReadyTopic, WriteAction},
     pattern_index::PatternIndex,
-    ready_topic::ReadyTopic,
     session::LINGER_TIMEOUT,
     shared_topic::SharedTopic,
     sink::{DirectMessage, Forwarded, Pushed, Sink},
     topic_lookup::TopicLookup,
 };
-pub(crate) use inner::BrokerInner;
-pub(crate) use timer_loop::timer_loop;
-pub(crate) use validate::validate;
+pub(crate) use self::{inner::BrokerInner, timer::timer_loop, validate::validate};

@@ -14,19 +14,19 @@ mod client_frame;
 mod cursor;
 mod matched;
 mod reason;
-mod start_at;
 
-pub use crate::deprecated::wire::*;
 #[cfg(feature = "nats")]
-pub(crate) use block::Original;
-pub(crate) use block::{Annotation, encoded_len, fitting, lengths, message_at};
-pub use block::{Block, BlockBuilder};
-pub use broker_frame::{BrokerFrame, Deliver, Subscribed, Welcome};
-pub use client_frame::{AckKind, ClientFrame, Hello, Publish, Resume, Subscribe};
-pub use cursor::Malformed;
-pub use matched::{Matched, SubscriptionName};
-pub use reason::{EndReason, GapReason, RefusedWhy};
-pub use start_at::StartAt;
+pub(crate) use self::block::Original;
+pub(crate) use self::block::{Annotation, encoded_len, fitting, lengths, message_at};
+pub use self::{
+    block::{Block, BlockBuilder},
+    broker_frame::{BrokerFrame, Deliver, Subscribed, Welcome},
+    client_frame::{AckKind, ClientFrame, Hello, Publish, Resume, StartAt, Subscribe},
+    cursor::Malformed,
+    matched::{Matched, SubscriptionName},
+    reason::{EndReason, GapReason, RefusedWhy},
+};
+pub use crate::deprecated::wire::*;
 
 /// The first four bytes of a Hello: the protocol and its version.
 pub const MAGIC: [u8; 4] = *b"rmb1";

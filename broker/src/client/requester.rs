@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Delivery, Message, PublishError, SubscribeError, Subscription, SubscriptionEvent,
+    Delivery, Message, RequestError, SubscribeError, Subscription, SubscriptionEvent,
     handle::ClientHandle, replies::subscribe_to_replies,
 };
 use crate::{TopicName, wire::GapReason};
@@ -22,24 +22,6 @@ pub struct Requester {
     /// What the topics for replies begin with. Each request has one of its own.
     prefix: Box<str>,
     last: u64,
-}
-
-/// Why there is no reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum RequestError {
-    /// The conn was lost, the client is closed, or too many replies came at once.
-    #[error("replies were missed: the conn to the broker was lost, or there were too many")]
-    Missed,
-    /// No client is subscribed to the topic of the request.
-    #[error("no client is subscribed to the topic")]
-    NoResponders,
-    /// The request was not published.
-    #[error(transparent)]
-    Publish(#[from] PublishError),
-    /// No reply came in time.
-    #[error("no reply came within {0:?}")]
-    Timeout(Duration),
 }
 
 impl Requester {

@@ -1,13 +1,10 @@
 //! The queue of messages that are published to one topic.
 
-mod limits;
-
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
-pub(super) use self::limits::PublishLimits;
 use super::{
     publish_ack::{Outcomes, PublishAckFuture, PublishAckRange, Receipt},
     report::ClientStats,
@@ -428,6 +425,44 @@ impl TopicQueue {
             stats.on_unsent(&pending.block);
             out.extend(pending.acks.map(|acks| (acks, Err(PublishError::Unsent))));
         }
+    }
+}
+
+/// The limits for publishing over a conn.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PublishLimits {
+    /// The length of the longest frame in bytes.
+    pub(super) max_frame: usize,
+    /// Bytes of blocks that may be sent to each topic before the first Credit.
+    pub(super) window: u64,
+}
+
+impl PublishLimits {
+    /// Returns the maximum length of a block to a topic.
+    pub(super) fn max_block_len(self, topic: &TopicName) -> usize {
+        let max_len = self.max_frame.saturating_sub(PUBLISH_HEADER_LEN + topic.as_str().len());
+        max_len.min(usize::try_from(self.window).unwrap_or(usize::MAX))
+    }
+}
+
+impl Pending {
+    /// Splits a block into blocks of at most `max_len` bytes. Only single messages may be longer.
+    /// The messages are copied, so that the longest one of each block is known.
+    fn split(self, max_len: usize) -> Vec<Self> {
+        let Self { name, block, mut acks, wants_receipt } = self;
+        let (mut blocks, mut open) = (Vec::new(), BlockBuilder::default());
+        for message in block.iter() {
+            if !open.is_empty() && max_len < open.len() + encoded_len(message.len()) {
+                blocks.push(open.take());
+            }
+            open.push(&message);
+        }
+        blocks.push(open.take());
+        let mut split_acks =
+            |block: &Block| acks.as_mut().map(|acks| acks.split_front(block.count()));
+        let split =
+            |block| Self { name: name.clone(), acks: split_acks(&block), block, wants_receipt };
+        blocks.into_iter().map(split).collect()
     }
 }
 

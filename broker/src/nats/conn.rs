@@ -12,12 +12,11 @@ use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use super::{
     connect::{ClientOptions, Description},
-    outbox::{Body, Item, Messages, Outbox},
+    outbox::{Body, Item, Messages, Outbox, TrafficCounter},
     server::Server,
     settings::Protocol,
     subscription::Ack,
     subscriptions::Subscriptions,
-    traffic::TrafficCounter,
 };
 use crate::{Routing, server::ClientConn};
 

@@ -11,14 +11,17 @@ use std::{
     mem,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+        atomic::{
+            AtomicBool, AtomicU64, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::{encoder::Head, headers, traffic::TrafficCounter};
+use super::{encoder::Head, headers};
 use crate::{
     TopicName,
     memory::{MemoryLimiter, MemoryPermit},
@@ -257,6 +260,28 @@ impl<A> Messages<A> {
     fn has_room(&self, topic: &TopicName, len: usize) -> bool {
         let fits = matches!(&self.body, Body::Encoded { bytes, .. } if bytes.len() + len <= MAX_ENCODED_LEN);
         fits && self.ack.is_none() && self.topic == *topic
+    }
+}
+
+/// The messages in one direction, and the bytes of their headers and payloads. One task or one lock
+/// holder at a time counts, and any task may read.
+#[derive(Default)]
+pub(super) struct TrafficCounter {
+    messages: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl TrafficCounter {
+    #[inline]
+    pub(super) fn add(&self, messages: u64, bytes: u64) {
+        // An atomic addition would cost more than the rest of a short message.
+        self.messages.store(self.messages.load(Relaxed) + messages, Relaxed);
+        self.bytes.store(self.bytes.load(Relaxed) + bytes, Relaxed);
+    }
+
+    /// Returns the messages and the bytes.
+    pub(super) fn get(&self) -> [u64; 2] {
+        [self.messages.load(Relaxed), self.bytes.load(Relaxed)]
     }
 }
 

@@ -11,15 +11,46 @@ use rumormill_transport_api::PeerIdentity;
 
 use super::{
     BrokerInner,
-    bridge::{Bridge, Outgoing, Receivers},
     deferred::Deferred,
-    sink::Forwarded,
+    sink::{DirectMessage, Forwarded},
 };
 use crate::{
     Access, ConnId, Routing, TopicName,
     topic::Output,
-    wire::{BrokerFrame, GapReason, SubscriptionName},
+    wire::{Block, BrokerFrame, GapReason, SubscriptionName},
 };
+
+/// The way to a remote broker. Its methods may be called under any lock of the broker.
+pub(crate) trait Bridge: Send + Sync {
+    /// Returns what it proves to topics that restrict access.
+    fn identities(&self) -> &[PeerIdentity];
+
+    /// Notes that the local subscribers of a name may have changed, or with `None` those of all names.
+    fn on_interest(&self, name: Option<&str>);
+
+    /// Returns the remote subscribers of a topic, or `None` if there are none.
+    fn receivers(&self, topic: &str) -> Option<Receivers>;
+
+    /// Queues copies of messages for the remote plain subscribers, and for these groups. Returns `None` if
+    /// they were dropped.
+    fn forward(&self, topic: &str, groups: &[Arc<str>], messages: Outgoing<'_>) -> Forwarded;
+}
+
+/// The remote subscribers of a topic.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Receivers {
+    /// Whether there are any outside of groups.
+    pub(crate) has_plain: bool,
+    /// Each name once.
+    pub(crate) groups: Vec<Arc<str>>,
+}
+
+/// Messages of one topic.
+#[derive(Clone, Copy)]
+pub(crate) enum Outgoing<'a> {
+    Block(&'a Block),
+    Direct(&'a [DirectMessage<'a>]),
+}
 
 /// The remote subscribers that get the next messages of a topic.
 pub(crate) struct Crossing<'a> {

@@ -13,9 +13,8 @@ use super::{
     close_reason::CloseReason,
     conn::ClientConn,
     conn_table::ConnTableView,
-    outbox::WriterState,
+    outbox::{ReadyTopic, WriterState},
     pattern_subscription::PatternSubscription,
-    ready_topic::ReadyTopic,
     shared_topic::{SharedTopic, TopicState},
     sink::{Forwarded, Pushed},
 };

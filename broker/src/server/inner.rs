@@ -1,7 +1,7 @@
 //! The state that all tasks of a broker share.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet, VecDeque},
     future::Future,
     mem,
     sync::{
@@ -13,7 +13,7 @@ use std::{
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr,
+    Addr, excerpt,
     sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard},
 };
 use tokio::{
@@ -23,22 +23,19 @@ use tokio::{
 };
 
 use super::{
-    bridge::Bridge,
     conn_table::ConnTable,
+    crossing::Bridge,
     current_config::CurrentConfig,
-    kept_topics::KeptTopics,
     limit_log::LimitLog,
     pattern_subscription::PatternSubscriptions,
-    rejections::Rejections,
-    shared_topic::{SharedTopic, TopicState},
+    shared_topic::{KeptTopics, SharedTopic, TopicState},
     stats::BrokerCounters,
     timer::Timer,
     topic_table::TopicTable,
-    trouble_log::TroubleLog,
 };
 use crate::{
     Config, Limits, Retention, TopicName, Undelivered, config::GroupPermissions,
-    memory::MemoryLimiter,
+    memory::MemoryLimiter, topic::Trouble,
 };
 
 /// The state that all tasks of a broker share.
@@ -199,3 +196,44 @@ impl BrokerInner {
         self.tasks.lock()
     }
 }
+
+/// The tasks that refuse conns, oldest first.
+#[derive(Default)]
+pub(crate) struct Rejections(Mutex<VecDeque<AbortHandle>>);
+
+impl Rejections {
+    /// Adds a task. If there are too many, the oldest one is aborted. It has sent its refusal, and
+    /// only waits for the peer to read it.
+    pub(crate) fn push(&self, task: AbortHandle) {
+        let mut tasks = self.0.lock();
+        tasks.retain(|task| !task.is_finished());
+        tasks.push_back(task);
+        if MAX_REJECTIONS < tasks.len()
+            && let Some(oldest) = tasks.pop_front()
+        {
+            oldest.abort();
+        }
+    }
+}
+
+/// Logs the first trouble of each kind, by the entries of the configuration. So the topics of a
+/// pattern share one line, however many clients create.
+#[derive(Default)]
+pub(crate) struct TroubleLog(Mutex<BTreeSet<(TopicName, Trouble)>>);
+
+impl TroubleLog {
+    pub(crate) fn log(&self, config: &CurrentConfig, topic: &TopicName, trouble: Trouble) {
+        let Some((entry, _)) = config.entry(topic) else { return };
+        if self.0.lock().insert((entry.clone(), trouble)) {
+            tracing::warn!(topic = %excerpt(topic.as_str()), "{}", trouble.text());
+        }
+    }
+
+    /// Forgets the entries that a configuration does not have.
+    pub(crate) fn retain(&self, config: &CurrentConfig) {
+        self.0.lock().retain(|(entry, _)| config.get().topics.contains_key(entry));
+    }
+}
+
+/// The maximum number of conns that are being refused at the same time.
+const MAX_REJECTIONS: usize = 256;

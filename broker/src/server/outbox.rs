@@ -3,7 +3,10 @@
 use std::{
     collections::VecDeque,
     mem,
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use bytes::Bytes;
@@ -13,7 +16,9 @@ use rumormill_transport_api::{
 };
 use tokio::sync::Notify;
 
-use super::{close_reason::CloseReason, ready_topic::ReadyTopic};
+use super::{
+    close_reason::CloseReason, pattern_subscription::PatternSubscription, shared_topic::SharedTopic,
+};
 
 /// What waits for a conn's write loop: control frames, which are written first, and topics with
 /// messages for the conn.
@@ -43,6 +48,23 @@ pub(crate) enum WriteAction {
     Close(CloseReason),
     Gather,
     Wait,
+}
+
+/// A topic with messages for a conn.
+pub(crate) struct ReadyTopic {
+    pub(crate) topic: Arc<SharedTopic>,
+    /// The subscription to a pattern that the messages are for. With `None`, they are for the conn's
+    /// subscription to the topic itself.
+    pub(crate) subscription: Option<Arc<PatternSubscription>>,
+}
+
+impl ReadyTopic {
+    pub(crate) fn new(
+        topic: &Arc<SharedTopic>,
+        subscription: Option<&Arc<PatternSubscription>>,
+    ) -> Self {
+        Self { topic: topic.clone(), subscription: subscription.cloned() }
+    }
 }
 
 #[derive(Default)]

@@ -11,10 +11,9 @@ use tokio::{
 
 use super::{
     BrokerInner,
-    bridge::Outgoing,
     close_reason::CloseReason,
     conn::ClientConn,
-    crossing::add_to_receipt,
+    crossing::{Outgoing, add_to_receipt},
     deferred::Deferred,
     shared_topic::{SharedTopic, TopicState},
     topic_lookup::TopicLookup,

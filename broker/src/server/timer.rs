@@ -1,4 +1,4 @@
-//! The deadlines of topics.
+//! The deadlines of topics, and the task that wakes topics at them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,7 +8,11 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::shared_topic::{SharedTopic, TopicState};
+use super::{
+    BrokerInner,
+    deferred::Deferred,
+    shared_topic::{SharedTopic, TopicState},
+};
 
 /// The deadlines of topics. Each topic has one entry at most.
 #[derive(Default)]
@@ -63,5 +67,18 @@ impl Timer {
 
     fn deadlines(&self) -> MutexGuard<'_, BTreeMap<(Instant, u64), Arc<SharedTopic>>> {
         self.deadlines.lock()
+    }
+}
+
+/// Wakes topics at their deadlines until it is aborted.
+pub(crate) async fn timer_loop(inner: Arc<BrokerInner>) {
+    let mut deferred = Deferred::new(&inner);
+    loop {
+        let topic = inner.timer.next().await;
+        deferred.with(&topic, |state, now, out| {
+            state.scheduled = None;
+            state.topic.wake(now, out);
+        });
+        deferred.run();
     }
 }

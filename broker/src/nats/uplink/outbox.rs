@@ -4,11 +4,7 @@ use std::{collections::HashSet, mem, sync::Arc};
 
 use rumormill_transport_api::{excerpt, sync::Mutex};
 
-use super::{
-    filter::Filter,
-    hub_info::HubInfo,
-    stats::{UplinkDropped, UplinkStats},
-};
+use super::{UplinkDropped, UplinkStats, filter::Filter, hub_info::HubInfo};
 use crate::{
     memory::{MemoryLimiter, MemoryPermit},
     nats::headers::{self, ACK_PREFIX},

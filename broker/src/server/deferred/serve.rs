@@ -9,8 +9,8 @@ use crate::{
     ConnId,
     server::{
         members::{Assigned, Intake},
+        outbox::ReadyTopic,
         pattern_subscription::{PatternSubscription, by_group, in_random_turn},
-        ready_topic::ReadyTopic,
         shared_topic::{SharedTopic, TopicState},
         sink::Sink,
     },
