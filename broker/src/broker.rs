@@ -266,7 +266,8 @@ impl Broker {
 
     /// Returns the conns, oldest first.
     pub fn conns(&self) -> Vec<ConnStats> {
-        let (mut conns, now) = (self.inner().conns.all(), Instant::now());
+        let mut conns = self.inner().conns.all();
+        let now = Instant::now();
         conns.sort_by_key(|conn| conn.id);
         conns.iter().map(|conn| conn.stats(now)).collect()
     }

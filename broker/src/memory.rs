@@ -64,7 +64,8 @@ impl MemoryLimiter {
     pub(crate) fn try_acquire(&self, bytes: usize) -> Option<MemoryPermit> {
         let limit = self.limit();
         let add = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= limit);
-        let (set, get) = (Ordering::Relaxed, Ordering::Relaxed);
+        let set = Ordering::Relaxed;
+        let get = Ordering::Relaxed;
         let is_acquired = self.0.used.fetch_update(set, get, add).is_ok();
         is_acquired.then(|| MemoryPermit { memory: self.clone(), bytes })
     }

@@ -98,7 +98,8 @@ pub mod __fuzz {
 
     /// Returns the payloads of frames of WebSocket that arrive in chunks of `len` bytes.
     pub fn websocket_payloads(frames: &[u8], len: usize) -> Vec<u8> {
-        let (mut decoder, mut payloads) = (Decoder::default(), Vec::new());
+        let mut decoder = Decoder::default();
+        let mut payloads = Vec::new();
         for chunk in frames.to_vec().chunks_mut(len) {
             let decoded = decoder.decode(chunk);
             payloads.extend_from_slice(&chunk[..decoded]);

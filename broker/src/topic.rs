@@ -86,7 +86,8 @@ impl Topic {
         memory: MemoryLimiter,
         window: usize,
     ) -> Self {
-        let (router, next) = (Router::new(config.routing), TopicContext::FIRST_SEQ);
+        let router = Router::new(config.routing);
+        let next = TopicContext::FIRST_SEQ;
         let stats = TopicStats::default();
         Self {
             context: TopicContext { name, config, epoch, memory, next, stats, unrouted: 0 },
@@ -110,7 +111,8 @@ impl Topic {
         block: Block,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        let (count, bytes) = (block.count(), block.cost());
+        let count = block.count();
+        let bytes = block.cost();
         let admitted = self.admit(now, from, receipt, block, out);
         self.router.retain(now);
         admitted.inspect_err(|why| {
@@ -169,7 +171,9 @@ impl Topic {
         {
             return self.park(now, from, receipt, &block, out);
         }
-        let (bytes, first, mut block) = (block.cost(), self.context.next, block);
+        let bytes = block.cost();
+        let first = self.context.next;
+        let mut block = block;
         // A block with a receipt is accepted as a whole or not at all.
         let rest = match receipt {
             None => self.router.split_excess(&self.context, &mut block),
@@ -199,7 +203,8 @@ impl Topic {
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
         self.publishers.may_park(from)?;
-        let (block, is_first) = (self.context.copy_block(block)?, !self.publishers.has_parked());
+        let block = self.context.copy_block(block)?;
+        let is_first = !self.publishers.has_parked();
         self.publishers.park(from, receipt, block);
         if is_first {
             self.admit_parked(now, out);
@@ -226,7 +231,8 @@ impl Topic {
     fn admit_parked_front(&mut self, count: u32, out: &mut Vec<Output>) {
         let Some(admitted) = self.publishers.admit(count, self.context.next) else { return };
         let Admitted { block, from, receipt } = admitted;
-        let (bytes, to) = (block.cost(), self.receivers(&block));
+        let bytes = block.cost();
+        let to = self.receivers(&block);
         self.router.push(&mut self.context, from, block, out);
         self.publishers.on_accepted(&self.context, from, bytes, out);
         if let Some((receipt, first, count)) = receipt {
@@ -254,7 +260,7 @@ impl Topic {
         if self.is_stopping {
             Err(RefusedWhy::Stopping)
         } else {
-            self.router.subscribe(&mut self.context, (now, conn), window, resume, out)
+            self.router.subscribe(&mut self.context, now, conn, window, resume, out)
         }
     }
 
@@ -263,13 +269,8 @@ impl Topic {
     pub(crate) fn add_subscription(&mut self, now: Instant, id: ConnId) {
         if !self.is_stopping && self.context.config.routing == Routing::Fanout {
             // The other one may have come first: then it has the topic already.
-            let _ = self.router.subscribe(
-                &mut self.context,
-                (now, id),
-                u32::MAX,
-                None,
-                &mut Vec::new(),
-            );
+            let _ =
+                self.router.subscribe(&mut self.context, now, id, u32::MAX, None, &mut Vec::new());
         }
     }
 
@@ -331,8 +332,9 @@ impl Topic {
     /// Forgets what was sent to a member of a subscription that has left. It is not sent again.
     pub(crate) fn forget_sent(&mut self, subscription: ConnId, messages: (u64, u64)) {
         let count = self.router.forget_sent(subscription, messages);
-        if self.is_stopping && 0 < count {
-            let (conn, state) = (Some(subscription), UndeliveredState::Unconfirmed);
+        if self.is_stopping && count > 0 {
+            let conn = Some(subscription);
+            let state = UndeliveredState::Unconfirmed;
             self.context.report(conn, messages, count, state, &mut self.departed);
         }
     }
@@ -361,7 +363,7 @@ impl Topic {
         into: &mut Batch,
         out: &mut Vec<Output>,
     ) -> bool {
-        self.router.take(&mut self.context, (now, conn), limit.into(), into, out);
+        self.router.take(&mut self.context, now, conn, limit.into(), into, out);
         self.admit_parked_if_room(now, out);
         self.router.is_ready(conn)
     }
@@ -492,7 +494,8 @@ impl Topic {
             return;
         }
         while let Some(block) = self.publishers.first() {
-            let (count, admits) = (block.count(), self.router.admits(&self.context, block));
+            let count = block.count();
+            let admits = self.router.admits(&self.context, block);
             match admits {
                 Ok(()) => self.admit_parked_front(count, out),
                 Err(why) => self.publishers.refuse_first(&mut self.context, why, out),
@@ -588,8 +591,10 @@ impl Topic {
     /// Returns the topic's statistics.
     pub(crate) fn stats(&self) -> TopicStats {
         let TopicConfig { routing, policy, .. } = self.context.config;
-        let (parked, blocked) = (self.publishers.parked_size(), self.publishers.has_parked());
-        let (next, known) = (self.context.next, self.context.stats.clone());
+        let parked = self.publishers.parked_size();
+        let blocked = self.publishers.has_parked();
+        let next = self.context.next;
+        let known = self.context.stats.clone();
         let mut stats = TopicStats { routing, policy, next, parked, blocked, ..known };
         self.router.count(&mut stats);
         stats

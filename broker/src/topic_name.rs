@@ -136,7 +136,8 @@ impl TopicName {
 
     /// Returns whether there is a name that both this and `other` cover.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
-        let (mut ours, mut theirs) = (self.levels(), other.levels());
+        let mut ours = self.levels();
+        let mut theirs = other.levels();
         loop {
             match (ours.next(), theirs.next()) {
                 (None, None) | (Some(Level::Rest), Some(_)) | (Some(_), Some(Level::Rest)) => {

@@ -38,7 +38,8 @@ impl PublishBuilder {
     }
 
     async fn publish(self) -> Result<Receipt, ClientError> {
-        let (inner, message) = (self.handle.inner(), self.message?);
+        let inner = self.handle.inner();
+        let message = self.message?;
         let max_wait = 2 * inner.config.acknowledge;
         let accepted = inner.when_room(u64::MAX, || inner.publish_message(&message));
         let receipt = timeout(max_wait, accepted).await.unwrap_or(Err(PublishError::Full))?;
@@ -150,7 +151,8 @@ impl SubscribeBuilder {
     }
 
     async fn subscribe(self) -> Result<Subscription, ClientError> {
-        let (topic, group) = (self.topic?, self.group.transpose()?);
+        let topic = self.topic?;
+        let group = self.group.transpose()?;
         if self.start.is_some() && (topic.is_pattern() || group.is_some()) {
             return Err(ClientError::Start);
         }

@@ -26,7 +26,8 @@ use crate::wire::{BrokerFrame, Matched, RefusedWhy};
 
 /// Keeps the client connected until it is closed. Dropping the future drops the conn.
 pub(super) async fn keep_connected(inner: Arc<ClientInner>, first: Established) {
-    let (mut conn, mut attempt) = (FIRST_CONN, 0);
+    let mut conn = FIRST_CONN;
+    let mut attempt = 0;
     let mut established = first;
     loop {
         let since = Instant::now();
@@ -65,8 +66,8 @@ async fn reconnect(inner: &ClientInner, attempt: &mut u32) -> Option<Established
 async fn run_conn(inner: &Arc<ClientInner>, established: Established) -> DisconnectReason {
     let Established { reader, writer, idle, .. } = established;
     let mut halves = JoinSet::new();
-    let (reading, writing) =
-        (read_loop(Arc::clone(inner), reader, idle), write_loop(Arc::clone(inner), writer));
+    let reading = read_loop(Arc::clone(inner), reader, idle);
+    let writing = write_loop(Arc::clone(inner), writer);
     halves.spawn(async { (Half::Reader, reading.await) });
     halves.spawn(async { (Half::Writer, writing.await) });
     let Some(Ok((half, why))) = halves.join_next().await else { return DisconnectReason::Panicked };
@@ -83,7 +84,8 @@ async fn run_conn(inner: &Arc<ClientInner>, established: Established) -> Disconn
 }
 
 async fn write_loop(inner: Arc<ClientInner>, mut writer: AnyWriter) -> DisconnectReason {
-    let (mut batch, write_timeout) = (Batch::default(), inner.config.timeouts.write);
+    let mut batch = Batch::default();
+    let write_timeout = inner.config.timeouts.write;
     let linger = inner.config.linger;
     loop {
         let next = gather(&inner, &mut batch);
@@ -171,7 +173,9 @@ fn handle_frame(
             let inbox = inner.subscriptions().inbox(deliver.topic).cloned();
             let Some(inbox) = inbox else { return Ok(()) };
             inner.received.fetch_add(deliver.block.count().into(), Relaxed);
-            let (first, redelivered, block) = (deliver.first, deliver.redelivered, deliver.block);
+            let first = deliver.first;
+            let redelivered = deliver.redelivered;
+            let block = deliver.block;
             let received =
                 ReceivedBlock { first, redelivered, block, conn: 0, topic: None, len: 0 };
             inbox.deliver(received).map_err(|_| DisconnectReason::Overrun)?;

@@ -67,8 +67,10 @@ impl<'a> Iterator for DeliveryRefs<'a> {
     #[inline]
     fn next(&mut self) -> Option<DeliveryRef<'a>> {
         let place = message_at(&self.batch.block, self.at)?;
-        let (payload, seq) = (self.batch.block.get(place.clone())?, self.seq);
-        (self.at, self.seq) = (place.end, seq + 1);
+        let payload = self.batch.block.get(place.clone())?;
+        let seq = self.seq;
+        self.at = place.end;
+        self.seq = seq + 1;
         Some(DeliveryRef { seq, payload, batch: self.batch })
     }
 
@@ -111,7 +113,8 @@ impl<'a> DeliveryRef<'a> {
     /// [`AckPolicy::Manual`](crate::AckPolicy::Manual). It shares the buffer of the whole batch.
     pub fn to_delivery(&self) -> Delivery {
         let DeliveryBatch { redelivered, ref block, conn, ref annotation, .. } = *self.batch;
-        let (payload, annotation) = (block.slice_ref(self.payload), annotation.clone());
+        let payload = block.slice_ref(self.payload);
+        let annotation = annotation.clone();
         Delivery { seq: self.seq, redelivered, payload, conn, annotation }
     }
 }

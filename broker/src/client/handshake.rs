@@ -53,14 +53,16 @@ async fn connect(
     config: &ClientConfig,
 ) -> Result<Established, ConnectAttemptError> {
     let target = Target { expect: config.expect.clone(), ..Target::new(addr.clone()) };
-    let (dial, read) = (config.timeouts.dial, config.timeouts.read);
+    let dial = config.timeouts.dial;
+    let read = config.timeouts.read;
     let timed_out = |doing, after| move |_| ConnectAttemptError::Timeout { doing, after };
     let conn =
         timeout(dial, registry.dial(&target)).await.map_err(timed_out("the dial", dial))??;
     if conn.info.caps.delivery != Delivery::Stream {
         return Err(ConnectAttemptError::Datagrams { scheme: addr.scheme().into() });
     }
-    let (reader, writer) = (conn.reader, conn.writer);
+    let reader = conn.reader;
+    let writer = conn.writer;
     let handshake = Handshake { config, info: conn.info, reader, writer };
     let established = timeout(read, handshake.exchange(addr.clone())).await;
     established.map_err(timed_out("the broker's Welcome", read))?

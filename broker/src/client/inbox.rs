@@ -252,7 +252,8 @@ impl Inbox {
         if !is_again {
             state.expected = subscribed.next;
         }
-        (state.phase, state.epoch) = (Phase::Open, Some(subscribed.epoch));
+        state.phase = Phase::Open;
+        state.epoch = Some(subscribed.epoch);
         state.routing = subscribed.routing;
         drop(state);
         self.notify();
@@ -332,7 +333,8 @@ impl Inbox {
     pub(super) fn take(&self, into: &mut VecDeque<Entry>) -> TakeResult {
         let mut state = self.lock();
         std::mem::swap(&mut state.entries, into);
-        (state.queued_bytes, state.gaps) = (0, 0);
+        state.queued_bytes = 0;
+        state.gaps = 0;
         match state.phase {
             _ if !into.is_empty() => TakeResult::Some,
             Phase::Ended(ended) => TakeResult::Ended(ended),
@@ -383,7 +385,8 @@ impl Inbox {
     /// Writes the acks as frames.
     pub(super) fn write_acks(&self, mut into: impl FnMut(Bytes)) {
         let mut state = self.lock();
-        (state.is_listed, state.unreported_bytes) = (false, 0);
+        state.is_listed = false;
+        state.unreported_bytes = 0;
         let topic = &*self.name;
         if let Some(through) = state.seen.take() {
             into(ClientFrame::Seen { topic, through }.encode());
@@ -412,8 +415,12 @@ impl State {
             self.phase = Phase::Requested;
         }
         self.conn = conn;
-        (self.queued_bytes, self.unreported_bytes, self.seen, self.is_listed) = (0, 0, None, false);
-        (self.acked, self.nacked) = (SeqRanges::default(), SeqRanges::default());
+        self.queued_bytes = 0;
+        self.unreported_bytes = 0;
+        self.seen = None;
+        self.is_listed = false;
+        self.acked = SeqRanges::default();
+        self.nacked = SeqRanges::default();
         self.acked_bytes = 0;
         if self.routing == Routing::Queue {
             self.entries.retain(|entry| !entry.is_of_queue());
@@ -425,10 +432,11 @@ impl State {
     fn skip_known(&mut self, received: &mut ReceivedBlock, end: u64) -> u32 {
         if let Some(known) = self.expected.checked_sub(received.first) {
             let known = u32::try_from(known).unwrap_or(u32::MAX);
-            drop((0 < known).then(|| received.block.split_front(known)));
+            drop((known > 0).then(|| received.block.split_front(known)));
             received.first = self.expected;
         } else {
-            let (from, to) = (self.expected, received.first - 1);
+            let from = self.expected;
+            let to = received.first - 1;
             self.gap(Gap { from, to, reason: GapReason::Dropped });
         }
         self.expected = self.expected.max(end);

@@ -185,7 +185,8 @@ impl ClientInner {
         };
         self.with_outbox(|outbox, _| outbox.opened(params, control, Instant::now()));
         drop(subscriptions);
-        let (addr, broker) = (established.addr.clone(), established.broker);
+        let addr = established.addr.clone();
+        let broker = established.broker;
         self.emit(ClientEvent::Connected { addr, broker });
     }
 

@@ -193,7 +193,8 @@ impl Outbox {
         if let Some(why) = queue.refusal() {
             return Err(PublishError::Refused(why));
         }
-        let (limits, stats) = (self.limits, &mut self.stats);
+        let limits = self.limits;
+        let stats = &mut self.stats;
         while stats.waiting_bytes < max_waiting
             && let Some(block) = batch.take(
                 limits.messages.saturating_sub(stats.waiting),
@@ -370,10 +371,12 @@ impl Outbox {
 
     /// Handles the loss of the conn.
     pub(super) fn lost(&mut self, out: &mut Outcomes) {
-        (self.conn, self.is_idle) = (None, false);
+        self.conn = None;
+        self.is_idle = false;
         self.control.clear();
         self.acked_inboxes.clear();
-        (self.acks_due, self.are_acks_urgent) = (None, false);
+        self.acks_due = None;
+        self.are_acks_urgent = false;
         self.stats.is_connected = false;
         let stats = &mut self.stats;
         self.queues.iter_mut().for_each(|queue| queue.lost(stats, out));

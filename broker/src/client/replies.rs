@@ -59,7 +59,8 @@ impl Replies {
 impl Reader {
     async fn start(handle: &Arc<ClientHandle>) -> Result<Self, SubscribeError> {
         let (prefix, subscription) = subscribe_to_replies(Arc::clone(handle)).await?;
-        let (mut task, waiting) = (JoinSet::new(), Waiting::default());
+        let mut task = JoinSet::new();
+        let waiting = Waiting::default();
         task.spawn(read(subscription, Arc::clone(&waiting)));
         Ok(Self { task, prefix, last: 0, waiting })
     }

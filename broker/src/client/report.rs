@@ -88,7 +88,8 @@ impl ClientStats {
     }
 
     pub(super) fn on_queued_block(&mut self, block: &Block) {
-        let (messages, bytes) = (u64::from(block.count()), block.bytes().len() as u64);
+        let messages = u64::from(block.count());
+        let bytes = block.bytes().len() as u64;
         self.published += messages;
         self.published_bytes += bytes;
         self.waiting += messages;

@@ -300,7 +300,8 @@ impl Subscription {
                     self.last_topic = topic;
                     let len = if len == 0 { block.cost() } else { len };
                     let annotation = block.annotation().cloned();
-                    let (end, block) = (seq + u64::from(block.count()), block.into_bytes());
+                    let end = seq + u64::from(block.count());
+                    let block = block.into_bytes();
                     let current = Current {
                         block,
                         at: 0,
@@ -330,7 +331,8 @@ impl Subscription {
             let bytes = encoded_len(payload.len());
             self.unacked = Some(Unacked { seq, count: 1, conn, bytes });
         }
-        let (annotation, payload) = (current.annotation.clone(), current.block.slice(payload));
+        let annotation = current.annotation.clone();
+        let payload = current.block.slice(payload);
         Some(Delivery { seq, redelivered, payload, conn, annotation })
     }
 
@@ -340,7 +342,8 @@ impl Subscription {
         let block = current.block.slice(current.at..);
         let Current { seq, end, redelivered, conn, routing, .. } = *current;
         let count = u32::try_from(end - seq).ok().filter(|count| *count != 0)?;
-        (current.at, current.seq) = (current.block.len(), end);
+        current.at = current.block.len();
+        current.seq = end;
         if routing == Routing::Queue && self.ack_policy == AckPolicy::Auto {
             self.unacked = Some(Unacked { seq, count, conn, bytes: block.len() });
         }

@@ -188,7 +188,8 @@ impl TopicQueue {
     fn close_block(&mut self) {
         if !self.open.is_empty() {
             self.block_len = self.open.len().max(self.block_len / 2);
-            let (block, acks) = (self.open.take(), self.open_acks.take());
+            let block = self.open.take();
+            let acks = self.open_acks.take();
             self.closed.push_back(Pending { name: None, block, acks, wants_receipt: false });
         }
     }
@@ -241,7 +242,9 @@ impl TopicQueue {
         let mut head = BytesMut::with_capacity(PUBLISH_HEADER_LEN + name.len());
         Publish::head(name, receipt, &mut head);
         self.sent_bytes += block.bytes().len() as u64;
-        let (end, messages, largest) = (self.sent_bytes, block.count(), block.largest());
+        let end = self.sent_bytes;
+        let messages = block.count();
+        let largest = block.largest();
         stats.on_sent(&block);
         self.sent.push_back(SentBlock { end, messages, largest, receipt, acks, at: now });
         [head.freeze(), block.bytes().clone()]
@@ -261,7 +264,7 @@ impl TopicQueue {
         }
         let is_too_long = |next: &Pending| max_len < next.block.bytes().len();
         while let Some(pending) = pop_if(&mut self.closed, is_too_long) {
-            if 1 < pending.block.count() {
+            if pending.block.count() > 1 {
                 let parts = pending.split(max_len);
                 parts.into_iter().rev().for_each(|part| self.closed.push_front(part));
                 continue;
@@ -406,7 +409,9 @@ impl TopicQueue {
 
     /// Handles a new conn.
     pub(super) fn opened(&mut self, limits: PublishLimits) {
-        (self.sent_bytes, self.credit, self.window) = (0, limits.window, limits.window);
+        self.sent_bytes = 0;
+        self.credit = limits.window;
+        self.window = limits.window;
         self.max_block_len = limits.max_block_len(&self.topic).min(MAX_BLOCK_LEN);
         self.max_probed_len = self.max_accepted_len;
     }
@@ -450,7 +455,8 @@ impl Pending {
     /// The messages are copied, so that the longest one of each block is known.
     fn split(self, max_len: usize) -> Vec<Self> {
         let Self { name, block, mut acks, wants_receipt } = self;
-        let (mut blocks, mut open) = (Vec::new(), BlockBuilder::default());
+        let mut blocks = Vec::new();
+        let mut open = BlockBuilder::default();
         for message in block.iter() {
             if !open.is_empty() && max_len < open.len() + encoded_len(message.len()) {
                 blocks.push(open.take());

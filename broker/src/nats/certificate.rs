@@ -52,7 +52,9 @@ impl CertificateName {
 
 /// Splits a subject at the commas and plus signs that no backslash escapes.
 fn split_attributes(text: &str) -> Vec<String> {
-    let (mut all, mut current, mut characters) = (Vec::new(), String::new(), text.chars());
+    let mut all = Vec::new();
+    let mut current = String::new();
+    let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match character {
             ',' | '+' => all.push(std::mem::take(&mut current)),
@@ -74,7 +76,8 @@ fn alternative_names(signed: &[u8]) -> Option<&[u8]> {
 fn attributes(subject: &[u8]) -> Option<Vec<(&'static str, String)>> {
     let attribute = |pair| {
         let mut parts = values(pair);
-        let ((_, id), (tag, value)) = (parts.next()?, parts.next()?);
+        let (_, id) = parts.next()?;
+        let (tag, value) = parts.next()?;
         let (name, _) = ATTRIBUTES.iter().find(|(_, known)| *known == id)?;
         let text = str::from_utf8(value).ok().filter(|_| TEXT_TAGS.contains(&tag))?;
         Some((*name, text.to_owned()))

@@ -89,7 +89,8 @@ impl NatsConn {
     /// Counts the messages that will not be written, those in the outbox too. Reports them if the
     /// broker stops. Queues take their own messages back.
     pub(super) fn drop_unwritten(&self, taken: impl Iterator<Item = Item<Ack>>) {
-        let (inner, mut later) = (&self.server.inner, VecDeque::new());
+        let inner = &self.server.inner;
+        let mut later = VecDeque::new();
         self.outbox.take(&mut later);
         let is_of_fanout = |it: &Messages<Ack>| {
             let is_status = matches!(&it.body, Body::Block { block, .. } if block.first == 0);

@@ -58,7 +58,8 @@ impl Encoder {
         let headers = if envelope.has_headers { headers } else { Default::default() };
         let head =
             Head { subject: envelope.subject, sid: envelope.sid, reply_to, headers: &headers };
-        let (mut at, mut last_len) = (0, None);
+        let mut at = 0;
+        let mut last_len = None;
         while !self.is_full()
             && let Some(place) = message_at(&block.bytes, at)
         {
@@ -81,7 +82,8 @@ impl Encoder {
 
     /// Returns all bytes in order.
     pub(super) fn slices(&self) -> Vec<IoSlice<'_>> {
-        let (mut slices, mut from) = (Vec::with_capacity(2 * self.payloads.len() + 1), 0);
+        let mut slices = Vec::with_capacity(2 * self.payloads.len() + 1);
+        let mut from = 0;
         for (to, payload) in &self.payloads {
             let before = self.buffer.get(from..*to).unwrap_or_default();
             slices.extend([IoSlice::new(before), IoSlice::new(payload)]);
@@ -108,7 +110,8 @@ impl Head<'_> {
     /// Appends the control line and the headers for a payload of `len` bytes.
     #[inline]
     pub(super) fn encode(&self, len: usize, into: &mut Vec<u8>) {
-        let (headers_len, mut digits) = (self.headers_len(), itoa::Buffer::new());
+        let headers_len = self.headers_len();
+        let mut digits = itoa::Buffer::new();
         if headers_len != 0 {
             into.push(b'H');
         }

@@ -19,7 +19,8 @@ use super::{
 /// Begins TLS and WebSocket if the listener has them, and sends the `INFO`. Returns `None` if the peer
 /// was a health check.
 pub(super) async fn open(
-    (mut tcp, local): (TcpStream, SocketAddr),
+    mut tcp: TcpStream,
+    local: SocketAddr,
     info: &str,
     settings: &Settings,
     secrets: &Secrets,

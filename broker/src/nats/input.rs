@@ -38,7 +38,8 @@ impl Input {
     /// Drops all that has arrived, and what follows until that is `len` bytes in all.
     pub(super) fn skip(&mut self, len: usize) {
         self.skipped = len.saturating_sub(self.bytes().len());
-        (self.buffer, self.consumed) = (Vec::new(), 0);
+        self.buffer = Vec::new();
+        self.consumed = 0;
     }
 
     /// Reads more. Returns how much, which is 0 at the end. Cancel-safe.
@@ -62,7 +63,7 @@ impl Input {
 
     /// Reads until the client has closed the conn. Unread input would destroy what is in transit to it.
     pub(super) async fn discard_rest(mut self) {
-        while self.read().await.is_ok_and(|len| 0 < len) {
+        while self.read().await.is_ok_and(|len| len > 0) {
             self.consumed = self.buffer.len();
         }
     }

@@ -105,7 +105,8 @@ impl Listener {
     }
 
     fn admit(&self, connected: Connected) {
-        let (inner, context) = (&self.context.server.inner, self.context.clone());
+        let inner = &self.context.server.inner;
+        let context = self.context.clone();
         let protocol = context.settings.protocol;
         // Like refusals, requests are bounded by their number, and take no place of a client.
         let short_task = if protocol == Protocol::Monitor {
@@ -129,7 +130,8 @@ impl Listener {
         match loaded {
             Ok(secrets) => drop(self.secrets.send_replace(secrets.into())),
             Err(error) => {
-                let (addr, problem) = (self.socket.addr(), with_causes(&error));
+                let addr = self.socket.addr();
+                let problem = with_causes(&error);
                 tracing::warn!(%addr, problem, "the earlier accounts and certificate stay in use");
             }
         }

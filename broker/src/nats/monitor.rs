@@ -58,8 +58,10 @@ fn respond(context: &Context, request: &Request) -> Response {
 }
 
 fn varz(Context { server, clients, settings, .. }: &Context) -> Value {
-    let (limits, state) = (server.inner.limits(), server.state.borrow().clone());
-    let (open, totals) = (clients.open(), clients.totals());
+    let limits = server.inner.limits();
+    let state = server.state.borrow().clone();
+    let open = clients.open();
+    let totals = clients.totals();
     let listener = server.inner.addresses().values().find(|it| it.scheme() == SCHEME).cloned();
     let socket = match listener.as_ref().map(HostPort::parse) {
         Some(Ok(HostPort::Socket(socket))) => Some(socket),

@@ -86,7 +86,8 @@ pub fn parse(input: &[u8], max_payload: usize) -> Result<Option<(Op<'_>, usize)>
     let Some((kind, rest)) = kind(input)? else { return Ok(None) };
     let Some(line_len) = line_len(rest)? else { return Ok(None) };
     let (line, rest) = rest.split_at(line_len);
-    let (arguments, len) = (line.trim_ascii_end(), input.len() - rest.len());
+    let arguments = line.trim_ascii_end();
+    let len = input.len() - rest.len();
     let op = match kind {
         Kind::Publish | Kind::PublishWithHeaders => {
             let publish = publish(kind, arguments, rest, max_payload)?;

@@ -88,7 +88,8 @@ impl<A> Outbox<A> {
 
     /// Appends a line, and wakes the write loop.
     pub(super) fn push_line(&self, line: impl Into<Cow<'static, str>>) {
-        let (line, mut items) = (line.into(), self.items());
+        let line = line.into();
+        let mut items = self.items();
         match items.back_mut() {
             Some(Item::Line(last, times)) if *last == line => *times += 1,
             last => {
@@ -115,10 +116,11 @@ impl<A> Outbox<A> {
         let backlog_len = MemoryLimiter::OVERHEAD + block.bytes.len() + annotation;
         let parts = block.annotation.as_deref().map(|it| headers::for_nats(it).1);
         let parts = parts.filter(|_| self.has_headers.load(SeqCst)).unwrap_or_default();
-        let (count, headers_len) =
-            (block.count as usize, parts.iter().map(|it| it.len()).sum::<usize>());
+        let count = block.count as usize;
+        let headers_len = parts.iter().map(|it| it.len()).sum::<usize>();
         let sent_len = block.bytes.len() - count * encoded_len(0) + count * headers_len;
-        let (topic, body) = (subject.clone(), Body::Block { sid: sid.clone(), block });
+        let topic = subject.clone();
+        let body = Body::Block { sid: sid.clone(), block };
         let messages =
             Messages { topic, body, ack, backlog_len, permit: self.memory.acquire_copy(0) };
         let mut items = self.items();
@@ -136,7 +138,8 @@ impl<A> Outbox<A> {
         ack: Option<A>,
     ) -> Pushed {
         let has_headers = self.has_headers.load(SeqCst);
-        let (mut max_len, mut sent_len) = (0, 0);
+        let mut max_len = 0;
+        let mut sent_len = 0;
         for &DirectMessage { topic: subject, reply_to, headers, payload } in messages {
             let headers = if has_headers { headers } else { &[] };
             max_len += Head { subject, sid, reply_to, headers: &[headers] }.max_len();
@@ -148,7 +151,8 @@ impl<A> Outbox<A> {
         let appends =
             matches!(items.back(), Some(Item::Messages(last)) if last.has_room(topic, max_len));
         if !appends {
-            let (topic, body) = (topic.clone(), Body::Encoded { bytes: Vec::new(), count: 0 });
+            let topic = topic.clone();
+            let body = Body::Encoded { bytes: Vec::new(), count: 0 };
             let permit = self.memory.acquire_copy(0);
             items.push_back(Item::Messages(Messages {
                 topic,
@@ -174,7 +178,8 @@ impl<A> Outbox<A> {
         }
         self.sent.add(messages.len() as u64, sent_len as u64);
         let len = bytes.len() - before + if appends { 0 } else { MemoryLimiter::OVERHEAD };
-        (last.backlog_len, last.ack) = (last.backlog_len + len, ack);
+        last.backlog_len += len;
+        last.ack = ack;
         self.on_pushed(len, was_empty)
     }
 

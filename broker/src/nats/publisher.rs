@@ -133,7 +133,8 @@ impl Publisher {
             return None;
         }
         let subject = subscriptions::subject(message.subject).filter(TopicName::is_pattern)?;
-        let (inner, client) = (&self.conn.server.inner, &self.conn.client);
+        let inner = &self.conn.server.inner;
+        let client = &self.conn.client;
         if !inner.current_config().entry(&subject)?.1.publish.admits(client.identities()) {
             return None;
         }
@@ -181,10 +182,11 @@ impl Publisher {
         options: ClientOptions,
     ) -> bool {
         self.singles = self.singles.saturating_sub(1);
-        if 0 < self.singles || after_subject(following, first.subject).is_none() {
+        if self.singles > 0 || after_subject(following, first.subject).is_none() {
             return false;
         }
-        let (mut run, mut rest) = (Vec::with_capacity(MAX_RUN_MESSAGES), *following);
+        let mut run = Vec::with_capacity(MAX_RUN_MESSAGES);
+        let mut rest = *following;
         run.push(direct(&self.subject, first));
         // The read loop finds the errors, when it parses what is left.
         while run.len() < MAX_RUN_MESSAGES
@@ -197,7 +199,8 @@ impl Publisher {
             rest = &rest[len..];
         }
         let receivers = &mut [0; MAX_RUN_MESSAGES][..run.len()];
-        let (conn, deferred) = (&self.conn, &mut self.deferred);
+        let conn = &self.conn;
+        let deferred = &mut self.deferred;
         let Some(has_crossed) = publish_direct(conn, &run, receivers, deferred) else {
             self.singles = run.len();
             return false;
@@ -217,9 +220,11 @@ impl Publisher {
 
     /// Returns the number of subscribers that get the message.
     fn publish_single(&mut self, message: &Publish<'_>) -> Result<usize, RefusedWhy> {
-        let (direct, mut receivers) = (direct(&self.subject, message), [0]);
+        let direct = direct(&self.subject, message);
+        let mut receivers = [0];
         let DirectMessage { reply_to, headers, payload, .. } = direct;
-        let (conn, run) = (&self.conn, slice::from_ref(&direct));
+        let conn = &self.conn;
+        let run = slice::from_ref(&direct);
         if let Some(has_crossed) = publish_direct(conn, run, &mut receivers, &mut self.deferred) {
             let receivers = receivers[0] as usize + usize::from(has_crossed);
             self.extra_cost += (DIRECT_COST + payload.len()) * receivers;
@@ -236,7 +241,8 @@ impl Publisher {
     /// Returns the number of subscribers that get the messages.
     fn publish_block(&mut self, block: Block) -> Result<usize, RefusedWhy> {
         let Self { conn, topics, deferred, subject, parked_in, .. } = self;
-        let (crossing, mut forwarded) = (conn.server.inner.crossing(subject), None);
+        let crossing = conn.server.inner.crossing(subject);
+        let mut forwarded = None;
         let conn = &conn.client;
         deferred.unwanted = 0;
         let published =
@@ -297,7 +303,7 @@ fn publish_direct(
 ) -> Option<bool> {
     let inner = &conn.server.inner;
     let crossing = inner.crossing(run.first()?.topic);
-    inner.publish_direct(&conn.client, (run, Audience::All), receivers, deferred)?;
+    inner.publish_direct(&conn.client, run, Audience::All, receivers, deferred)?;
     Some(deferred.on_forwarded(crossing.and_then(|to| to.forward(Outgoing::Direct(run)))))
 }
 

@@ -38,7 +38,8 @@ enum Pause {
 
 impl ReadLoop {
     pub(super) fn new(conn: &Arc<NatsConn>, ping_interval: Duration) -> Self {
-        let (publisher, options) = (Publisher::new(conn), ClientOptions::default());
+        let publisher = Publisher::new(conn);
+        let options = ClientOptions::default();
         Self { conn: conn.clone(), publisher, options, ping_interval }
     }
 
@@ -58,7 +59,8 @@ impl ReadLoop {
                     if len? == 0 {
                         return Ok(());
                     }
-                    (last_received, pings) = (Instant::now(), 0);
+                    last_received = Instant::now();
+                    pings = 0;
                     self.conn.client.set_received_at(last_received);
                 }
                 () = &mut ping_timer => {
@@ -77,7 +79,8 @@ impl ReadLoop {
     /// Acquires the memory for the part of a message that has arrived. If there is none, the message is
     /// refused, as a complete one would be, and the rest of it is not stored.
     fn hold_partial(&mut self, input: &mut Input) -> Option<[MemoryPermit; 2]> {
-        let (server, arrived) = (&self.conn.server, input.bytes().len());
+        let server = &self.conn.server;
+        let arrived = input.bytes().len();
         let len = (arrived > MAX_UNCOUNTED_LEN).then(|| announced_len(input.bytes()))??;
         self.publisher.deferred.make_room_for(arrived);
         let share = server.partial_memory.try_acquire(arrived);
@@ -105,7 +108,8 @@ impl ReadLoop {
     /// Handles all complete operations.
     async fn handle_all(&mut self, input: &mut Input) -> Result<(), ClientError> {
         loop {
-            let (mut rest, len) = (input.bytes(), input.bytes().len());
+            let mut rest = input.bytes();
+            let len = input.bytes().len();
             let pause = self.handle_some(&mut rest);
             let consumed = len - rest.len();
             input.consume(consumed);
@@ -195,7 +199,8 @@ impl ReadLoop {
         let subscribed = self.conn.subscriptions().subscribe(request, &mut self.publisher.deferred);
         self.publisher.extra_cost += SUBSCRIPTION_COST + TOPIC_COST * subscribed.unwrap_or(0);
         let Err(why) = subscribed else { return self.confirm() };
-        let (conn, subject) = (&self.conn, String::from_utf8_lossy(request.subject));
+        let conn = &self.conn;
+        let subject = String::from_utf8_lossy(request.subject);
         let remedy = match why {
             RefusedWhy::BadName => {
                 conn.outbox.push_line("-ERR 'Invalid Subject'\r\n");

@@ -109,7 +109,8 @@ impl Server {
     }
 
     fn warn_of_kind(&self, conn: &ClientConn, kind: (&'static str, String), reason: impl Display) {
-        let (what, mut warnings) = (kind.0, self.warnings.lock());
+        let what = kind.0;
+        let mut warnings = self.warnings.lock();
         if let Some(unlogged) = warnings.admit(kind, Instant::now()) {
             drop(warnings);
             tracing::warn!(conn = %conn.label(), %reason, "{what}{unlogged}");

@@ -66,7 +66,8 @@ type Login = (Credentials, Vec<PeerIdentity>);
 /// Runs a conn to its end, and counts how it ended.
 pub(super) async fn run(context: Context, guard: ConnGuard, connected: Connected) {
     let Connected { stream, local, peer, event_loop: _event_loop, .. } = connected;
-    let (conn, mut state) = (guard.conn.clone(), context.server.state.subscribe());
+    let conn = guard.conn.clone();
+    let mut state = context.server.state.subscribe();
     let info = Info { conn: conn.id, local, peer };
     let mut session = Session { context, state: state.clone(), guard, info };
     let admitted = tokio::select! {
@@ -96,7 +97,7 @@ pub(super) async fn refuse(mut context: Context, connected: Connected) {
     let info =
         info.encode(&context.server, &context.settings, &context.server.state.borrow(), None);
     let secrets = context.secrets.borrow_and_update().clone();
-    let open = handshake::open((stream, local), &info, &context.settings, &secrets);
+    let open = handshake::open(stream, local, &info, &context.settings, &secrets);
     if let Ok(Ok(Some(stream))) = timeout(LINGER_TIMEOUT, open).await {
         let line = "-ERR 'maximum connections exceeded'\r\n";
         close_with(line, Input::new(stream.reader), stream.writer).await;
@@ -113,7 +114,7 @@ impl Session {
         let secrets = self.context.secrets.borrow_and_update().clone();
         let deadline = Instant::now() + self.guard.inner.limits().handshake;
         let open =
-            handshake::open((stream, self.info.local), &info, &self.context.settings, &secrets);
+            handshake::open(stream, self.info.local, &info, &self.context.settings, &secrets);
         let opened = timeout_at(deadline, open).await;
         let opened = opened.unwrap_or(Err(ClientError::AuthenticationTimeout));
         let Some(stream) = opened.inspect_err(|error| self.log(error))? else { return Ok(None) };
@@ -232,7 +233,8 @@ impl Session {
     }
 
     fn log(&self, error: &ClientError) {
-        let (conn, reason) = (&self.guard.conn, with_causes(error));
+        let conn = &self.guard.conn;
+        let reason = with_causes(error);
         let what = match error.cut_reason() {
             CutReason::Broken => {
                 return tracing::debug!(conn = %conn.label(), reason, "a conn ends");

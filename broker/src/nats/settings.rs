@@ -95,7 +95,8 @@ impl Protocol {
 
 impl Settings {
     pub(super) fn of(addr: &Addr) -> Result<Self> {
-        let (protocol, options) = (Protocol::of(addr).unwrap_or(Protocol::Tcp), addr.options());
+        let protocol = Protocol::of(addr).unwrap_or(Protocol::Tcp);
+        let options = addr.options();
         options.check(protocol.options())?;
         let ping_interval = options.duration_within("ping_interval", MIN_PING..=MAX_PING)?;
         Ok(Self {

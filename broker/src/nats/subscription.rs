@@ -138,7 +138,8 @@ impl Subscription {
     fn deliver(
         &self,
         state: &mut State,
-        (index, max): (usize, u64),
+        index: usize,
+        max: u64,
         subject: &TopicName,
         block: &mut TakenBlock,
     ) -> Pushed {
@@ -199,18 +200,19 @@ impl Sink for Subscription {
     }
 
     fn push(&self, topic: &TopicName, mut block: TakenBlock) -> Pushed {
-        let (mut state, mut pushed) = (self.state(), Pushed::default());
+        let mut state = self.state();
+        let mut pushed = Pushed::default();
         if self.is_shared {
-            while 0 < block.count
+            while block.count > 0
                 && let Some(index) = state.next_in_turn()
             {
                 let share = (u64::from(block.count) / state.sids.len() as u64).max(1);
-                pushed |= self.deliver(&mut state, (index, share), topic, &mut block);
+                pushed |= self.deliver(&mut state, index, share, topic, &mut block);
                 state.expire(index);
             }
         } else {
             for index in 0..state.sids.len() {
-                pushed |= self.deliver(&mut state, (index, u64::MAX), topic, &mut block.clone());
+                pushed |= self.deliver(&mut state, index, u64::MAX, topic, &mut block.clone());
             }
             state.expire_all();
         }
@@ -218,7 +220,8 @@ impl Sink for Subscription {
     }
 
     fn push_direct(&self, counted_in: &TopicName, messages: &[DirectMessage<'_>]) -> Pushed {
-        let (mut state, mut pushed) = (self.state(), Pushed::default());
+        let mut state = self.state();
+        let mut pushed = Pushed::default();
         if self.is_shared {
             for message in messages.chunks(1) {
                 let Some(index) = state.next_in_turn() else { break };
@@ -265,8 +268,10 @@ fn split_front(block: &mut TakenBlock, max: u64) -> TakenBlock {
         let (count, payload) = fitting(&block.bytes, max, u64::MAX);
         (count, payload + count as usize * encoded_len(0))
     };
-    let (bytes, annotation) = (block.bytes.split_to(len), block.annotation.take());
+    let bytes = block.bytes.split_to(len);
+    let annotation = block.annotation.take();
     let front = TakenBlock { first: block.first, count, bytes, annotation };
-    (block.first, block.count) = (block.first + u64::from(count), block.count - count);
+    block.first += u64::from(count);
+    block.count -= count;
     front
 }

@@ -36,7 +36,9 @@ impl Subscriptions {
         conn: &Arc<ClientConn>,
         outbox: &Arc<Outbox<Ack>>,
     ) -> Self {
-        let (inner, conn, outbox) = (inner.clone(), conn.clone(), outbox.clone());
+        let inner = inner.clone();
+        let conn = conn.clone();
+        let outbox = outbox.clone();
         Self { inner, conn, outbox, by_sid: HashMap::new(), by_name: ByName::default() }
     }
 
@@ -93,7 +95,8 @@ impl Subscriptions {
     /// sids were compared.
     pub(super) fn unsubscribe(&mut self, sid: &[u8], max: u64, deferred: &mut Deferred) -> usize {
         let Some((sid, subscription)) = self.by_sid.get_key_value(sid) else { return 0 };
-        let (subscription, shared) = (subscription.clone(), self.conn.pattern(&subscription.name));
+        let subscription = subscription.clone();
+        let shared = self.conn.pattern(&subscription.name);
         // No publisher is between asking what the sid wants and pushing it.
         let members = shared.as_ref().map(|shared| shared.members());
         let compared = subscription.limit(sid, max);
@@ -180,7 +183,8 @@ impl Subscriptions {
     }
 
     fn remove(&mut self, subscription: &Subscription, deferred: &mut Deferred) {
-        let (conn, name) = (&self.conn, &*subscription.name);
+        let conn = &self.conn;
+        let name = &*subscription.name;
         if let Some(shared) = conn.remove_pattern(name) {
             self.inner.leave(&shared, conn.id, deferred);
         } else if let Some(topic) = conn.known_topic(name) {

@@ -115,10 +115,8 @@ impl WriteLoop {
         let subscriptions = self.conn.subscriptions();
         let Some(subscription) = subscriptions.of_queue(&ready.topic.name) else { return };
         let wanted = usize::try_from(subscription.wanted(ConnId::BROKER)).unwrap_or(usize::MAX);
-        let (limit, mut frames) = (
-            FetchLimit { bytes: usize::MAX, messages: wanted, has_headers: true },
-            Batch::default(),
-        );
+        let limit = FetchLimit { bytes: usize::MAX, messages: wanted, has_headers: true };
+        let mut frames = Batch::default();
         let id = self.conn.client.id;
         let has_more = self.deferred.with(&ready.topic, |state, now, out| {
             state.topic.take(now, id, limit, &mut frames, out)
@@ -128,7 +126,8 @@ impl WriteLoop {
             if let Ok(BrokerFrame::Deliver(deliver)) = BrokerFrame::decode(&frame)
                 && let Ok(deliver) = deliver.annotated()
             {
-                let (first, count) = (deliver.first, deliver.block.count());
+                let first = deliver.first;
+                let count = deliver.block.count();
                 let block = TakenBlock {
                     first,
                     count,
@@ -139,7 +138,7 @@ impl WriteLoop {
                 let _ = subscription.push(&ready.topic.name, block);
             }
         }
-        if has_more == Some(true) && 0 < wanted {
+        if has_more == Some(true) && wanted > 0 {
             self.ready_queues.push_back(ready);
         }
     }

@@ -48,7 +48,8 @@ impl BrokerInner {
 
     /// Adds a conn to the table, unless there are too many. Counts either.
     pub(crate) fn add_conn(self: &Arc<Self>, remote: &Addr) -> Option<ConnGuard> {
-        let (max_conns, now) = (self.limits().max_conns, Instant::now());
+        let max_conns = self.limits().max_conns;
+        let now = Instant::now();
         let insert = || self.conns.insert(remote.clone(), max_conns, now);
         let inserted = insert().or_else(|| {
             self.conns.remove_stalled(now)?.outbox.wake();
@@ -120,7 +121,8 @@ impl Listener for CountingListener {
 
 /// Admits the conns of a listener until the broker stops.
 async fn accept_all(guard: ListenerGuard, listener: AnyListener) {
-    let (inner, mut backoff) = (&guard.inner, Backoff::default());
+    let inner = &guard.inner;
+    let mut backoff = Backoff::default();
     let mut listener = CountingListener { inner: listener, broker: inner.clone() };
     let mut stopping = inner.stopping.subscribe();
     let mut next_addr_check = Instant::now() + ADDR_CHECK_INTERVAL;

@@ -48,7 +48,8 @@ impl Backlog {
     /// Returns whether the conn has to be cut. While memory is short, less is too much, so that slow
     /// conns together do not take what the others need.
     pub(crate) fn is_excessive(&self, memory: &MemoryLimiter) -> bool {
-        let (bytes, max) = (self.bytes(), max_bytes(memory));
+        let bytes = self.bytes();
+        let max = max_bytes(memory);
         max < bytes || max / 16 < bytes && memory.is_short()
     }
 

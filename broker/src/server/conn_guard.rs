@@ -17,7 +17,8 @@ impl ConnGuard {
     ///
     /// Its subscriptions end at once, since the client can send no more acks. Cancel-safe.
     pub(crate) async fn wait_for_parked(&self) {
-        let (topics, id) = (self.conn.known_topics(), self.conn.id);
+        let topics = self.conn.known_topics();
+        let id = self.conn.id;
         let mut deferred = Deferred::new(&self.inner);
         for topic in topics.iter().filter(|topic| self.conn.is_subscribed(topic)) {
             deferred.with(topic, |state, now, out| state.topic.unsubscribe(now, id, out));

@@ -65,12 +65,15 @@ impl BrokerInner {
         };
         let topics: Vec<_> = topics.iter().map(|topic| (&topic.name, stats(topic))).collect();
         let subscriptions = self.patterns.all();
-        let (config, mut sums) = (self.current_config(), self.counters.of_patterns());
+        let config = self.current_config();
+        let mut sums = self.counters.of_patterns();
         sums.retain(|name, _| config.get().topics.contains_key(name));
         for (name, config) in config.get().topics.iter().filter(|(name, _)| name.is_pattern()) {
             let TopicConfig { routing, policy, .. } = *config;
             let sum = sums.entry(name.clone()).or_default();
-            (sum.routing, sum.policy, sum.next) = (routing, policy, sum.next.max(1));
+            sum.routing = routing;
+            sum.policy = policy;
+            sum.next = sum.next.max(1);
         }
         for (name, (mut stats, conns)) in topics {
             let entry = config.entry(name).map_or(name, |(entry, _)| entry);
@@ -152,9 +155,11 @@ impl BrokerInner {
         config: &CurrentConfig,
         permit: Option<MemoryPermit>,
     ) -> Option<Arc<SharedTopic>> {
-        let (epoch, window) = (rand::random::<u64>().max(1), config.get().limits.initial_credit());
+        let epoch = rand::random::<u64>().max(1);
+        let window = config.get().limits.initial_credit();
         let groups = config.groups(name.as_str());
-        let (retention, (_, config)) = (config.retention(name), config.entry(name)?);
+        let retention = config.retention(name);
+        let (_, config) = config.entry(name)?;
         let mut topic =
             Topic::new(name.clone(), (*config).clone(), epoch, self.memory.clone(), window);
         let now = Instant::now();
@@ -162,8 +167,7 @@ impl BrokerInner {
         let covering = topics.subscriptions.find(name.as_str()).into_iter();
         let admitted = covering.filter(|it| it.is_admitted(it.access(&groups, &config.subscribe)));
         admitted.for_each(|subscription| topic.add_subscription(now, subscription.id));
-        let topic =
-            SharedTopic::new(self.next_id(), name.clone(), topic, (&config, groups), permit);
+        let topic = SharedTopic::new(self.next_id(), name.clone(), topic, &config, groups, permit);
         let topic = Arc::new(topic);
         topics.by_name.insert(name.clone(), topic.clone());
         Some(topic)

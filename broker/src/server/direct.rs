@@ -52,7 +52,8 @@ impl BrokerInner {
     pub(crate) fn publish_direct(
         &self,
         conn: &ClientConn,
-        (messages, audience): (&[DirectMessage<'_>], Audience<'_>),
+        messages: &[DirectMessage<'_>],
+        audience: Audience<'_>,
         receivers: &mut [u32],
         deferred: &mut Deferred,
     ) -> Option<()> {
@@ -67,15 +68,17 @@ impl BrokerInner {
         let mut deliver = |rules: Rules<'_>| {
             let mut covering = topics.subscriptions.find(name);
             covering.retain(|subscription| audience.includes(subscription));
-            self.deliver(conn, (messages, receivers), &rules, covering, deferred)
+            self.deliver(conn, messages, receivers, &rules, covering, deferred)
         };
         if let Some(topic) = topics.by_name.get(name) {
             let mut state = topic.lock();
             if !topic.is_live() || !state.topic.allows_direct() {
                 return None;
             }
-            let (publish, subscribe, groups, max_message) =
-                (&state.publish, &state.subscribe, &state.groups, state.max_message);
+            let publish = &state.publish;
+            let subscribe = &state.subscribe;
+            let groups = &state.groups;
+            let max_message = state.max_message;
             deliver(Rules { counted_in: &topic.name, publish, subscribe, groups, max_message })?;
             for (message, count) in messages.iter().zip(receivers) {
                 state.topic.on_direct(message.payload.len(), *count);
@@ -87,8 +90,10 @@ impl BrokerInner {
         if entry.routing != Routing::Fanout || config.retention.contains_key(pattern) {
             return None;
         }
-        let (publish, subscribe, groups, max_message) =
-            (&entry.publish, &entry.subscribe, &config.groups(name), entry.max_message_size);
+        let publish = &entry.publish;
+        let subscribe = &entry.subscribe;
+        let groups = &config.groups(name);
+        let max_message = entry.max_message_size;
         deliver(Rules { counted_in: pattern, publish, subscribe, groups, max_message })?;
         self.counters.count_for_pattern(pattern, |sum| {
             for (message, count) in messages.iter().zip(receivers) {
@@ -110,7 +115,8 @@ impl BrokerInner {
     fn deliver(
         &self,
         conn: &ClientConn,
-        (messages, receivers): (&[DirectMessage<'_>], &mut [u32]),
+        messages: &[DirectMessage<'_>],
+        receivers: &mut [u32],
         rules: &Rules<'_>,
         covering: Vec<&Arc<PatternSubscription>>,
         deferred: &mut Deferred,

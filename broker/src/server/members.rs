@@ -253,7 +253,8 @@ fn choose<'a, T, S: Waiting>(
     access: &Access,
     wants: impl Fn(&Intake<S>) -> bool,
 ) -> Assigned<'a, S> {
-    let (count, mut is_wanted) = (members.len(), false);
+    let count = members.len();
+    let mut is_wanted = false;
     let first = if cursor.index < count { cursor.index } else { 0 };
     let in_turn = (first..count).chain(0..first).map(|index| (index, &members[index]));
     let wanting = in_turn.filter(|(_, it)| access.admits(&it.identities) && wants(&it.intake));
@@ -261,7 +262,7 @@ fn choose<'a, T, S: Waiting>(
     let Some((index, mut best)) = free.next() else {
         return if is_wanted || count == 0 { Assigned::Waiting } else { Assigned::Unwanted };
     };
-    while 1 < count
+    while count > 1
         && best.unacked() != 0
         && let Some((_, other)) = free.next()
     {
@@ -270,7 +271,7 @@ fn choose<'a, T, S: Waiting>(
         }
     }
     let turns = if index == cursor.index { cursor.turns + 1 } else { 1 };
-    let has_more = 1 < count && turns < members[index].weight();
+    let has_more = count > 1 && turns < members[index].weight();
     *cursor =
         if has_more { Cursor { index, turns } } else { Cursor { index: index + 1, turns: 0 } };
     Assigned::Member(best.conn, &best.intake)

@@ -75,7 +75,7 @@ impl PatternSubscription {
     ) -> Option<T> {
         let mut members = self.members();
         match members
-            .choose(access, |it| matches!(it, Intake::Sink(sink) if 0 < sink.wanted(publisher)))
+            .choose(access, |it| matches!(it, Intake::Sink(sink) if sink.wanted(publisher) > 0))
         {
             Assigned::Member(conn, Intake::Sink(sink)) => Some(push(conn, &**sink)),
             _ => None,
@@ -105,7 +105,7 @@ pub(crate) fn in_random_turn<'a>(
     groups: &[&'a PatternSubscription],
 ) -> impl Iterator<Item = &'a PatternSubscription> {
     let mut first = 0;
-    if 1 < groups.len() {
+    if groups.len() > 1 {
         let sizes = || groups.iter().map(|group| group.members().weight());
         let chosen = rand::random_range(0..sizes().sum::<usize>().max(1));
         let ends = sizes().scan(0, |end, size| {

@@ -270,7 +270,8 @@ impl BrokerInner {
         for subscription in self.patterns.all() {
             let conns: Vec<_> = subscription.members().conns().collect();
             for conn in conns.into_iter().filter_map(|id| self.conns.get(id)) {
-                let (topic, reason) = (&*subscription.name, EndReason::Stopping);
+                let topic = &*subscription.name;
+                let reason = EndReason::Stopping;
                 deferred.send(&conn, BrokerFrame::Ended { topic, reason }.encode());
             }
         }

@@ -73,7 +73,9 @@ impl<'a> ReadLoop<'a> {
         reader: &mut AnyReader,
         mut frames: Vec<Bytes>,
     ) -> CloseReason {
-        let (mut last_received, mut close_reason, mut processed) = (Instant::now(), None, 0);
+        let mut last_received = Instant::now();
+        let mut close_reason = None;
+        let mut processed = 0;
         let mut idle_timer = pin!(sleep_until(last_received + self.idle));
         loop {
             let capacity = self.inner.limits().channel_capacity;
@@ -185,13 +187,19 @@ impl<'a> ReadLoop<'a> {
     }
 
     fn publish_block(&mut self, name: &str, receipt: Option<u64>, block: Block, len: usize) {
-        let (messages, bytes) = (block.count(), block.cost());
-        let (longest, mut limit) = (block.largest() as usize, usize::MAX);
-        let (conn, max_frame, mut cached) = (self.conn, self.max_frame, self.may_publish);
+        let messages = block.count();
+        let bytes = block.cost();
+        let longest = block.largest() as usize;
+        let mut limit = usize::MAX;
+        let conn = self.conn;
+        let max_frame = self.max_frame;
+        let mut cached = self.may_publish;
         self.blocks = self.blocks.wrapping_add(1);
         let started = self.blocks.is_multiple_of(Stats::SAMPLE_INTERVAL).then(Instant::now);
-        let (topics, deferred) = (&mut self.topics, &mut self.deferred);
-        let (crossing, mut forwarded) = (self.inner.crossing(name), None);
+        let topics = &mut self.topics;
+        let deferred = &mut self.deferred;
+        let crossing = self.inner.crossing(name);
+        let mut forwarded = None;
         let published =
             topics.with_block(name, block, deferred, |topic, state, now, block, out| {
                 let version = (topic.id, state.version);
@@ -247,7 +255,8 @@ impl<'a> ReadLoop<'a> {
 
     fn subscribe(&mut self, subscribe: &Subscribe<'_>) {
         let Subscribe { topic: name, window, resume } = *subscribe;
-        let (conn, max_frame) = (self.conn, self.transport_max_frame);
+        let conn = self.conn;
+        let max_frame = self.transport_max_frame;
         if SubscriptionName::is_like(name) {
             let subscribed =
                 self.inner.subscribe_pattern(conn, subscribe, max_frame, &mut self.deferred);
@@ -256,8 +265,8 @@ impl<'a> ReadLoop<'a> {
                 Err(why) => self.refuse(why, name, None, 0),
             };
         }
-        let (inner, max_subscriptions) =
-            (self.inner.clone(), self.inner.limits().max_subscriptions);
+        let inner = self.inner.clone();
+        let max_subscriptions = self.inner.limits().max_subscriptions;
         self.with_or_refuse(name, |topic, state, now, out| {
             if !state.subscribe.admits(conn.identities()) {
                 return Err(RefusedWhy::NotAllowed);
@@ -282,7 +291,8 @@ impl<'a> ReadLoop<'a> {
     fn unsubscribe(&mut self, name: &str) {
         let conn = self.conn;
         if SubscriptionName::is_like(name) {
-            let (reason, deferred) = (EndReason::Unsubscribed, &mut self.deferred);
+            let reason = EndReason::Unsubscribed;
+            let deferred = &mut self.deferred;
             if let Err(why) = self.inner.unsubscribe_pattern(conn, name, reason, deferred) {
                 self.refuse(why, name, None, 0);
             }

@@ -158,7 +158,8 @@ fn is_ended_frame(frame: &bytes::Bytes) -> bool {
 /// Returns the differences, or an error if a running broker cannot change one of them.
 fn differences(old: &CurrentConfig, new: &CurrentConfig) -> Result<Changes, ConfigError> {
     let has_same_groups = |name| old.groups.get(name) == new.groups.get(name);
-    let (old, new) = (old.get(), new.get());
+    let old = old.get();
+    let new = new.get();
     let mut faults = Vec::new();
     if old.limits.publish_window != new.limits.publish_window {
         faults.push(ConfigFault::NeedsRestart { limit: "publish_window" });

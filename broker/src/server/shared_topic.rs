@@ -59,7 +59,8 @@ impl SharedTopic {
         id: u64,
         name: TopicName,
         topic: Topic,
-        (config, groups): (&TopicConfig, GroupAccess),
+        config: &TopicConfig,
+        groups: GroupAccess,
         permit: Option<MemoryPermit>,
     ) -> Self {
         let state = TopicState {

@@ -30,7 +30,7 @@ impl BrokerInner {
         let mut report = StopReport { left: self.end_all(), aborted: 0 };
         let Some(mut tasks) = self.take_tasks() else { return report };
         let all_closed =
-            async { while 0 < self.conns.len() && tasks.join_next().await.is_some() {} };
+            async { while self.conns.len() > 0 && tasks.join_next().await.is_some() {} };
         drop(timeout_at(end, all_closed).await);
         report.aborted = self.conns.len();
         tasks.shutdown().await;
@@ -52,7 +52,8 @@ impl BrokerInner {
 
     /// Ends all topics, and starts to close all conns.
     fn end_all(self: &Arc<Self>) -> Vec<Undelivered> {
-        let (mut deferred, mut left) = (Deferred::new(self), Vec::new());
+        let mut deferred = Deferred::new(self);
+        let mut left = Vec::new();
         let mut topics = self.topics.all();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         for topic in topics {
@@ -80,9 +81,11 @@ impl BrokerInner {
             }
             true
         });
-        let (label, state) = (conn.label(), UndeliveredState::Unconfirmed);
+        let label = conn.label();
+        let state = UndeliveredState::Unconfirmed;
         let ranges = messages.into_iter().map(|(topic, from, messages)| {
-            let (conn, to) = (Some(conn.id), if from == 0 { 0 } else { from + messages - 1 });
+            let conn = Some(conn.id);
+            let to = if from == 0 { 0 } else { from + messages - 1 };
             let left = UndeliveredRange { topic, conn, from, to, messages, state };
             Undelivered { conn: Some(label.clone()), left }
         });

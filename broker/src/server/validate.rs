@@ -24,7 +24,7 @@ fn check_limits(limits: &Limits, faults: &mut Vec<ConfigFault>) {
     let checks = [
         ("max_conns", (1..=1_000_000).contains(max_conns), "1 to 1,000,000"),
         ("max_subscriptions", (1..=100_000_000).contains(max_subscriptions), "1 to 100,000,000"),
-        ("memory", 0 < *memory, "at least 1 byte"),
+        ("memory", *memory > 0, "at least 1 byte"),
         ("idle", IDLE_RANGE.contains(&limits.idle), "100 ms to 1 day"),
         ("handshake", HANDSHAKE_RANGE.contains(&limits.handshake), "10 ms to 1 day"),
         (
@@ -53,7 +53,7 @@ fn check_topic(
     let longest = topic.max_message_size;
     let checks = [
         ("max_messages", (1..=1 << 24).contains(&topic.max_messages), "1 to 16,777,216"),
-        ("max_bytes", 0 < topic.max_bytes, "at least 1 byte"),
+        ("max_bytes", topic.max_bytes > 0, "at least 1 byte"),
         ("max_message_size", (1..=MAX_MESSAGE_SIZE).contains(&longest), "1 byte to 1 GiB"),
         ("max_message_size", longest <= topic.max_bytes, "at most its max_bytes"),
         (
@@ -81,7 +81,9 @@ fn check_dead_letter(
     faults: &mut Vec<ConfigFault>,
 ) {
     let Some(to) = &topic.dead_letter else { return };
-    let (topic, dead_letter, longest) = (name.clone(), to.clone(), topic.max_message_size);
+    let longest = topic.max_message_size;
+    let topic = name.clone();
+    let dead_letter = to.clone();
     // A pattern is no topic that can get messages.
     match config.topics.get(to).filter(|_| !to.is_pattern()) {
         None => faults.push(ConfigFault::DeadLetterUnknown { topic, dead_letter }),

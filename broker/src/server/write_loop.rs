@@ -110,7 +110,8 @@ impl WriteLoop {
     fn gather(&mut self, limits: &Limits) {
         self.conn.outbox.take(&mut self.batch, &mut self.ready_topics);
         for _ in 0..self.ready_topics.len() {
-            let (bytes, frames) = (self.batch.bytes(), self.batch.len());
+            let bytes = self.batch.bytes();
+            let frames = self.batch.len();
             if MAX_BATCH_BYTES <= bytes || limits.batch_size <= frames {
                 break;
             }
@@ -155,7 +156,8 @@ impl WriteLoop {
         let max_messages = if count == 1 { limit.messages } else { MAX_SHARED_MESSAGES };
         let limit =
             FetchLimit { bytes, messages: limit.messages.min(max_messages), has_headers: true };
-        let (mut frames, id) = (Batch::default(), subscription.id);
+        let mut frames = Batch::default();
+        let id = subscription.id;
         let taken = deferred.with(topic, |state, now, out| {
             conn.outbox.take_control(batch);
             let allowed = state.exclusions.skip(&mut state.topic, now, id, out);
@@ -182,7 +184,7 @@ impl WriteLoop {
             let parts = frame.parts().iter().cloned();
             batch.push_parts(std::iter::once(head.clone()).chain(parts));
         }
-        if 0 < len && !subscription.members().on_sent(conn.id, topic, messages, len) {
+        if len > 0 && !subscription.members().on_sent(conn.id, topic, messages, len) {
             // It has left in the meantime.
             deferred.with(topic, |state, _, _| state.topic.forget_sent(id, messages));
         }
@@ -249,7 +251,7 @@ fn fragment_frame(frame: &Bytes, max_frame: usize, into: &mut Batch) -> Option<(
         return None;
     }
     let room = max_frame.checked_sub(Deliver::head_len(topic))?;
-    while 0 < rest.count() {
+    while rest.count() > 0 {
         let front = rest.split_front(fitting(&rest, room)?);
         let mut head = BytesMut::with_capacity(Deliver::head_len(topic));
         Deliver::head(topic, first, redelivered, &mut head);
@@ -262,7 +264,8 @@ fn fragment_frame(frame: &Bytes, max_frame: usize, into: &mut Batch) -> Option<(
 /// Returns how many messages from the front fit into `room` bytes. `None` if not even the first one
 /// does.
 fn fitting(block: &Block, room: usize) -> Option<u32> {
-    let (mut count, mut used) = (0, 0);
+    let mut count = 0;
+    let mut used = 0;
     for len in lengths(block.bytes()) {
         used += LENGTH_PREFIX_LEN + len;
         if room < used {

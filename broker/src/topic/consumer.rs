@@ -86,7 +86,7 @@ impl Consumer {
     /// Returns the rank among the free consumers, or `None` if this one is not free. A consumer
     /// with many unsent bytes is not free, even if its window has room.
     pub(super) fn current_rank(&self) -> Option<Rank> {
-        let has_messages = 0 < self.load;
+        let has_messages = self.load > 0;
         let is_free =
             !has_messages || (self.load < self.window && self.unsent_bytes < MAX_UNSENT_BYTES);
         let missing_room = u64::MAX - self.window.saturating_sub(self.load);
@@ -96,7 +96,8 @@ impl Consumer {
     /// Returns how many of the block's first `max` messages fit into the window. If the consumer
     /// has no messages, at least one.
     pub(super) fn fitting(&self, block: &Block, max: u32) -> u32 {
-        let (room, len) = (self.window.saturating_sub(self.load), block.cost() as u64);
+        let room = self.window.saturating_sub(self.load);
+        let len = block.cost() as u64;
         if block.count() <= max && len <= room {
             return block.count();
         }
@@ -160,12 +161,13 @@ impl Consumer {
         count: u32,
         deadlines: &mut AckDeadlines,
     ) -> Vec<MessageRange> {
-        let (to, mut ranges) = (from.saturating_add(count.into()), Vec::new());
+        let to = from.saturating_add(count.into());
+        let mut ranges = Vec::new();
         let before = self.unacked.range(..from).next_back();
         let mut at = before
             .filter(|(_, unacked)| from <= unacked.messages.last())
             .map_or(from, |(at, _)| *at);
-        while 0 < count
+        while count > 0
             && at < to
             && let Some(found) = self.unacked.range(at..to).next().map(|(first, _)| *first)
             && let Some(UnackedRange { messages: mut range, deadline }) =
@@ -191,7 +193,7 @@ impl Consumer {
         deadline: Instant,
         deadlines: &mut AckDeadlines,
     ) {
-        if 0 < range.block.count() {
+        if range.block.count() > 0 {
             deadlines.insert((deadline, range.first), self.index);
             self.unacked.insert(range.first, UnackedRange { messages: range, deadline });
         }

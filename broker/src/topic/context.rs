@@ -69,7 +69,8 @@ impl TopicContext {
     /// Returns a Deliver for all subscribers. Headers come before the block, so that subscribers that
     /// do not know them get the block alone.
     pub(super) fn frame(&self, block: &Block, permit: MemoryPermit) -> Frame {
-        let (name, len) = (self.name.as_str(), self.frame_len(block));
+        let name = self.name.as_str();
+        let len = self.frame_len(block);
         let mut frame = PooledBuffer::with_capacity(len);
         let annotation = block.annotation().map(|annotation| &**annotation);
         Deliver::put_annotated_head(name, (self.next, 0), annotation, &mut *frame);

@@ -126,7 +126,8 @@ impl Fanout {
     /// Returns whether there is room for more messages. A `false` may be wrong: this compares the
     /// limits with the whole log, which no subscriber's queue exceeds, and looks at no subscriber.
     pub(super) fn has_room_for(&self, limits: Capacity, messages: u64, bytes: u64) -> bool {
-        let (start, end) = (self.log.start(), self.log.end());
+        let start = self.log.start();
+        let end = self.log.end();
         end.seq - start.seq + messages <= limits.messages
             && end.bytes - start.bytes + bytes <= limits.bytes
     }
@@ -147,7 +148,8 @@ impl Fanout {
 
     /// Brings the queues of all subscribers within the limits, by the policy.
     fn enforce(&mut self, context: &mut TopicContext, out: &mut Vec<Output>) {
-        let (limits, end) = (context.limits(), self.log.end());
+        let limits = context.limits();
+        let end = self.log.end();
         // A subscription that had everything may take all of the new block at once.
         let is_exempt = |it: &Subscriber| it.conn.is_subscription() && it.idle_index.is_some();
         let exceeding =
@@ -197,7 +199,8 @@ impl Fanout {
     pub(super) fn subscribe(
         &mut self,
         context: &mut TopicContext,
-        (now, conn): (Instant, ConnId),
+        now: Instant,
+        conn: ConnId,
         window: u32,
         resume: Option<Resume>,
         out: &mut Vec<Output>,
@@ -335,8 +338,8 @@ impl Fanout {
         let Some(index) = self.subscribers.find(conn) else { return false };
         let Some(subscriber) = self.subscribers.get_mut(index) else { return false };
         subscriber.is_notified = subscriber.is_ready(&self.log);
-        let (is_ready, is_current) =
-            (subscriber.is_notified, subscriber.is_current(self.log.end()));
+        let is_ready = subscriber.is_notified;
+        let is_current = subscriber.is_current(self.log.end());
         if is_current {
             self.mark_idle(index);
         }
@@ -344,7 +347,7 @@ impl Fanout {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        0 < self.full_count
+        self.full_count > 0
     }
 
     /// Marks the subscribers without room for the first parked message, which has `parked_len`
@@ -355,7 +358,8 @@ impl Fanout {
         now: Instant,
         parked_len: Option<u64>,
     ) {
-        let (limits, end) = (context.limits(), self.log.end());
+        let limits = context.limits();
+        let end = self.log.end();
         self.parked_len = parked_len.unwrap_or(0);
         for subscriber in self.subscribers.iter_mut() {
             let queued = subscriber.queued(end);
@@ -379,7 +383,8 @@ impl Fanout {
 
     /// Unmarks a subscriber if it has room again.
     fn unmark_full_if_room(&mut self, context: &TopicContext, index: u32) {
-        let (limits, end) = (context.limits(), self.log.end());
+        let limits = context.limits();
+        let end = self.log.end();
         if let Some(subscriber) = self.subscribers.get_mut(index)
             && subscriber.full_since.is_some()
             && !lacks_room(subscriber.queued(end), limits, self.parked_len)
@@ -473,7 +478,8 @@ impl Fanout {
         context: &TopicContext,
         into: &mut Vec<UndeliveredRange>,
     ) {
-        let (conn, end) = (Some(subscriber.conn), self.log.end());
+        let conn = Some(subscriber.conn);
+        let end = self.log.end();
         for sent in subscriber.in_flight.sent() {
             let range = (sent.from, sent.to);
             context.report(conn, range, sent.messages, UndeliveredState::Unconfirmed, into);

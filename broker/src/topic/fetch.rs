@@ -55,7 +55,8 @@ pub(super) fn peek(
                 subscriber.skip_gap();
             }
             NextItem::Messages { index, end } => {
-                let (publisher, first) = (log.entry(index)?.publisher, subscriber.at().seq);
+                let publisher = log.entry(index)?.publisher;
+                let first = subscriber.at().seq;
                 return Some(NextBlock { publisher, first, count: end - first });
             }
         }
@@ -69,10 +70,12 @@ pub(super) fn take_block(
     max: u64,
 ) -> Option<TakenBlock> {
     let NextItem::Messages { index, end } = subscriber.next(log) else { return None };
-    let (entry, from) = (log.entry(index)?, subscriber.at());
+    let entry = log.entry(index)?;
+    let from = subscriber.at();
     let to = entry.after(from, (end - from.seq).min(max.max(1)), u64::MAX);
     let bytes = entry.frame.slice(entry.offset(from)..entry.offset(to));
-    let (count, annotation) = ((to.seq - from.seq) as u32, entry.annotation.clone());
+    let count = (to.seq - from.seq) as u32;
+    let annotation = entry.annotation.clone();
     subscriber.in_flight.on_handed_over(to.seq - 1);
     subscriber.advance(log, index, to, end);
     Some(TakenBlock { first: from.seq, count, bytes, annotation })

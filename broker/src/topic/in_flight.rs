@@ -45,7 +45,8 @@ impl InFlight {
 
     /// Notes that messages were sent, in a block of `bytes`.
     pub(super) fn on_sent(&mut self, from: u64, to: u64, bytes: usize) {
-        let (messages, bytes) = (to + 1 - from, bytes as u64);
+        let messages = to + 1 - from;
+        let bytes = bytes as u64;
         self.bytes += bytes;
         self.last = to;
         let before = std::mem::replace(&mut self.last_sent, to);
@@ -63,7 +64,8 @@ impl InFlight {
 
     /// Notes that messages up to this one were sent that need no ack.
     pub(super) fn on_handed_over(&mut self, to: u64) {
-        (self.last, self.last_sent) = (to, to);
+        self.last = to;
+        self.last_sent = to;
     }
 
     /// Notes that a gap up to this message was sent.
@@ -80,7 +82,8 @@ impl InFlight {
         if self.last < through {
             return None;
         }
-        let (mut index, mut acked) = (self.sent.partition_point(|range| range.to < from), 0);
+        let mut index = self.sent.partition_point(|range| range.to < from);
+        let mut acked = 0;
         while let Some(range) = self.sent.get_mut(index)
             && range.from <= through
         {
@@ -115,7 +118,8 @@ impl SentRange {
             self.from = self.to + 1;
             return all;
         }
-        let (part, whole) = (through + 1 - self.from, self.to + 1 - self.from);
+        let part = through + 1 - self.from;
+        let whole = self.to + 1 - self.from;
         let of = |all: u64| (u128::from(all) * u128::from(part) / u128::from(whole)) as u64;
         let share =
             Self { to: through, messages: of(self.messages), bytes: of(self.bytes), ..*self };

@@ -43,7 +43,7 @@ impl From<FetchLimit> for FetchRemaining {
 
 impl FetchRemaining {
     pub(super) fn admits(&self, bytes: usize) -> bool {
-        0 < self.messages && (self.is_untouched || bytes <= self.bytes)
+        self.messages > 0 && (self.is_untouched || bytes <= self.bytes)
     }
 
     pub(super) fn subtract(&mut self, messages: usize, bytes: usize) {

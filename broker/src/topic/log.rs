@@ -69,7 +69,8 @@ impl Log {
 
     /// Appends a block that `waiting` subscribers wait for, at least one.
     pub(super) fn push(&mut self, publisher: ConnId, frame: Frame, count: u32, waiting: usize) {
-        let (start, waiting) = (self.end, waiting as u32);
+        let start = self.end;
+        let waiting = waiting as u32;
         let Frame { bytes: frame, head, annotation } = frame;
         let entry =
             LogEntry { start, count, waiting, head: head as u32, annotation, publisher, frame };
@@ -114,7 +115,8 @@ impl Log {
         if let Some(entry) = self.entries.get_mut(index) {
             entry.waiting -= 1;
             if entry.waiting == 0 {
-                (entry.frame, entry.annotation) = (Bytes::new(), None);
+                entry.frame = Bytes::new();
+                entry.annotation = None;
                 self.unneeded += 1;
             }
         }
@@ -131,7 +133,7 @@ impl Log {
             self.unneeded -= 1;
         }
         if self.entries.len() < 2 * self.unneeded {
-            self.entries.retain(|entry| 0 < entry.waiting);
+            self.entries.retain(|entry| entry.waiting > 0);
             self.unneeded = 0;
         }
         if self.entries.is_empty() && MAX_IDLE_CAPACITY < self.entries.capacity() {

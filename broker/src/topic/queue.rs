@@ -109,7 +109,7 @@ impl Queue {
     fn assign(&mut self, out: &mut Vec<Output>) {
         while let Some(mut range) = self.unassigned.pop_front() {
             let part = (range.block.count() / self.free.len().max(1) as u32).max(1);
-            while 0 < range.block.count() {
+            while range.block.count() > 0 {
                 let Some((index, count)) = self.choose_consumer(&range, part) else {
                     self.unassigned.push_front(range);
                     return;
@@ -134,7 +134,7 @@ impl Queue {
             if range.last_consumer.is_some() { self.free.iter().find(is_other) } else { None };
         [other, Some(first)].into_iter().flatten().find_map(|rank| {
             let count = self.consumers.get(rank.index)?.fitting(&range.block, part);
-            (0 < count).then_some((rank.index, count))
+            (count > 0).then_some((rank.index, count))
         })
     }
 
@@ -226,7 +226,8 @@ impl Queue {
             range.last_consumer = Some(from);
             let stays = range.deliveries < context.config.max_deliveries;
             if !stays {
-                let (count, payload) = (range.block.count(), range.block.payload());
+                let count = range.block.count();
+                let payload = range.block.payload();
                 self.total.sub(count, payload);
                 give_up(context, range, out);
             }
@@ -284,26 +285,29 @@ impl Queue {
     pub(super) fn take(
         &mut self,
         context: &mut TopicContext,
-        (now, conn): (Instant, ConnId),
+        now: Instant,
+        conn: ConnId,
         mut remaining: FetchRemaining,
         into: &mut Batch,
         out: &mut Vec<Output>,
     ) {
         let Some(index) = self.consumers.find(conn) else { return };
         let Some(consumer) = self.consumers.get_mut(index) else { return };
-        let (deadline, name) = (now + context.config.ack_timeout, context.name.as_str());
+        let deadline = now + context.config.ack_timeout;
+        let name = context.name.as_str();
         let mut heads = BytesMut::new();
         while let Some(range) = consumer.next(remaining) {
-            let (count, block) = (range.block.count(), range.block.bytes().clone());
+            let count = range.block.count();
+            let block = range.block.bytes().clone();
             remaining.subtract(count as usize, range.block.cost());
             context.stats.delivered.add(count, range.block.payload());
-            if 0 < range.deliveries {
+            if range.deliveries > 0 {
                 context.stats.redelivered += u64::from(count);
             }
             heads.reserve(Deliver::head_len(name));
             let annotation = range.block.annotation().filter(|_| remaining.has_headers);
-            let (numbers, annotation) =
-                ((range.first, range.deliveries), annotation.map(|it| &**it));
+            let numbers = (range.first, range.deliveries);
+            let annotation = annotation.map(|it| &**it);
             Deliver::put_annotated_head(name, numbers, annotation, &mut heads);
             into.push_parts([heads.split().freeze(), block]);
             consumer.add_unacked(range, deadline, &mut self.ack_deadlines);
@@ -333,7 +337,8 @@ impl Queue {
         while let Some(((deadline, first), index)) = self.ack_deadlines.first_key_value()
             && *deadline <= now
         {
-            let (first, index) = (*first, *index);
+            let first = *first;
+            let index = *index;
             let Some(consumer) = self.consumers.get_mut(index) else { break };
             let count = consumer.unacked_count_at(first);
             let ranges = consumer.take_unacked(first, count, &mut self.ack_deadlines);
@@ -389,7 +394,8 @@ impl Queue {
 
     pub(super) fn count(&self, stats: &mut TopicStats) {
         stats.subscribers = self.consumers.len();
-        (stats.queued, stats.deepest) = (self.total, self.total);
+        stats.queued = self.total;
+        stats.deepest = self.total;
     }
 }
 

@@ -75,12 +75,14 @@ impl Retained {
 
     /// Notes that messages have come, and drops those that are too many or too old.
     pub(super) fn update(&mut self, now: Instant, log: &mut Log) {
-        let (start, end) = (self.start().seq, log.end());
+        let start = self.start().seq;
+        let end = log.end();
         if self.arrivals.back().map_or(start, |arrival| arrival.end) < end.seq {
             let step = self.max_age.unwrap_or(DEFAULT_AGE) / TIME_STEPS;
             match self.arrivals.back_mut() {
                 Some(arrival) if now < arrival.first + step => {
-                    (arrival.last, arrival.end) = (now, end.seq);
+                    arrival.last = now;
+                    arrival.end = end.seq;
                 }
                 _ => self.arrivals.push_back(Arrival { first: now, last: now, end: end.seq }),
             }

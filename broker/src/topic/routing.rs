@@ -62,7 +62,8 @@ impl Router {
 
     /// Returns whether there is room for a whole block. For a fanout topic, a `false` may be wrong.
     pub(super) fn has_room(&self, context: &TopicContext, block: &Block) -> bool {
-        let (messages, bytes) = (block.count().into(), block.payload() as u64);
+        let messages = block.count().into();
+        let bytes = block.payload() as u64;
         match self {
             Self::Fanout(fanout) => fanout.has_room_for(context.limits(), messages, bytes),
             Self::Queue(queue) => {
@@ -112,7 +113,8 @@ impl Router {
         block: &Block,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        let (count, payload) = (block.count(), block.payload());
+        let count = block.count();
+        let payload = block.payload();
         match self {
             Self::Fanout(fanout) if !fanout.needs_log() => fanout.discard(context, count, payload),
             Self::Fanout(fanout) => {
@@ -167,7 +169,8 @@ impl Router {
         block: Block,
         out: &mut Vec<Output>,
     ) {
-        let (count, payload) = (block.count(), block.payload());
+        let count = block.count();
+        let payload = block.payload();
         match self {
             Self::Fanout(fanout) if !fanout.needs_log() => fanout.discard(context, count, payload),
             Self::Fanout(fanout) => {
@@ -198,13 +201,14 @@ impl Router {
     pub(super) fn subscribe(
         &mut self,
         context: &mut TopicContext,
-        (now, conn): (Instant, ConnId),
+        now: Instant,
+        conn: ConnId,
         window: u32,
         resume: Option<Resume>,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
         match self {
-            Self::Fanout(fanout) => fanout.subscribe(context, (now, conn), window, resume, out),
+            Self::Fanout(fanout) => fanout.subscribe(context, now, conn, window, resume, out),
             // A consumer has missed nothing: the messages are still there, or went to others.
             Self::Queue(queue) => queue.subscribe(context, conn, window, out),
         }
@@ -279,14 +283,15 @@ impl Router {
     pub(super) fn take(
         &mut self,
         context: &mut TopicContext,
-        (now, conn): (Instant, ConnId),
+        now: Instant,
+        conn: ConnId,
         remaining: FetchRemaining,
         into: &mut Batch,
         out: &mut Vec<Output>,
     ) {
         match self {
             Self::Fanout(fanout) => fanout.take(context, conn, remaining, into),
-            Self::Queue(queue) => queue.take(context, (now, conn), remaining, into, out),
+            Self::Queue(queue) => queue.take(context, now, conn, remaining, into, out),
         }
     }
 

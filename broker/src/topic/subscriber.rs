@@ -177,7 +177,8 @@ impl Subscriber {
 
     /// Drops the oldest messages until the queue is within the limits. Returns how many.
     pub(super) fn drop_oldest(&mut self, log: &mut Log, limits: Capacity) -> u64 {
-        let (from, mut dropped) = (self.at.seq, 0);
+        let from = self.at.seq;
+        let mut dropped = 0;
         while self.is_over(log.end(), limits) {
             self.skip_dropped();
             let NextItem::Messages { index, end } = self.next_past_gap(log) else { break };

@@ -60,7 +60,9 @@ impl Block {
     /// # Errors
     /// [`Malformed::Short`] if a length exceeds the remaining bytes, or if there is no message.
     pub fn parse(bytes: Bytes) -> Result<Self, Malformed> {
-        let (mut rest, mut count, mut largest) = (&*bytes, 0, 0);
+        let mut rest = &*bytes;
+        let mut count = 0;
+        let mut largest = 0;
         while !rest.is_empty() {
             let prefix = *rest.first_chunk::<LENGTH_PREFIX_LEN>().ok_or(Malformed::Short)?;
             let len = u32::from_be_bytes(prefix);
@@ -152,7 +154,8 @@ impl Block {
         if self.count <= count {
             return std::mem::take(self);
         }
-        let (mut at, mut largest) = (0, 0);
+        let mut at = 0;
+        let mut largest = 0;
         for len in lengths(&self.bytes).take(count as usize) {
             at += LENGTH_PREFIX_LEN + len;
             largest = largest.max(len as u32);
@@ -249,7 +252,8 @@ pub(crate) fn message_at(block: &[u8], at: usize) -> Option<Range<usize>> {
 /// Returns how many messages from the front fit into `messages` and `payload` bytes, and their
 /// payload.
 pub(crate) fn fitting(block: &[u8], messages: u64, payload: u64) -> (u32, usize) {
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     for len in lengths(block) {
         if messages <= u64::from(count) || payload < (bytes + len) as u64 {
             break;

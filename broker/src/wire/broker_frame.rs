@@ -174,7 +174,8 @@ impl<'a> BrokerFrame<'a> {
     fn refused(frame: &'a Bytes, rest: &mut Bytes) -> Result<Self, Malformed> {
         let why = RefusedWhy::of(rest.try_get_u8()?)?;
         let topic = name(frame, rest)?;
-        let (has_receipt, receipt) = (flag(rest, "a flag of a Refused")?, rest.try_get_u64()?);
+        let has_receipt = flag(rest, "a flag of a Refused")?;
+        let receipt = rest.try_get_u64()?;
         let receipt = has_receipt.then_some(receipt);
         Ok(Self::Refused { why, topic, receipt, messages: rest.try_get_u32()?, text: text(rest)? })
     }
@@ -232,8 +233,9 @@ impl Welcome {
     fn decode(rest: &mut Bytes) -> Result<Self, Malformed> {
         let has_broker = flag(rest, "the flags of a Welcome")?;
         let nonce = array(rest)?;
-        let (max_frame, publish_window, idle_ms) =
-            (rest.try_get_u32()?, rest.try_get_u32()?, rest.try_get_u32()?);
+        let max_frame = rest.try_get_u32()?;
+        let publish_window = rest.try_get_u32()?;
+        let idle_ms = rest.try_get_u32()?;
         let broker = if has_broker { Some((NodeId(array(rest)?), array(rest)?)) } else { None };
         Ok(Self { nonce, max_frame, publish_window, idle_ms, broker })
     }
@@ -255,7 +257,8 @@ impl Welcome {
 impl<'a> Deliver<'a> {
     fn decode(frame: &'a Bytes, rest: &mut Bytes) -> Result<Self, Malformed> {
         let redelivered = rest.try_get_u8()?;
-        let (topic, first) = (name(frame, rest)?, rest.try_get_u64()?);
+        let topic = name(frame, rest)?;
+        let first = rest.try_get_u64()?;
         let len = rest.len();
         Ok(Self { topic, first, redelivered, block: Block::parse(take(rest, len)?)? })
     }
@@ -312,7 +315,8 @@ impl<'a> Subscribed<'a> {
             value => return Err(Malformed::Value { what: "a routing", value }),
         };
         let topic = name(frame, rest)?;
-        let (epoch, next) = (rest.try_get_u64()?, rest.try_get_u64()?);
+        let epoch = rest.try_get_u64()?;
+        let next = rest.try_get_u64()?;
         Ok(Self { topic, epoch, next, routing, max_message: rest.try_get_u32()? })
     }
 

@@ -165,7 +165,8 @@ impl<'a> ClientFrame<'a> {
             UNSUBSCRIBE => Self::Unsubscribe { topic: name(frame, rest)? },
             SEEN => Self::Seen { topic: name(frame, rest)?, through: rest.try_get_u64()? },
             SETTLE => {
-                let (topic, verdict) = (name(frame, rest)?, AckKind::of(rest.try_get_u8()?)?);
+                let topic = name(frame, rest)?;
+                let verdict = AckKind::of(rest.try_get_u8()?)?;
                 Self::Settle { topic, verdict, runs: runs(rest)? }
             }
             PING => Self::Ping { token: rest.try_get_u64()? },
@@ -272,7 +273,8 @@ impl<'a> Publish<'a> {
 impl<'a> Subscribe<'a> {
     fn decode(frame: &'a Bytes, rest: &mut Bytes) -> Result<Self, Malformed> {
         let resumes = flag(rest, "the flags of a Subscribe")?;
-        let (topic, window) = (name(frame, rest)?, rest.try_get_u32()?);
+        let topic = name(frame, rest)?;
+        let window = rest.try_get_u32()?;
         let resume = if resumes {
             Some(Resume { epoch: rest.try_get_u64()?, after: rest.try_get_u64()? })
         } else {

@@ -26,7 +26,8 @@ impl Inbox {
                 }
                 let Deliver { topic, first, redelivered, block } = deliver.annotated()?;
                 let topic = Some(state.matched_topic(topic)?);
-                let (count, len) = (block.count(), matched.frame.len());
+                let count = block.count();
+                let len = matched.frame.len();
                 let conn = state.conn;
                 state.unacked_bytes += len;
                 let received = ReceivedBlock { first, redelivered, block, conn, topic, len };

@@ -93,7 +93,8 @@ impl Outbox {
 
     fn write_acks(&mut self, batch: &mut Batch) {
         self.acked_inboxes.drain(..).for_each(|inbox| inbox.write_acks(|frame| batch.push(frame)));
-        (self.acks_due, self.are_acks_urgent) = (None, false);
+        self.acks_due = None;
+        self.are_acks_urgent = false;
     }
 
     /// Decides what to do if there is nothing to send.

@@ -64,7 +64,8 @@ impl Bcrypt {
             return is_right;
         }
         let Ok(permit) = VERIFYING.acquire().await else { return false };
-        let (this, shown) = (self.clone(), Box::<str>::from(shown));
+        let this = self.clone();
+        let shown = Box::<str>::from(shown);
         // The thread holds the permit, since it runs on if the client leaves.
         let verify = spawn_blocking(move || {
             let _permit = permit;

@@ -81,7 +81,8 @@ impl Query {
     /// `room` is how many more bytes the lists of subscriptions may take.
     fn describe(&self, conn: &NatsConn, room: &mut usize) -> Value {
         let stats = conn.client.stats(Instant::now());
-        let (received, sent) = (conn.received.get(), conn.outbox.sent.get());
+        let received = conn.received.get();
+        let sent = conn.outbox.sent.get();
         let mut value = json!({
             "cid": conn.client.id.0,
             "kind": "Client",
@@ -125,7 +126,8 @@ impl Query {
                 *room = room.checked_sub(ENTRY_LEN + subscription.name.len() + sid.len())?;
                 let mut entry = json!(subscription.subject());
                 if self.subscriptions == Listing::Detail {
-                    let (sid, cid) = (String::from_utf8_lossy(sid), conn.client.id.0);
+                    let sid = String::from_utf8_lossy(sid);
+                    let cid = conn.client.id.0;
                     entry = json!({ "subject": entry, "sid": sid, "msgs": delivered, "cid": cid });
                     subscription.group().into_iter().for_each(|it| entry["qgroup"] = it.into());
                     max.into_iter().for_each(|max| entry["max"] = max.into());

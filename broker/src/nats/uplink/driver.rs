@@ -99,7 +99,8 @@ impl Driver {
     /// Runs both loops of a conn. Returns `Ok` if the broker has closed it, because it stops.
     async fn serve(&mut self, hub: &Hub, accepted: Accepted) -> Result<(), HubError> {
         let Accepted { mut input, writer, info, demand } = accepted;
-        let (server, uplink) = (self.server.clone(), self.uplink.clone());
+        let server = self.server.clone();
+        let uplink = self.uplink.clone();
         let inner = &server.inner;
         let conn = inner.conns.insert(hub.addr.clone(), usize::MAX, Instant::now());
         let guard = ConnGuard { inner: inner.clone(), conn: conn.ok_or(HubError::Memory)? };
@@ -148,13 +149,15 @@ impl Driver {
     fn on_attached(&mut self, hub: &Hub) {
         if self.first_round.take().is_none() {
             // Requests in flight were published after the loss, so they have missed no reply.
-            let (uplink, server) = (&self.uplink, &self.server);
+            let uplink = &self.uplink;
+            let server = &self.server;
             let is_affected =
                 |it: &TopicName| !it.as_str().starts_with("_INBOX.") && uplink.imports(server, it);
             server.inner.report_gap(is_affected);
         }
         let mut status = self.uplink.status.lock();
-        (status.hub, status.problem) = (Some(hub.addr.clone()), None);
+        status.hub = Some(hub.addr.clone());
+        status.problem = None;
         status.attachments += 1;
         drop(status);
         tracing::info!(hub = %hub.addr, "the broker is attached to the hub");

@@ -54,7 +54,9 @@ fn intersection(one: &TopicName, other: &TopicName) -> Option<TopicName> {
     if !one.overlaps(other) {
         return None;
     }
-    let (mut ours, mut theirs, mut levels) = (one.levels(), other.levels(), Vec::new());
+    let mut ours = one.levels();
+    let mut theirs = other.levels();
+    let mut levels = Vec::new();
     while let (Some(our), Some(their)) = (ours.next(), theirs.next()) {
         levels.push(if our.rank() <= their.rank() { our } else { their });
         if our == Level::Rest || their == Level::Rest {

@@ -116,7 +116,8 @@ async fn open(
 
 /// Reads no more than the first line, so that nothing from before TLS is taken for a part of it.
 async fn first_info(reader: &mut (impl AsyncRead + Unpin)) -> Result<HubInfo, HubError> {
-    let (mut line, mut byte) = (Vec::new(), [0]);
+    let mut line = Vec::new();
+    let mut byte = [0];
     while byte != *b"\n" {
         if reader.read(&mut byte).await? == 0 {
             return Err(HubError::Closed);

@@ -86,10 +86,10 @@ impl<'a> Importer<'a> {
         let Message { headers, payload, .. } = *message;
         let reply_to = &*headers::reply_of_hub(message.reply_to);
         let direct = DirectMessage { topic: &self.subject, reply_to, headers, payload };
-        let (run, audience) = (slice::from_ref(&direct), Audience::Groups(message.groups));
+        let run = slice::from_ref(&direct);
+        let audience = Audience::Groups(message.groups);
         let inner = &self.server.inner;
-        if inner.publish_direct(self.conn, (run, audience), &mut [0], &mut self.deferred).is_some()
-        {
+        if inner.publish_direct(self.conn, run, audience, &mut [0], &mut self.deferred).is_some() {
             return;
         }
         if is_plain(message) {
@@ -142,7 +142,8 @@ impl<'a> Importer<'a> {
     fn publish_block(&mut self, block: Block) {
         let Self { server, conn, topics, deferred, subject, groups, parked_in, .. } = self;
         let excluded = server.inner.groups_outside(subject, Audience::Groups(groups));
-        let (count, mut accepted) = (block.count(), 0);
+        let count = block.count();
+        let mut accepted = 0;
         let published =
             topics.with_block(subject, block, deferred, |topic, state, now, block, out| {
                 if !state.publish.admits(conn.identities()) || state.topic.is_queue() {
@@ -151,7 +152,8 @@ impl<'a> Importer<'a> {
                 }
                 let mut result = Ok(());
                 for part in split_at_long(block, state.max_message) {
-                    let (first, count) = (state.topic.next_after_parked(), part.count());
+                    let first = state.topic.next_after_parked();
+                    let count = part.count();
                     let published = state.topic.publish(now, conn.id, None, part, out);
                     if published.is_ok() {
                         accepted += count;

@@ -45,7 +45,8 @@ pub(in crate::nats) fn parse(input: &[u8]) -> Result<Option<(Op<'_>, usize)>, Pa
     let Some(end) = memchr(b'\n', input.get(..MAX_LINE_LEN).unwrap_or(input)) else {
         return if input.len() < MAX_LINE_LEN { Ok(None) } else { Err(ParseError::LineTooLong) };
     };
-    let (mut line, rest) = (input[..end].trim_ascii_end(), &input[end + 1..]);
+    let mut line = input[..end].trim_ascii_end();
+    let rest = &input[end + 1..];
     let op = match first_word(&mut line) {
         name @ (b"LMSG" | b"HMSG") => {
             let message = message(line, name == b"HMSG", rest)?;

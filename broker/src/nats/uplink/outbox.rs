@@ -170,7 +170,8 @@ impl State {
         match messages {
             Outgoing::Direct(messages) => {
                 for message in messages {
-                    let (reply_to, headers) = (message.reply_to, &[message.headers]);
+                    let reply_to = message.reply_to;
+                    let headers = &[message.headers];
                     self.encode_all(&Head { reply_to, headers, ..plain }, [message.payload]);
                 }
             }
@@ -224,7 +225,8 @@ impl State {
 impl Head<'_> {
     /// Appends the control line and the headers for a payload of `len` bytes.
     fn encode(&self, len: usize, into: &mut Vec<u8>) {
-        let (headers_len, mut digits) = (self.headers_len(), itoa::Buffer::new());
+        let headers_len = self.headers_len();
+        let mut digits = itoa::Buffer::new();
         into.extend_from_slice(if headers_len == 0 { b"LMSG " } else { b"HMSG " });
         let mut push_argument = |argument: &[u8]| {
             into.extend_from_slice(argument);

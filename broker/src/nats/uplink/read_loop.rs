@@ -85,7 +85,8 @@ impl<'a> ReadLoop<'a> {
         on_attached: &mut impl FnMut(),
     ) -> Result<(), HubError> {
         loop {
-            let (mut rest, len) = (input.bytes(), input.bytes().len());
+            let mut rest = input.bytes();
+            let len = input.bytes().len();
             let has_more = self.handle_some(&mut rest, on_attached);
             let consumed = len - rest.len();
             input.consume(consumed);

@@ -102,7 +102,8 @@ impl TlsSettings {
             (None, Some(_)) => return Err(Error::option("cert", "is missing; key needs it")),
             (cert, key) => cert.zip(key),
         };
-        let (ca, is_first) = (path(options, "ca")?, options.flag("tls_first")?.unwrap_or(false));
+        let ca = path(options, "ca")?;
+        let is_first = options.flag("tls_first")?.unwrap_or(false);
         let is_required = has_scheme || is_first || ca.is_some() || certificate.is_some();
         Ok(Self { is_required, is_first, ca, certificate })
     }

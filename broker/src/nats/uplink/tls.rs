@@ -71,7 +71,8 @@ mod available {
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             let tls = self.0.connect(name, stream).await?;
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
-            let (reader, writer) = (Box::pin(reader), Box::pin(writer));
+            let reader = Box::pin(reader);
+            let writer = Box::pin(writer);
             Ok(Stream { reader, writer, proof: None, certificate: Vec::new() })
         }
     }

@@ -57,7 +57,8 @@ impl<'a> WriteLoop<'a> {
 
     /// Writes what waits for the hub. Returns `Ok` once all is written after the broker has closed the conn.
     pub(super) async fn run(mut self) -> Result<(), HubError> {
-        let (mut pending, mut is_closing) = (Pending::default(), false);
+        let mut pending = Pending::default();
+        let mut is_closing = false;
         loop {
             // Topics grant credit, which the hub does not need.
             self.conn.outbox.take(&mut Batch::default(), &mut VecDeque::new());

@@ -29,7 +29,7 @@ impl Deferred {
     pub(super) fn serve_ready(&mut self, topic: &mut LockedTopic<'_>) {
         let mut ready = mem::take(&mut self.ready);
         for same in by_group(&mut ready) {
-            if 1 < same.len() {
+            if same.len() > 1 {
                 self.serve_together(same, topic);
             }
             for subscription in same {
@@ -52,7 +52,8 @@ impl Deferred {
         subscription: &PatternSubscription,
         topic: &mut LockedTopic<'_>,
     ) -> Option<ConnId> {
-        let (id, is_foreign) = (subscription.id, topic.shared.name.is_foreign());
+        let id = subscription.id;
+        let is_foreign = topic.shared.name.is_foreign();
         let mut members = subscription.members();
         let access = subscription.access_to(topic.state);
         if !members.has_sink() && !is_foreign && members.admitted(access).next().is_some() {
@@ -66,12 +67,12 @@ impl Deferred {
             let next = topic.state.peek(topic.now, id, &mut self.outputs)?;
             let wants = |intake: &Intake<Arc<dyn Sink>>| match intake {
                 Intake::Window(_) => !is_foreign,
-                Intake::Sink(sink) => 0 < sink.wanted(next.publisher),
+                Intake::Sink(sink) => sink.wanted(next.publisher) > 0,
             };
             let share = share(next, size);
             match members.assign(topic.shared, subscription.access_to(topic.state), wants) {
                 Assigned::Member(conn, Intake::Sink(sink)) => {
-                    self.fill(id, (conn, &**sink), share, topic)?;
+                    self.fill(id, conn, &**sink, share, topic)?;
                 }
                 Assigned::Member(conn, Intake::Window(_)) => return Some(conn),
                 Assigned::Waiting => return None,
@@ -106,7 +107,7 @@ impl Deferred {
             }
             let (chosen, count) = in_random_turn(&groups).find_map(|group| {
                 let fill = |conn, sink: &dyn Sink| {
-                    self.fill(group.id, (conn, sink), share(next, size), topic)
+                    self.fill(group.id, conn, sink, share(next, size), topic)
                 };
                 Some((group.id, group.with_sink(next.publisher, &access, fill)??))
             })?;
@@ -120,7 +121,8 @@ impl Deferred {
     fn fill(
         &mut self,
         subscription: ConnId,
-        (conn, sink): (ConnId, &dyn Sink),
+        conn: ConnId,
+        sink: &dyn Sink,
         next: NextBlock,
         topic: &mut LockedTopic<'_>,
     ) -> Option<u64> {
