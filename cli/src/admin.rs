@@ -1,10 +1,31 @@
-//! The admin client of commands that talk to a running node, and the options that find the node.
+//! The commands that talk to a running node or broker by its admin API, and the options that find it.
 
+mod broadcast;
+mod call;
+mod dashboard;
+mod events;
+mod forget;
+mod invite;
+mod join;
+mod leave;
+mod members;
+mod reload;
+mod remove;
+mod request;
+mod send;
+mod status;
+mod tags;
+#[cfg(feature = "broker")]
+mod topics;
+
+mod error;
+mod natural_order;
 mod text_or_stdin;
 
 use std::{
     env,
     path::{Path, PathBuf},
+    process::ExitCode,
 };
 
 use rumormill_node::{
@@ -15,13 +36,73 @@ use rumormill_registry::Registry;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::{Error, Result, output};
+use self::{error::Error, text_or_stdin::TextOrStdin};
+use crate::{Result, output};
 
-pub(crate) use text_or_stdin::TextOrStdin;
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Broadcast a rumor to all members
+    Broadcast(broadcast::Args),
+    /// Call a named protocol of a member, and print its reply
+    Call(call::Args),
+    /// Show the cluster or the broker as a live page in the browser
+    Dashboard(dashboard::Args),
+    /// Print the events of a running node as they happen
+    Events(events::Args),
+    /// Remove a failed member from the list of all nodes
+    Forget(forget::Args),
+    /// Print a line with which one machine joins the cluster
+    Invite(invite::Args),
+    /// Join a running node to the cluster at an address
+    Join(join::Args),
+    /// Stop a running node after it has left its cluster
+    Leave(leave::Args),
+    /// List the members of the cluster, as a running node sees them
+    Members(members::Args),
+    /// Reload the configuration of a running node
+    Reload(reload::Args),
+    /// Remove a member from the cluster for good
+    Remove(remove::Args),
+    /// Send a request to a member, and print its reply
+    Request(request::Args),
+    /// Send a message to a member
+    Send(send::Args),
+    /// Print the status of a running node, or its metrics
+    Status(status::Args),
+    /// Print or change the tags of a running node
+    Tags(tags::Args),
+    /// Show the traffic of the topics of a running broker
+    #[cfg(feature = "broker")]
+    Topics(topics::Args),
+}
+
+impl Command {
+    pub(crate) async fn run(self) -> Result<ExitCode> {
+        match self {
+            Self::Broadcast(args) => broadcast::run(args).await,
+            Self::Call(args) => call::run(args).await,
+            Self::Dashboard(args) => dashboard::run(args).await,
+            Self::Events(args) => events::run(args).await,
+            Self::Forget(args) => forget::run(args).await,
+            Self::Invite(args) => invite::run(args).await,
+            Self::Join(args) => join::run(args).await,
+            Self::Leave(args) => leave::run(args).await,
+            Self::Members(args) => members::run(args).await,
+            Self::Reload(args) => reload::run(args).await,
+            Self::Remove(args) => remove::run(args).await,
+            Self::Request(args) => request::run(args).await,
+            Self::Send(args) => send::run(args).await,
+            Self::Status(args) => status::run(args).await,
+            Self::Tags(args) => tags::run(args).await,
+            #[cfg(feature = "broker")]
+            Self::Topics(args) => topics::run(args).await,
+        }
+    }
+}
 
 /// The options that find the node.
 #[derive(Debug, clap::Args)]
-pub(crate) struct AdminArgs {
+struct AdminArgs {
     /// The admin address of the node: the path of its socket, or tcp://HOST:PORT [default: RUMORMILL_ADMIN, then
     /// the address in the configuration, then the default socket of `rumormill node`]
     #[arg(long, value_name = "ADDR")]
@@ -34,18 +115,18 @@ pub(crate) struct AdminArgs {
     config: Option<PathBuf>,
     /// Print JSON
     #[arg(long)]
-    pub(crate) json: bool,
+    json: bool,
 }
 
 impl AdminArgs {
     /// Returns a client of the node's admin interface.
-    pub(crate) fn client(&self) -> Result<Client> {
+    fn client(&self) -> Result<Client> {
         let (addr, token) = self.resolve()?;
         client_of(addr, token)
     }
 
     /// Returns a client of another node, which has the same token if it needs one.
-    pub(crate) fn client_of(&self, addr: &AdminAddr) -> Result<Client> {
+    fn client_of(&self, addr: &AdminAddr) -> Result<Client> {
         let token = match addr {
             AdminAddr::Socket(_) => None,
             AdminAddr::Tcp(_) => self.resolve()?.1,
@@ -93,7 +174,7 @@ fn client_of(addr: AdminAddr, token: Option<String>) -> Result<Client> {
     match (client.addr(), token) {
         (AdminAddr::Socket(_), _) => Ok(client),
         (AdminAddr::Tcp(_), Some(token)) => Ok(client.with_token(&token)?),
-        (AdminAddr::Tcp(_), None) => Err(Error::NoToken { addr: client.addr().clone() }),
+        (AdminAddr::Tcp(_), None) => Err(Error::NoToken { addr: client.addr().clone() }.into()),
     }
 }
 
@@ -112,7 +193,7 @@ fn addr_from_config_variables(token: Option<String>) -> Result<(AdminAddr, Optio
 
 fn addr_from_env() -> Result<Option<AdminAddr>> {
     let addr = variable("RUMORMILL_ADMIN");
-    Ok(addr.map(|addr| addr.to_string_lossy().parse()).transpose()?)
+    Ok(addr.map(|addr| addr.to_string_lossy().parse()).transpose().map_err(Error::AdminAddr)?)
 }
 
 fn variable(name: &str) -> Option<std::ffi::OsString> {
@@ -125,17 +206,17 @@ fn token(path: &Path) -> Result<String> {
 }
 
 /// Prints a reply of the node as one line of JSON.
-pub(crate) fn print_json(reply: &Value) -> Result<()> {
+fn print_json(reply: &Value) -> Result<()> {
     output::json(reply)
 }
 
 /// Reads a reply as one of the types of the admin API. `--json` prints the reply itself instead, with the
 /// fields that the node's version has.
-pub(crate) fn typed<T: DeserializeOwned>(client: &Client, reply: &Value) -> Result<T> {
+fn typed<T: DeserializeOwned>(client: &Client, reply: &Value) -> Result<T> {
     T::deserialize(reply).map_err(|_| ClientError::Foreign { place: client.addr().clone() }.into())
 }
 
 /// Encodes the NODE argument of a command for the query of a URL.
-pub(crate) fn percent_encode(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }

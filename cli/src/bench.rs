@@ -2,6 +2,9 @@
 //!
 //! Round trips are measured first, one at a time: with a full window they would measure the window.
 
+mod in_flight;
+mod plan;
+mod report;
 #[cfg(feature = "broker")]
 mod topic;
 
@@ -10,15 +13,15 @@ use std::{process::ExitCode, time::Duration};
 use rumormill_transport_api::{Addr, AnyConn, Timeouts};
 use tokio::time::{Instant, interval_at, sleep_until};
 
+use self::{in_flight::InFlight, plan::BenchPlan, report::BenchReport};
 use crate::{
-    Error, Result,
-    bench_plan::BenchPlan,
-    bench_report::BenchReport,
-    columns::Style,
-    in_flight::InFlight,
-    output,
-    peer::{self, Peer},
-    quantity,
+    Result,
+    error::CommandError,
+    net::{
+        peer::{self, Peer},
+        probe,
+    },
+    output::{self, columns::Style, quantity},
     signals::Signals,
 };
 
@@ -50,7 +53,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", requires = "broker", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     subscribers: u16,
     /// Bytes of a message, at least 8
-    #[arg(short, long, default_value = "1KiB", value_parser = quantity::message_size)]
+    #[arg(short, long, default_value = "1KiB", value_parser = probe::message_size)]
     size: usize,
     /// How long to measure
     #[arg(long, default_value = "5", value_parser = quantity::seconds)]
@@ -64,6 +67,25 @@ pub(crate) struct Args {
     #[command(flatten)]
     peer: Peer,
 }
+
+/// Why there is no result.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    /// A signal came before there was a result.
+    #[error("interrupted before anything was measured")]
+    Interrupted,
+    /// Datagrams were sent, and none came back.
+    #[error("no reply from {addr}")]
+    NoReply { addr: Addr },
+    /// Messages that were published did not arrive.
+    #[cfg(feature = "broker")]
+    #[error(
+        "'{topic}' has delivered nothing for {after:?}; check that this client may publish and subscribe there"
+    )]
+    NothingArrives { topic: rumormill_broker::TopicName, after: Duration },
+}
+
+impl CommandError for Error {}
 
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     #[cfg(feature = "broker")]
@@ -121,10 +143,10 @@ impl Measurement<'_> {
         let until = Instant::now() + self.seconds / 5;
         let round_trips = tokio::select! {
             round_trips = in_flight.round_trips(reader, writer, until) => round_trips?,
-            () = signals.next() => return Err(Error::Interrupted),
+            () = signals.next() => return Err(Error::Interrupted.into()),
         };
         if round_trips.count() == 0 {
-            return Err(Error::NoReply { addr: self.addr.clone() });
+            return Err(Error::NoReply { addr: self.addr.clone() }.into());
         }
         let echo_timeout = self.plan.echo_timeout(self.timeouts, &round_trips);
         let (accepted, echoed, start) = (in_flight.accepted(), in_flight.echoed(), Instant::now());

@@ -1,40 +1,63 @@
-//! `rumormill broker`: runs a broker until it is stopped.
+//! The commands for broker topics: the one that runs a broker, and its clients.
 
+mod publish;
+mod reply;
+#[cfg(feature = "node")]
+mod server;
+mod subscribe;
+
+pub(crate) mod conn;
 mod error;
-mod event_loop;
-mod flags;
-mod service;
 
-use std::{ops::ControlFlow, process::ExitCode};
+use std::process::ExitCode;
 
-use rumormill_node::broker_server::BrokerServer;
-use rumormill_registry::Registry;
+use tokio::runtime::Builder;
 use tracing::level_filters::LevelFilter;
 
-use self::event_loop::BrokerLoop;
-pub(crate) use self::{error::Error, flags::Args};
-use crate::{Result, output, service::start};
+pub(crate) use self::error::Error;
+use crate::Result;
 
-pub(crate) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
-    let is_json = args.json;
-    let (server, (), supervisor) = match Box::pin(start::<BrokerServer>(args.sources(log))).await? {
-        ControlFlow::Continue(started) => started,
-        ControlFlow::Break(code) => return Ok(code),
-    };
-    let settings = server.settings();
-    let needs_key =
-        settings.config.server.identity.is_none() && settings.broker.certificates.is_none();
-    if needs_key && is_secure(&server)? {
-        output::note(
-            "a fresh key, for this run only; `rumormill keygen` makes one to keep, for server.identity",
-        );
-    }
-    BrokerLoop { server, supervisor, is_json }.run().await
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Run a broker, to which clients publish and subscribe
+    #[cfg(feature = "node")]
+    Broker(Box<server::Args>),
+    /// Publish messages to a topic of a broker
+    Pub(publish::Args),
+    /// Reply to the requests of a topic of a broker
+    Reply(reply::Args),
+    /// Subscribe to topics of a broker, and print their messages
+    Sub(subscribe::Args),
 }
 
-/// Whether the broker listens over a transport that proves its identity.
-fn is_secure(server: &BrokerServer) -> Result<bool> {
-    let (registry, addrs) = (Registry::linked()?, server.addresses());
-    let mut secure = registry.factories().filter(|factory| factory.caps.secure);
-    Ok(secure.any(|factory| addrs.iter().any(|addr| addr.scheme() == factory.scheme)))
+impl Command {
+    /// Returns the runtime that the command needs.
+    pub(crate) fn runtime(&self) -> Builder {
+        match self {
+            #[cfg(feature = "node")]
+            Self::Broker(args) => {
+                let mut builder = Builder::new_multi_thread();
+                if let Some(threads) = args.worker_threads() {
+                    builder.worker_threads(threads);
+                }
+                builder
+            }
+            Self::Pub(_) => Builder::new_current_thread(),
+            Self::Reply(_) | Self::Sub(_) => Builder::new_multi_thread(),
+        }
+    }
+
+    #[cfg_attr(
+        not(feature = "node"),
+        expect(unused_variables, reason = "only a configuration has a level of its own")
+    )]
+    pub(crate) async fn run(self, log: Option<LevelFilter>) -> Result<ExitCode> {
+        match self {
+            #[cfg(feature = "node")]
+            Self::Broker(args) => server::run(*args, log).await,
+            Self::Pub(args) => publish::run(args).await,
+            Self::Reply(args) => reply::run(args).await,
+            Self::Sub(args) => subscribe::run(args).await,
+        }
+    }
 }

@@ -37,9 +37,25 @@ use self::{
     plan::{MIN_NODES, MIN_SECONDS, NAMES, Plan},
     runner::DemoRunner,
 };
-use crate::Result;
+use crate::{Result, error::CommandError};
 
-pub(crate) use child::run as run_child;
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Run a cluster of processes on this machine, with failures, and check it
+    Demo(Args),
+    /// Run a process of `demo`
+    #[command(hide = true)]
+    DemoMember,
+}
+
+impl Command {
+    pub(crate) async fn run(self) -> Result<ExitCode> {
+        match self {
+            Self::Demo(args) => run(args).await,
+            Self::DemoMember => child::run().await,
+        }
+    }
+}
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -116,9 +132,8 @@ pub(crate) enum Error {
     Start(#[from] StartError),
 }
 
-impl Error {
-    /// Whether the command line has to change.
-    pub(crate) fn is_usage(&self) -> bool {
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
         match self {
             Self::NoDatagrams { .. } | Self::NoTransport => true,
             Self::NotAlone | Self::NotBetweenNodes { .. } => true,
@@ -128,7 +143,7 @@ impl Error {
     }
 }
 
-pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+async fn run(args: Args) -> Result<ExitCode> {
     let schemes = schemes(&Registry::linked()?, &args.transports, args.chaos)?;
     let plan = Plan::new(args.nodes, schemes, args.chaos.unwrap_or_default(), args.seconds);
     if DemoRunner::begin(plan, args.json)?.run().await? {

@@ -13,114 +13,34 @@
 //! Data goes to standard output and messages go to standard error. The exit code is 0, 1 or 2.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-#[cfg(feature = "admin")]
-mod admin;
-mod bench;
-#[cfg(feature = "admin")]
-mod broadcast;
-#[cfg(all(feature = "broker", feature = "node"))]
-mod broker;
-#[cfg(feature = "admin")]
-mod call;
-mod completions;
-#[cfg(feature = "node")]
-mod config;
-#[cfg(feature = "admin")]
-mod dashboard;
+// Each of these imports only those in the groups below it.
 #[cfg(feature = "demo")]
 mod demo;
-#[cfg(feature = "node")]
-mod discover;
+
+mod bench;
+
+#[cfg(feature = "broker")]
+mod broker;
+
 #[cfg(feature = "admin")]
-mod events;
-#[cfg(feature = "admin")]
-mod forget;
+mod admin;
+mod help;
 #[cfg(feature = "keys")]
-mod id;
-#[cfg(feature = "node")]
-mod init;
-mod install_docs;
-#[cfg(feature = "admin")]
-mod invite;
-#[cfg(feature = "admin")]
-mod join;
-#[cfg(feature = "keys")]
-mod keygen;
-#[cfg(feature = "admin")]
-mod leave;
-#[cfg(feature = "admin")]
-mod members;
+mod keys;
+mod net;
 #[cfg(feature = "node")]
 mod node;
-mod ping;
-#[cfg(feature = "broker")]
-mod publish;
-#[cfg(feature = "admin")]
-mod reload;
-#[cfg(feature = "admin")]
-mod remove;
-#[cfg(feature = "broker")]
-mod reply;
-#[cfg(feature = "admin")]
-mod request;
-#[cfg(feature = "node")]
-mod secret;
-#[cfg(feature = "admin")]
-mod send;
-mod serve;
+
 #[cfg(feature = "node")]
 mod service;
-#[cfg(feature = "admin")]
-mod status;
-#[cfg(feature = "broker")]
-mod subscribe;
-#[cfg(feature = "admin")]
-mod tags;
-#[cfg(feature = "node")]
-mod ticket;
-#[cfg(all(feature = "admin", feature = "broker"))]
-mod topics;
-mod transports;
 
-mod bench_plan;
-mod bench_report;
-mod in_flight;
-mod ping_summary;
-mod pings;
+mod signals;
 
-mod probe;
-
-#[cfg(feature = "broker")]
-mod broker_conn;
-mod certificate_help;
-#[cfg(feature = "endpoint")]
-mod cluster_node;
-mod columns;
-mod command_groups;
-#[cfg(feature = "node")]
-mod defaults;
-mod error;
-#[cfg(feature = "node")]
-mod event_text;
-#[cfg(feature = "keys")]
-mod identity;
-#[cfg(not(feature = "keys"))]
-mod identity_stub;
-mod log;
-#[cfg(feature = "admin")]
-mod natural_order;
 mod output;
+
+mod error;
 #[cfg(unix)]
 mod passed_sockets;
-mod peer;
-mod peer_addr;
-mod quantity;
-mod signals;
-mod terminal;
-mod timeouts;
-mod timestamp;
-#[cfg(all(feature = "broker", feature = "node"))]
-mod undelivered;
 #[cfg(windows)]
 mod windows_service;
 
@@ -128,18 +48,17 @@ mod windows_service;
 #[cfg(test)]
 use rumormill as _;
 
-use std::{process::ExitCode, time::Duration};
+use std::{mem, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use rumormill_registry::Catalog;
 use tokio::runtime::{Builder, Runtime};
 use tracing::level_filters::LevelFilter;
 
-#[cfg(not(feature = "keys"))]
-use self::identity_stub as identity;
 use self::{
-    columns::Style,
     error::{Error, Result},
+    net::certificate_help::with_options,
+    output::log,
 };
 
 /// Runs, controls and measures nodes and brokers over any transport.
@@ -151,7 +70,7 @@ use self::{
 #[command(
     name = "rumormill",
     version,
-    max_term_width = MAX_HELP_COLUMNS,
+    max_term_width = help::MAX_HELP_COLUMNS,
     after_help = AFTER_HELP
 )]
 struct Cli {
@@ -167,107 +86,25 @@ struct Cli {
 enum Command {
     /// Measure the throughput and the round-trip times of a peer or a topic
     Bench(bench::Args),
-    /// Broadcast a rumor to all members
     #[cfg(feature = "admin")]
-    Broadcast(broadcast::Args),
-    /// Run a broker, to which clients publish and subscribe
-    #[cfg(all(feature = "broker", feature = "node"))]
-    Broker(Box<broker::Args>),
-    /// Call a named protocol of a member, and print its reply
-    #[cfg(feature = "admin")]
-    Call(call::Args),
-    /// Print the completion script of a shell
-    Completions(completions::Args),
-    /// Check, print and explain configurations of nodes and brokers
-    #[cfg(feature = "node")]
-    Config(config::Args),
-    /// Show the cluster or the broker as a live page in the browser
-    #[cfg(feature = "admin")]
-    Dashboard(dashboard::Args),
-    /// Run a cluster of processes on this machine, with failures, and check it
+    #[command(flatten)]
+    Admin(admin::Command),
+    #[cfg(feature = "broker")]
+    #[command(flatten)]
+    Broker(broker::Command),
     #[cfg(feature = "demo")]
-    Demo(demo::Args),
-    /// Run a process of `demo`
-    #[cfg(feature = "demo")]
-    #[command(hide = true)]
-    DemoMember,
-    /// Print the addresses that a source finds, or list the sources
-    #[cfg(feature = "node")]
-    Discover(discover::Args),
-    /// Print the events of a running node as they happen
-    #[cfg(feature = "admin")]
-    Events(events::Args),
-    /// Remove a failed member from the list of all nodes
-    #[cfg(feature = "admin")]
-    Forget(forget::Args),
-    /// Print the node id of a key
+    #[command(flatten)]
+    Demo(demo::Command),
+    #[command(flatten)]
+    Help(help::Command),
     #[cfg(feature = "keys")]
-    Id(id::Args),
-    /// Make the first node of a new cluster
+    #[command(flatten)]
+    Keys(keys::Command),
+    #[command(flatten)]
+    Net(net::Command),
     #[cfg(feature = "node")]
-    Init(init::Args),
-    /// Install the man pages and the completions of the shells
-    InstallDocs(install_docs::Args),
-    /// Print a line with which one machine joins the cluster
-    #[cfg(feature = "admin")]
-    Invite(invite::Args),
-    /// Join a running node to the cluster at an address
-    #[cfg(feature = "admin")]
-    Join(join::Args),
-    /// Create a key for a new node
-    #[cfg(feature = "keys")]
-    Keygen(keygen::Args),
-    /// Stop a running node after it has left its cluster
-    #[cfg(feature = "admin")]
-    Leave(leave::Args),
-    /// List the members of the cluster, as a running node sees them
-    #[cfg(feature = "admin")]
-    Members(members::Args),
-    /// Run a node of a cluster
-    #[cfg(feature = "node")]
-    Node(Box<node::Args>),
-    /// Measure round trips to a `serve`
-    Ping(ping::Args),
-    /// Publish messages to a topic of a broker
-    #[cfg(feature = "broker")]
-    Pub(publish::Args),
-    /// Reload the configuration of a running node
-    #[cfg(feature = "admin")]
-    Reload(reload::Args),
-    /// Remove a member from the cluster for good
-    #[cfg(feature = "admin")]
-    Remove(remove::Args),
-    /// Reply to the requests of a topic of a broker
-    #[cfg(feature = "broker")]
-    Reply(reply::Args),
-    /// Send a request to a member, and print its reply
-    #[cfg(feature = "admin")]
-    Request(request::Args),
-    /// Print a new secret for a cluster
-    #[cfg(feature = "node")]
-    Secret(secret::Args),
-    /// Send a message to a member
-    #[cfg(feature = "admin")]
-    Send(send::Args),
-    /// Run a server that returns every message
-    Serve(serve::Args),
-    /// Print the status of a running node, or its metrics
-    #[cfg(feature = "admin")]
-    Status(status::Args),
-    /// Subscribe to topics of a broker, and print their messages
-    #[cfg(feature = "broker")]
-    Sub(subscribe::Args),
-    /// Print or change the tags of a running node
-    #[cfg(feature = "admin")]
-    Tags(tags::Args),
-    /// Issue, revoke and show tickets, which admit nodes to a cluster
-    #[cfg(feature = "node")]
-    Ticket(ticket::Args),
-    /// Show the traffic of the topics of a running broker
-    #[cfg(all(feature = "admin", feature = "broker"))]
-    Topics(topics::Args),
-    /// List the transports of this build
-    Transports(transports::Args),
+    #[command(flatten)]
+    Node(node::Command),
 }
 
 /// Runs the program with the arguments of this process, and returns its exit code.
@@ -309,46 +146,25 @@ fn raise_descriptor_limit() {
 }
 
 fn parse_and_run() -> ExitCode {
-    let width = help_width();
-    let command = command_groups::with_groups(program_for_help(), width).term_width(width);
-    let mut matches = command.get_matches();
+    let mut matches = help::for_terminal(program()).get_matches();
     let cli = Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit());
     let Cli { command, log } = cli;
     log::init(log.unwrap_or(LevelFilter::WARN));
-    let code = run(command, log).unwrap_or_else(|error| error.report());
+    let code = run(command, log).unwrap_or_else(|error| report(&error));
     output::flush();
     code
 }
 
-/// Returns the columns of help texts. clap by itself ignores a terminal that does not know its height, as
-/// some containers have.
-fn help_width() -> usize {
-    let columns = match Style::of_stdout() {
-        Style::Terminal(columns) => Some(columns),
-        Style::Pipe => std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok()),
-    };
-    columns.filter(|columns| *columns > 0).unwrap_or(MAX_HELP_COLUMNS).min(MAX_HELP_COLUMNS)
-}
-
-/// Returns the definition of the command line, with help texts for any width.
-fn program_for_help() -> clap::Command {
-    join_help_lines(Cli::command())
-}
-
-/// Joins the lines of each paragraph below the options, so that they are wrapped at the width of the
-/// terminal alone. Examples keep their lines.
-fn join_help_lines(command: clap::Command) -> clap::Command {
-    let join = |paragraph: &str| {
-        if paragraph.starts_with("Example: ") {
-            paragraph.to_owned()
-        } else {
-            paragraph.replace('\n', " ")
-        }
-    };
-    let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    let help = help.split("\n\n").map(join).collect::<Vec<_>>().join("\n\n");
-    let command = if help.is_empty() { command } else { command.after_help(help) };
-    command.mut_subcommands(join_help_lines)
+/// Returns the definition of the command line, with help texts for any width. Its commands are sorted
+/// by name, as man pages and completions list them.
+fn program() -> clap::Command {
+    let mut program = Cli::command();
+    let mut commands: Vec<_> = program.get_subcommands_mut().map(mem::take).collect();
+    commands.sort_by(|one, other| one.get_name().cmp(other.get_name()));
+    for (place, command) in program.get_subcommands_mut().zip(commands) {
+        *place = command;
+    }
+    help::join_help_lines(program)
 }
 
 fn run(command: Command, log: Option<LevelFilter>) -> Result<ExitCode> {
@@ -360,100 +176,50 @@ fn run(command: Command, log: Option<LevelFilter>) -> Result<ExitCode> {
     done
 }
 
+/// Prints an error with its causes, and returns the exit code.
+fn report(error: &Error) -> ExitCode {
+    if error.is_broken_pipe() {
+        return ExitCode::SUCCESS;
+    }
+    with_options(&error.text(), error.peer()).lines().for_each(output::error);
+    if error.is_usage() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
+}
+
 impl Command {
     /// Commands that serve many conns get several threads; for a single conn they only cost time.
     fn runtime(&self) -> Result<Runtime> {
         let mut builder = match self {
-            #[cfg(feature = "node")]
-            Self::Node(_) => Builder::new_multi_thread(),
-            Self::Serve(_) => Builder::new_multi_thread(),
-            #[cfg(feature = "broker")]
-            Self::Reply(_) | Self::Sub(_) => Builder::new_multi_thread(),
             #[cfg(feature = "broker")]
             Self::Bench(args) if args.broker.is_some() => Builder::new_multi_thread(),
-            #[cfg(all(feature = "broker", feature = "node"))]
-            Self::Broker(args) => {
-                let mut builder = Builder::new_multi_thread();
-                args.worker_threads().map(|threads| builder.worker_threads(threads));
-                builder
-            }
+            #[cfg(feature = "broker")]
+            Self::Broker(command) => command.runtime(),
+            Self::Net(net::Command::Serve(_)) => Builder::new_multi_thread(),
+            #[cfg(feature = "node")]
+            Self::Node(node::Command::Node(_)) => Builder::new_multi_thread(),
             _ => Builder::new_current_thread(),
         };
         builder.enable_all().build().map_err(|source| Error::Start { source })
     }
 
     #[cfg_attr(
-        not(feature = "node"),
-        expect(unused_variables, reason = "a node's configuration alone can say something else")
+        not(any(feature = "broker", feature = "node")),
+        expect(unused_variables, reason = "only a configuration has a level of its own")
     )]
     async fn run(self, log: Option<LevelFilter>) -> Result<ExitCode> {
         match self {
             Self::Bench(args) => bench::run(args).await,
             #[cfg(feature = "admin")]
-            Self::Broadcast(args) => broadcast::run(args).await,
-            #[cfg(all(feature = "broker", feature = "node"))]
-            Self::Broker(args) => broker::run(*args, log).await,
-            #[cfg(feature = "admin")]
-            Self::Call(args) => call::run(args).await,
-            Self::Completions(args) => completions::run(&args),
-            #[cfg(feature = "node")]
-            Self::Config(args) => config::run(args),
-            #[cfg(feature = "admin")]
-            Self::Dashboard(args) => dashboard::run(args).await,
+            Self::Admin(command) => command.run().await,
+            #[cfg(feature = "broker")]
+            Self::Broker(command) => command.run(log).await,
             #[cfg(feature = "demo")]
-            Self::Demo(args) => demo::run(args).await,
-            #[cfg(feature = "demo")]
-            Self::DemoMember => demo::run_child().await,
-            #[cfg(feature = "node")]
-            Self::Discover(args) => discover::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Events(args) => events::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Forget(args) => forget::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Tags(args) => tags::run(args).await,
+            Self::Demo(command) => command.run().await,
+            Self::Help(command) => command.run(&program()),
             #[cfg(feature = "keys")]
-            Self::Id(args) => id::run(&args),
+            Self::Keys(command) => command.run(),
+            Self::Net(command) => command.run().await,
             #[cfg(feature = "node")]
-            Self::Init(args) => init::run(args),
-            Self::InstallDocs(args) => install_docs::run(&args),
-            #[cfg(feature = "admin")]
-            Self::Invite(args) => invite::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Remove(args) => remove::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Join(args) => join::run(args).await,
-            #[cfg(feature = "keys")]
-            Self::Keygen(args) => keygen::run(&args),
-            #[cfg(feature = "admin")]
-            Self::Leave(args) => leave::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Members(args) => members::run(args).await,
-            #[cfg(feature = "node")]
-            Self::Node(args) => node::run(*args, log).await,
-            Self::Ping(args) => ping::run(args).await,
-            #[cfg(feature = "broker")]
-            Self::Pub(args) => publish::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Reload(args) => reload::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Request(args) => request::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Send(args) => send::run(args).await,
-            #[cfg(feature = "node")]
-            Self::Secret(args) => secret::run(&args),
-            Self::Serve(args) => serve::run(args).await,
-            #[cfg(feature = "admin")]
-            Self::Status(args) => status::run(args).await,
-            #[cfg(feature = "broker")]
-            Self::Reply(args) => reply::run(args).await,
-            #[cfg(feature = "broker")]
-            Self::Sub(args) => subscribe::run(args).await,
-            #[cfg(feature = "node")]
-            Self::Ticket(args) => ticket::run(&args),
-            #[cfg(all(feature = "admin", feature = "broker"))]
-            Self::Topics(args) => topics::run(args).await,
-            Self::Transports(args) => transports::run(&args),
+            Self::Node(command) => command.run(log).await,
         }
     }
 }
@@ -476,5 +242,17 @@ Example: rumormill init orders && rumormill node    # on the first machine
 };
 /// How long tasks may take to end when the program does.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
-/// Columns of help texts, also where there is no terminal.
-const MAX_HELP_COLUMNS: usize = 100;
+/// The exit code of clap for usage errors.
+const USAGE: u8 = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_of_all_modules_are_listed_by_name() {
+        let program = program();
+        let names: Vec<_> = program.get_subcommands().map(clap::Command::get_name).collect();
+        assert!(names.is_sorted() && names.contains(&"completions"), "{names:?}");
+    }
+}

@@ -1,5 +1,10 @@
-//! `rumormill node`: runs a member of a cluster until it leaves.
+//! `rumormill node`, which runs a member of a cluster until it leaves, and the commands that prepare it.
 
+mod config;
+mod discover;
+mod init;
+
+mod defaults;
 mod error;
 mod event_loop;
 mod flags;
@@ -19,7 +24,30 @@ use self::{
 };
 use crate::{Error as CliError, Result, output, service::start};
 
-pub(crate) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Check, print and explain configurations of nodes and brokers
+    Config(config::Args),
+    /// Print the addresses that a source finds, or list the sources
+    Discover(discover::Args),
+    /// Make the first node of a new cluster
+    Init(init::Args),
+    /// Run a node of a cluster
+    Node(Box<Args>),
+}
+
+impl Command {
+    pub(crate) async fn run(self, log: Option<LevelFilter>) -> Result<ExitCode> {
+        match self {
+            Self::Config(args) => config::run(args),
+            Self::Discover(args) => discover::run(args).await,
+            Self::Init(args) => init::run(args),
+            Self::Node(args) => run(*args, log).await,
+        }
+    }
+}
+
+async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let format = if args.json { OutputFormat::Json } else { OutputFormat::Text };
     let sources = Box::pin(args.sources_with_state(log)).await?;
     let (node, inbox, supervisor) = match Box::pin(start::<Node>(sources)).await? {

@@ -4,7 +4,14 @@
 //! holds for standard output of the commands that serve others ([`announce`]). The data of all other
 //! commands wait for their reader.
 
+pub(crate) mod columns;
+#[cfg(feature = "node")]
+pub(crate) mod event_text;
 pub(crate) mod line_queue;
+pub(crate) mod log;
+pub(crate) mod quantity;
+pub(crate) mod terminal;
+pub(crate) mod timestamp;
 
 use std::{
     fmt::Display,
@@ -16,15 +23,14 @@ use std::{
     time::Duration,
 };
 
+use rumormill_transport_api::json_line;
 use serde_json::{Value, json};
 
-use self::line_queue::{AfterError, LineQueue, Stream};
-use crate::{
-    Error, Result,
+use self::{
     columns::{Style, wrap},
-    timestamp,
+    line_queue::{AfterError, LineQueue, Stream},
 };
-use rumormill_transport_api::json_line;
+use crate::{Error, Result};
 
 /// Prints a line of data.
 ///
@@ -73,7 +79,7 @@ pub(crate) fn announce(text: impl Display) -> Result<()> {
 pub(crate) fn payload(bytes: &[u8]) -> Result<()> {
     if io::stdout().is_terminal() {
         let text = String::from_utf8_lossy(bytes);
-        return text.lines().try_for_each(|text| line(super::columns::escape(text)));
+        return text.lines().try_for_each(|text| line(columns::escape(text)));
     }
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(bytes).and_then(|()| stdout.flush());

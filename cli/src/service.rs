@@ -8,8 +8,11 @@ mod file_watcher;
 mod flags;
 mod hooks;
 mod sd_notify;
+mod signals;
 #[cfg(all(feature = "admin", unix))]
 mod socket_activation;
+#[cfg(feature = "broker")]
+pub(crate) mod undelivered;
 
 use std::{ops::ControlFlow, process::ExitCode, time::Duration};
 
@@ -20,6 +23,7 @@ use self::{
     config_loader::{ConfigLoader, apply},
     descriptor_check::DescriptorCheck,
     file_watcher::FileWatcher,
+    signals::{ServiceSignal, ServiceSignals},
 };
 pub(super) use self::{
     config_loader::{LoadResult, LoadedConfig},
@@ -27,10 +31,7 @@ pub(super) use self::{
     hooks::{Hooks, Reload, ReloadResult},
     sd_notify::Notifier,
 };
-use crate::{
-    Error, Result, output,
-    signals::{ServiceSignal, ServiceSignals, Signals},
-};
+use crate::{Error, Result, output, signals::Signals};
 
 /// A node or a broker.
 pub(super) trait Service: Sized {

@@ -1,4 +1,4 @@
-//! Signals that end the program, or reload its configuration.
+//! Signals that end the program.
 
 use std::thread;
 
@@ -68,48 +68,11 @@ fn counts(last: &mut Option<Instant>, now: Instant) -> bool {
 /// Signals within this time after one that counted are repetitions.
 const REPETITION_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The signals that only a service handles: SIGHUP, SIGUSR1 and SIGUSR2. They no longer end the program
-/// once this exists. They never come on systems without them.
-#[cfg(feature = "node")]
-#[derive(Debug)]
-pub(crate) struct ServiceSignals(system::ServiceSignals);
-
-/// What such a signal asks for. Scripts that were written for nats-server send all three.
-#[cfg(feature = "node")]
-#[derive(Clone, Copy, Debug)]
-#[cfg_attr(windows, expect(dead_code, reason = "Windows has no such signals"))]
-pub(crate) enum ServiceSignal {
-    /// SIGHUP.
-    Reload,
-    /// SIGUSR1.
-    ReopenLog,
-    /// SIGUSR2.
-    LameDuck,
-}
-
-#[cfg(feature = "node")]
-impl ServiceSignals {
-    pub(crate) fn new() -> Result<Self> {
-        system::ServiceSignals::new().map(Self).map_err(|source| Error::Start { source })
-    }
-
-    /// Waits for the next signal. Cancel-safe: none is lost.
-    pub(crate) async fn next(&mut self) -> ServiceSignal {
-        match self.0.recv().await {
-            Some(signal) => signal,
-            None => std::future::pending().await,
-        }
-    }
-}
-
 #[cfg(unix)]
 mod system {
     use std::io;
 
     use tokio::signal::unix::{Signal, SignalKind, signal};
-
-    #[cfg(feature = "node")]
-    use super::ServiceSignal;
 
     /// SIGINT and SIGTERM.
     #[derive(Debug)]
@@ -129,35 +92,6 @@ mod system {
             tokio::select! {
                 _ = self.interrupt.recv() => (),
                 _ = self.terminate.recv() => (),
-            }
-        }
-    }
-
-    #[cfg(feature = "node")]
-    #[derive(Debug)]
-    pub(super) struct ServiceSignals {
-        hangup: Signal,
-        user1: Signal,
-        user2: Signal,
-    }
-
-    #[cfg(feature = "node")]
-    impl ServiceSignals {
-        pub(super) fn new() -> io::Result<Self> {
-            Ok(Self {
-                hangup: signal(SignalKind::hangup())?,
-                user1: signal(SignalKind::user_defined1())?,
-                user2: signal(SignalKind::user_defined2())?,
-            })
-        }
-
-        /// Cancel-safe.
-        pub(super) async fn recv(&mut self) -> Option<ServiceSignal> {
-            tokio::select! {
-                Some(()) = self.hangup.recv() => Some(ServiceSignal::Reload),
-                Some(()) = self.user1.recv() => Some(ServiceSignal::ReopenLog),
-                Some(()) = self.user2.recv() => Some(ServiceSignal::LameDuck),
-                else => None,
             }
         }
     }
@@ -202,22 +136,6 @@ mod system {
                 _ = self.shutdown.recv() => (),
                 () = windows_service::stop_requested() => (),
             }
-        }
-    }
-
-    /// There are no such signals.
-    #[cfg(feature = "node")]
-    #[derive(Debug)]
-    pub(super) struct ServiceSignals;
-
-    #[cfg(feature = "node")]
-    impl ServiceSignals {
-        pub(super) fn new() -> io::Result<Self> {
-            Ok(Self)
-        }
-
-        pub(super) async fn recv(&mut self) -> Option<super::ServiceSignal> {
-            None
         }
     }
 }

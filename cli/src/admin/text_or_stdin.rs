@@ -6,11 +6,12 @@ use std::{
     str::FromStr,
 };
 
-use crate::{Error, Result};
+use super::error::Error;
+use crate::Result;
 
 /// The text of an argument; `-` stands for standard input.
 #[derive(Clone, Debug)]
-pub(crate) struct TextOrStdin(String);
+pub(super) struct TextOrStdin(String);
 
 impl FromStr for TextOrStdin {
     type Err = Infallible;
@@ -22,17 +23,17 @@ impl FromStr for TextOrStdin {
 
 impl TextOrStdin {
     /// Returns the text as bytes, and reads standard input for `-`.
-    pub(crate) fn bytes(self) -> Result<Vec<u8>> {
+    pub(super) fn bytes(self) -> Result<Vec<u8>> {
         if self.0 != "-" {
             return Ok(self.0.into_bytes());
         }
         let mut bytes = Vec::new();
         let read = io::stdin().lock().take(MAX_STDIN_BYTES as u64 + 1).read_to_end(&mut bytes);
-        read.map_err(|source| Error::Input { source })?;
+        read.map_err(|source| crate::Error::Input { source })?;
         if bytes.len() <= MAX_STDIN_BYTES {
             Ok(bytes)
         } else {
-            Err(Error::LongInput { max: MAX_STDIN_BYTES })
+            Err(Error::LongInput { max: MAX_STDIN_BYTES }.into())
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `rumormill bench --broker`: measures how fast messages go through a topic.
 
 use std::{
+    slice,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -8,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use rumormill_broker::{Client, Publisher, Routing, Subscription, SubscriptionEvent, TopicName};
+use rumormill_broker::{
+    Client, ClientConfig, Publisher, Routing, Subscription, SubscriptionEvent, TopicName,
+};
 use rumormill_transport_api::{
     Addr, Histogram,
     sync::{Mutex, MutexGuard},
@@ -20,7 +23,14 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{Error, Result, columns::Style, peer::Peer, probe, quantity::millis, signals::Signals};
+use super::Error;
+use crate::{
+    Result,
+    broker::{self, conn::long_message_registry},
+    net::{identity::PrintNodeId, peer::Peer, probe},
+    output::{columns::Style, quantity::millis},
+    signals::Signals,
+};
 
 /// A measurement of a topic.
 pub(super) struct TopicBench<'a> {
@@ -60,16 +70,16 @@ impl<'a> TopicBench<'a> {
         tokio::select! {
             biased;
             // Dropping the clients closes their conns.
-            () = signals.next() => Err(Error::Interrupted),
+            () = signals.next() => Err(Error::Interrupted.into()),
             report = self.run_to_end(peer) => report,
         }
     }
 
     async fn run_to_end(self, peer: &Peer) -> Result<TopicReport<'a>> {
-        let publisher_client = peer.broker(self.addr, self.size).await?;
+        let publisher_client = self.connect(peer).await?;
         let (mut clients, mut subscriptions) = (Vec::new(), Vec::new());
         for _ in 0..self.subscribers {
-            let client = peer.broker(self.addr, self.size).await?;
+            let client = self.connect(peer).await?;
             subscriptions.push(self.subscribe(&client).await?);
             clients.push(client);
         }
@@ -92,10 +102,27 @@ impl<'a> TopicBench<'a> {
         Ok(TopicReport { bench: self, routing, published, delivered, lost, elapsed, latency })
     }
 
+    /// Connects to the broker, for messages of the measured size.
+    async fn connect(&self, peer: &Peer) -> Result<Client> {
+        let addrs = slice::from_ref(self.addr);
+        let registry = long_message_registry(addrs)?;
+        let registry = peer.identity.add_credentials(registry, addrs, PrintNodeId::IfGenerated)?;
+        let default = ClientConfig::default();
+        let config = ClientConfig {
+            key: peer.identity.named_key()?,
+            expect: peer.target(self.addr).expect,
+            timeouts: peer.timeouts(),
+            max_message: self.size.max(default.max_message),
+            ..default
+        };
+        Ok(Client::connect(registry.into(), [self.addr.clone()], config).await?)
+    }
+
     async fn subscribe(&self, client: &Client) -> Result<Subscription> {
         let subscribed = client.subscribe_to(self.topic.as_str()).await;
-        subscribed
-            .map_err(|source| Error::Subscribe { topic: self.topic.clone(), source: source.into() })
+        subscribed.map_err(|source| {
+            broker::Error::Subscribe { topic: self.topic.clone(), source: source.into() }.into()
+        })
     }
 
     /// Publishes one message at a time for a fifth of the time, and then as fast as the slowest
@@ -145,7 +172,9 @@ impl<'a> TopicBench<'a> {
             let waited = timeout_at(deadline, stats.changed.notified()).await;
             let arrived = stats.arrived();
             if waited.is_err() && arrived == before {
-                return Err(Error::NothingArrives { topic: self.topic.clone(), after: timeout });
+                return Err(
+                    Error::NothingArrives { topic: self.topic.clone(), after: timeout }.into()
+                );
             }
             if before < arrived {
                 deadline = Instant::now() + timeout;

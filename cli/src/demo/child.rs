@@ -35,7 +35,7 @@ use super::{
 use crate::{Result, output};
 
 /// Runs a node, which is controlled by commands on standard input, until that ends.
-pub(crate) async fn run() -> Result<ExitCode> {
+pub(super) async fn run() -> Result<ExitCode> {
     let mut commands = read_commands();
     let Some(ChildCommand::Start(start)) = commands.recv().await else {
         return Err(Error::NotAlone.into());

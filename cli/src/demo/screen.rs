@@ -5,6 +5,7 @@ use std::{
     io::{self, IsTerminal, Write},
 };
 
+use rumormill_transport_api::json_line;
 use serde_json::{Value, json};
 
 use super::{
@@ -14,8 +15,7 @@ use super::{
     state::DemoState,
     table,
 };
-use crate::{Error, Result, terminal};
-use rumormill_transport_api::json_line;
+use crate::{Error, Result, output::terminal};
 
 /// Shows the demo on standard output.
 #[derive(Debug)]

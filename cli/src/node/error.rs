@@ -4,6 +4,8 @@ use rumormill_node::node::StartError;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, NodeId};
 
+use crate::error::{CommandError, is_registry_usage};
+
 /// Why a node could not start, or had to stop. It is closed in either case.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -24,7 +26,7 @@ pub(crate) enum Error {
 
 impl Error {
     /// Returns the registry's error about an address or an option, if that is the cause.
-    pub(crate) fn registry_error(&self) -> Option<&RegistryError> {
+    fn registry_error(&self) -> Option<&RegistryError> {
         let Self::Start(error) = self else { return None };
         match &**error {
             StartError::Registry(error) => Some(error),
@@ -36,6 +38,14 @@ impl Error {
             }
             _ => None,
         }
+    }
+}
+
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
+        // A unit that restarts the node for other errors must not do so for a key in use.
+        matches!(self, Self::KeyInUse { .. })
+            || self.registry_error().is_some_and(is_registry_usage)
     }
 }
 

@@ -206,7 +206,7 @@ fn print_shutdown_report(shutdown: &ShutdownReport) {
     let unsent = report.unsent;
     #[cfg(feature = "broker")]
     if let Some(report) = &shutdown.broker {
-        crate::undelivered::print(report);
+        crate::service::undelivered::print(report);
     }
     output::note(format_args!("stopped; the leave was {confirmed}; messages not sent: {unsent}"));
 }

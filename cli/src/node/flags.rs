@@ -6,10 +6,12 @@ use rumormill_node::config::Sources;
 use rumormill_transport_api::NodeId;
 use tracing::level_filters::LevelFilter;
 
-use super::state;
+use super::{
+    defaults::{self, Addrs, flatten},
+    state,
+};
 use crate::{
     Result,
-    defaults::{self, Addrs, flatten},
     service::{ConfigArgs, FlagNames, KeyFlag, list},
 };
 

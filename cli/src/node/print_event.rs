@@ -6,7 +6,7 @@ use rumormill_node::json::EventKind;
 use rumormill_transport_api::{Addr, NodeId, json_line};
 use serde_json::{Value, json};
 
-use crate::{event_text::EventText, quantity::counted, timestamp};
+use crate::output::{event_text::EventText, quantity::counted, timestamp};
 
 /// The format of printed lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,11 +11,8 @@ use rumormill_node::{
 use rumormill_registry::Registry;
 use rumormill_transport_api::with_causes;
 
-use super::Error;
-use crate::{
-    defaults,
-    service::{Hooks, LoadResult, LoadedConfig, ReloadResult, Service, StartFailure},
-};
+use super::{Error, defaults};
+use crate::service::{Hooks, LoadResult, LoadedConfig, ReloadResult, Service, StartFailure};
 
 impl LoadedConfig for Loaded {
     const NO_FILE: &str = "\

@@ -5,11 +5,8 @@ use std::{env, io, path::PathBuf};
 use rumormill_node::{Setup, config::Sources, tickets::Invitation};
 use rumormill_registry::Registry;
 
-use crate::{
-    Error as CliError, Result,
-    defaults::{self, Error},
-    service::list,
-};
+use super::defaults::{self, Error};
+use crate::{Error as CliError, Result, service::list};
 
 /// Takes the invitation out of the values of `--join`, where `-` stands for a line of standard input, or
 /// else from the environment.

@@ -18,7 +18,10 @@ use super::{
     file_watcher::{FileWatcher, Fingerprint, fingerprints},
     flags::FlagNames,
 };
-use crate::{Error, Result, log, output};
+use crate::{
+    Error, Result,
+    output::{self, log},
+};
 
 /// A loaded configuration, or everything that is wrong with it.
 pub(crate) type LoadResult<K> = std::result::Result<K, config::Error>;

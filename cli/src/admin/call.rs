@@ -1,0 +1,30 @@
+//! `rumormill call`: has a running node call a named protocol of a member, and prints the reply.
+
+use std::process::ExitCode;
+
+use super::{TextOrStdin, percent_encode, request::ReplyArgs};
+use crate::Result;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Calls a handler that a program has registered with `Node::serve`, and prints its reply as it is; on a terminal,
+control characters are escaped. If the call fails, the error says whether the handler may have run.
+
+Example: rumormill call db-1 stats/1
+         rumormill call db-1 orders/1 - < request.bin > reply.bin")]
+pub(crate) struct Args {
+    /// The member, or the node itself: an id, at least 8 characters of one after node1, or a name
+    #[arg(value_name = "NODE")]
+    to: String,
+    /// The name of the protocol, as in orders/1
+    protocol: String,
+    /// The request; - reads it from standard input [default: empty]
+    data: Option<TextOrStdin>,
+    #[command(flatten)]
+    reply: ReplyArgs,
+}
+
+pub(super) async fn run(args: Args) -> Result<ExitCode> {
+    let (to, protocol) = (percent_encode(&args.to), percent_encode(&args.protocol));
+    args.reply.print(&format!("/call?to={to}&protocol={protocol}"), args.data).await
+}

@@ -1,0 +1,57 @@
+//! Errors of the commands that talk to a running node or broker.
+
+use std::{io, path::PathBuf};
+
+use rumormill_node::{
+    admin::{AdminAddr, AdminAddrParseError, ClientError},
+    config,
+};
+
+use crate::error::CommandError;
+
+/// Why a command did not get the reply of a node or a broker, or could not show it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    /// RUMORMILL_ADMIN is no admin address.
+    #[error("RUMORMILL_ADMIN is invalid")]
+    AdminAddr(#[from] AdminAddrParseError),
+    /// The live page has no port.
+    #[error("the page cannot be served at port {port} of this machine; choose another --port")]
+    Dashboard { port: u16, source: io::Error },
+    /// A file could not be read.
+    #[error("reading {} failed", .path.display())]
+    File { path: PathBuf, source: io::Error },
+    /// Standard input is longer than any message.
+    #[error("standard input is longer than {max} bytes, the limit of every node")]
+    LongInput { max: usize },
+    /// No broker listens at the admin address.
+    #[cfg(feature = "broker")]
+    #[error("no broker answers at {addr} (is `rumormill broker` running there?)")]
+    NoBroker { addr: AdminAddr, source: io::Error },
+    /// The node whose events were followed has ended without an `end` event.
+    #[error("{addr} has closed the connection; the node there has ended")]
+    NodeClosed { addr: AdminAddr },
+    /// The admin address needs a token.
+    #[error("{addr} needs a token; name its file with --token")]
+    NoToken { addr: AdminAddr },
+}
+
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
+        matches!(self, Self::AdminAddr(_) | Self::LongInput { .. } | Self::NoToken { .. })
+    }
+}
+
+/// The running node did not reply, or refused the request.
+impl CommandError for ClientError {
+    fn is_usage(&self) -> bool {
+        matches!(self, Self::Token | Self::Refused { status: 400 | 413, .. })
+    }
+}
+
+/// The configuration that should hold the admin address is invalid.
+impl CommandError for config::Error {
+    fn is_usage(&self) -> bool {
+        true
+    }
+}

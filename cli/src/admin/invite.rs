@@ -1,0 +1,43 @@
+//! `rumormill invite`: prints a line with which one machine joins the cluster.
+
+use std::{process::ExitCode, time::Duration};
+
+use rumormill_node::json::Invited;
+
+use super::{AdminArgs, print_json, typed};
+use crate::{
+    Result,
+    output::{self, columns::escape, quantity},
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Run it on the machine of `rumormill init`, whose node has to run, also while the invitation is used. An
+invitation works once. Until then, keep it as secret as a password.
+
+Example: rumormill invite
+         rumormill node --join rm1…    # on the new machine")]
+pub(crate) struct Args {
+    /// For how long the invitation can be used, up to 30d
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = quantity::duration)]
+    valid_for: Duration,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(super) async fn run(args: Args) -> Result<ExitCode> {
+    let client = args.admin.client()?;
+    let reply =
+        client.post_json(&format!("/invite?seconds={}", args.valid_for.as_secs()), "").await?;
+    if args.admin.json {
+        print_json(&reply)?;
+    } else {
+        let Invited { invitation, expires, .. } = typed(&client, &reply)?;
+        output::line(escape(&invitation))?;
+        let expires = escape(&expires);
+        output::note(format_args!(
+            "on one new machine, run `rumormill node --join` with this line, before {expires}"
+        ));
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,228 @@
+//! `rumormill topics`: shows the traffic of a running broker.
+
+use std::{
+    collections::BTreeMap, convert::Infallible, iter::repeat, path::PathBuf, process::ExitCode,
+    time::Duration,
+};
+
+use rumormill_node::{
+    admin::{AdminAddr, Client, default_broker_socket},
+    json::Topic,
+};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use super::{error::Error, natural_order, print_json};
+use crate::{
+    Result, admin,
+    output::{
+        self,
+        columns::{GAP, Style, align, display_width, escape},
+        timestamp,
+    },
+    signals::Signals,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Shows all topics every second until it is interrupted: subscribers, messages published and delivered per
+second, queued messages, and messages dropped and refused since the start. A star marks topics whose
+publishers have to wait. In a pipe numbers are plain, and each line has its time.
+
+Example: rumormill topics
+         rumormill topics --json | jq '.[] | {topic, queued}'")]
+pub(crate) struct Args {
+    /// The admin address of the broker: the path of its socket, or tcp://HOST:PORT [default: RUMORMILL_ADMIN, then
+    /// the default socket of `rumormill broker`]
+    #[arg(long, value_name = "ADDR")]
+    admin: Option<AdminAddr>,
+    /// The file of the token, which tcp:// needs
+    #[arg(long, value_name = "FILE")]
+    token: Option<PathBuf>,
+    /// Explained by an error, since other commands have it
+    #[arg(long, hide = true, value_name = "ADDR", value_parser = refuse_broker)]
+    broker: Option<Infallible>,
+    /// Show the topics once, with totals since the start in place of rates
+    #[arg(long)]
+    once: bool,
+    /// Show the topics once, as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Refuses the address at which messages are published.
+fn refuse_broker(_: &str) -> std::result::Result<Infallible, &'static str> {
+    Err("messages go there; topics are shown by the broker's admin API, which --admin names")
+}
+
+pub(super) async fn run(args: Args) -> Result<ExitCode> {
+    if let Some(never) = args.broker {
+        match never {}
+    }
+    let mut signals = Signals::despite_blocked_output()?;
+    tokio::select! {
+        biased;
+        () = signals.next() => Ok(ExitCode::SUCCESS),
+        shown = show(&args) => shown.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+async fn show(args: &Args) -> Result<()> {
+    let client = admin::client(args.admin.as_ref(), args.token.as_deref(), default_broker_socket)?;
+    let style = Style::of_stdout();
+    if args.json {
+        return print_json(&fetch(&client).await?);
+    }
+    let first: Vec<Topic> = fetch(&client).await?;
+    if args.once {
+        return table(&first, &Rates::none(), TOTALS, style).iter().try_for_each(output::line);
+    }
+    let mut rates = Rates::since(&first, Instant::now());
+    let mut ticks = interval(REFRESH_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks.tick().await;
+    loop {
+        ticks.tick().await;
+        let topics: Vec<Topic> = fetch(&client).await?;
+        let now = Instant::now();
+        let lines = table(&topics, &rates.until(now), RATES, style);
+        match style {
+            Style::Pipe => {
+                let times = ["TIME".into()].into_iter().chain(repeat(timestamp::now()));
+                let mut lines = lines.iter().zip(times);
+                lines.try_for_each(|(line, time)| output::line(format_args!("{line}  {time}")))?;
+            }
+            Style::Terminal(_) => output::line(format_args!("{CLEAR}{}", lines.join("\n")))?,
+        }
+        rates = Rates::since(&topics, now);
+    }
+}
+
+async fn fetch<T: DeserializeOwned>(client: &Client) -> Result<T> {
+    let topics = client.get_as("/topics").await;
+    topics.map_err(|source| match source {
+        rumormill_node::admin::ClientError::Nobody { place: addr, source } => {
+            Error::NoBroker { addr, source }.into()
+        }
+        source => source.into(),
+    })
+}
+
+/// The counters of topics at one time, from which rates are calculated.
+struct Rates {
+    before: BTreeMap<String, [u64; 2]>,
+    at: Option<Instant>,
+    seconds: f64,
+}
+
+impl Rates {
+    /// Shows the counters themselves.
+    fn none() -> Self {
+        Self { before: BTreeMap::new(), at: None, seconds: 1.0 }
+    }
+
+    fn since(topics: &[Topic], at: Instant) -> Self {
+        let before = topics.iter().map(|topic| (topic.topic.clone(), counts(topic)));
+        Self { before: before.collect(), at: Some(at), seconds: 1.0 }
+    }
+
+    fn until(mut self, now: Instant) -> Self {
+        let elapsed = self.at.map_or(1.0, |at| now.saturating_duration_since(at).as_secs_f64());
+        self.seconds = elapsed.max(0.001);
+        self
+    }
+
+    fn of(&self, name: &str, now: [u64; 2]) -> [u64; 2] {
+        let before = self.before.get(name).copied().unwrap_or_default();
+        let rate = |now: u64, before: u64| {
+            (now.saturating_sub(before) as f64 / self.seconds).round() as u64
+        };
+        [rate(now[0], before[0]), rate(now[1], before[1])]
+    }
+}
+
+fn table(topics: &[Topic], rates: &Rates, heads: [&str; 2], style: Style) -> Vec<String> {
+    let head = ["TOPIC", "ROUTING", "SUBS", heads[0], heads[1], "QUEUED", "DROPPED", "REFUSED"];
+    let mut topics: Vec<_> = topics.iter().collect();
+    topics.sort_by(|one, other| natural_order::compare(&one.topic, &other.topic));
+    let rows = topics.into_iter().map(|topic| {
+        let name = &topic.topic;
+        let [published, delivered] = rates.of(name, counts(topic));
+        let numbers = [
+            topic.subscribers,
+            published,
+            delivered,
+            topic.queued.messages,
+            topic.dropped.total(),
+            topic.refused.values().copied().fold(0, u64::saturating_add),
+        ];
+        let routing = escape(&topic.routing) + if topic.blocked { "*" } else { "" };
+        let numbers = numbers.map(|number| style.number(number));
+        [escape(name), routing].into_iter().chain(numbers).collect()
+    });
+    let mut rows: Vec<Vec<String>> =
+        [head.map(String::from).to_vec()].into_iter().chain(rows).collect();
+    // Names take the columns that the numbers leave.
+    let names: Vec<_> = rows.iter_mut().map(|row| row.remove(0)).collect();
+    let lines = align(&rows, 1);
+    let used = lines.iter().map(|line| display_width(line)).max().unwrap_or_default() + GAP.len();
+    let room = style.width().saturating_sub(used).max(MIN_NAME_WIDTH);
+    let rows = names.iter().zip(lines).map(|(name, line)| vec![style.text(name, room), line]);
+    align(&rows.collect::<Vec<_>>(), 2)
+}
+
+/// Returns the published and the delivered messages.
+fn counts(topic: &Topic) -> [u64; 2] {
+    [topic.published.messages, topic.delivered.messages]
+}
+
+const TOTALS: [&str; 2] = ["PUBLISHED", "DELIVERED"];
+const RATES: [&str; 2] = ["PUB/S", "DELIV/S"];
+/// Columns of a name on a narrow terminal.
+const MIN_NAME_WIDTH: usize = 12;
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// Clears the terminal, and moves the cursor to its top.
+const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn topics(messages: u64) -> Vec<Topic> {
+        let traffic = |messages: u64| json!({ "messages": messages });
+        let topics = json!([{
+            "topic": "x".repeat(128), "routing": "fanout", "subscribers": 10_000, "blocked": true,
+            "published": traffic(messages), "delivered": traffic(9 * messages),
+            "queued": traffic(113_456), "dropped": { "oldest": 3, "newest": 4 },
+            "refused": { "full": u64::MAX, "large": 1 },
+        }, { "topic": "b\u{1b}" }]);
+        serde_json::from_value(topics).unwrap()
+    }
+
+    #[test]
+    fn a_terminal_gets_what_fits_and_missing_numbers_are_zero() {
+        let start = Instant::now();
+        let rates = || Rates::since(&topics(100), start).until(start + Duration::from_secs(2));
+        for width in [100, 200] {
+            let lines = table(&topics(1_100), &rates(), RATES, Style::Terminal(width));
+            assert!(lines.iter().all(|line| display_width(line) <= width), "{lines:#?}");
+            assert!(
+                lines[2].contains("…  fanout*  10,000    500    4,500  113,456 "),
+                "{lines:#?}"
+            );
+            assert!(lines[1].starts_with("b\\u{1b} ") && lines[1].ends_with(" 0"), "{lines:#?}");
+            assert_eq!(lines.len(), 3);
+        }
+    }
+
+    #[test]
+    fn a_pipe_gets_whole_names_and_plain_numbers() {
+        let lines = table(&topics(135_000), &Rates::none(), TOTALS, Style::Pipe);
+        let cells: Vec<_> = lines[2].split_whitespace().collect();
+        let (name, refused) = ("x".repeat(128), u64::MAX.to_string());
+        let expected = [&name, "fanout*", "10000", "135000", "1215000", "113456", "7", &refused];
+        assert_eq!(cells, expected);
+    }
+}

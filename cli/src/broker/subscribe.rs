@@ -1,0 +1,301 @@
+//! `rumormill sub`: prints the messages of topics.
+
+use std::{
+    io::{self, IsTerminal, Write},
+    process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use rumormill_broker::{
+    AckPolicy, Client, ClientConfig, ClientError, Delivery, Gap, SubscribeError, Subscription,
+    SubscriptionEvent, TopicName,
+    wire::{RefusedWhy, StartAt},
+};
+use rumormill_transport_api::json_line;
+use serde_json::json;
+use tokio::{
+    task::{JoinSet, block_in_place},
+    time::timeout,
+};
+
+use super::{
+    Error,
+    conn::{ConnectArgs, EventPrinter},
+};
+use crate::{
+    Result,
+    output::{
+        self,
+        quantity::{counted, duration},
+    },
+    signals::Signals,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints each message and a line break; with several topics or a pattern, the topic comes first. On a terminal
+control characters are escaped. Gaps, and the reason why a topic has ended, go to standard error. If the conn to the
+broker is lost, the command connects again. It ends on a signal, after --count messages, or with exit code 1 when
+all topics have ended.
+
+Example: rumormill sub events
+         rumormill sub 'orders.*.new'
+         rumormill sub orders invoices --json --count 10 | jq .text")]
+pub(crate) struct Args {
+    /// The topics; 'orders.*.new' and 'orders.>' are all that match
+    #[arg(value_name = "TOPIC", required = true)]
+    topics: Vec<TopicName>,
+    /// Share the messages with all subscribers that name the same group
+    #[arg(short, long, value_name = "NAME")]
+    group: Option<TopicName>,
+    /// Begin with messages that the topics keep: 'last', the number of a message, or a time such as 10m
+    #[arg(long, value_name = "START", value_parser = start, conflicts_with = "group")]
+    start: Option<StartAt>,
+    /// End after this number of messages
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Print JSON objects, one in each line
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+pub(super) async fn run(args: Args) -> Result<ExitCode> {
+    let is_repeated = |(index, topic)| args.topics[..index].contains(topic);
+    if let Some((_, topic)) = args.topics.iter().enumerate().find(|it| is_repeated(*it)) {
+        return Err(Error::RepeatedTopic { topic: topic.clone() }.into());
+    }
+    if let Some(topic) = args.topics.iter().find(|it| args.start.is_some() && it.is_pattern()) {
+        return Err(Error::PatternStart { topic: topic.clone() }.into());
+    }
+    let mut signals = Signals::new()?;
+    let client = tokio::select! {
+        biased;
+        () = signals.next() => return Err(Error::InterruptedConnect { undone: "received" }.into()),
+        client = args.connect.client(ClientConfig::default()) => client?,
+    };
+    let event_printer = EventPrinter::of(&client);
+    let mut readers = JoinSet::new();
+    let (result, close_timeout) = tokio::select! {
+        biased;
+        () = signals.next() => (Ok(ExitCode::SUCCESS), INTERRUPTED_CLOSE_TIMEOUT),
+        result = print_messages(&client, args, &mut readers) => (result, CLOSE_TIMEOUT),
+    };
+    // From here on it makes no difference whether the broker is there.
+    drop(event_printer);
+    let close = async {
+        // A reader may be blocked, because standard output is not read any more.
+        let _ = timeout(close_timeout, readers.shutdown()).await;
+        let _ = client.close(close_timeout).await;
+    };
+    tokio::select! {
+        biased;
+        () = signals.next() => (),
+        () = close => (),
+    }
+    result
+}
+
+/// Subscribes to the topics, and has `readers` print their messages until there are enough.
+async fn print_messages(
+    client: &Client,
+    args: Args,
+    readers: &mut JoinSet<Result<EndReason>>,
+) -> Result<ExitCode> {
+    let printer = MessagePrinter {
+        is_json: args.json,
+        is_escaped: io::stdout().is_terminal(),
+        has_topics: 1 < args.topics.len() || args.topics.iter().any(TopicName::is_pattern),
+    };
+    let remaining = Arc::new(AtomicU64::new(args.count.unwrap_or(u64::MAX)));
+    for topic in args.topics {
+        let subscription = subscribe(client, topic, args.group.as_ref(), args.start).await?;
+        readers.spawn(read(subscription, printer, remaining.clone()));
+    }
+    join_readers(readers).await
+}
+
+/// Subscribes, and says so. The caller acks the messages of a queue.
+pub(super) async fn subscribe(
+    client: &Client,
+    topic: TopicName,
+    group: Option<&TopicName>,
+    start: Option<StartAt>,
+) -> Result<Subscription> {
+    let mut subscribe = client.subscribe_to(&topic).ack_policy(AckPolicy::Manual);
+    if let Some(group) = group {
+        subscribe = subscribe.group(group);
+    }
+    if let Some(start) = start {
+        subscribe = subscribe.start(start);
+    }
+    let subscription = subscribe.await.map_err(|error| match error {
+        ClientError::Subscribe(SubscribeError::Refused(RefusedWhy::UnknownTopic))
+            if group.is_some() =>
+        {
+            Error::NoGroups { topic }
+        }
+        source => Error::Subscribe { topic, source: source.into() },
+    })?;
+    output::note(format_args!("subscribed to {}", subscription.topic()));
+    Ok(subscription)
+}
+
+fn start(text: &str) -> std::result::Result<StartAt, String> {
+    match (text, text.parse()) {
+        ("last", _) => Ok(StartAt::Last),
+        (_, Ok(number)) => Ok(StartAt::Message(number)),
+        _ => duration(text)
+            .map(StartAt::Ago)
+            .map_err(|_| "write 'last', the number of a message, or a time such as 10m".into()),
+    }
+}
+
+/// Waits until a reader has printed enough messages, or all topics have ended.
+async fn join_readers(readers: &mut JoinSet<Result<EndReason>>) -> Result<ExitCode> {
+    while let Some(reason) = readers.join_next().await {
+        match reason {
+            Ok(Ok(EndReason::Ended)) => (),
+            Ok(Ok(EndReason::Enough)) => return Ok(ExitCode::SUCCESS),
+            Ok(Err(error)) => return Err(error),
+            Err(error) => return Err(crate::Error::Start { source: error.into() }),
+        }
+    }
+    Ok(ExitCode::FAILURE)
+}
+
+/// Why a topic is not read any more.
+enum EndReason {
+    /// The topic has no more messages.
+    Ended,
+    /// As many messages as `--count` asks for were printed.
+    Enough,
+}
+
+async fn read(
+    mut subscription: Subscription,
+    printer: MessagePrinter,
+    remaining: Arc<AtomicU64>,
+) -> Result<EndReason> {
+    let topic = subscription.topic().clone();
+    let mut lines = Vec::new();
+    loop {
+        let mut next = subscription.next().await;
+        let mut printed = Vec::new();
+        while let Some(incoming) = next {
+            match incoming {
+                SubscriptionEvent::Message(delivery) => {
+                    let counted = remaining.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
+                    if counted.is_err() {
+                        break;
+                    }
+                    printer.format(subscription.last_topic(), &delivery, &mut lines);
+                    printed.push(delivery);
+                }
+                SubscriptionEvent::Gap(gap) => print_gap(subscription.last_topic(), &gap),
+            }
+            if FLUSH_THRESHOLD_BYTES < lines.len() {
+                break;
+            }
+            next = subscription.try_next();
+        }
+        // The reader of standard output may be slow; other tasks go on meanwhile.
+        block_in_place(|| write(&lines)).map_err(|source| crate::Error::Output { source })?;
+        lines.clear();
+        // Not before, so that messages that could not be printed are delivered again.
+        printed.iter().for_each(|delivery| subscription.ack(delivery));
+        if remaining.load(Relaxed) == 0 {
+            return Ok(EndReason::Enough);
+        }
+        if let Some(ended) = subscription.ended() {
+            output::note(format_args!("{topic} has ended: {ended}"));
+            return Ok(EndReason::Ended);
+        }
+    }
+}
+
+fn write(lines: &[u8]) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(lines)?;
+    stdout.flush()
+}
+
+pub(super) fn print_gap(topic: &TopicName, gap: &Gap) {
+    let (topic, Gap { from, to, reason }) = (escape(topic.as_str()), gap);
+    match gap.missing() {
+        Some(count) => {
+            let count = counted(count, "message");
+            output::note(format_args!("gap in {topic}: {count}, {from} to {to}: {reason}"))
+        }
+        None => output::note(format_args!("gap in {topic}: {reason}")),
+    }
+}
+
+/// How messages are printed.
+#[derive(Clone, Copy)]
+struct MessagePrinter {
+    is_json: bool,
+    is_escaped: bool,
+    has_topics: bool,
+}
+
+impl MessagePrinter {
+    fn format(self, topic: &TopicName, delivery: &Delivery, lines: &mut Vec<u8>) {
+        let bytes = &*delivery.payload;
+        if self.is_json {
+            let (kind, text) = match std::str::from_utf8(bytes) {
+                Ok(text) => ("text", text.into()),
+                Err(_) => ("base64", STANDARD.encode(bytes)),
+            };
+            let (seq, redelivered) = (delivery.seq, delivery.redelivered);
+            let mut object = json!({ "topic": topic.as_str(), "seq": seq, "redelivered": redelivered,
+                "text": null, "base64": null });
+            object[kind] = text.into();
+            let headers = delivery.headers();
+            if !headers.is_empty() {
+                object["headers"] = headers.iter().map(|header| json!(header)).collect();
+            }
+            if let Some(reply_to) = delivery.reply_to() {
+                object["reply_to"] = reply_to.as_str().into();
+            }
+            lines.extend(json_line(&object).bytes());
+        } else {
+            if self.has_topics && self.is_escaped {
+                lines.extend(format!("{}: ", escape(topic.as_str())).bytes());
+            } else if self.has_topics {
+                lines.extend(format!("{topic}: ").bytes());
+            }
+            if self.is_escaped {
+                lines.extend(escape(&String::from_utf8_lossy(bytes)).bytes())
+            } else {
+                lines.extend(bytes)
+            }
+        }
+        lines.push(b'\n');
+    }
+}
+
+/// Escapes control characters, except for tabs.
+fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for letter in text.chars() {
+        match letter {
+            '"' | '\'' | '\\' | '\t' => escaped.push(letter),
+            _ => escaped.extend(letter.escape_debug()),
+        }
+    }
+    escaped
+}
+
+/// How long the readers and the client may take to end, each. The last acks are sent meanwhile.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same after a signal.
+const INTERRUPTED_CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+/// Bytes that are collected before they are written.
+const FLUSH_THRESHOLD_BYTES: usize = 64 << 10;

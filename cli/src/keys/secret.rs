@@ -1,0 +1,20 @@
+//! `rumormill secret`: generates the secret of a new cluster.
+
+use std::process::ExitCode;
+
+use rumormill_node::Secret;
+
+use crate::{Result, output};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Every node that has the secret is a member. Give it to nodes by --secret-file, by the variable RUMORMILL_SECRET,
+or by the key admission.secrets. Only replacing the secret excludes a machine that has had it.
+
+Example: rumormill secret > cluster.secret")]
+pub(crate) struct Args {}
+
+pub(super) fn run(_: &Args) -> Result<ExitCode> {
+    output::line(Secret::generate().reveal())?;
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,107 @@
+//! `rumormill ticket issue`: signs a ticket for a node.
+
+use std::{
+    io::{self, IsTerminal, Write},
+    path::PathBuf,
+    process::ExitCode,
+};
+
+use rumormill_endpoint::{MAX_NAME, Ticket, seal::Cluster};
+use rumormill_identity::{PublicKey, SecretKey};
+use rumormill_node::tickets::{Ledger, ticket_to_text};
+use rumormill_transport_api::{NodeId, atomic_file, with_causes};
+
+use super::Error;
+use crate::{
+    Result,
+    output::{
+        self,
+        timestamp::{self, SECONDS_PER_DAY, Timestamp},
+    },
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+An existing file is replaced in one step, so that a running node can read it again at any time. With --out, the
+command prints the serial of the ticket. It notes the ticket in the file KEY.issued, so that `ticket revoke` finds
+it by name or id.
+
+Example: rumormill ticket issue --cluster c --key issuer.key --node NODEID --days 30 --out node.ticket")]
+pub(super) struct Args {
+    /// The cluster's name
+    #[arg(long, value_name = "NAME", value_parser = cluster)]
+    cluster: String,
+    /// The key of the issuer
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+    /// The id of the node, which `rumormill id` prints
+    #[arg(long, value_name = "NODEID")]
+    node: NodeId,
+    /// A name that no other node may use, up to 64 bytes [default: none]
+    #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true, value_parser = name)]
+    name: String,
+    /// The number of days for which the ticket is valid
+    #[arg(long, value_name = "DAYS", default_value = "365", value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+    /// Where to write the ticket [default: standard output]
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Write a line of text, which nodes of versions 0.1 and 0.2 do not read [default: to a terminal]
+    #[arg(long)]
+    text: bool,
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode> {
+    PublicKey::of(args.node).ok_or(Error::NoKey { node: args.node })?;
+    let key = SecretKey::load(&args.key)?;
+    let not_after = timestamp::since_epoch().as_secs() + u64::from(args.days) * SECONDS_PER_DAY;
+    let ticket =
+        Ticket { node: args.node, name: args.name.as_str().into(), not_after, serial: serial() };
+    let signed = ticket.sign(&Cluster::named(&args.cluster), &key);
+    let is_text = args.text || args.out.is_none() && io::stdout().is_terminal();
+    let text = ticket_to_text(&signed).filter(|_| is_text);
+    let signed = text.map_or(signed, |text| (text + "\n").into());
+    if let Err(error) = Ledger::of_key(&args.key).add(&ticket) {
+        output::note(format_args!(
+            "{}; keep the serial to revoke this ticket",
+            with_causes(&error)
+        ));
+    }
+    match &args.out {
+        Some(path) => {
+            atomic_file::replace(path, &signed).map_err(Error::writing(path))?;
+            output::line(ticket.serial)?;
+        }
+        None => {
+            let mut stdout = io::stdout().lock();
+            let written = stdout.write_all(&signed).and_then(|()| stdout.flush());
+            written.map_err(|source| crate::Error::Output { source })?;
+        }
+    }
+    let Ticket { node, serial, .. } = ticket;
+    output::note(format_args!("ticket {serial} for {node}, until {}", Timestamp(not_after)));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns a random serial, since no list is kept of those that the issuer has used.
+fn serial() -> u64 {
+    let NodeId([a, b, c, d, e, f, g, h, ..]) = SecretKey::generate().node();
+    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+}
+
+/// Parses the name of a cluster, with the rules of a configuration.
+pub(super) fn cluster(text: &str) -> std::result::Result<String, String> {
+    if (1..=255).contains(&text.len()) && !text.contains(char::is_control) {
+        Ok(text.into())
+    } else {
+        Err("write text of 1 to 255 bytes without control characters".into())
+    }
+}
+
+fn name(text: &str) -> std::result::Result<String, String> {
+    if text.len() <= MAX_NAME && !text.contains(char::is_control) {
+        Ok(text.into())
+    } else {
+        Err(format!("write text of up to {MAX_NAME} bytes without control characters"))
+    }
+}

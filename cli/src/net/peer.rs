@@ -1,0 +1,117 @@
+//! Conns to peers, with a timeout for each call.
+
+use std::{future::Future, time::Duration};
+
+use rumormill_transport_api::{
+    self as api, Addr, AnyConn, End, Expect, Info, NodeId, PeerIdentity, Reader, Target, Timeouts,
+    Writer, excerpt,
+};
+use tokio::{task::yield_now, time::timeout};
+
+use super::{
+    identity::{Identity, PrintNodeId},
+    timeouts::TimeoutArgs,
+};
+use crate::{Error, Result, output};
+
+/// The options for the conn to a peer.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Peer {
+    #[command(flatten)]
+    timeout_args: TimeoutArgs,
+    /// The id that the peer must prove to have [default: any; it is printed]
+    #[arg(long, value_name = "NODEID", conflicts_with = "expect_name")]
+    expect: Option<NodeId>,
+    /// With --ca: the name that must be in the peer's certificate [default: the host of ADDR]
+    #[arg(long, value_name = "NAME")]
+    expect_name: Option<String>,
+    #[command(flatten)]
+    pub(crate) identity: Identity,
+}
+
+impl Peer {
+    pub(crate) fn timeouts(&self) -> Timeouts {
+        self.timeout_args.timeouts()
+    }
+
+    /// Dials `addr` to send messages of `size` bytes.
+    ///
+    /// # Errors
+    /// [`super::Error::TooLong`] if the conn cannot carry them.
+    pub(crate) async fn dial(&self, addr: &Addr, size: usize) -> Result<AnyConn> {
+        let target = self.target(addr);
+        let registry =
+            self.identity.registry(std::slice::from_ref(addr), PrintNodeId::IfGenerated)?;
+        let doing = || format!("dialling {addr}");
+        let conn = within(self.timeouts().dial, doing, registry.dial(&target)).await?;
+        let max = conn.info.caps.max_message;
+        if max < size {
+            return Err(super::Error::TooLong { addr: addr.clone(), max, size }.into());
+        }
+        if target.expect == Expect::Any {
+            print_peer_identity(addr, &conn.info);
+        }
+        Ok(conn)
+    }
+
+    /// Returns `addr` with the identity that the options expect there.
+    pub(crate) fn target(&self, addr: &Addr) -> Target {
+        let expect = match (self.expect, &self.expect_name) {
+            (Some(node), _) => Expect::Node(node),
+            (None, Some(name)) => Expect::Name(name.as_str().into()),
+            (None, None) => Expect::Any,
+        };
+        Target { expect, ..Target::new(addr.clone()) }
+    }
+}
+
+/// Prints the identity of the peer, if the next run can expect the same.
+fn print_peer_identity(addr: &Addr, info: &Info) {
+    let who = match &info.proof {
+        Some(PeerIdentity::Node(node)) => node.to_string(),
+        Some(PeerIdentity::Name(name)) => excerpt(name),
+        Some(PeerIdentity::Process { .. }) | None => return,
+    };
+    output::note(format_args!("{addr} proved to be {who}"));
+}
+
+/// Closes the conn, and waits for the peer to close its side, so that the peer does not wait for a
+/// program that is gone. Errors are ignored: nothing depends on the conn any more.
+pub(crate) async fn close(conn: AnyConn, timeouts: Timeouts) {
+    let AnyConn { info, mut reader, mut writer } = conn;
+    let closed = timeout(timeouts.write, writer.close()).await;
+    if matches!(closed, Ok(Ok(()))) && info.caps.end != End::None {
+        let mut ignored = Vec::new();
+        let drain = async {
+            while reader.recv(&mut ignored).await.is_ok() {
+                ignored.clear();
+            }
+        };
+        drop(timeout(CLOSE_TIMEOUT, drain).await);
+    }
+    drop((reader, writer));
+    // A transport with a task for each conn can tell the peer now, before all tasks end.
+    yield_now().await;
+}
+
+/// Waits for `work`, but not longer than `after`.
+///
+/// # Errors
+/// Those of `work`, or [`Timeout`](api::Error::Timeout).
+pub(crate) async fn within<T, E>(
+    after: Duration,
+    doing: impl FnOnce() -> String,
+    work: impl Future<Output = std::result::Result<T, E>>,
+) -> Result<T>
+where
+    Error: From<E>,
+{
+    match timeout(after, work).await {
+        Ok(done) => Ok(done?),
+        Err(_) => Err(api::Error::Timeout { doing: doing().into(), after }.into()),
+    }
+}
+
+/// How long a peer may take to close its side. A peer further away notices the closed conn by
+/// itself.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);

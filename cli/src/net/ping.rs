@@ -1,0 +1,172 @@
+//! `rumormill ping`: measures round trips to a peer.
+
+use std::{cell::RefCell, future::pending, process::ExitCode, time::Duration};
+
+use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Timeouts, Writer};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+
+#[cfg(feature = "endpoint")]
+use super::{cluster_node::ClusterNode, ping_summary::PingOptions};
+use super::{
+    peer::{self, Peer},
+    peer_addr::PeerAddr,
+    ping_summary::PingSummary,
+    pings::{PingReply, Pings, ReplyKind},
+    probe,
+};
+use crate::{
+    Error, Result,
+    output::{self, quantity},
+    signals::Signals,
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Exits with 0 if at least one reply has come, else with 1. SIGINT stops it and prints the summary.
+
+Example: rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms")]
+pub(crate) struct Args {
+    /// The address of a `serve`; with --cluster also NODEID@ADDR, to require that node
+    #[arg(value_name = "ADDR")]
+    peer_addr: PeerAddr,
+    /// Send signed requests to a node of this cluster, which `serve --cluster` runs
+    #[cfg(feature = "endpoint")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["ca", "expect", "expect_name"])]
+    cluster: Option<String>,
+    /// How many messages to send [default: until it is interrupted]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Time between two messages
+    #[arg(short, long, default_value = "1s", value_parser = quantity::duration)]
+    interval: Duration,
+    /// Bytes of a message, at least 8
+    #[arg(short, long, default_value = "64", value_parser = probe::message_size)]
+    size: usize,
+    #[command(flatten)]
+    peer: Peer,
+}
+
+pub(super) async fn run(args: Args) -> Result<ExitCode> {
+    let timeouts = args.peer.timeouts();
+    #[cfg(feature = "endpoint")]
+    if let Some(cluster) = &args.cluster {
+        let node = ClusterNode { cluster, identity: &args.peer.identity, timeouts };
+        let Args { peer_addr, count, interval, size, .. } = args;
+        let options = PingOptions { peer_addr, count, interval, size, wait: timeouts.read };
+        return node.ping(&options).await;
+    }
+    if args.peer_addr.node.is_some() {
+        return Err(super::Error::NoCluster { addr: args.peer_addr.to_string() }.into());
+    }
+    let mut conn = args.peer.dial(&args.peer_addr.addr, args.size).await?;
+    // Not before: until there is something to sum up, a signal simply ends the program.
+    let mut signals = Signals::despite_blocked_output()?;
+    let session = Session { args, timeouts, pings: RefCell::new(Pings::new(timeouts.read)) };
+    let result = tokio::select! {
+        result = session.send(&mut conn.writer) => result,
+        result = session.recv(&mut conn.reader) => result,
+        result = session.expire() => result,
+        () = signals.next() => Ok(()),
+    };
+    if let Err(error) = result {
+        session.explain(error)?;
+    }
+    let code = PingSummary(&session.pings.borrow()).print(&session.args.peer_addr)?;
+    tokio::select! {
+        () = peer::close(conn, timeouts) => (),
+        () = signals.next() => (),
+    }
+    Ok(code)
+}
+
+/// One run of `ping`, whose methods run at the same time.
+struct Session {
+    args: Args,
+    timeouts: Timeouts,
+    pings: RefCell<Pings>,
+}
+
+impl Session {
+    /// Sends at each interval, whatever comes back, and then waits forever.
+    async fn send(&self, writer: &mut AnyWriter) -> Result<()> {
+        let mut ticks = interval(self.args.interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut batch = Batch::default();
+        while self.has_more_to_send() {
+            ticks.tick().await;
+            let number = self.pings.borrow_mut().on_sent(Instant::now());
+            batch.push(probe::message(number, self.args.size));
+            let doing = || format!("sending seq={number}");
+            peer::within(self.timeouts.write, doing, writer.send(&mut batch)).await?;
+        }
+        pending().await
+    }
+
+    async fn recv(&self, reader: &mut AnyReader) -> Result<()> {
+        let mut arrived = Vec::new();
+        while !self.is_complete() {
+            // `expire` has the deadlines, one for each message.
+            let received = reader.recv(&mut arrived).await;
+            let now = Instant::now();
+            arrived.drain(..).try_for_each(|message| self.print_reply(&message, now))?;
+            received?;
+        }
+        Ok(())
+    }
+
+    async fn expire(&self) -> Result<()> {
+        while !self.is_complete() {
+            let deadline = self.pings.borrow_mut().next_deadline(Instant::now());
+            sleep_until(deadline).await;
+            self.print_overdue()?;
+        }
+        Ok(())
+    }
+
+    fn has_more_to_send(&self) -> bool {
+        self.args.count.is_none_or(|count| self.pings.borrow().sent < count)
+    }
+
+    fn is_complete(&self) -> bool {
+        !self.has_more_to_send() && self.pings.borrow_mut().are_settled()
+    }
+
+    fn print_reply(&self, message: &[u8], now: Instant) -> Result<()> {
+        let (len, addr) = (message.len(), &self.args.peer_addr.addr);
+        let number = probe::number(message, self.args.size).unwrap_or_default();
+        let Some(reply) = self.pings.borrow_mut().on_reply(number, now) else {
+            output::note(format_args!("{addr} sent {len} bytes that are no reply"));
+            return Ok(());
+        };
+        let PingReply { time, kind } = reply;
+        let remark = match kind {
+            ReplyKind::Duplicate => " (duplicate)",
+            ReplyKind::Late => " (late)",
+            ReplyKind::Timely => "",
+        };
+        let time = quantity::millis(time);
+        output::line(format_args!("{len} bytes from {addr}: seq={number} time={time} ms{remark}"))
+    }
+
+    fn print_overdue(&self) -> Result<()> {
+        let now = Instant::now();
+        while let Some(number) = self.pings.borrow_mut().overdue(now) {
+            let wait = self.timeouts.read;
+            output::line(format_args!("no reply to seq={number} within {wait:?}"))?;
+        }
+        Ok(())
+    }
+
+    /// Prints the error that ended the conn, so that the summary can follow. An error of standard
+    /// output is returned.
+    fn explain(&self, error: Error) -> Result<()> {
+        match error {
+            Error::Output { .. } => Err(error),
+            _ => {
+                let addr = &self.args.peer_addr.addr;
+                output::note(format_args!("{addr} ended: {}", error.text()));
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! What the program assumes if the command line does not say it: transports, port, name and state directory.
+//! The library has none of these defaults.
+
+use std::{env, fs, net::Ipv6Addr, path::PathBuf, process::Command};
+
+use rumormill_endpoint::MAX_NAME;
+use rumormill_identity::SecretKey;
+use rumormill_node::{
+    Preset, Setup, SetupError,
+    tickets::{ParseError, StateDir},
+};
+use rumormill_registry::Registry;
+use rumormill_transport_api::Addr;
+
+use crate::error::CommandError;
+
+/// The addresses that one value of an option stands for.
+#[derive(Clone, Debug)]
+pub(crate) struct Addrs(Vec<Addr>);
+
+/// Why a state directory was not found or filled.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// An invitation was given together with another configuration.
+    #[error(
+        "an invitation brings the configuration of the node; leave out --config and --cluster, and edit {path} later"
+    )]
+    Configured { path: PathBuf },
+    /// The invitation is none.
+    #[error(transparent)]
+    Invitation(#[from] ParseError),
+    /// No variable names a directory.
+    #[error("this user has no home directory; name a state directory with --state-dir")]
+    NoHome,
+    /// There is no such preset.
+    #[error("--preset is one of lan, wan, satellite, local")]
+    Preset,
+    /// No transport takes an address.
+    #[error(transparent)]
+    Registry(#[from] rumormill_registry::Error),
+    /// The directory was not filled.
+    #[error(transparent)]
+    Setup(#[from] SetupError),
+}
+
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
+        use SetupError::{Refused, State, Unreachable};
+        use rumormill_node::tickets::IssueRefusal::NotSaved;
+        !matches!(self, Self::Setup(Refused(NotSaved) | State(_) | Unreachable { .. }))
+    }
+}
+
+/// Parses where to listen. Without a scheme that is tcp and udp, and without a host all of the machine.
+pub(crate) fn listen(text: &str) -> Result<Addrs, String> {
+    let is_word = !text.contains(['.', ':']) && text != "localhost" && text.parse::<u16>().is_err();
+    if text.contains("://") || is_word {
+        return text.parse().map(|addr| Addrs(vec![addr])).map_err(|error| format!("{error}"));
+    }
+    let registry = Registry::linked().map_err(|error| error.to_string())?;
+    let host = if text.starts_with(':') && !text.starts_with("::") { "0.0.0.0" } else { "" };
+    let rest = with_port(&format!("{host}{text}"));
+    // A build without tcp reports that it has none.
+    let schemes = ["tcp", "udp"].into_iter().filter(|it| *it == "tcp" || registry.contains(it));
+    let addrs = schemes.map(|scheme| format!("{scheme}://{rest}").parse::<Addr>());
+    addrs.collect::<Result<_, _>>().map(Addrs).map_err(|error| error.to_string())
+}
+
+/// Returns an address to dial, which is over tcp unless it has a scheme.
+pub(crate) fn with_scheme(text: &str) -> String {
+    if text.contains("://") { text.into() } else { format!("tcp://{}", with_port(text)) }
+}
+
+pub(crate) fn flatten(values: &[Addrs]) -> Vec<Addr> {
+    values.iter().flat_map(|addrs| addrs.0.clone()).collect()
+}
+
+/// Returns the setup of a new node with these options.
+pub(crate) fn setup(
+    name: Option<String>,
+    (listen, advertise): (&[Addrs], &[Addrs]),
+    preset: Option<&str>,
+) -> Result<Setup, Error> {
+    let mut setup = Setup::default();
+    (setup.name, setup.default_name) = (name.map(Into::into), host_name());
+    let default = self::listen(&format!(":{PORT}")).ok().filter(|_| listen.is_empty());
+    setup.listen = default.map_or_else(|| flatten(listen), |addrs| addrs.0);
+    setup.advertise = flatten(advertise);
+    setup.preset = preset.map(parse_preset).transpose()?;
+    // Now, since they are saved. Transports that encrypt check nothing without a key.
+    let registry = Registry::linked()?.with_credentials(SecretKey::generate().credentials().into());
+    let check = |addr| registry.check_addr(addr, rumormill_transport_api::AddrUse::Listen);
+    setup.listen.iter().try_for_each(check)?;
+    Ok(setup)
+}
+
+/// Returns the directory that is named, or else the one of the service manager or the platform.
+pub(crate) fn state_dir(named: Option<PathBuf>) -> Result<StateDir, Error> {
+    let path = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let of_systemd = || env::split_paths(&path("STATE_DIRECTORY")?).next();
+    let of_user = || {
+        let base = path("XDG_STATE_HOME").filter(|path| path.is_absolute()).or_else(|| match () {
+            () if cfg!(windows) => path("LOCALAPPDATA"),
+            () if cfg!(target_os = "macos") => {
+                Some(path("HOME")?.join("Library/Application Support"))
+            }
+            () => Some(path("HOME")?.join(".local/state")),
+        });
+        Some(base?.join("rumormill"))
+    };
+    let found =
+        named.or_else(|| path("RUMORMILL__NODE__STATE_DIR")).or_else(of_systemd).or_else(of_user);
+    found.map(StateDir::new).ok_or(Error::NoHome)
+}
+
+/// Returns the name of this machine; empty if it is not known, or no name of a node.
+pub(crate) fn host_name() -> Box<str> {
+    let of_program = || String::from_utf8(Command::new("hostname").output().ok()?.stdout).ok();
+    let name =
+        fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("COMPUTERNAME"));
+    let name = name.ok().or_else(of_program).unwrap_or_default();
+    let name = name.trim();
+    if name.len() <= MAX_NAME && !name.contains(char::is_control) {
+        name.into()
+    } else {
+        Box::default()
+    }
+}
+
+fn parse_preset(text: &str) -> Result<Preset, Error> {
+    match &*text.to_ascii_lowercase() {
+        "lan" => Ok(Preset::Lan),
+        "local" => Ok(Preset::Local),
+        "satellite" => Ok(Preset::Satellite),
+        "wan" => Ok(Preset::Wan),
+        _ => Err(Error::Preset),
+    }
+}
+
+fn with_port(text: &str) -> String {
+    if text.parse::<Ipv6Addr>().is_ok() {
+        format!("[{text}]:{PORT}")
+    } else if text.parse::<u16>().is_ok() {
+        format!("0.0.0.0:{text}")
+    } else if text.ends_with(']') || !text.contains(':') {
+        format!("{text}:{PORT}")
+    } else {
+        text.into()
+    }
+}
+
+const PORT: u16 = 7946;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_needs_neither_scheme_nor_port() {
+        for (text, expected) in [
+            ("10.0.0.1", "tcp://10.0.0.1:7946"),
+            ("db.example:1", "tcp://db.example:1"),
+            ("::1", "tcp://[::1]:7946"),
+            ("[fe80::1]", "tcp://[fe80::1]:7946"),
+            ("quic://a:1", "quic://a:1"),
+        ] {
+            assert_eq!(with_scheme(text), expected);
+        }
+        for (text, expected) in [(":9", "0.0.0.0:9"), ("9", "0.0.0.0:9"), ("::", "[::]:7946")] {
+            let addrs: Vec<_> = listen(text).unwrap().0.iter().map(Addr::to_string).collect();
+            assert_eq!(addrs, ["tcp", "udp"].map(|scheme| format!("{scheme}://{expected}")));
+        }
+    }
+}

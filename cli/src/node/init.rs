@@ -1,0 +1,48 @@
+//! `rumormill init`: makes the first node of a new cluster.
+
+use std::{path::PathBuf, process::ExitCode};
+
+use super::defaults::{self, Addrs};
+use crate::{Result, output};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Writes the key of the node, the key with which it invites others, and its configuration into the state
+directory. `rumormill node` then starts it, and `rumormill invite` adds machines. Back up issuer.key: without
+it, no node is invited, renewed or removed.
+
+Example: rumormill init orders && rumormill node")]
+pub(crate) struct Args {
+    /// The name of the cluster
+    #[arg(value_name = "CLUSTER")]
+    cluster: String,
+    /// The name of the node [default: that of the host]
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// An address to listen at; repeatable [default: port 7946, over tcp and udp]
+    #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
+    listen: Vec<Addrs>,
+    /// An address at which others reach the node; repeatable [default: those of --listen]
+    #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
+    advertise: Vec<Addrs>,
+    /// The kind of network: lan, wan, satellite, local [default: lan]
+    #[arg(long, value_name = "PRESET")]
+    preset: Option<String>,
+    /// Where to keep the files [default: systemd's STATE_DIRECTORY, or ~/.local/state/rumormill]
+    #[arg(long, value_name = "DIR")]
+    state_dir: Option<PathBuf>,
+}
+
+pub(super) fn run(args: Args) -> Result<ExitCode> {
+    let dir = defaults::state_dir(args.state_dir.clone())?;
+    let setup =
+        defaults::setup(args.name, (&args.listen, &args.advertise), args.preset.as_deref())?;
+    let node = dir.init(&args.cluster, &setup).map_err(defaults::Error::from)?;
+    let (cluster, path) = (&args.cluster, dir.path().display());
+    output::line(format_args!("made {node}, the first node of {cluster:?}, in {path}"))?;
+    let option = args.state_dir.map_or_else(String::new, |_| format!(" --state-dir {path}"));
+    output::note(format_args!(
+        "start it with `rumormill node{option}`; then `rumormill invite` adds machines"
+    ));
+    Ok(ExitCode::SUCCESS)
+}
