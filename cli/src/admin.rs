@@ -20,12 +20,14 @@ mod topics;
 
 mod error;
 mod natural_order;
-mod text_or_stdin;
 
 use std::{
+    convert::Infallible,
     env,
+    io::{self, Read},
     path::{Path, PathBuf},
     process::ExitCode,
+    str::FromStr,
 };
 
 use rumormill_node::{
@@ -36,7 +38,7 @@ use rumormill_registry::Registry;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use self::{error::Error, text_or_stdin::TextOrStdin};
+use self::error::Error;
 use crate::{Result, output};
 
 #[derive(Debug, clap::Subcommand)]
@@ -157,6 +159,35 @@ impl AdminArgs {
     }
 }
 
+/// The text of an argument; `-` stands for standard input.
+#[derive(Clone, Debug)]
+struct TextOrStdin(String);
+
+impl FromStr for TextOrStdin {
+    type Err = Infallible;
+
+    fn from_str(text: &str) -> std::result::Result<Self, Infallible> {
+        Ok(Self(text.into()))
+    }
+}
+
+impl TextOrStdin {
+    /// Returns the text as bytes, and reads standard input for `-`.
+    fn bytes(self) -> Result<Vec<u8>> {
+        if self.0 != "-" {
+            return Ok(self.0.into_bytes());
+        }
+        let mut bytes = Vec::new();
+        let read = io::stdin().lock().take(MAX_STDIN_BYTES as u64 + 1).read_to_end(&mut bytes);
+        read.map_err(|source| crate::Error::Input { source })?;
+        if bytes.len() <= MAX_STDIN_BYTES {
+            Ok(bytes)
+        } else {
+            Err(Error::LongInput { max: MAX_STDIN_BYTES }.into())
+        }
+    }
+}
+
 /// Returns a client of `addr`; without one, of the address in RUMORMILL_ADMIN, or of `default`.
 #[cfg(feature = "broker")]
 pub(crate) fn client(
@@ -220,3 +251,6 @@ fn typed<T: DeserializeOwned>(client: &Client, reply: &Value) -> Result<T> {
 fn percent_encode(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
+
+/// The limit of standard input, which is the highest value of `endpoint.max_message`.
+const MAX_STDIN_BYTES: usize = 1 << 30;

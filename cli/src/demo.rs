@@ -14,17 +14,14 @@ mod paint;
 mod screen;
 mod table;
 
-mod child_command;
-mod child_event;
+mod messages;
 
 mod child;
 mod faults;
 mod folder;
-mod live_page;
 mod processes;
 
 mod chaos;
-mod scaled_timeout;
 
 use std::{collections::BTreeSet, io, path::PathBuf, process::ExitCode};
 

@@ -57,7 +57,7 @@ use tracing::level_filters::LevelFilter;
 
 use self::{
     error::{Error, Result},
-    net::certificate_help::with_options,
+    net::with_options,
     output::log,
 };
 

@@ -4,27 +4,25 @@ mod ping;
 mod serve;
 mod transports;
 
-pub(crate) mod certificate_help;
 #[cfg(feature = "endpoint")]
 mod cluster_node;
-mod error;
 #[cfg(feature = "keys")]
 pub(crate) mod identity;
 #[cfg(not(feature = "keys"))]
 mod identity_stub;
 pub(crate) mod peer;
-mod peer_addr;
-mod ping_summary;
 mod pings;
 pub(crate) mod probe;
-pub(crate) mod timeouts;
 
 use std::process::ExitCode;
 
-pub(crate) use self::error::Error;
+#[cfg(feature = "identity")]
+use rumormill_identity::tls;
+use rumormill_transport_api::Addr;
+
 #[cfg(not(feature = "keys"))]
 use self::identity_stub as identity;
-use crate::Result;
+use crate::{Result, error::CommandError};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -36,6 +34,28 @@ pub(crate) enum Command {
     Transports(transports::Args),
 }
 
+/// Why messages cannot go to a peer and back.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// An address names a node id, but the command names no cluster.
+    #[error(
+        "{addr} names a node, which needs its cluster; add --cluster NAME, or remove the node id"
+    )]
+    NoCluster { addr: String },
+    /// The peer sent a message that is no echo.
+    #[error("{addr} does not echo; run `rumormill serve` there")]
+    NoEcho { addr: Addr },
+    /// The conn cannot carry messages of this size.
+    #[error("messages of {size} bytes are too long for {addr}; the limit is {max}")]
+    TooLong { addr: Addr, max: usize, size: usize },
+}
+
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
+        matches!(self, Self::NoCluster { .. } | Self::TooLong { .. })
+    }
+}
+
 impl Command {
     pub(crate) async fn run(self) -> Result<ExitCode> {
         match self {
@@ -44,4 +64,19 @@ impl Command {
             Self::Transports(args) => transports::run(&args),
         }
     }
+}
+
+/// Names the options for what the library says of missing certificates. `peer` is what was dialled.
+#[cfg(feature = "identity")]
+pub(crate) fn with_options(problem: &str, peer: &str) -> String {
+    let needed = format!("the peer refused: {}", tls::CERTIFICATE_NEEDED);
+    problem
+        .replace(&needed, &format!("{peer} asks for a certificate: --ca, --cert, --key"))
+        .replace(tls::UNKNOWN_AUTHORITY, "no authority in --ca has signed its certificate")
+}
+
+/// Returns the problem as it is, since no transport of this build checks certificates.
+#[cfg(not(feature = "identity"))]
+pub(crate) fn with_options(problem: &str, _: &str) -> String {
+    problem.into()
 }

@@ -5,24 +5,30 @@ mod discover;
 mod init;
 
 mod defaults;
-mod error;
 mod event_loop;
 mod flags;
-mod non_blocking_printer;
 mod print_event;
 mod service;
 mod state;
 
 use std::{collections::BTreeSet, ops::ControlFlow, process::ExitCode};
 
-use rumormill_node::Node;
+use rumormill_node::{Node, node::StartError};
+use rumormill_registry::Error as RegistryError;
+use rumormill_transport_api::{Addr, NodeId};
 use tracing::level_filters::LevelFilter;
 
-pub(crate) use self::{error::Error, flags::Args};
+pub(crate) use self::flags::Args;
 use self::{
-    event_loop::NodeLoop, non_blocking_printer::NonBlockingPrinter, print_event::OutputFormat,
+    event_loop::NodeLoop,
+    print_event::{NonBlockingPrinter, OutputFormat},
 };
-use crate::{Error as CliError, Result, output, service::start};
+use crate::{
+    Error as CliError, Result,
+    error::{CommandError, is_registry_usage},
+    output,
+    service::start,
+};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -34,6 +40,49 @@ pub(crate) enum Command {
     Init(init::Args),
     /// Run a node of a cluster
     Node(Box<Args>),
+}
+
+/// Why a node could not start, or had to stop. It is closed in either case.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    /// A second signal came while the node was leaving.
+    #[error("ended by a second signal before other members had confirmed that the node leaves")]
+    CutShort,
+    /// Another process uses the key of this node.
+    #[error(
+        "another process has started with the key of {node} (session {session:016x}){}, and one of the two \
+         has to stop: this one does; give each process its own key by node.identity",
+        at(.addresses)
+    )]
+    KeyInUse { node: NodeId, session: u64, addresses: Vec<Addr> },
+    /// The node could not start.
+    #[error(transparent)]
+    Start(Box<StartError>),
+}
+
+impl Error {
+    /// Returns the registry's error about an address or an option, if that is the cause.
+    fn registry_error(&self) -> Option<&RegistryError> {
+        let Self::Start(error) = self else { return None };
+        match &**error {
+            StartError::Registry(error) => Some(error),
+            StartError::Endpoint(error) | StartError::Listen { source: error, .. } => {
+                match &**error {
+                    rumormill_endpoint::Error::Registry(error) => Some(error),
+                    _ => None,
+                }
+            }
+            _ => None,
+        }
+    }
+}
+
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
+        // A unit that restarts the node for other errors must not do so for a key in use.
+        matches!(self, Self::KeyInUse { .. })
+            || self.registry_error().is_some_and(is_registry_usage)
+    }
 }
 
 impl Command {
@@ -73,4 +122,15 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         has_joined,
     };
     node_loop.run().await
+}
+
+/// Adds where the other process can be reached.
+fn at(addresses: &[Addr]) -> String {
+    match addresses {
+        [] => String::new(),
+        _ => {
+            let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+            format!(" at {}", addresses.join(", "))
+        }
+    }
 }

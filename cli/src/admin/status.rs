@@ -1,12 +1,10 @@
 //! `rumormill status`: prints a page about a running node or broker, or its metrics.
 
-mod broker;
-
 use std::{collections::BTreeMap, process::ExitCode};
 
 use rumormill_node::{
     admin::{Client, ClientError},
-    json::{JoinAttempt, NodeInfo, Process, Refusal, RoundTrips, Source, Status},
+    json::{JoinAttempt, NodeInfo, Process, Refusal, RoundTrips, Source, Status, Uplink},
     node::metrics_reference,
 };
 
@@ -269,6 +267,33 @@ impl Page {
             Style::Pipe => format!("{p50:.3}/{p99:.3}"),
             Style::Terminal(_) => format!("{p50:.1}/{p99:.1}"),
         }
+    }
+
+    /// Formats the process of a broker that is no node.
+    fn format_broker(mut self, process: &Process) -> Vec<String> {
+        self.push("broker", "`rumormill topics` shows its topics");
+        self.push("version", &process.version);
+        self.push("ready", if process.ready { "yes" } else { "no, it is stopping" });
+        self.push_uplink(process.uplink.as_ref());
+        self.push_process(process);
+        self.lines
+    }
+
+    fn push_uplink(&mut self, uplink: Option<&Uplink>) {
+        let Some(uplink) = uplink else { return };
+        let state = match (&uplink.hub, &uplink.problem) {
+            (Some(hub), _) => format!("attached to {hub}"),
+            (None, Some(problem)) => format!("not attached: {problem}"),
+            (None, None) => "not attached yet".into(),
+        };
+        let [sent, received] = [uplink.sent, uplink.received].map(|count| self.style.number(count));
+        let dropped = uplink.dropped.iter().filter(|(_, count)| **count > 0);
+        let dropped = dropped.map(|(reason, count)| {
+            format!(", {} dropped ({})", self.style.number(*count), reason.replace('_', " "))
+        });
+        let counts =
+            format!("{sent} messages sent, {received} received{}", dropped.collect::<String>());
+        self.push_all("uplink", [state, counts]);
     }
 }
 

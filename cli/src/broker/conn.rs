@@ -15,9 +15,9 @@ use super::Error;
 use crate::{
     Result,
     net::{
-        certificate_help::with_options,
         identity::{Identity, PrintNodeId},
-        timeouts::TimeoutArgs,
+        peer::TimeoutArgs,
+        with_options,
     },
     output::{self, quantity::counted},
 };

@@ -1,19 +1,64 @@
 //! `rumormill broker`: runs a broker until it is stopped.
 
-mod error;
 mod event_loop;
 mod flags;
 mod service;
 
 use std::{ops::ControlFlow, process::ExitCode};
 
-use rumormill_node::broker_server::BrokerServer;
-use rumormill_registry::Registry;
+use rumormill_broker::ListenError;
+use rumormill_node::broker_server::{BrokerServer, StartError};
+use rumormill_registry::{Error as RegistryError, Registry};
 use tracing::level_filters::LevelFilter;
 
 use self::event_loop::BrokerLoop;
-pub(crate) use self::{error::Error, flags::Args};
-use crate::{Result, output, service::start};
+pub(crate) use self::flags::Args;
+use crate::{
+    Result,
+    error::{CommandError, is_registry_usage},
+    output,
+    service::start,
+};
+
+/// Why a broker could not start, or did not stop in order. It is closed in either case.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    /// A second signal came while the broker was stopping.
+    #[error("ended by a second signal before all that waited was delivered")]
+    CutShort,
+    /// The broker could not start.
+    #[error(transparent)]
+    Start(Box<StartError>),
+}
+
+impl Error {
+    /// Returns the registry's error about an address or an option, if that is the cause.
+    fn registry_error(&self) -> Option<&RegistryError> {
+        let Self::Start(error) = self else { return None };
+        match &**error {
+            StartError::Registry(error) => Some(error),
+            StartError::Listen(error) => match &*error.source {
+                ListenError::Registry(error) => Some(error),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+}
+
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
+        if self.registry_error().is_some_and(is_registry_usage) {
+            return true;
+        }
+        let Self::Start(error) = self else { return false };
+        match &**error {
+            StartError::Address(_) | StartError::Broker(_) => true,
+            StartError::Listen(error) => matches!(*error.source, ListenError::Datagram { .. }),
+            _ => false,
+        }
+    }
+}
 
 pub(super) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let is_json = args.json;

@@ -260,7 +260,7 @@ mod tests {
     use super::*;
     use crate::demo::{
         chaos::Chaos,
-        child_event::{ChildEvent, ChildEventKind},
+        messages::{ChildEvent, ChildEventKind},
         plan::{MIN_SECONDS, Plan},
         state::ProcessState,
     };

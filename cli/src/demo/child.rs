@@ -26,11 +26,9 @@ use tokio::{
 use super::{
     Error,
     chaos::Chaos,
-    child_command::{ChildCommand, ChildConfig},
-    child_event::{ChildEvent, ChildEventKind, to_line},
     faults::{self, Switches},
-    folder,
-    live_page::admin_socket,
+    folder::{self, admin_socket},
+    messages::{ChildCommand, ChildConfig, ChildEvent, ChildEventKind, to_line},
 };
 use crate::{Result, output};
 

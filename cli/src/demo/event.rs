@@ -6,7 +6,7 @@ use rumormill_gossip::MemberStatus;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{check_result::CheckResult, child_event::Status};
+use super::{check_result::CheckResult, messages::Status};
 
 /// An event that the demo shows.
 #[derive(Clone, Debug, PartialEq, Serialize)]

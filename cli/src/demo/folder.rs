@@ -62,6 +62,16 @@ impl Drop for Folder {
     }
 }
 
+/// Returns the path of a node's admin socket: in the folder of the demo, or named after it.
+pub(super) fn admin_socket(folder: &Path, name: &str) -> PathBuf {
+    if cfg!(windows) {
+        let folder = folder.file_name().unwrap_or_default().to_string_lossy();
+        format!("{folder}-{name}").into()
+    } else {
+        folder.join(format!("{name}.admin"))
+    }
+}
+
 /// Removes a folder of the demo, also if other processes do so at the same time. It removes no
 /// other folders.
 pub(super) fn remove(folder: &Path) {

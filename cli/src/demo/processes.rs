@@ -11,8 +11,7 @@ use tokio::sync::mpsc;
 
 use super::{
     CHILD_COMMAND,
-    child_command::ChildCommand,
-    child_event::{ChildEvent, ChildEventKind, now, to_line},
+    messages::{ChildCommand, ChildEvent, ChildEventKind, now, to_line},
 };
 
 /// The processes of the demo. They are killed when this is dropped, and end by themselves if the

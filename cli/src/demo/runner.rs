@@ -1,23 +1,20 @@
 //! Runs the demo: it sends commands to the nodes, handles their events, and shows what happens.
 
-use std::{process, time::Duration};
+use std::{fs, io, path::Path, process, thread, time::Duration};
 
 use rumormill_identity::SecretKey;
-use rumormill_node::admin::Dashboard;
+use rumormill_node::admin::{AdminAddr, Client, Dashboard};
 use rumormill_registry::Registry;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::{
     Error,
     check_result::{CheckResult, all_passed},
-    child_command::{ChildCommand, ChildConfig},
-    child_event::now,
     event::DemoEvent,
-    folder::Folder,
-    live_page,
+    folder::{Folder, admin_socket},
+    messages::{ChildCommand, ChildConfig, now},
     plan::Plan,
     processes::Processes,
-    scaled_timeout::scaled_timeout,
     screen::Screen,
     state::{DemoState, ProcessState},
 };
@@ -134,7 +131,7 @@ impl DemoRunner {
     /// Serves the live page, once the nodes are up, and tells its address.
     pub(super) async fn open_page(&mut self) -> Result<()> {
         let names: Vec<_> = self.plan.nodes.iter().map(|node| node.name).collect();
-        match live_page::serve(self.folder.path(), &names).await {
+        match serve_page(self.folder.path(), &names).await {
             Ok(page) => {
                 self.print(now(), &DemoEvent::Page { url: page.url().into() })?;
                 self.page = Some(page);
@@ -245,13 +242,63 @@ impl DemoRunner {
     }
 }
 
-/// The interval at which a live table is drawn.
-const FRAME: Duration = Duration::from_millis(100);
-
 /// Whether a transport reaches only this machine, and has paths for addresses.
 fn is_local(scheme: &str) -> bool {
     let registry = Registry::linked();
     registry.is_ok_and(|registry| {
         registry.factories().any(|factory| factory.scheme == scheme && factory.caps.local_only)
     })
+}
+
+/// Returns `base` for a small cluster on an idle machine, and more for a large one, for a busy
+/// machine, and if messages are lost or late.
+fn scaled_timeout(base: Duration, nodes: usize, is_calm: bool) -> Duration {
+    scaled(base, nodes, load(), is_calm)
+}
+
+fn scaled(base: Duration, nodes: usize, load: f64, is_calm: bool) -> Duration {
+    let size = (nodes as f64 / SMALL_CLUSTER).max(1.0);
+    let faults = if is_calm { 1.0 } else { 2.0 };
+    base.mul_f64(size * load.clamp(1.0, MAX_LOAD_FACTOR) * faults)
+}
+
+/// Returns the load of each core; 1, if the system does not report it.
+fn load() -> f64 {
+    let cores = thread::available_parallelism().map_or(1, usize::from) as f64;
+    let load = fs::read_to_string("/proc/loadavg").ok();
+    let load = load.and_then(|load| load.split(' ').next()?.parse::<f64>().ok());
+    load.map_or(1.0, |load| load / cores)
+}
+
+/// Serves the page as the first of these nodes sees the cluster, with the members that the others reach.
+async fn serve_page(folder: &Path, names: &[&str]) -> io::Result<Dashboard> {
+    let client = |name: &&str| Client::new(AdminAddr::Socket(admin_socket(folder, name)));
+    let mut clients = names.iter().map(client);
+    let first = clients.next().ok_or(io::ErrorKind::NotFound)?;
+    Dashboard::start(first, clients.collect(), 0).await
+}
+
+/// The interval at which a live table is drawn.
+const FRAME: Duration = Duration::from_millis(100);
+/// The largest cluster that needs no more time than a single node.
+const SMALL_CLUSTER: f64 = 8.0;
+/// The load for which a timeout allows, at most.
+const MAX_LOAD_FACTOR: f64 = 8.0;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_nodes_and_chaos_extend_the_timeout() {
+        let base = Duration::from_secs(1);
+        let check = |nodes, load, is_calm, expected| {
+            assert_eq!(scaled(base, nodes, load, is_calm), Duration::from_secs(expected));
+        };
+        check(3, 0.1, true, 1);
+        check(3, 2.0, true, 2);
+        check(16, 2.0, true, 4);
+        check(16, 2.0, false, 8);
+        check(8, 1e9, true, 8);
+    }
 }

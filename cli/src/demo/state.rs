@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rumormill_gossip::MemberStatus;
 
 use super::{
-    child_event::{ChildEvent, ChildEventKind},
     event::DemoEvent,
+    messages::{ChildEvent, ChildEventKind},
     plan::Plan,
 };
 

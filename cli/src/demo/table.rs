@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    child_event::Status,
+    messages::Status,
     paint::{Line, Paint},
     state::{DemoState, Node, ProcessState},
 };
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
     use crate::demo::{
         chaos::Chaos,
-        child_event::{ChildEvent, ChildEventKind},
+        messages::{ChildEvent, ChildEventKind},
         paint::Colours,
         plan::{NAMES, Plan},
     };

@@ -1,20 +1,19 @@
 //! `rumormill install-docs`: installs the man pages, and the completions of the shells.
 
 mod doc_file;
-mod error;
 mod man_page;
 mod roff;
 mod share_folder;
 
-use std::{env, path::PathBuf, process::ExitCode, time::Duration};
+use std::{env, io, path::PathBuf, process::ExitCode, time::Duration};
 
-pub(crate) use self::error::Error;
 use self::{
     doc_file::{DocFile, doc_files},
     share_folder::Surroundings,
 };
 use crate::{
     Result,
+    error::CommandError,
     output::{self, timestamp},
 };
 
@@ -35,6 +34,29 @@ pub(crate) struct Args {
     /// Print the paths, and write nothing
     #[arg(long)]
     dry_run: bool,
+}
+
+/// Why files cannot be installed.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    /// A file that this program has not made is in the way. Nothing was written.
+    #[error(
+        "{} was not made by rumormill; move it away, or choose another folder by --prefix",
+        .path.display()
+    )]
+    Foreign { path: PathBuf },
+    /// There is no folder of this user. Nothing was written.
+    #[error("HOME names no folder; choose one by --prefix, as in --prefix /usr/local")]
+    NoHome,
+    /// A file or a folder cannot be read or written. The printed files were written.
+    #[error("{} cannot be written; choose another folder by --prefix", .path.display())]
+    Write { path: PathBuf, source: io::Error },
+}
+
+impl CommandError for Error {
+    fn is_usage(&self) -> bool {
+        matches!(self, Self::NoHome)
+    }
 }
 
 pub(super) fn run(args: &Args, program: &clap::Command) -> Result<ExitCode> {

@@ -10,8 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{
     identity::Identity,
-    ping_summary::{PingOptions, PingSummary},
-    pings::{PingReply, Pings},
+    pings::{PingOptions, PingReply, PingSummary, Pings},
     probe,
 };
 use crate::{

@@ -1,18 +1,19 @@
-//! Conns to peers, with a timeout for each call.
+//! Conns to peers, with a timeout for each call, and the options for both.
 
 use std::{future::Future, time::Duration};
 
+use clap::ValueEnum;
 use rumormill_transport_api::{
     self as api, Addr, AnyConn, End, Expect, Info, NodeId, PeerIdentity, Reader, Target, Timeouts,
     Writer, excerpt,
 };
 use tokio::{task::yield_now, time::timeout};
 
-use super::{
-    identity::{Identity, PrintNodeId},
-    timeouts::TimeoutArgs,
+use super::identity::{Identity, PrintNodeId};
+use crate::{
+    Error, Result,
+    output::{self, quantity},
 };
-use crate::{Error, Result, output};
 
 /// The options for the conn to a peer.
 #[derive(Debug, clap::Args)]
@@ -27,6 +28,35 @@ pub(crate) struct Peer {
     expect_name: Option<String>,
     #[command(flatten)]
     pub(crate) identity: Identity,
+}
+
+/// How long to wait for a peer.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TimeoutArgs {
+    /// Deadlines to dial, read and write: 3s, 5s, 5s; wan: 10s, 15s, 15s; satellite: 20s, 30s, 30s
+    #[arg(long, value_name = "PRESET", default_value = "lan", hide_possible_values = true)]
+    timeouts: Preset,
+    /// How long to wait for a reply [default: the deadline to read]
+    #[arg(short = 'W', long, value_name = "TIMEOUT", value_parser = quantity::duration)]
+    wait: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Preset {
+    Lan,
+    Wan,
+    Satellite,
+}
+
+impl TimeoutArgs {
+    pub(crate) fn timeouts(&self) -> Timeouts {
+        let preset = match self.timeouts {
+            Preset::Lan => Timeouts::lan(),
+            Preset::Wan => Timeouts::wan(),
+            Preset::Satellite => Timeouts::satellite(),
+        };
+        Timeouts { read: self.wait.unwrap_or(preset.read), ..preset }
+    }
 }
 
 impl Peer {

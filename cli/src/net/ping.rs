@@ -6,12 +6,10 @@ use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Timeouts, Wri
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 #[cfg(feature = "endpoint")]
-use super::{cluster_node::ClusterNode, ping_summary::PingOptions};
+use super::{cluster_node::ClusterNode, pings::PingOptions};
 use super::{
     peer::{self, Peer},
-    peer_addr::PeerAddr,
-    ping_summary::PingSummary,
-    pings::{PingReply, Pings, ReplyKind},
+    pings::{PeerAddr, PingReply, PingSummary, Pings, ReplyKind},
     probe,
 };
 use crate::{

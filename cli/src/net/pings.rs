@@ -1,9 +1,50 @@
-//! Keeps track of pings and their replies.
+//! Pings over bare conns and between nodes: their peer, their replies, and their summary.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::VecDeque,
+    fmt::{self, Display},
+    process::ExitCode,
+    str::FromStr,
+    time::Duration,
+};
 
-use rumormill_transport_api::Histogram;
+use rumormill_transport_api::{self as api, Addr, Histogram, NodeId};
 use tokio::time::Instant;
+
+use crate::{
+    Result,
+    output::{self, quantity},
+};
+
+/// `ADDR`, or `NODEID@ADDR`.
+#[derive(Clone, Debug)]
+pub(super) struct PeerAddr {
+    pub(super) node: Option<NodeId>,
+    pub(super) addr: Addr,
+}
+
+impl Display for PeerAddr {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(node) = self.node {
+            write!(f, "{node}@")?;
+        }
+        self.addr.fmt(f)
+    }
+}
+
+impl FromStr for PeerAddr {
+    type Err = api::Error;
+
+    fn from_str(text: &str) -> api::Result<Self> {
+        match text.split_once('@') {
+            // After the scheme, an '@' is part of the address.
+            Some((node, addr)) if !node.contains("://") => {
+                Ok(Self { node: Some(node.parse()?), addr: addr.parse()? })
+            }
+            _ => Ok(Self { node: None, addr: text.parse()? }),
+        }
+    }
+}
 
 /// The pings that were sent, by number from 1, and their replies.
 ///
@@ -18,6 +59,39 @@ pub(super) struct Pings {
     pub(super) received: u64,
     pub(super) duplicates: u64,
     pub(super) times: Histogram,
+}
+
+/// Which node to ping, how often, and with which messages.
+#[cfg(feature = "endpoint")]
+pub(super) struct PingOptions {
+    pub(super) peer_addr: PeerAddr,
+    pub(super) count: Option<u64>,
+    pub(super) interval: Duration,
+    pub(super) size: usize,
+    pub(super) wait: Duration,
+}
+
+/// The summary of all pings.
+pub(super) struct PingSummary<'a>(pub(super) &'a Pings);
+
+impl PingSummary<'_> {
+    /// Prints the summary, and returns the exit code.
+    pub(super) fn print(&self, peer: &impl Display) -> Result<ExitCode> {
+        let Self(pings) = self;
+        let Pings { sent, received, duplicates, .. } = **pings;
+        let loss = 100.0 * sent.saturating_sub(received) as f64 / sent.max(1) as f64;
+        let doubled = if 0 < duplicates { format!(", {duplicates} duplicates") } else { "".into() };
+        output::line(format_args!("--- {peer} ---"))?;
+        output::line(format_args!("{sent} sent, {received} received{doubled}, {loss:.1}% lost"))?;
+        if received == 0 {
+            return Ok(ExitCode::FAILURE);
+        }
+        let times = &pings.times;
+        let times = [times.min(), times.mean(), times.quantile(0.99), times.max()];
+        let times = times.map(quantity::millis).join("/");
+        output::line(format_args!("round trip min/avg/p99/max = {times} ms"))?;
+        Ok(ExitCode::SUCCESS)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -174,5 +248,21 @@ mod tests {
         assert_eq!(pings.on_reply(1, start), None);
         assert!(pings.on_reply(2, start).is_some());
         assert_eq!(pings.overdue(start + WAIT), Some(3));
+    }
+
+    #[test]
+    fn a_node_id_before_the_address_is_optional() {
+        let node = NodeId([7; 32]);
+        let peer_addr: PeerAddr = format!("{node}@tcp://127.0.0.1:1").parse().unwrap();
+        assert_eq!(
+            (peer_addr.node, peer_addr.addr.to_string()),
+            (Some(node), "tcp://127.0.0.1:1".into())
+        );
+        assert_eq!(peer_addr.to_string(), format!("{node}@tcp://127.0.0.1:1"));
+        let peer_addr: PeerAddr = "unix:///run/a@b.sock".parse().unwrap();
+        assert_eq!((peer_addr.node, peer_addr.to_string()), (None, "unix:///run/a@b.sock".into()));
+        for wrong in ["", "@", "@tcp://x:1", "node1qqq@tcp://x:1", "tcp@127.0.0.1"] {
+            assert!(wrong.parse::<PeerAddr>().is_err(), "{wrong}");
+        }
     }
 }

@@ -11,7 +11,10 @@ use tokio::sync::broadcast::{
     error::{RecvError, TryRecvError},
 };
 
-use super::{error::Error, non_blocking_printer::NonBlockingPrinter, print_event::PrintedEvent};
+use super::{
+    Error,
+    print_event::{NonBlockingPrinter, PrintedEvent},
+};
 use crate::{
     Result, output,
     service::{Supervisor, Wake},

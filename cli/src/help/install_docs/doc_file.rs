@@ -9,7 +9,7 @@ use clap_complete::Shell;
 use rumormill_transport_api::atomic_file;
 
 use super::{
-    error::Error,
+    Error,
     man_page::{self, man_pages},
 };
 use crate::help::completions;
