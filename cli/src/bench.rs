@@ -118,7 +118,9 @@ async fn bench_topic(
     topic: &rumormill_broker::TopicName,
 ) -> Result<ExitCode> {
     let mut signals = Signals::despite_blocked_output()?;
-    let (subscribers, size, seconds) = (args.subscribers.into(), args.size, args.seconds);
+    let subscribers = args.subscribers.into();
+    let size = args.size;
+    let seconds = args.seconds;
     let bench = topic::TopicBench { addr, topic, subscribers, size, seconds };
     let report = bench.run(&args.peer, &mut signals).await?;
     if args.json {
@@ -149,9 +151,12 @@ impl Measurement<'_> {
             return Err(Error::NoReply { addr: self.addr.clone() }.into());
         }
         let echo_timeout = self.plan.echo_timeout(self.timeouts, &round_trips);
-        let (accepted, echoed, start) = (in_flight.accepted(), in_flight.echoed(), Instant::now());
+        let accepted = in_flight.accepted();
+        let echoed = in_flight.echoed();
+        let start = Instant::now();
         let is_interrupted = self.flood(&in_flight, conn, echo_timeout, signals).await?;
-        let (elapsed, accepted) = (start.elapsed(), in_flight.accepted() - accepted);
+        let elapsed = start.elapsed();
+        let accepted = in_flight.accepted() - accepted;
         let echoed = in_flight.echoed() - echoed;
         if is_interrupted {
             // The peer may be silent; what has not returned soon counts as lost.
@@ -160,7 +165,9 @@ impl Measurement<'_> {
         } else {
             in_flight.drain(&mut conn.reader, &mut conn.writer, echo_timeout).await?;
         }
-        let (addr, plan, lost) = (self.addr.clone(), self.plan, in_flight.missing());
+        let addr = self.addr.clone();
+        let plan = self.plan;
+        let lost = in_flight.missing();
         Ok(BenchReport { addr, plan, round_trips, elapsed, accepted, echoed, lost })
     }
 

@@ -108,18 +108,16 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     }
     let printer =
         NonBlockingPrinter::of_stdout(format).map_err(|source| CliError::Start { source })?;
-    let (events, rumors) = (node.events(), node.rumors());
-    let (initial_members, has_changed, has_joined) = (BTreeSet::new(), true, false);
     let node_loop = NodeLoop {
+        events: node.events(),
+        rumors: node.rumors(),
         node,
         inbox,
-        events,
-        rumors,
         supervisor,
         printer,
-        initial_members,
-        has_changed,
-        has_joined,
+        initial_members: BTreeSet::new(),
+        has_changed: true,
+        has_joined: false,
     };
     node_loop.run().await
 }

@@ -29,7 +29,8 @@ pub(crate) struct Args {
 }
 
 pub(super) async fn run(args: Args) -> Result<ExitCode> {
-    let (client, rumor) = (args.admin.client()?, args.text.bytes()?);
+    let client = args.admin.client()?;
+    let rumor = args.text.bytes()?;
     let path = match &args.topic {
         Some(topic) => format!("/broadcast?topic={}", percent_encode(topic)),
         None => "/broadcast".into(),

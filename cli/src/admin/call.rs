@@ -25,6 +25,7 @@ pub(crate) struct Args {
 }
 
 pub(super) async fn run(args: Args) -> Result<ExitCode> {
-    let (to, protocol) = (percent_encode(&args.to), percent_encode(&args.protocol));
+    let to = percent_encode(&args.to);
+    let protocol = percent_encode(&args.protocol);
     args.reply.print(&format!("/call?to={to}&protocol={protocol}"), args.data).await
 }

@@ -133,7 +133,8 @@ fn subject(event: &EventKind) -> Option<&str> {
 fn line(what: &str, event: &Event, names: &HashMap<String, String>, style: Style) -> String {
     let lead = format!("{} ", rfc3339(Duration::from_millis(event.at.at_ms)));
     let text = |style: Style, max_payload| {
-        let (id, name) = (|id: &str| style.id(id), |id: &str| names.get(id).cloned());
+        let id = |id: &str| style.id(id);
+        let name = |id: &str| names.get(id).cloned();
         EventText { id: &id, name: &name, max_payload }.of(what, &event.kind)
     };
     let whole = text(Style::Pipe, usize::MAX);

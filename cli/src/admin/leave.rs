@@ -49,7 +49,8 @@ fn text(report: &LeaveReport) -> String {
     };
     match &report.leave {
         Some(leave) => {
-            let (confirmed, live) = (leave.confirmed, leave.live);
+            let confirmed = leave.confirmed;
+            let live = leave.live;
             format!("the node has left; {confirmed} of {live} members have confirmed it{unsent}")
         }
         None => format!("the node has ended; it was no member any more{unsent}"),

@@ -26,7 +26,8 @@ pub(crate) struct Args {
 }
 
 pub(super) async fn run(args: Args) -> Result<ExitCode> {
-    let (client, message) = (args.admin.client()?, args.text.bytes()?);
+    let client = args.admin.client()?;
+    let message = args.text.bytes()?;
     let path = format!("/send?to={}", percent_encode(&args.to));
     if args.admin.json {
         print_json(&client.post_json(&path, message).await?)?

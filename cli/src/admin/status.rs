@@ -85,7 +85,8 @@ impl Page {
             ["alive", "suspected", "failed", "left"].map(|name| format!("{} {name}", count(name)));
         self.push("members", &format!("{} (without this node)", counts.join(", ")));
         if status.unreachable > 0 {
-            let (count, hint) = (status.unreachable, "`rumormill members` has the reasons");
+            let count = status.unreachable;
+            let hint = "`rumormill members` has the reasons";
             self.push(
                 "",
                 &format!("{} live ones cannot be reached; {hint}", self.style.number(count)),
@@ -156,7 +157,7 @@ impl Page {
         };
         self.push_all("join", attempts.iter().take(MAX_JOIN_ATTEMPTS).map(text));
         let hidden = attempts.len().saturating_sub(MAX_JOIN_ATTEMPTS);
-        if 0 < hidden {
+        if hidden > 0 {
             self.push("", &format!("and {hidden} more; --json has all"));
         }
     }
@@ -262,7 +263,8 @@ impl Page {
     /// Formats the median and the 99th percentile of the time from a request to its reply.
     fn round_trip(&self, times: Option<&RoundTrips>) -> String {
         let Some(times) = times else { return "-".into() };
-        let (p50, p99) = (times.p50 * 1e3, times.p99 * 1e3);
+        let p50 = times.p50 * 1e3;
+        let p99 = times.p99 * 1e3;
         match self.style {
             Style::Pipe => format!("{p50:.3}/{p99:.3}"),
             Style::Terminal(_) => format!("{p50:.1}/{p99:.1}"),

@@ -32,7 +32,8 @@ pub(crate) struct Args {
 pub(super) async fn run(args: Args) -> Result<ExitCode> {
     let removed = args.remove.into_iter().map(|name| (name, Value::Null));
     let set = args.set.into_iter().map(|(name, value)| (name, value.into()));
-    let (patch, client): (Map<_, _>, _) = (removed.chain(set).collect(), args.admin.client()?);
+    let patch: Map<_, _> = removed.chain(set).collect();
+    let client = args.admin.client()?;
     // Reading is a request of its own, which a token that may change nothing can make.
     let tags: BTreeMap<String, String> = if patch.is_empty() {
         let members: Vec<Member> = typed(&client, &client.get_json("/members").await?)?;

@@ -96,7 +96,8 @@ impl<'a> InFlight<'a> {
         writer: &mut AnyWriter,
         echo_timeout: Duration,
     ) -> Result<Option<Duration>> {
-        let (mut batch, mut arrived) = (self.next_batch(1), Vec::new());
+        let mut batch = self.next_batch(1);
+        let mut arrived = Vec::new();
         let start = Instant::now();
         self.send_batch(writer, &mut batch).await?;
         while self.returned.get() < self.batches.get() {
@@ -152,7 +153,7 @@ impl<'a> InFlight<'a> {
 
     async fn recv_missing(&self, reader: &mut AnyReader, echo_timeout: Duration) -> Result<()> {
         let mut arrived = Vec::new();
-        while 0 < self.missing() {
+        while self.missing() > 0 {
             match timeout(echo_timeout, self.recv_some(reader, &mut arrived)).await {
                 Ok(received) => received?,
                 Err(_) => return self.give_up(echo_timeout),

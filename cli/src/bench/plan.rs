@@ -35,7 +35,7 @@ impl BenchPlan {
     /// up after four times the longest round trip so far.
     pub(super) fn echo_timeout(&self, timeouts: Timeouts, round_trips: &Histogram) -> Duration {
         match self.delivery {
-            Delivery::Datagram if 0 < round_trips.count() => {
+            Delivery::Datagram if round_trips.count() > 0 => {
                 (4 * round_trips.max()).clamp(MIN_ECHO_TIMEOUT, timeouts.read.max(MIN_ECHO_TIMEOUT))
             }
             Delivery::Datagram | Delivery::Stream => timeouts.read,

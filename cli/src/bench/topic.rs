@@ -77,7 +77,8 @@ impl<'a> TopicBench<'a> {
 
     async fn run_to_end(self, peer: &Peer) -> Result<TopicReport<'a>> {
         let publisher_client = self.connect(peer).await?;
-        let (mut clients, mut subscriptions) = (Vec::new(), Vec::new());
+        let mut clients = Vec::new();
+        let mut subscriptions = Vec::new();
         for _ in 0..self.subscribers {
             let client = self.connect(peer).await?;
             subscriptions.push(self.subscribe(&client).await?);
@@ -98,7 +99,8 @@ impl<'a> TopicBench<'a> {
         }
         closing.join_all().await;
         let latency = stats.latency().clone();
-        let (delivered, lost) = (stats.delivered(), stats.lost.load(Relaxed));
+        let delivered = stats.delivered();
+        let lost = stats.lost.load(Relaxed);
         Ok(TopicReport { bench: self, routing, published, delivered, lost, elapsed, latency })
     }
 
@@ -143,7 +145,8 @@ impl<'a> TopicBench<'a> {
         }
         stats.measures_latency.store(false, Relaxed);
         stats.received.iter().for_each(|count| count.store(0, Relaxed));
-        let (start, mut published) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut published = 0;
         let ahead =
             (MAX_IN_FLIGHT_BYTES / self.size.max(1) as u64).clamp(1, MAX_IN_FLIGHT_MESSAGES);
         let until = start + self.seconds * 4 / 5;
@@ -283,7 +286,8 @@ impl TopicReport<'_> {
 
     pub(super) fn value(&self) -> Value {
         let TopicBench { addr, topic, subscribers, size, .. } = self.bench;
-        let (times, seconds) = (&self.latency, self.elapsed.as_secs_f64());
+        let times = &self.latency;
+        let seconds = self.elapsed.as_secs_f64();
         json!({
             "addr": addr.to_string(),
             "topic": topic.as_str(),

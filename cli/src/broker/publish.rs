@@ -141,7 +141,8 @@ impl Args {
 
 /// Reads a file, or standard input for `-`.
 fn read_message(path: &Path) -> io::Result<Vec<u8>> {
-    let (limit, max) = (size_text(MAX_TOPIC_MESSAGE_LEN), MAX_TOPIC_MESSAGE_LEN as u64);
+    let limit = size_text(MAX_TOPIC_MESSAGE_LEN);
+    let max = MAX_TOPIC_MESSAGE_LEN as u64;
     let too_long =
         |len| io::Error::other(format!("it has {len}, and no topic takes more than {limit}"));
     let file: Box<dyn Read> = if path.as_os_str() == "-" {
@@ -316,7 +317,7 @@ fn print_summary(client: &Client, report: ClientReport, publish_loop: &PublishLo
         (report.unsent, "not sent"),
         (report.uncertain, "sent, and perhaps lost"),
     ] {
-        if 0 < count {
+        if count > 0 {
             output::error(format_args!("messages {what}: {}", grouped(count)));
         }
     }

@@ -79,7 +79,8 @@ pub(super) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode
 
 /// Whether the broker listens over a transport that proves its identity.
 fn is_secure(server: &BrokerServer) -> Result<bool> {
-    let (registry, addrs) = (Registry::linked()?, server.addresses());
+    let registry = Registry::linked()?;
+    let addrs = server.addresses();
     let mut secure = registry.factories().filter(|factory| factory.caps.secure);
     Ok(secure.any(|factory| addrs.iter().any(|addr| addr.scheme() == factory.scheme)))
 }

@@ -111,7 +111,7 @@ async fn print_messages(
     let printer = MessagePrinter {
         is_json: args.json,
         is_escaped: io::stdout().is_terminal(),
-        has_topics: 1 < args.topics.len() || args.topics.iter().any(TopicName::is_pattern),
+        has_topics: args.topics.len() > 1 || args.topics.iter().any(TopicName::is_pattern),
     };
     let remaining = Arc::new(AtomicU64::new(args.count.unwrap_or(u64::MAX)));
     for topic in args.topics {
@@ -227,7 +227,8 @@ fn write(lines: &[u8]) -> io::Result<()> {
 }
 
 pub(super) fn print_gap(topic: &TopicName, gap: &Gap) {
-    let (topic, Gap { from, to, reason }) = (escape(topic.as_str()), gap);
+    let topic = escape(topic.as_str());
+    let Gap { from, to, reason } = gap;
     match gap.missing() {
         Some(count) => {
             let count = counted(count, "message");
@@ -253,7 +254,8 @@ impl MessagePrinter {
                 Ok(text) => ("text", text.into()),
                 Err(_) => ("base64", STANDARD.encode(bytes)),
             };
-            let (seq, redelivered) = (delivery.seq, delivery.redelivered);
+            let seq = delivery.seq;
+            let redelivered = delivery.redelivered;
             let mut object = json!({ "topic": topic.as_str(), "seq": seq, "redelivered": redelivered,
                 "text": null, "base64": null });
             object[kind] = text.into();

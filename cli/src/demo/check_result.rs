@@ -22,7 +22,8 @@ pub(super) struct CheckResult {
 impl CheckResult {
     /// A check that did not run, because of an earlier failure.
     pub(super) fn not_run(name: &'static str, why: &str) -> Self {
-        let (expected, seen) = ("to run".into(), "did not run".into());
+        let expected = "to run".into();
+        let seen = "did not run".into();
         Self { name, expected, seen, detail: why.into(), passed: false }
     }
 }

@@ -30,14 +30,16 @@ impl DemoState {
             expected: format!("{all} views"),
             seen: format!("{seen} of {all} views"),
             detail: format!("after {}", since(last, began)),
-            passed: seen == all && 0 < all,
+            passed: seen == all && all > 0,
         }
     }
 
     /// Checks that `wanted` rumors were sent, and that each arrived unaltered and once at every
     /// other node.
     pub(super) fn check_broadcasts(&self, wanted: usize) -> CheckResult {
-        let (mut latencies, mut altered, mut repeated) = (Vec::new(), 0, 0);
+        let mut latencies = Vec::new();
+        let mut altered = 0;
+        let mut repeated = 0;
         let present: Vec<_> = self.present().collect();
         for ((origin, number, by), received) in &self.received {
             match self.sent.get(&(*origin, *number)) {
@@ -52,7 +54,7 @@ impl DemoState {
         let all = wanted * present.len().saturating_sub(1);
         latencies.sort_unstable();
         let flaws = [(repeated as u64, "twice"), (altered, "altered"), (self.lost, "lost")];
-        let flaws: Vec<_> = flaws.into_iter().filter(|(count, _)| 0 < *count).collect();
+        let flaws: Vec<_> = flaws.into_iter().filter(|(count, _)| *count > 0).collect();
         let flaws_text: String =
             flaws.iter().map(|(count, flaw)| format!(", {count} {flaw}")).collect();
         CheckResult {
@@ -72,7 +74,8 @@ impl DemoState {
     pub(super) fn check_failure_detected(&self, killed: u64) -> CheckResult {
         let all = self.others(VICTIM).count();
         let at = |status| self.firsts(VICTIM, status, killed);
-        let (suspected, failed) = (at(MemberStatus::Suspected), at(MemberStatus::Failed));
+        let suspected = at(MemberStatus::Suspected);
+        let failed = at(MemberStatus::Failed);
         let reporters =
             self.others(VICTIM).filter(|by| self.has_status(*by, VICTIM, MemberStatus::Failed));
         let seen = reporters.count();
@@ -86,7 +89,7 @@ impl DemoState {
                 failed.first().map_or_else(none, |at| since(*at, killed)),
                 failed.last().map_or_else(none, |at| since(*at, killed))
             ),
-            passed: seen == all && 0 < all,
+            passed: seen == all && all > 0,
         }
     }
 
@@ -118,7 +121,7 @@ impl DemoState {
             expected: format!("by {all}"),
             seen: format!("seen by {seen} of {all}"),
             detail: format!("after {}", last.map_or_else(none, |at| since(at, restarted))),
-            passed: seen == all && 0 < all && self.sees_all(VICTIM),
+            passed: seen == all && all > 0 && self.sees_all(VICTIM),
         }
     }
 
@@ -129,13 +132,14 @@ impl DemoState {
             let bytes = received.iter().filter(move |(it, _)| (it == blocked) == is_blocked);
             bytes.map(|(_, it)| *it)
         };
-        let (by_blocked, by_others): (u64, u64) = (by(true).sum(), by(false).sum());
+        let by_blocked: u64 = by(true).sum();
+        let by_others: u64 = by(false).sum();
         CheckResult {
             name: TRAFFIC_REROUTED,
             expected: format!("0 B by {blocked}"),
             seen: format!("{by_blocked} B by {blocked}"),
             detail: format!("{by_others} B by others"),
-            passed: by_blocked == 0 && 0 < by_others,
+            passed: by_blocked == 0 && by_others > 0,
         }
     }
 
@@ -156,7 +160,8 @@ impl DemoState {
         let replied = self.requests.answered.len();
         let failed = self.requests.unanswered.len();
         let all = replied + failed;
-        let (slowest, repeated) = (self.requests.answered.iter().max(), self.requests.repeated);
+        let slowest = self.requests.answered.iter().max();
+        let repeated = self.requests.repeated;
         let why = self.requests.unanswered.first().map_or_else(String::new, |it| format!("; {it}"));
         let again = if repeated == 0 { String::new() } else { format!(", {repeated} sent again") };
         CheckResult {
@@ -167,7 +172,7 @@ impl DemoState {
                 "the slowest after {}{again}{why}",
                 slowest.map_or_else(none, |micros| millis(*micros))
             ),
-            passed: failed == 0 && 0 < replied && self.requests.is_over,
+            passed: failed == 0 && replied > 0 && self.requests.is_over,
         }
     }
 
@@ -192,7 +197,7 @@ impl DemoState {
                 "after {}, {confirmed} of {asked} confirmed",
                 last.map_or_else(none, |at| since(at, from))
             ),
-            passed: seen == all && 0 < all && failed == 0,
+            passed: seen == all && all > 0 && failed == 0,
         }
     }
 
@@ -211,8 +216,8 @@ impl DemoState {
 
     /// Checks that all processes have ended when they should, and that their files are gone.
     pub(super) fn check_cleanup(&self, is_folder_gone: bool) -> CheckResult {
-        let (all, ended) =
-            (self.nodes.len(), self.nodes.iter().filter(|node| node.process.has_ended()).count());
+        let all = self.nodes.len();
+        let ended = self.nodes.iter().filter(|node| node.process.has_ended()).count();
         let files = if is_folder_gone { "no file" } else { "files" };
         CheckResult {
             name: CLEANED_UP,

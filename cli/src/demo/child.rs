@@ -67,7 +67,8 @@ enum End {
 
 async fn run_node(start: ChildConfig, commands: &mut mpsc::Receiver<ChildCommand>) -> Result<End> {
     let (mut child, mut inbox) = ChildNode::start(start).await?;
-    let (mut events, mut rumors) = (child.node.events(), child.node.rumors());
+    let mut events = child.node.events();
+    let mut rumors = child.node.rumors();
     let mut ticks = interval(REQUEST_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let addrs = child.node.addresses().iter().map(ToString::to_string).collect();
@@ -133,7 +134,8 @@ impl ChildNode {
             }
             ChildCommand::Count(when) => return self.count(when),
             ChildCommand::StopRequests => {
-                (self.request_target, self.is_draining) = (None, true);
+                self.request_target = None;
+                self.is_draining = true;
                 return self.report_drained();
             }
             ChildCommand::Join(addrs) => {
@@ -287,7 +289,8 @@ async fn join(node: Node, addrs: Vec<String>) -> ChildEventKind {
 /// Sends a request, and repeats it as long as it is uncertain whether it arrived. Compares the
 /// reply.
 async fn request(node: Node, to: NodeId) -> ChildEventKind {
-    let (start, request) = (Instant::now(), vec![b'?'; REQUEST_BYTES]);
+    let start = Instant::now();
+    let request = vec![b'?'; REQUEST_BYTES];
     let mut attempts = 0;
     loop {
         attempts += 1;

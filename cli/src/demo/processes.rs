@@ -51,7 +51,8 @@ impl Processes {
             CREATE_NEW_PROCESS_GROUP,
         );
         let mut child = command.spawn()?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
         let pid = child.id();
         let sender = self.sender.clone();
         thread::spawn(move || stdout.map(|stdout| forward_events(at, stdout, &sender)));

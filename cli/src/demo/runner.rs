@@ -55,7 +55,8 @@ impl DemoRunner {
         // No other cluster has this name, also if several demos run at once.
         let cluster = format!("demo-{}", SecretKey::generate().node());
         let screen = Screen::new(is_json, plan.nodes.len(), began);
-        let (state, processes) = (DemoState::new(&plan), Processes::new(plan.nodes.len()));
+        let state = DemoState::new(&plan);
+        let processes = Processes::new(plan.nodes.len());
         Ok(Self {
             plan,
             state,
@@ -238,7 +239,7 @@ impl DemoRunner {
 
     /// Whether there is a second transport to which traffic can move.
     pub(super) fn can_move(&self) -> bool {
-        1 < self.plan.schemes.len()
+        self.plan.schemes.len() > 1
     }
 }
 

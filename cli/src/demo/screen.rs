@@ -94,10 +94,11 @@ impl Screen {
 
     /// Shows the results of all checks.
     pub(super) fn end(&mut self, results: &[CheckResult], at: u64) -> Result<()> {
-        let (passed, elapsed) =
-            (results.iter().filter(|it| it.passed).count(), seconds(at, self.began));
+        let passed = results.iter().filter(|it| it.passed).count();
+        let elapsed = seconds(at, self.began);
         if self.mode == Mode::Json {
-            let (all, ok) = (results.len(), all_passed(results));
+            let all = results.len();
+            let ok = all_passed(results);
             let end =
                 json!({ "what": "end", "at": elapsed, "claims": all, "held": passed, "ok": ok });
             return self.write_json(&end);
@@ -161,7 +162,7 @@ impl TerminalInfo {
         Self {
             is_terminal: io::stdout().is_terminal() && terminal::has_escape_sequences(),
             size: terminal::size(io::stdout())
-                .filter(|(columns, lines)| 0 < *columns && 0 < *lines),
+                .filter(|(columns, lines)| *columns > 0 && *lines > 0),
             columns: value("COLUMNS"),
             term: value("TERM"),
             no_color: value("NO_COLOR"),
@@ -169,7 +170,7 @@ impl TerminalInfo {
     }
 
     fn mode(&self, nodes: usize) -> Mode {
-        let columns = self.columns.as_ref().and_then(|it| it.parse().ok()).filter(|it| 0 < *it);
+        let columns = self.columns.as_ref().and_then(|it| it.parse().ok()).filter(|it| *it > 0);
         let width = columns.or_else(|| Some(self.size?.0)).unwrap_or(WIDTH);
         let height = self.size.map_or(HEIGHT, |(_, lines)| lines);
         let can_redraw = self.is_terminal && self.term.as_deref() != Some("dumb");

@@ -140,7 +140,9 @@ impl DemoState {
     pub(super) fn start(&mut self, at: usize, pid: u32) {
         let all = self.nodes.len();
         let node = &mut self.nodes[at];
-        (node.process, node.pid, node.has_joined) = (ProcessState::Starting, pid, false);
+        node.process = ProcessState::Starting;
+        node.pid = pid;
+        node.has_joined = false;
         node.addrs.clear();
         node.views = initial_views(at, all);
     }
@@ -194,7 +196,8 @@ impl DemoState {
 
     fn ready(&mut self, by: usize, addrs: Vec<String>) -> DemoEvent {
         let node = &mut self.nodes[by];
-        (node.process, node.addrs) = (ProcessState::Up, addrs.clone());
+        node.process = ProcessState::Up;
+        node.addrs = addrs.clone();
         DemoEvent::Started { node: node.name, pid: node.pid, addrs }
     }
 
@@ -264,7 +267,8 @@ impl DemoState {
     /// Returns how many rumors of others a node has received, and how many there are.
     pub(super) fn received_count(&self, by: usize) -> (usize, usize) {
         let of_others = self.sent.keys().filter(|(origin, _)| *origin != by);
-        let (mut received, mut all) = (0, 0);
+        let mut received = 0;
+        let mut all = 0;
         for (origin, number) in of_others {
             all += 1;
             received += usize::from(self.received.contains_key(&(*origin, *number, by)));

@@ -60,7 +60,8 @@ impl DemoRunner {
 
     /// Has all nodes broadcast rumors, in turn.
     async fn broadcast(&mut self) -> Result<bool> {
-        let (nodes, rounds) = (self.state.nodes.len(), self.plan.rounds());
+        let nodes = self.state.nodes.len();
+        let rounds = self.plan.rounds();
         let wanted = nodes * rounds;
         self.print_step("SEND", format!("{wanted} rumors, each signed by its sender"))?;
         let pace = self.plan.broadcast_time.div_f64(wanted as f64);
@@ -112,7 +113,8 @@ impl DemoRunner {
 
     /// Blocks the transport that has most of the traffic, which then has to take another one.
     async fn block(&mut self) -> Result<bool> {
-        let (seed, requester) = (self.name(SEED_NODE), self.name(REQUESTER));
+        let seed = self.name(SEED_NODE);
+        let requester = self.name(REQUESTER);
         if !self.can_move() {
             self.print_step("BLOCK", "skipped: rerouting needs a second transport".into())?;
             return self.pause();

@@ -96,7 +96,8 @@ impl ClusterNode<'_> {
             () = signals.next() => return Ok(ExitCode::FAILURE),
             report = closing => {
                 let conns = report.snapshot.links;
-                let (verified, unsent) = (conns.verified, report.unsent);
+                let verified = conns.verified;
+                let unsent = report.unsent;
                 output::note(format_args!(
                     "stopped; conns of nodes: {verified}, replies: {replies}, replies not sent: {unsent}"
                 ));
@@ -196,7 +197,8 @@ fn print_reply(
     let Some(PingReply { time, .. }) = pings.borrow_mut().on_reply(number, Instant::now()) else {
         return Err(super::Error::NoEcho { addr: options.peer_addr.addr.clone() }.into());
     };
-    let (peer_addr, time) = (&options.peer_addr, quantity::millis(time));
+    let peer_addr = &options.peer_addr;
+    let time = quantity::millis(time);
     output::line(format_args!("{len} bytes from {peer_addr}: seq={number} time={time} ms"))
 }
 

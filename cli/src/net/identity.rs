@@ -105,7 +105,9 @@ impl Identity {
     }
 
     fn files(&self) -> Option<PkiFiles> {
-        let (ca, cert, key) = (self.ca.clone()?, self.cert.clone()?, self.key.clone()?);
+        let ca = self.ca.clone()?;
+        let cert = self.cert.clone()?;
+        let key = self.key.clone()?;
         Some(PkiFiles { ca, cert, key })
     }
 
@@ -145,7 +147,9 @@ impl Identity {
 fn name_files(error: RegistryError, files: Option<&PkiFiles>) -> crate::Error {
     match (error, files) {
         (RegistryError::Transport(api::Error::Option { key: option, problem }), Some(files)) => {
-            let (ca, cert, key) = (files.ca.display(), files.cert.display(), files.key.display());
+            let ca = files.ca.display();
+            let cert = files.cert.display();
+            let key = files.key.display();
             let files = match &*option {
                 "ca" => format!("--ca {ca}"),
                 "key" => format!("--key {key}"),

@@ -130,7 +130,8 @@ impl Session {
     }
 
     fn print_reply(&self, message: &[u8], now: Instant) -> Result<()> {
-        let (len, addr) = (message.len(), &self.args.peer_addr.addr);
+        let len = message.len();
+        let addr = &self.args.peer_addr.addr;
         let number = probe::number(message, self.args.size).unwrap_or_default();
         let Some(reply) = self.pings.borrow_mut().on_reply(number, now) else {
             output::note(format_args!("{addr} sent {len} bytes that are no reply"));

@@ -71,29 +71,6 @@ pub(super) struct PingOptions {
     pub(super) wait: Duration,
 }
 
-/// The summary of all pings.
-pub(super) struct PingSummary<'a>(pub(super) &'a Pings);
-
-impl PingSummary<'_> {
-    /// Prints the summary, and returns the exit code.
-    pub(super) fn print(&self, peer: &impl Display) -> Result<ExitCode> {
-        let Self(pings) = self;
-        let Pings { sent, received, duplicates, .. } = **pings;
-        let loss = 100.0 * sent.saturating_sub(received) as f64 / sent.max(1) as f64;
-        let doubled = if 0 < duplicates { format!(", {duplicates} duplicates") } else { "".into() };
-        output::line(format_args!("--- {peer} ---"))?;
-        output::line(format_args!("{sent} sent, {received} received{doubled}, {loss:.1}% lost"))?;
-        if received == 0 {
-            return Ok(ExitCode::FAILURE);
-        }
-        let times = &pings.times;
-        let times = [times.min(), times.mean(), times.quantile(0.99), times.max()];
-        let times = times.map(quantity::millis).join("/");
-        output::line(format_args!("round trip min/avg/p99/max = {times} ms"))?;
-        Ok(ExitCode::SUCCESS)
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Ping {
     at: Instant,
@@ -124,7 +101,8 @@ pub(super) enum ReplyKind {
 impl Pings {
     /// Waits for each reply for `wait`.
     pub(super) fn new(wait: Duration) -> Self {
-        let (recent, times) = (VecDeque::new(), Histogram::default());
+        let recent = VecDeque::new();
+        let times = Histogram::default();
         Self { wait, recent, settled: 1, sent: 0, received: 0, duplicates: 0, times }
     }
 
@@ -142,7 +120,8 @@ impl Pings {
     /// Counts a reply. Returns `None` if there is no such ping.
     pub(super) fn on_reply(&mut self, number: u64, now: Instant) -> Option<PingReply> {
         let ping = self.ping(number)?;
-        let (time, state) = (now - ping.at, ping.state);
+        let time = now - ping.at;
+        let state = ping.state;
         ping.state = PingState::Answered;
         let kind = match state {
             PingState::Answered => ReplyKind::Duplicate,
@@ -197,6 +176,29 @@ impl Pings {
 
     fn oldest(&self) -> u64 {
         self.sent + 1 - self.recent.len() as u64
+    }
+}
+
+/// The summary of all pings.
+pub(super) struct PingSummary<'a>(pub(super) &'a Pings);
+
+impl PingSummary<'_> {
+    /// Prints the summary, and returns the exit code.
+    pub(super) fn print(&self, peer: &impl Display) -> Result<ExitCode> {
+        let Self(pings) = self;
+        let Pings { sent, received, duplicates, .. } = **pings;
+        let loss = 100.0 * sent.saturating_sub(received) as f64 / sent.max(1) as f64;
+        let doubled = if duplicates > 0 { format!(", {duplicates} duplicates") } else { "".into() };
+        output::line(format_args!("--- {peer} ---"))?;
+        output::line(format_args!("{sent} sent, {received} received{doubled}, {loss:.1}% lost"))?;
+        if received == 0 {
+            return Ok(ExitCode::FAILURE);
+        }
+        let times = &pings.times;
+        let times = [times.min(), times.mean(), times.quantile(0.99), times.max()];
+        let times = times.map(quantity::millis).join("/");
+        output::line(format_args!("round trip min/avg/p99/max = {times} ms"))?;
+        Ok(ExitCode::SUCCESS)
     }
 }
 

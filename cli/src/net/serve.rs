@@ -69,7 +69,8 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         let timeouts = Timeouts { write: args.write, ..Timeouts::lan() };
         let node = ClusterNode { cluster, identity: &args.identity, timeouts };
         let configure = |config: &mut Config| {
-            (config.max_accepted, config.idle) = (args.max_conns, args.idle);
+            config.max_accepted = args.max_conns;
+            config.idle = args.idle;
         };
         return node.serve(&args.addrs, args.drain, configure).await;
     }
@@ -138,7 +139,8 @@ impl EchoServer {
     async fn stop(self, drain: Duration) {
         let mut stopping: JoinSet<ServerStats> =
             self.servers.into_iter().map(|server| server.stop(drain)).collect();
-        let (mut accepted, mut aborted) = (0, 0);
+        let mut accepted = 0;
+        let mut aborted = 0;
         while let Some(served) = stopping.join_next().await {
             let served = served.unwrap_or_default();
             accepted += served.accepted;
@@ -146,13 +148,13 @@ impl EchoServer {
         }
         let messages = self.messages.load(Relaxed);
         output::note(format_args!("stopped; conns: {accepted}, messages echoed: {messages}"));
-        if 0 < aborted {
+        if aborted > 0 {
             output::note(format_args!("conns that were still open after {drain:?}: {aborted}"));
         }
     }
 }
 
 fn max_conns(text: &str) -> std::result::Result<usize, String> {
-    let number = text.parse().ok().filter(|number| 0 < *number);
+    let number = text.parse().ok().filter(|number| *number > 0);
     number.ok_or_else(|| "write a whole number from 1".into())
 }

@@ -78,11 +78,13 @@ pub(crate) fn flatten(values: &[Addrs]) -> Vec<Addr> {
 /// Returns the setup of a new node with these options.
 pub(crate) fn setup(
     name: Option<String>,
-    (listen, advertise): (&[Addrs], &[Addrs]),
+    listen: &[Addrs],
+    advertise: &[Addrs],
     preset: Option<&str>,
 ) -> Result<Setup, Error> {
     let mut setup = Setup::default();
-    (setup.name, setup.default_name) = (name.map(Into::into), host_name());
+    setup.name = name.map(Into::into);
+    setup.default_name = host_name();
     let default = self::listen(&format!(":{PORT}")).ok().filter(|_| listen.is_empty());
     setup.listen = default.map_or_else(|| flatten(listen), |addrs| addrs.0);
     setup.advertise = flatten(advertise);

@@ -76,8 +76,10 @@ impl NodeLoop {
     }
 
     fn print_start(&mut self) {
-        let (node, config) = (self.node.id(), self.node.config());
-        let (name, cluster) = (&*config.node.name, self.node.cluster());
+        let node = self.node.id();
+        let config = self.node.config();
+        let name = &*config.node.name;
+        let cluster = self.node.cluster();
         self.printer.print(&PrintedEvent::Started { node, name, cluster });
         for addr in self.node.addresses() {
             self.printer.print(&PrintedEvent::Listening(&addr));
@@ -184,7 +186,8 @@ impl NodeLoop {
     }
 
     fn notify_status(&mut self) {
-        (self.has_changed, self.has_joined) = (false, self.node.is_ready());
+        self.has_changed = false;
+        self.has_joined = self.node.is_ready();
         let notifier = &mut self.supervisor.notifier;
         if !self.has_joined {
             notifier.status("listening, and joining the cluster");

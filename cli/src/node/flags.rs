@@ -127,7 +127,7 @@ impl Args {
     ) -> Result<(Sources, FlagNames)> {
         let invitation = state::take_invitation(&mut self.key_flags.join)?;
         let KeyFlags { name, listen, advertise, preset, .. } = &self.key_flags;
-        let setup = |_| defaults::setup(name.clone(), (listen, advertise), preset.as_deref());
+        let setup = |_| defaults::setup(name.clone(), listen, advertise, preset.as_deref());
         let setup = invitation.as_ref().map(setup).transpose()?;
         let (mut sources, names) = self.sources(log);
         match invitation.zip(setup) {

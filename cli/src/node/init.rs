@@ -35,10 +35,10 @@ pub(crate) struct Args {
 
 pub(super) fn run(args: Args) -> Result<ExitCode> {
     let dir = defaults::state_dir(args.state_dir.clone())?;
-    let setup =
-        defaults::setup(args.name, (&args.listen, &args.advertise), args.preset.as_deref())?;
+    let setup = defaults::setup(args.name, &args.listen, &args.advertise, args.preset.as_deref())?;
     let node = dir.init(&args.cluster, &setup).map_err(defaults::Error::from)?;
-    let (cluster, path) = (&args.cluster, dir.path().display());
+    let cluster = &args.cluster;
+    let path = dir.path().display();
     output::line(format_args!("made {node}, the first node of {cluster:?}, in {path}"))?;
     let option = args.state_dir.map_or_else(String::new, |_| format!(" --state-dir {path}"));
     output::note(format_args!(

@@ -23,7 +23,7 @@ impl Style {
     }
 
     fn of(is_terminal: bool, size: Option<(usize, usize)>) -> Self {
-        let columns = size.map(|(columns, _)| columns).filter(|columns| 0 < *columns);
+        let columns = size.map(|(columns, _)| columns).filter(|columns| *columns > 0);
         if is_terminal { Self::Terminal(columns.unwrap_or(DEFAULT_WIDTH)) } else { Self::Pipe }
     }
 
@@ -43,7 +43,7 @@ impl Style {
         }
         let mut text = String::new();
         for (index, digit) in digits.chars().enumerate() {
-            if 0 < index && (digits.len() - index).is_multiple_of(3) {
+            if index > 0 && (digits.len() - index).is_multiple_of(3) {
                 text.push(',');
             }
             text.push(digit);
@@ -61,7 +61,8 @@ impl Style {
 
     /// Formats how many messages of `size` bytes there are in a second.
     pub(crate) fn rate(self, messages: f64, size: usize) -> String {
-        let (number, bytes) = (self.number(messages.round() as u64), messages * size as f64);
+        let number = self.number(messages.round() as u64);
+        let bytes = messages * size as f64;
         match self {
             Self::Pipe => format!("{number} messages/s  {bytes:.0} bytes/s"),
             Self::Terminal(_) => format!("{number:>13} messages/s  {:>9.1} MB/s", bytes / 1e6),
@@ -99,7 +100,8 @@ pub(crate) fn cut(text: &str, columns: usize) -> String {
     if display_width(&text) <= columns {
         return text;
     }
-    let (mut cut, mut used) = (String::new(), 1);
+    let mut cut = String::new();
+    let mut used = 1;
     for letter in text.chars() {
         used += char_width(letter);
         if columns < used {

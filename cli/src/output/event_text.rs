@@ -28,7 +28,8 @@ impl EventText<'_> {
                 )
             }
             EventKind::NameConflict(NameConflict { name, holder, rival, .. }) => {
-                let (holder, rival) = ((self.id)(holder), (self.id)(rival));
+                let holder = (self.id)(holder);
+                let rival = (self.id)(rival);
                 format!("conflict of the name {name:?}: {holder} has it, and {rival} uses it, too")
             }
             EventKind::IdentityConflict(_) => {

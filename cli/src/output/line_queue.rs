@@ -138,14 +138,16 @@ impl Shared {
             state.close_gap(&self.stream);
         }
         if state.lines.is_empty() {
-            (state.is_writing, state.is_stalled) = (false, false);
+            state.is_writing = false;
+            state.is_stalled = false;
             self.is_drained.notify_all();
         }
         let is_idle = |state: &mut State| state.lines.is_empty() && !state.is_closed;
         let waited = self.has_lines.wait_while(state, is_idle);
         let mut state = waited.unwrap_or_else(PoisonError::into_inner);
         let line = state.lines.pop_front()?;
-        (state.bytes, state.is_writing) = (state.bytes - line.len(), true);
+        state.bytes -= line.len();
+        state.is_writing = true;
         Some(line)
     }
 }
@@ -183,7 +185,8 @@ fn write(
     line: &str,
     on_error: fn(&io::Error, u32) -> AfterError,
 ) -> io::Result<()> {
-    let (mut rest, mut errors) = (line.as_bytes(), 0_u32);
+    let mut rest = line.as_bytes();
+    let mut errors = 0_u32;
     loop {
         // What was written of a line when the disk became full is not written again.
         let written = if rest.is_empty() { writer.flush().map(|()| 0) } else { writer.write(rest) };
@@ -191,7 +194,8 @@ fn write(
             Ok(_) if rest.is_empty() => return Ok(()),
             Ok(0) => ErrorKind::WriteZero.into(),
             Ok(len) => {
-                (rest, errors) = (rest.get(len..).unwrap_or_default(), 0);
+                rest = rest.get(len..).unwrap_or_default();
+                errors = 0;
                 continue;
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,

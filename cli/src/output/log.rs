@@ -150,7 +150,8 @@ fn is_foreign_warning(metadata: &Metadata<'_>) -> bool {
 /// Formats an event as text. The spans around it come last: `conn{node=node1.. remote=..}`.
 fn line_of(event: &Event<'_>, spans: &[SpanFields]) -> String {
     let metadata = event.metadata();
-    let (level, target) = (metadata.level(), metadata.target());
+    let level = metadata.level();
+    let target = metadata.target();
     // Our own warnings are written for operators, to whom the name of a module says nothing.
     let is_for_operators = *level <= Level::WARN && target.starts_with("rumormill");
     let mut line =

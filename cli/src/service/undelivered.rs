@@ -9,7 +9,7 @@ use crate::output::{self, columns::escape, quantity::counted};
 /// Prints each range of messages that were not delivered, or perhaps not.
 pub(crate) fn print(report: &StopReport) {
     report.left.iter().map(line).for_each(output::note);
-    if 0 < report.aborted {
+    if report.aborted > 0 {
         output::note(format_args!(
             "conns that were closed before they had ended: {}",
             report.aborted
@@ -18,7 +18,8 @@ pub(crate) fn print(report: &StopReport) {
 }
 
 fn line(Undelivered { conn, left }: &Undelivered) -> String {
-    let (topic, messages) = (escape(left.topic.as_str()), counted(left.messages, "message"));
+    let topic = escape(left.topic.as_str());
+    let messages = counted(left.messages, "message");
     let range = match (left.from, left.to) {
         (0, 0) => "not numbered yet".into(),
         (from, to) => format!("numbers {from} to {to}"),

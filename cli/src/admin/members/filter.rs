@@ -82,7 +82,8 @@ fn quoted(texts: &[String]) -> String {
 
 /// Whether a text matches a pattern with `*` and `?`.
 fn matches_pattern(pattern: &[char], text: &[char]) -> bool {
-    let (mut at, mut seen) = (0, 0);
+    let mut at = 0;
+    let mut seen = 0;
     // The last star, and the text up to which it reaches.
     let mut star = None;
     while seen < text.len() {

@@ -41,7 +41,8 @@ impl<R: AsyncRead + Unpin> BoundedLines<R> {
 
     /// Skips the rest of a line. Returns the length of the whole line without its end.
     async fn skip_rest(&mut self) -> io::Result<u64> {
-        let (mut len, mut is_cr_last) = (0, false);
+        let mut len = 0;
+        let mut is_cr_last = false;
         loop {
             let end = self.line.len() - without_end(&self.line).len();
             // The two bytes of an end may be in two parts.

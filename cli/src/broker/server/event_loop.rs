@@ -55,7 +55,8 @@ impl BrokerLoop {
     }
 
     async fn run_until_stopped(&mut self) {
-        let (broker, mut is_lame_duck) = (self.server.broker().clone(), false);
+        let broker = self.server.broker().clone();
+        let mut is_lame_duck = false;
         let mut lame_duck = pin!(broker.lame_duck(LAME_DUCK_GRACE));
         loop {
             tokio::select! {
@@ -87,7 +88,8 @@ impl BrokerLoop {
         let notifier = &mut self.supervisor.notifier;
         if notifier.is_enabled() {
             let stats = self.server.broker().stats();
-            let (conns, topics) = (stats.conns, stats.topics.len());
+            let conns = stats.conns;
+            let topics = stats.topics.len();
             notifier.status(&format!("conns: {conns}, topics: {topics}"));
         }
     }

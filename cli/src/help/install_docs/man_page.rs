@@ -40,7 +40,8 @@ fn add_pages(command: &Command, context: &Context<'_>, pages: &mut Vec<ManPage>)
 }
 
 fn page(command: &Command, context: &Context<'_>) -> String {
-    let (name, about) = (page_name(command), text_of(command.get_about()));
+    let name = page_name(command);
+    let about = text_of(command.get_about());
     let program = context.program.get_name();
     let version = format!("{program} {}", context.program.get_version().unwrap_or_default());
     let mut page = Roff::new(SIGNATURE, name, context.date, &version);
@@ -81,7 +82,8 @@ impl Sections {
     /// help of the program says.
     fn of(command: &Command, program: &Command) -> Self {
         let mut sections = Self::default();
-        let (own, general) = (paragraphs(command), paragraphs(program));
+        let own = paragraphs(command);
+        let general = paragraphs(program);
         let options = command.get_arguments().map(|arg| text_of(arg.get_help()));
         let has_variables = options.collect::<String>().contains("RUMORMILL_");
         for (label, heading) in SECTIONS {
@@ -109,7 +111,7 @@ impl Sections {
 impl Roff {
     fn paragraphs(&mut self, paragraphs: &[String]) {
         for (n, paragraph) in paragraphs.iter().enumerate() {
-            if 0 < n {
+            if n > 0 {
                 self.begin("PP", "");
             }
             self.text(paragraph);

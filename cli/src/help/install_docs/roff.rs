@@ -58,7 +58,7 @@ impl Roff {
     fn lines(&mut self, text: &str, line_break: LineBreak) {
         let mut column = 0;
         for (n, word) in text.split(' ').enumerate() {
-            if 0 < n && MAX_LINE < column + word.len() {
+            if n > 0 && MAX_LINE < column + word.len() {
                 self.0 += match line_break {
                     // Otherwise a full stop here would look like the end of a sentence, and get two
                     // spaces.
@@ -66,7 +66,7 @@ impl Roff {
                     LineBreak::Continued => " \\\n",
                 };
                 column = 0;
-            } else if 0 < n {
+            } else if n > 0 {
                 self.0.push(' ');
             }
             if column == 0 && word.starts_with(['.', '\'']) {

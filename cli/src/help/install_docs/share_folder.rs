@@ -41,7 +41,8 @@ impl Surroundings {
 
     /// Says what the user has to set, so that programs find the files in `share`.
     pub(super) fn hints(&self, share: &Path) -> Vec<String> {
-        let (man, zsh) = (share.join("man"), share.join("zsh/site-functions"));
+        let man = share.join("man");
+        let zsh = share.join("zsh/site-functions");
         // `man` looks beside each folder of PATH.
         let mut found =
             env::split_paths(&self.path).filter_map(|bin| Some(bin.parent()?.join("share")));

@@ -54,7 +54,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     for what in &args.tickets {
         list.serials.extend(args.serials(what, key.node(), &issued)?);
     }
-    let (count, path) = (list.serials.len(), &args.list);
+    let count = list.serials.len();
+    let path = &args.list;
     if MAX_REVOKED < count {
         return Err(Error::ListFull { path: path.clone(), count }.into());
     }
