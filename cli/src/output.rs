@@ -37,6 +37,10 @@ use crate::{Error, Result};
 /// # Errors
 /// [`Error::Output`], also where `println!` would panic, as it does if a pipe is closed.
 pub(crate) fn line(text: impl Display) -> Result<()> {
+    write_line(&text)
+}
+
+fn write_line(text: &dyn Display) -> Result<()> {
     WRITE_EDGES.fetch_add(1, Relaxed);
     let written = writeln!(io::stdout().lock(), "{text}");
     WRITE_EDGES.fetch_add(1, Relaxed);
@@ -60,13 +64,17 @@ pub(crate) fn exit_when_blocked() -> ! {
 /// # Errors
 /// As for [`line`].
 pub(crate) fn announce(text: impl Display) -> Result<()> {
+    queue_line(&text)
+}
+
+fn queue_line(text: &dyn Display) -> Result<()> {
     let spawn = || {
         let gap_line = Box::new(|count| format!("missed {count} lines\n"));
         let on_error = |_: &io::Error, _| AfterError::Stop;
         let stream = Stream { name: "stdout", dropped: &DROPPED_FROM_STDOUT, gap_line, on_error };
         LineQueue::spawn(stream, io::stdout()).ok()
     };
-    let Some(stdout) = STDOUT.get_or_init(spawn) else { return line(text) };
+    let Some(stdout) = STDOUT.get_or_init(spawn) else { return write_line(text) };
     stdout.push(format!("{text}\n"));
     stdout.wait(FLUSH_TIMEOUT).map_err(|source| Error::Output { source })
 }
@@ -96,15 +104,15 @@ pub(crate) fn json(value: &Value) -> Result<()> {
 
 /// Prints a message for the operator. It is lost if standard error is closed.
 pub(crate) fn note(text: impl Display) {
-    message("info", "", text);
+    message("info", "", &text);
 }
 
 /// Prints an error.
 pub(crate) fn error(text: impl Display) {
-    message("error", "error: ", text);
+    message("error", "error: ", &text);
 }
 
-fn message(level: &str, mark: &str, text: impl Display) {
+fn message(level: &str, mark: &str, text: &dyn Display) {
     let text = text.to_string();
     if is_json() {
         object(message_object(level, &text));

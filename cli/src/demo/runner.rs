@@ -98,7 +98,7 @@ impl DemoRunner {
         self.processes.end();
         let have_ended =
             |state: &DemoState| state.nodes.iter().all(|node| node.process.has_ended());
-        self.wait_until(Duration::from_secs(5), have_ended).await?;
+        self.wait_until(Duration::from_secs(5), &have_ended).await?;
         let is_gone = self.folder.remove();
         self.add_result(self.state.check_cleanup(is_gone))
     }
@@ -158,7 +158,7 @@ impl DemoRunner {
     pub(super) async fn wait_until(
         &mut self,
         base: Duration,
-        condition: impl Fn(&DemoState) -> bool,
+        condition: &dyn Fn(&DemoState) -> bool,
     ) -> Result<bool> {
         let is_calm = self.plan.chaos.is_calm();
         let timeout = scaled_timeout(base, self.plan.nodes.len(), is_calm);
@@ -167,14 +167,14 @@ impl DemoRunner {
 
     /// Handles events for some time, and returns whether the demo can go on.
     pub(super) async fn watch(&mut self, span: Duration) -> Result<bool> {
-        self.listen(Instant::now() + span, |_| false).await?;
+        self.listen(Instant::now() + span, &|_| false).await?;
         Ok(self.state.error.is_none())
     }
 
     async fn listen(
         &mut self,
         until: Instant,
-        condition: impl Fn(&DemoState) -> bool,
+        condition: &dyn Fn(&DemoState) -> bool,
     ) -> Result<bool> {
         let mut frames = interval(FRAME);
         frames.set_missed_tick_behavior(MissedTickBehavior::Skip);

@@ -46,11 +46,11 @@ impl DemoRunner {
         (0..nodes).try_for_each(|at| self.start(at))?;
         let is_up =
             |state: &DemoState| state.nodes.iter().all(|node| node.process == ProcessState::Up);
-        self.wait_until(SHORT_TIMEOUT, is_up).await?;
+        self.wait_until(SHORT_TIMEOUT, &is_up).await?;
         self.open_page().await?;
         let join = ChildCommand::Join(self.state.nodes[SEED_NODE].addrs.clone());
         (1..nodes).for_each(|at| self.send(at, &join));
-        self.wait_until(SHORT_TIMEOUT, |state| {
+        self.wait_until(SHORT_TIMEOUT, &|state| {
             has_full_view(state) && state.nodes[1..].iter().all(|it| it.has_joined)
         })
         .await?;
@@ -73,7 +73,7 @@ impl DemoRunner {
             }
         }
         let all = wanted * (nodes - 1);
-        self.wait_until(SHORT_TIMEOUT, |state| {
+        self.wait_until(SHORT_TIMEOUT, &|state| {
             state.sent.len() == wanted && state.received.len() == all
         })
         .await?;
@@ -92,7 +92,7 @@ impl DemoRunner {
                 state.others(VICTIM).all(|by| state.has_status(by, VICTIM, MemberStatus::Failed));
             all && state.nodes[VICTIM].process == ProcessState::Dead
         };
-        self.wait_until(LONG_TIMEOUT, is_detected).await?;
+        self.wait_until(LONG_TIMEOUT, &is_detected).await?;
         self.add_result(self.state.check_failure_detected(killed))?;
         self.pause()
     }
@@ -103,10 +103,10 @@ impl DemoRunner {
         self.print_step("REJOIN", format!("{victim} starts again with its key"))?;
         let restarted = now();
         self.start(VICTIM)?;
-        self.wait_until(SHORT_TIMEOUT, |state| state.nodes[VICTIM].process == ProcessState::Up)
+        self.wait_until(SHORT_TIMEOUT, &|state| state.nodes[VICTIM].process == ProcessState::Up)
             .await?;
         self.send(VICTIM, &ChildCommand::Join(self.state.nodes[SEED_NODE].addrs.clone()));
-        self.wait_until(SHORT_TIMEOUT, has_full_view).await?;
+        self.wait_until(SHORT_TIMEOUT, &has_full_view).await?;
         self.add_result(self.state.check_returned(restarted))?;
         self.pause()
     }
@@ -132,7 +132,7 @@ impl DemoRunner {
         self.note(format!("{busiest} of {seed} drops everything from now on, without an error"))?;
         self.send(SEED_NODE, &ChildCommand::Block(busiest.clone()));
         self.state.nodes[SEED_NODE].blocked = Some(busiest.clone());
-        self.wait_until(SHORT_TIMEOUT, |state| {
+        self.wait_until(SHORT_TIMEOUT, &|state| {
             state.nodes[SEED_NODE].bytes_received.contains_key(BLOCKED)
         })
         .await?;
@@ -142,7 +142,7 @@ impl DemoRunner {
         self.add_result(self.state.check_rerouted(&busiest))?;
         self.unblock(&busiest).await?;
         self.send(REQUESTER, &ChildCommand::StopRequests);
-        self.wait_until(LONG_TIMEOUT, |state| state.requests.is_over).await?;
+        self.wait_until(LONG_TIMEOUT, &|state| state.requests.is_over).await?;
         self.add_result(self.state.check_replies())?;
         self.pause()
     }
@@ -179,10 +179,10 @@ impl DemoRunner {
     async fn count_after(&mut self, replies: usize, when: &'static str) -> Result<bool> {
         let enough = self.state.requests.answered.len() + replies;
         let have_come =
-            self.wait_until(LONG_TIMEOUT, |state| enough <= state.requests.answered.len()).await?;
+            self.wait_until(LONG_TIMEOUT, &|state| enough <= state.requests.answered.len()).await?;
         self.send(SEED_NODE, &ChildCommand::Count(when.into()));
         let counted = self
-            .wait_until(SHORT_TIMEOUT, |state| {
+            .wait_until(SHORT_TIMEOUT, &|state| {
                 state.nodes[SEED_NODE].bytes_received.contains_key(when)
             })
             .await?;
@@ -212,7 +212,7 @@ impl DemoRunner {
                 state.others(leaver).all(|by| state.has_status(by, leaver, MemberStatus::Left));
             all && state.nodes[leaver].process == ProcessState::Gone
         };
-        self.wait_until(LONG_TIMEOUT, is_known).await?;
+        self.wait_until(LONG_TIMEOUT, &is_known).await?;
         self.add_result(self.state.check_leave(leaver, from))?;
         self.pause()
     }

@@ -60,10 +60,11 @@ struct State {
 
 impl LineQueue {
     /// Starts the thread, which ends when the queue is dropped and its lines are written.
-    pub(crate) fn spawn(
-        stream: Stream,
-        mut writer: impl Write + Send + 'static,
-    ) -> io::Result<Self> {
+    pub(crate) fn spawn(stream: Stream, writer: impl Write + Send + 'static) -> io::Result<Self> {
+        Self::spawn_boxed(stream, Box::new(writer))
+    }
+
+    fn spawn_boxed(stream: Stream, mut writer: Box<dyn Write + Send>) -> io::Result<Self> {
         let builder = thread::Builder::new().name(stream.name.into());
         let (state, has_lines, is_drained) = Default::default();
         let shared = Arc::new(Shared { stream, state, has_lines, is_drained });
