@@ -1,5 +1,5 @@
 //! Nodes on machines whose addresses change, are missing or are the same, in network namespaces.
-#![cfg(all(target_os = "linux", feature = "admin", feature = "cli", feature = "tcp"))]
+#![cfg(all(feature = "default", target_os = "linux"))]
 
 use std::{
     env,

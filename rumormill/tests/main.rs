@@ -10,7 +10,7 @@ mod features;
 mod identity;
 mod node;
 mod one_machine;
-#[cfg(feature = "cli")]
+#[cfg(feature = "default")]
 mod program;
 mod relay;
 mod reverse_proxies;

@@ -1,11 +1,5 @@
 //! Three processes, of which one has only `tcp` and another only `unix`: they talk through the third.
-#![cfg(all(
-    feature = "admin",
-    feature = "cli",
-    feature = "tcp",
-    feature = "unix",
-    target_os = "linux"
-))]
+#![cfg(all(feature = "default", target_os = "linux"))]
 
 use std::{
     io::{BufRead, BufReader},

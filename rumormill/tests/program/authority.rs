@@ -155,7 +155,6 @@ fn invalid_files_are_refused_and_named() {
     }
 }
 
-#[cfg(feature = "tcp")]
 #[test]
 fn an_authority_needs_a_secure_transport() {
     let peer = Authority::new().admit("localhost");

@@ -3,7 +3,6 @@
 mod certificates;
 mod clients;
 mod hosted;
-#[cfg(feature = "nats")]
 mod nats;
 mod shutdown;
 mod topics;

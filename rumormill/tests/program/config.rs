@@ -196,7 +196,6 @@ fn a_configuration_is_read_from_a_pipe() {
     check("yes '# long' | $0 config check -", long);
 }
 
-#[cfg(feature = "admin")]
 #[test]
 fn a_node_says_that_it_cannot_read_a_pipe_again() {
     use std::{

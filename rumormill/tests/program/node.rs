@@ -2,7 +2,6 @@
 
 pub(crate) mod daemon;
 
-#[cfg(feature = "admin")]
 mod admin_socket;
 mod crash_restart;
 mod invalid_config;

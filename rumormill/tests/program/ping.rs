@@ -95,7 +95,6 @@ fn an_unreachable_peer_is_one_line_with_its_cause() {
     assert_eq!(ping.stderr.lines().count(), 1, "{ping:?}");
 }
 
-#[cfg(feature = "mem")]
 #[test]
 fn a_mem_address_of_another_process_is_unreachable() {
     let (_server, _) = Process::serve(&["mem://echo"]);

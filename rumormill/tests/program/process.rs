@@ -51,15 +51,11 @@ impl Process {
     }
 
     /// Waits for the next line of standard output.
-    #[cfg(any(all(feature = "tcp", feature = "udp"), feature = "quic", feature = "tls"))]
     pub(crate) fn line(&self) -> String {
         self.stdout.recv_timeout(DEADLINE).expect("a line in time")
     }
 
-    #[cfg(all(
-        unix,
-        any(all(feature = "tcp", feature = "udp"), feature = "quic", feature = "tls")
-    ))]
+    #[cfg(unix)]
     pub(crate) fn signal(&self, signal: rustix::process::Signal) {
         rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal)
             .expect("the program runs");
@@ -90,7 +86,6 @@ impl Drop for Process {
     }
 }
 
-#[cfg(any(all(feature = "tcp", feature = "udp"), feature = "quic", feature = "tls"))]
 impl Process {
     /// Starts `rumormill serve`. Returns it with the addresses where it listens.
     pub(crate) fn serve(args: &[&str]) -> (Self, Vec<String>) {
@@ -105,7 +100,7 @@ impl Process {
 }
 
 /// Signals that come faster than this count as one.
-#[cfg(all(unix, feature = "tcp", feature = "udp"))]
+#[cfg(unix)]
 pub(crate) const SIGNAL_INTERVAL: Duration = Duration::from_millis(250);
 /// Longer than anything here takes on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);

@@ -125,7 +125,6 @@ fn serve_prints_its_node_id_once_and_stops_without_delay() {
     assert_eq!((output.code, output.stderr), (Some(0), expected));
 }
 
-#[cfg(feature = "quic")]
 #[test]
 fn log_trace_shows_what_transports_log() {
     let (_server, addrs) = Process::serve(&["quic://127.0.0.1:0"]);

@@ -27,7 +27,6 @@ fn a_program_that_prints_text_is_quoted() {
     assert!(ping.stderr.contains("it wrote text instead of messages: 'Run a server"), "{ping:?}");
 }
 
-#[cfg(feature = "broker")]
 #[test]
 fn a_broker_ends_with_the_program_that_has_started_it() {
     let broker = started("broker --topic events --listen stdio:// --admin off");
@@ -37,7 +36,7 @@ fn a_broker_ends_with_the_program_that_has_started_it() {
     assert!(!published.stderr.contains("killed"), "{published:?}");
 }
 
-#[cfg(all(feature = "broker", unix))]
+#[cfg(unix)]
 #[test]
 fn a_program_that_ignores_its_end_is_ended_with_the_subscriber() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -41,7 +41,6 @@ fn usage_errors_exit_with_2() {
     check(&["ping", "x://y", "--expect", NODE, "--expect-name", "y"], "cannot be used with");
 }
 
-#[cfg(all(feature = "tcp", feature = "udp"))]
 #[test]
 fn invalid_addresses_and_sizes_exit_with_2() {
     check(&["ping", "tcp://127.0.0.1:1?nodelai=true"], "error: option 'nodelai' is not known; did");
@@ -49,7 +48,6 @@ fn invalid_addresses_and_sizes_exit_with_2() {
     check(&["ping", "udp://127.0.0.1:9", "--size", "64KiB"], "error: messages of 65536 bytes are");
 }
 
-#[cfg(all(feature = "tcp", feature = "udp"))]
 #[test]
 fn an_expectation_that_a_transport_cannot_prove_exits_with_2() {
     for command in ["ping", "bench"] {

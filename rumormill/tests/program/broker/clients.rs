@@ -56,7 +56,6 @@ fn a_node_is_no_broker() {
     assert!(refused.code == Some(1) && refused.stderr.contains(&expected), "{refused:?}");
 }
 
-#[cfg(feature = "nats")]
 #[test]
 fn the_port_for_nats_clients_is_named_as_such() {
     let folder = Folder::new();
@@ -156,7 +155,6 @@ fn signals_end_clients_of_a_broker_that_hangs() {
 }
 
 /// Over QUIC, the end of the broker may arrive before the acknowledgement of the client's own.
-#[cfg(feature = "quic")]
 #[test]
 fn publishers_end_without_losing_the_broker() {
     let folder = Folder::new();

@@ -70,7 +70,6 @@ fn a_node_joins_and_leaves_in_order() {
 }
 
 #[test]
-#[cfg(all(feature = "admin", feature = "broker"))]
 fn a_broker_reports_its_dropped_lines_and_stops_in_order() {
     let folder = folder();
     let socket = folder.path().join("admin.sock").display().to_string();
