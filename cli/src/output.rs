@@ -4,7 +4,14 @@
 //! holds for standard output of the commands that serve others ([`announce`]). The data of all other
 //! commands wait for their reader.
 
+pub(crate) mod columns;
+#[cfg(feature = "node")]
+pub(crate) mod event_text;
 pub(crate) mod line_queue;
+pub(crate) mod log;
+pub(crate) mod quantity;
+pub(crate) mod terminal;
+pub(crate) mod timestamp;
 
 use std::{
     fmt::Display,
@@ -16,21 +23,24 @@ use std::{
     time::Duration,
 };
 
+use rumormill_transport_api::json_line;
 use serde_json::{Value, json};
 
-use self::line_queue::{AfterError, LineQueue, Stream};
-use crate::{
-    Error, Result,
+use self::{
     columns::{Style, wrap},
-    timestamp,
+    line_queue::{AfterError, LineQueue, Stream},
 };
-use rumormill_transport_api::json_line;
+use crate::{Error, Result};
 
 /// Prints a line of data.
 ///
 /// # Errors
 /// [`Error::Output`], also where `println!` would panic, as it does if a pipe is closed.
 pub(crate) fn line(text: impl Display) -> Result<()> {
+    write_line(&text)
+}
+
+fn write_line(text: &dyn Display) -> Result<()> {
     WRITE_EDGES.fetch_add(1, Relaxed);
     let written = writeln!(io::stdout().lock(), "{text}");
     WRITE_EDGES.fetch_add(1, Relaxed);
@@ -54,13 +64,17 @@ pub(crate) fn exit_when_blocked() -> ! {
 /// # Errors
 /// As for [`line`].
 pub(crate) fn announce(text: impl Display) -> Result<()> {
+    queue_line(&text)
+}
+
+fn queue_line(text: &dyn Display) -> Result<()> {
     let spawn = || {
         let gap_line = Box::new(|count| format!("missed {count} lines\n"));
         let on_error = |_: &io::Error, _| AfterError::Stop;
         let stream = Stream { name: "stdout", dropped: &DROPPED_FROM_STDOUT, gap_line, on_error };
         LineQueue::spawn(stream, io::stdout()).ok()
     };
-    let Some(stdout) = STDOUT.get_or_init(spawn) else { return line(text) };
+    let Some(stdout) = STDOUT.get_or_init(spawn) else { return write_line(text) };
     stdout.push(format!("{text}\n"));
     stdout.wait(FLUSH_TIMEOUT).map_err(|source| Error::Output { source })
 }
@@ -73,7 +87,7 @@ pub(crate) fn announce(text: impl Display) -> Result<()> {
 pub(crate) fn payload(bytes: &[u8]) -> Result<()> {
     if io::stdout().is_terminal() {
         let text = String::from_utf8_lossy(bytes);
-        return text.lines().try_for_each(|text| line(super::columns::escape(text)));
+        return text.lines().try_for_each(|text| line(columns::escape(text)));
     }
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
@@ -90,15 +104,15 @@ pub(crate) fn json(value: &Value) -> Result<()> {
 
 /// Prints a message for the operator. It is lost if standard error is closed.
 pub(crate) fn note(text: impl Display) {
-    message("info", "", text);
+    message("info", "", &text);
 }
 
 /// Prints an error.
 pub(crate) fn error(text: impl Display) {
-    message("error", "error: ", text);
+    message("error", "error: ", &text);
 }
 
-fn message(level: &str, mark: &str, text: impl Display) {
+fn message(level: &str, mark: &str, text: &dyn Display) {
     let text = text.to_string();
     if is_json() {
         object(message_object(level, &text));

@@ -253,6 +253,8 @@ pub use parts::{
 pub use parts::{frame::poll_write_each, option_table};
 
 // Tools that all crates share.
+#[doc(hidden)]
+pub use primitives::{atomic_file, buffer_pool, json_line::json_line, sync};
 pub use primitives::{
     backoff::backoff_delay,
     histogram::Histogram,
@@ -261,5 +263,3 @@ pub use primitives::{
     rate::{EventLimiter, Rate, RateUsage},
     suggest::nearest,
 };
-#[doc(hidden)]
-pub use primitives::{buffer_pool, json_line::json_line, sync};

@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
-use super::{delivery::Gap, error::Ended, seq_ranges::SeqRanges};
+use super::{delivery::Gap, error::Ended};
 use crate::{
     Routing, TopicName,
     wire::{
@@ -252,7 +252,8 @@ impl Inbox {
         if !is_again {
             state.expected = subscribed.next;
         }
-        (state.phase, state.epoch) = (Phase::Open, Some(subscribed.epoch));
+        state.phase = Phase::Open;
+        state.epoch = Some(subscribed.epoch);
         state.routing = subscribed.routing;
         drop(state);
         self.notify();
@@ -332,7 +333,8 @@ impl Inbox {
     pub(super) fn take(&self, into: &mut VecDeque<Entry>) -> TakeResult {
         let mut state = self.lock();
         std::mem::swap(&mut state.entries, into);
-        (state.queued_bytes, state.gaps) = (0, 0);
+        state.queued_bytes = 0;
+        state.gaps = 0;
         match state.phase {
             _ if !into.is_empty() => TakeResult::Some,
             Phase::Ended(ended) => TakeResult::Ended(ended),
@@ -383,7 +385,8 @@ impl Inbox {
     /// Writes the acks as frames.
     pub(super) fn write_acks(&self, mut into: impl FnMut(Bytes)) {
         let mut state = self.lock();
-        (state.is_listed, state.unreported_bytes) = (false, 0);
+        state.is_listed = false;
+        state.unreported_bytes = 0;
         let topic = &*self.name;
         if let Some(through) = state.seen.take() {
             into(ClientFrame::Seen { topic, through }.encode());
@@ -412,8 +415,12 @@ impl State {
             self.phase = Phase::Requested;
         }
         self.conn = conn;
-        (self.queued_bytes, self.unreported_bytes, self.seen, self.is_listed) = (0, 0, None, false);
-        (self.acked, self.nacked) = (SeqRanges::default(), SeqRanges::default());
+        self.queued_bytes = 0;
+        self.unreported_bytes = 0;
+        self.seen = None;
+        self.is_listed = false;
+        self.acked = SeqRanges::default();
+        self.nacked = SeqRanges::default();
         self.acked_bytes = 0;
         if self.routing == Routing::Queue {
             self.entries.retain(|entry| !entry.is_of_queue());
@@ -425,10 +432,11 @@ impl State {
     fn skip_known(&mut self, received: &mut ReceivedBlock, end: u64) -> u32 {
         if let Some(known) = self.expected.checked_sub(received.first) {
             let known = u32::try_from(known).unwrap_or(u32::MAX);
-            drop((0 < known).then(|| received.block.split_front(known)));
+            drop((known > 0).then(|| received.block.split_front(known)));
             received.first = self.expected;
         } else {
-            let (from, to) = (self.expected, received.first - 1);
+            let from = self.expected;
+            let to = received.first - 1;
             self.gap(Gap { from, to, reason: GapReason::Dropped });
         }
         self.expected = self.expected.max(end);
@@ -474,8 +482,57 @@ impl State {
     }
 }
 
+/// Sequence numbers in the order in which they were added, as first and count of each range.
+#[derive(Debug, Default)]
+struct SeqRanges(Vec<(u64, u32)>);
+
+impl SeqRanges {
+    /// Adds `added` numbers from `seq` on. Returns false if there is no room, which only happens if
+    /// messages are acked more than once.
+    fn push(&mut self, seq: u64, added: u32) -> bool {
+        if let Some((first, count)) = self.0.last_mut()
+            && first.checked_add((*count).into()) == Some(seq)
+            && let Some(sum) = count.checked_add(added)
+        {
+            *count = sum;
+            return true;
+        }
+        let has_room = self.0.len() < MAX_RANGES;
+        if has_room {
+            self.0.push((seq, added));
+        }
+        has_room
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the ranges in parts that fit into one frame.
+    fn chunks(&self) -> impl Iterator<Item = Vec<(u64, u32)>> {
+        self.0.chunks(ClientFrame::MAX_RUNS).map(<[_]>::to_vec)
+    }
+}
+
 /// The bytes that the inbox may hold beyond twice the window, for blocks that are longer than it.
 const MAX_EXCESS_BYTES: usize = 1 << 20;
 
 /// The window of a new conn is at least the whole one divided by this, however much is unacked.
 const MAX_WINDOW_DIVISOR: u32 = 16;
+/// The maximum number of ranges.
+const MAX_RANGES: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neighbours_are_joined() {
+        let mut ranges = SeqRanges::default();
+        assert!(ranges.is_empty());
+        assert!([5, 6, 7, 9, 8, 9, u64::MAX, 0].into_iter().all(|seq| ranges.push(seq, 1)));
+        assert!(ranges.push(1, 9) && ranges.push(10, u32::MAX));
+        let all: Vec<_> = ranges.chunks().flatten().collect();
+        assert_eq!(all, [(5, 3), (9, 1), (8, 2), (u64::MAX, 1), (0, 10), (10, u32::MAX)]);
+    }
+}

@@ -1,13 +1,10 @@
 //! The queue of messages that are published to one topic.
 
-mod limits;
-
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
-pub(super) use self::limits::PublishLimits;
 use super::{
     publish_ack::{Outcomes, PublishAckFuture, PublishAckRange, Receipt},
     report::ClientStats,
@@ -191,7 +188,8 @@ impl TopicQueue {
     fn close_block(&mut self) {
         if !self.open.is_empty() {
             self.block_len = self.open.len().max(self.block_len / 2);
-            let (block, acks) = (self.open.take(), self.open_acks.take());
+            let block = self.open.take();
+            let acks = self.open_acks.take();
             self.closed.push_back(Pending { name: None, block, acks, wants_receipt: false });
         }
     }
@@ -244,7 +242,9 @@ impl TopicQueue {
         let mut head = BytesMut::with_capacity(PUBLISH_HEADER_LEN + name.len());
         Publish::head(name, receipt, &mut head);
         self.sent_bytes += block.bytes().len() as u64;
-        let (end, messages, largest) = (self.sent_bytes, block.count(), block.largest());
+        let end = self.sent_bytes;
+        let messages = block.count();
+        let largest = block.largest();
         stats.on_sent(&block);
         self.sent.push_back(SentBlock { end, messages, largest, receipt, acks, at: now });
         [head.freeze(), block.bytes().clone()]
@@ -264,7 +264,7 @@ impl TopicQueue {
         }
         let is_too_long = |next: &Pending| max_len < next.block.bytes().len();
         while let Some(pending) = pop_if(&mut self.closed, is_too_long) {
-            if 1 < pending.block.count() {
+            if pending.block.count() > 1 {
                 let parts = pending.split(max_len);
                 parts.into_iter().rev().for_each(|part| self.closed.push_front(part));
                 continue;
@@ -409,7 +409,9 @@ impl TopicQueue {
 
     /// Handles a new conn.
     pub(super) fn opened(&mut self, limits: PublishLimits) {
-        (self.sent_bytes, self.credit, self.window) = (0, limits.window, limits.window);
+        self.sent_bytes = 0;
+        self.credit = limits.window;
+        self.window = limits.window;
         self.max_block_len = limits.max_block_len(&self.topic).min(MAX_BLOCK_LEN);
         self.max_probed_len = self.max_accepted_len;
     }
@@ -428,6 +430,45 @@ impl TopicQueue {
             stats.on_unsent(&pending.block);
             out.extend(pending.acks.map(|acks| (acks, Err(PublishError::Unsent))));
         }
+    }
+}
+
+/// The limits for publishing over a conn.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PublishLimits {
+    /// The length of the longest frame in bytes.
+    pub(super) max_frame: usize,
+    /// Bytes of blocks that may be sent to each topic before the first Credit.
+    pub(super) window: u64,
+}
+
+impl PublishLimits {
+    /// Returns the maximum length of a block to a topic.
+    pub(super) fn max_block_len(self, topic: &TopicName) -> usize {
+        let max_len = self.max_frame.saturating_sub(PUBLISH_HEADER_LEN + topic.as_str().len());
+        max_len.min(usize::try_from(self.window).unwrap_or(usize::MAX))
+    }
+}
+
+impl Pending {
+    /// Splits a block into blocks of at most `max_len` bytes. Only single messages may be longer.
+    /// The messages are copied, so that the longest one of each block is known.
+    fn split(self, max_len: usize) -> Vec<Self> {
+        let Self { name, block, mut acks, wants_receipt } = self;
+        let mut blocks = Vec::new();
+        let mut open = BlockBuilder::default();
+        for message in block.iter() {
+            if !open.is_empty() && max_len < open.len() + encoded_len(message.len()) {
+                blocks.push(open.take());
+            }
+            open.push(&message);
+        }
+        blocks.push(open.take());
+        let mut split_acks =
+            |block: &Block| acks.as_mut().map(|acks| acks.split_front(block.count()));
+        let split =
+            |block| Self { name: name.clone(), acks: split_acks(&block), block, wants_receipt };
+        blocks.into_iter().map(split).collect()
     }
 }
 

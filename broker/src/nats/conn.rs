@@ -12,12 +12,11 @@ use rumormill_transport_api::sync::{Mutex, MutexGuard};
 
 use super::{
     connect::{ClientOptions, Description},
-    outbox::{Body, Item, Messages, Outbox},
+    outbox::{Body, Item, Messages, Outbox, TrafficCounter},
     server::Server,
     settings::Protocol,
     subscription::Ack,
     subscriptions::Subscriptions,
-    traffic::TrafficCounter,
 };
 use crate::{Routing, server::ClientConn};
 
@@ -90,7 +89,8 @@ impl NatsConn {
     /// Counts the messages that will not be written, those in the outbox too. Reports them if the
     /// broker stops. Queues take their own messages back.
     pub(super) fn drop_unwritten(&self, taken: impl Iterator<Item = Item<Ack>>) {
-        let (inner, mut later) = (&self.server.inner, VecDeque::new());
+        let inner = &self.server.inner;
+        let mut later = VecDeque::new();
         self.outbox.take(&mut later);
         let is_of_fanout = |it: &Messages<Ack>| {
             let is_status = matches!(&it.body, Body::Block { block, .. } if block.first == 0);

@@ -11,14 +11,17 @@ use std::{
     mem,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+        atomic::{
+            AtomicBool, AtomicU64, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::{encoder::Head, headers, traffic::TrafficCounter};
+use super::{encoder::Head, headers};
 use crate::{
     TopicName,
     memory::{MemoryLimiter, MemoryPermit},
@@ -85,7 +88,8 @@ impl<A> Outbox<A> {
 
     /// Appends a line, and wakes the write loop.
     pub(super) fn push_line(&self, line: impl Into<Cow<'static, str>>) {
-        let (line, mut items) = (line.into(), self.items());
+        let line = line.into();
+        let mut items = self.items();
         match items.back_mut() {
             Some(Item::Line(last, times)) if *last == line => *times += 1,
             last => {
@@ -112,10 +116,11 @@ impl<A> Outbox<A> {
         let backlog_len = MemoryLimiter::OVERHEAD + block.bytes.len() + annotation;
         let parts = block.annotation.as_deref().map(|it| headers::for_nats(it).1);
         let parts = parts.filter(|_| self.has_headers.load(SeqCst)).unwrap_or_default();
-        let (count, headers_len) =
-            (block.count as usize, parts.iter().map(|it| it.len()).sum::<usize>());
+        let count = block.count as usize;
+        let headers_len = parts.iter().map(|it| it.len()).sum::<usize>();
         let sent_len = block.bytes.len() - count * encoded_len(0) + count * headers_len;
-        let (topic, body) = (subject.clone(), Body::Block { sid: sid.clone(), block });
+        let topic = subject.clone();
+        let body = Body::Block { sid: sid.clone(), block };
         let messages =
             Messages { topic, body, ack, backlog_len, permit: self.memory.acquire_copy(0) };
         let mut items = self.items();
@@ -133,7 +138,8 @@ impl<A> Outbox<A> {
         ack: Option<A>,
     ) -> Pushed {
         let has_headers = self.has_headers.load(SeqCst);
-        let (mut max_len, mut sent_len) = (0, 0);
+        let mut max_len = 0;
+        let mut sent_len = 0;
         for &DirectMessage { topic: subject, reply_to, headers, payload } in messages {
             let headers = if has_headers { headers } else { &[] };
             max_len += Head { subject, sid, reply_to, headers: &[headers] }.max_len();
@@ -145,7 +151,8 @@ impl<A> Outbox<A> {
         let appends =
             matches!(items.back(), Some(Item::Messages(last)) if last.has_room(topic, max_len));
         if !appends {
-            let (topic, body) = (topic.clone(), Body::Encoded { bytes: Vec::new(), count: 0 });
+            let topic = topic.clone();
+            let body = Body::Encoded { bytes: Vec::new(), count: 0 };
             let permit = self.memory.acquire_copy(0);
             items.push_back(Item::Messages(Messages {
                 topic,
@@ -171,7 +178,8 @@ impl<A> Outbox<A> {
         }
         self.sent.add(messages.len() as u64, sent_len as u64);
         let len = bytes.len() - before + if appends { 0 } else { MemoryLimiter::OVERHEAD };
-        (last.backlog_len, last.ack) = (last.backlog_len + len, ack);
+        last.backlog_len += len;
+        last.ack = ack;
         self.on_pushed(len, was_empty)
     }
 
@@ -257,6 +265,28 @@ impl<A> Messages<A> {
     fn has_room(&self, topic: &TopicName, len: usize) -> bool {
         let fits = matches!(&self.body, Body::Encoded { bytes, .. } if bytes.len() + len <= MAX_ENCODED_LEN);
         fits && self.ack.is_none() && self.topic == *topic
+    }
+}
+
+/// The messages in one direction, and the bytes of their headers and payloads. One task or one lock
+/// holder at a time counts, and any task may read.
+#[derive(Default)]
+pub(super) struct TrafficCounter {
+    messages: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl TrafficCounter {
+    #[inline]
+    pub(super) fn add(&self, messages: u64, bytes: u64) {
+        // An atomic addition would cost more than the rest of a short message.
+        self.messages.store(self.messages.load(Relaxed) + messages, Relaxed);
+        self.bytes.store(self.bytes.load(Relaxed) + bytes, Relaxed);
+    }
+
+    /// Returns the messages and the bytes.
+    pub(super) fn get(&self) -> [u64; 2] {
+        [self.messages.load(Relaxed), self.bytes.load(Relaxed)]
     }
 }
 

@@ -26,16 +26,14 @@ use tokio::{
 use super::{
     Error,
     chaos::Chaos,
-    child_command::{ChildCommand, ChildConfig},
-    child_event::{ChildEvent, ChildEventKind, to_line},
     faults::{self, Switches},
-    folder,
-    live_page::admin_socket,
+    folder::{self, admin_socket},
+    messages::{ChildCommand, ChildConfig, ChildEvent, ChildEventKind, to_line},
 };
 use crate::{Result, output};
 
 /// Runs a node, which is controlled by commands on standard input, until that ends.
-pub(crate) async fn run() -> Result<ExitCode> {
+pub(super) async fn run() -> Result<ExitCode> {
     let mut commands = read_commands();
     let Some(ChildCommand::Start(start)) = commands.recv().await else {
         return Err(Error::NotAlone.into());
@@ -69,7 +67,8 @@ enum End {
 
 async fn run_node(start: ChildConfig, commands: &mut mpsc::Receiver<ChildCommand>) -> Result<End> {
     let (mut child, mut inbox) = ChildNode::start(start).await?;
-    let (mut events, mut rumors) = (child.node.events(), child.node.rumors());
+    let mut events = child.node.events();
+    let mut rumors = child.node.rumors();
     let mut ticks = interval(REQUEST_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let addrs = child.node.addresses().iter().map(ToString::to_string).collect();
@@ -135,7 +134,8 @@ impl ChildNode {
             }
             ChildCommand::Count(when) => return self.count(when),
             ChildCommand::StopRequests => {
-                (self.request_target, self.is_draining) = (None, true);
+                self.request_target = None;
+                self.is_draining = true;
                 return self.report_drained();
             }
             ChildCommand::Join(addrs) => {
@@ -289,7 +289,8 @@ async fn join(node: Node, addrs: Vec<String>) -> ChildEventKind {
 /// Sends a request, and repeats it as long as it is uncertain whether it arrived. Compares the
 /// reply.
 async fn request(node: Node, to: NodeId) -> ChildEventKind {
-    let (start, request) = (Instant::now(), vec![b'?'; REQUEST_BYTES]);
+    let start = Instant::now();
+    let request = vec![b'?'; REQUEST_BYTES];
     let mut attempts = 0;
     loop {
         attempts += 1;

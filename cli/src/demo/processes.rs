@@ -11,8 +11,7 @@ use tokio::sync::mpsc;
 
 use super::{
     CHILD_COMMAND,
-    child_command::ChildCommand,
-    child_event::{ChildEvent, ChildEventKind, now, to_line},
+    messages::{ChildCommand, ChildEvent, ChildEventKind, now, to_line},
 };
 
 /// The processes of the demo. They are killed when this is dropped, and end by themselves if the
@@ -52,7 +51,8 @@ impl Processes {
             CREATE_NEW_PROCESS_GROUP,
         );
         let mut child = command.spawn()?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
         let pid = child.id();
         let sender = self.sender.clone();
         thread::spawn(move || stdout.map(|stdout| forward_events(at, stdout, &sender)));

@@ -11,7 +11,10 @@ use tokio::sync::broadcast::{
     error::{RecvError, TryRecvError},
 };
 
-use super::{error::Error, non_blocking_printer::NonBlockingPrinter, print_event::PrintedEvent};
+use super::{
+    Error,
+    print_event::{NonBlockingPrinter, PrintedEvent},
+};
 use crate::{
     Result, output,
     service::{Supervisor, Wake},
@@ -73,8 +76,10 @@ impl NodeLoop {
     }
 
     fn print_start(&mut self) {
-        let (node, config) = (self.node.id(), self.node.config());
-        let (name, cluster) = (&*config.node.name, self.node.cluster());
+        let node = self.node.id();
+        let config = self.node.config();
+        let name = &*config.node.name;
+        let cluster = self.node.cluster();
         self.printer.print(&PrintedEvent::Started { node, name, cluster });
         for addr in self.node.addresses() {
             self.printer.print(&PrintedEvent::Listening(&addr));
@@ -181,7 +186,8 @@ impl NodeLoop {
     }
 
     fn notify_status(&mut self) {
-        (self.has_changed, self.has_joined) = (false, self.node.is_ready());
+        self.has_changed = false;
+        self.has_joined = self.node.is_ready();
         let notifier = &mut self.supervisor.notifier;
         if !self.has_joined {
             notifier.status("listening, and joining the cluster");
@@ -206,7 +212,7 @@ fn print_shutdown_report(shutdown: &ShutdownReport) {
     let unsent = report.unsent;
     #[cfg(feature = "broker")]
     if let Some(report) = &shutdown.broker {
-        crate::undelivered::print(report);
+        crate::service::undelivered::print(report);
     }
     output::note(format_args!("stopped; the leave was {confirmed}; messages not sent: {unsent}"));
 }
