@@ -32,7 +32,7 @@ fn addr(text: &str) -> Addr {
     text.parse().expect("an address")
 }
 
-/// Returns message `number`, whose length differs from that of its neighbours.
+/// Returns message `number`, whose length differs from that of the one before and the one after.
 fn message(number: u32) -> Vec<u8> {
     let len = [4, 60, 4, 1000, 9000][number as usize % 5];
     let mut message = vec![number as u8; len];

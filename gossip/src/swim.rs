@@ -227,7 +227,7 @@ impl<S: Signer> Swim<S> {
             self.timers.follow_up_exchange,
             Some(self.timers.re_sign),
             Some(self.timers.expire),
-            self.prober.next_relay(),
+            self.prober.next_indirect_due(),
             self.table.next_due(),
             self.metadata.next_due(),
             self.rumors_due(),

@@ -2,7 +2,7 @@
 //!
 //! Every node knows all members, so it computes the tree and keeps no state for it (El-Ansary, Alima,
 //! Brand, Haridi: *Efficient Broadcast in Structured P2P Networks*, IPTPS 2003). The members form a
-//! [ring]. A node that is responsible for a range of it splits the range among its neighbours. Ranges
+//! [ring]. A node that is responsible for a range of it splits the range among its children. Ranges
 //! never overlap, so each member gets one copy, even if the views of the members differ.
 //!
 //! # What each message can change
@@ -12,7 +12,7 @@
 //! - **A bound** is not signed. One that is too narrow leaves members to repair. One that is too wide
 //!   ends before the origin and the sender, and a node passes a batch to each part of the ring once,
 //!   however often it arrives.
-//! - **An ack** by a relay that withholds the batch leaves its range to repair.
+//! - **An ack** by a forwarder that withholds the batch leaves its range to repair.
 //! - **Digests and watermarks** only cause requests, as those of [rumors](crate::rumors) do.
 
 pub(crate) mod claims;

@@ -3,7 +3,7 @@
 //! A member signs a *head*: its version and the hash of its whole state. A change is pushed over the tree
 //! of `ring.rs` as the head and an unsigned delta, and a receiver takes the result only if it has the
 //! hash. A key that is missing from the state is deleted, so there are no tombstones. Repair compares
-//! sums of heads with a neighbour, and pulls whole states.
+//! sums of heads with a child, and pulls whole states.
 
 mod members;
 mod push;

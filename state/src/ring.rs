@@ -33,7 +33,7 @@ impl Ring {
         self.members.first().copied()
     }
 
-    /// Returns the neighbours before `bound`, each with its own bound. The id of this node as a bound
+    /// Returns the children before `bound`, each with its own bound. The id of this node as a bound
     /// stands for the whole ring.
     pub(crate) fn children(&self, bound: NodeId) -> Vec<(NodeId, NodeId)> {
         let len = self.members.partition_point(|member| self.is_before(*member, bound));

@@ -145,7 +145,7 @@ async fn advertised_features_stand_in_until_a_handshake_with_their_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_received_message_beyond_max_message_is_dropped_and_its_neighbours_are_not() {
+async fn a_received_message_beyond_max_message_is_dropped_and_the_others_are_not() {
     let config = Config { max_message: 100, ..config() };
     let mut victim = Victim::with(&registry(&Network::new(7)), config, &[STREAM]).await;
     let (mut peer, longest) = (connect(&victim, 1).await, "x".repeat(100));

@@ -10,7 +10,7 @@ pub struct BroadcastCounters {
     pub received: u64,
     /// Copies of batches that this node has sent to members, without retransmissions.
     pub forwarded: u64,
-    /// Ranges that the next member took over, because a relay did not ack in time.
+    /// Ranges that the next member took over, because a forwarder did not ack in time.
     pub takeovers: u64,
     /// Copies that asked for no ack, because too many were unacked.
     pub untracked: u64,

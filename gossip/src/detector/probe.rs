@@ -33,7 +33,7 @@ pub(crate) struct Prober {
     number: u32,
     /// The probe of this period.
     pub(crate) current: Option<Probe>,
-    relays: BTreeMap<u32, Relay>,
+    indirect: BTreeMap<u32, IndirectProbe>,
 }
 
 /// The probe of one period.
@@ -51,7 +51,7 @@ pub(crate) struct Probe {
 
 /// A probe on behalf of another node.
 #[derive(Debug)]
-struct Relay {
+struct IndirectProbe {
     requester: NodeId,
     target: NodeId,
     /// The number of the probe at the requester.
@@ -67,14 +67,14 @@ pub(crate) enum AckMatch {
     /// The probe of this period.
     Own,
     /// A probe on behalf of `requester`, where it has this number.
-    Relayed { requester: NodeId, number: u32 },
+    Indirect { requester: NodeId, number: u32 },
     /// No current probe.
     Nothing,
 }
 
 /// Probes on behalf of others at a time, at most. Beyond it, one that got a nack already gives way;
 /// if there is none, requests are dropped.
-const MAX_RELAYS: usize = 256;
+const MAX_INDIRECT: usize = 256;
 
 impl Prober {
     pub(crate) fn new(own: NodeId) -> Self {
@@ -85,7 +85,7 @@ impl Prober {
             was_urgent: false,
             number: 0,
             current: None,
-            relays: BTreeMap::new(),
+            indirect: BTreeMap::new(),
         }
     }
 
@@ -182,11 +182,11 @@ impl Prober {
             probe.escalate_at = None;
             return AckMatch::Own;
         }
-        match self.relays.get(&number) {
-            Some(relay) if relay.target == from => {
-                let Relay { requester, number: theirs, .. } = *relay;
-                self.relays.remove(&number);
-                AckMatch::Relayed { requester, number: theirs }
+        match self.indirect.get(&number) {
+            Some(probe) if probe.target == from => {
+                let IndirectProbe { requester, number: theirs, .. } = *probe;
+                self.indirect.remove(&number);
+                AckMatch::Indirect { requester, number: theirs }
             }
             _ => AckMatch::Nothing,
         }
@@ -205,38 +205,39 @@ impl Prober {
 
     /// Starts a probe on behalf of `requester`. Returns its number, or `None` if there are too
     /// many.
-    pub(crate) fn relay(
+    pub(crate) fn begin_indirect(
         &mut self,
         (requester, number): (NodeId, u32),
         target: NodeId,
         now: Time,
         (nack_at, end): (Option<Duration>, Duration),
     ) -> Option<u32> {
-        if MAX_RELAYS <= self.relays.len() {
+        if MAX_INDIRECT <= self.indirect.len() {
             // Without nacks, nothing shows which targets are silent.
-            let is_nacked = |relay: &Relay| nack_at.is_some() && relay.nack_at.is_none();
-            let (&nacked, _) = self.relays.iter().find(|(_, relay)| is_nacked(relay))?;
-            self.relays.remove(&nacked);
+            let is_nacked = |probe: &IndirectProbe| nack_at.is_some() && probe.nack_at.is_none();
+            let (&nacked, _) = self.indirect.iter().find(|(_, probe)| is_nacked(probe))?;
+            self.indirect.remove(&nacked);
         }
         let own = self.new_number();
         let (nack_at, end) = (nack_at.map(|after| now + after), now + end);
-        self.relays.insert(own, Relay { requester, target, number, nack_at, end });
+        self.indirect.insert(own, IndirectProbe { requester, target, number, nack_at, end });
         Some(own)
     }
 
     /// Returns the requester of a probe that is due for a nack, with the number there. Forgets the
     /// probes that have ended.
     pub(crate) fn take_due_nack(&mut self, now: Time) -> Option<(NodeId, u32)> {
-        self.relays.retain(|_, relay| now < relay.end);
-        let is_due = |relay: &&mut Relay| relay.nack_at.is_some_and(|nack_at| nack_at <= now);
-        let relay = self.relays.values_mut().find(is_due)?;
-        relay.nack_at = None;
-        Some((relay.requester, relay.number))
+        self.indirect.retain(|_, probe| now < probe.end);
+        let is_due =
+            |probe: &&mut IndirectProbe| probe.nack_at.is_some_and(|nack_at| nack_at <= now);
+        let probe = self.indirect.values_mut().find(is_due)?;
+        probe.nack_at = None;
+        Some((probe.requester, probe.number))
     }
 
     /// When a probe on behalf of others is due.
-    pub(crate) fn next_relay(&self) -> Option<Time> {
-        self.relays.values().map(|relay| relay.nack_at.unwrap_or(relay.end)).min()
+    pub(crate) fn next_indirect_due(&self) -> Option<Time> {
+        self.indirect.values().map(|probe| probe.nack_at.unwrap_or(probe.end)).min()
     }
 
     /// Returns a number that no recent probe has.
@@ -339,20 +340,27 @@ mod tests {
     fn ping_requests_get_a_nack_and_a_late_ack() {
         let (mut prober, _) = prober(3);
         let times = (Some(Duration::from_millis(400)), Duration::from_millis(1000));
-        let own = prober.relay((node(0), 77), node(1), at(0), times).unwrap();
-        assert_eq!((prober.take_due_nack(at(399)), prober.next_relay()), (None, Some(at(400))));
+        let own = prober.begin_indirect((node(0), 77), node(1), at(0), times).unwrap();
+        assert_eq!(
+            (prober.take_due_nack(at(399)), prober.next_indirect_due()),
+            (None, Some(at(400)))
+        );
         assert_eq!(prober.take_due_nack(at(400)), Some((node(0), 77)));
-        assert_eq!((prober.take_due_nack(at(400)), prober.next_relay()), (None, Some(at(1000))));
+        assert_eq!(
+            (prober.take_due_nack(at(400)), prober.next_indirect_due()),
+            (None, Some(at(1000)))
+        );
         assert_eq!(prober.on_ack(node(2), own), AckMatch::Nothing);
-        let relayed = AckMatch::Relayed { requester: node(0), number: 77 };
-        assert_eq!(prober.on_ack(node(1), own), relayed, "late, and still good");
-        let relays = (0..300).filter_map(|_| prober.relay((node(0), 7), node(1), at(0), times));
-        assert_eq!(relays.count(), MAX_RELAYS);
+        let indirect = AckMatch::Indirect { requester: node(0), number: 77 };
+        assert_eq!(prober.on_ack(node(1), own), indirect, "late, and still good");
+        let begun =
+            (0..300).filter_map(|_| prober.begin_indirect((node(0), 7), node(1), at(0), times));
+        assert_eq!(begun.count(), MAX_INDIRECT);
         prober.take_due_nack(at(400));
-        let mut relay = || prober.relay((node(2), 8), node(0), at(0), times).is_some();
-        assert_eq!([relay(), relay()], [true, false], "the one that got a nack gives way");
+        let mut begin = || prober.begin_indirect((node(2), 8), node(0), at(0), times).is_some();
+        assert_eq!([begin(), begin()], [true, false], "the one that got a nack gives way");
         prober.take_due_nack(at(1000));
-        assert_eq!(prober.next_relay(), None);
+        assert_eq!(prober.next_indirect_due(), None);
     }
 
     #[test]

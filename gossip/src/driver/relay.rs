@@ -7,9 +7,9 @@
 
 mod inner;
 
+mod carried;
 mod conn;
 mod dialer;
-mod forwarder;
 
 mod any_conn;
 mod counters;

@@ -67,7 +67,9 @@ impl<S: Signer> Swim<S> {
         match body {
             Body::Ping { number, via } => self.acknowledge(from, via, number),
             Body::Ack { number, digest } => self.handle_ack(now, from, number, digest, rng),
-            Body::PingRequest { number, target } => self.relay_ping(now, from, number, target),
+            Body::PingRequest { number, target } => {
+                self.handle_ping_request(now, from, number, target)
+            }
             Body::Nack { number } => self.prober.on_nack(from, number),
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
@@ -105,7 +107,7 @@ impl<S: Signer> Swim<S> {
         self.prober.late_acks.on_ack(from, number, now);
         match self.prober.on_ack(from, number) {
             AckMatch::Own => self.sweeper.last_acked = Some(from),
-            AckMatch::Relayed { requester, number } => {
+            AckMatch::Indirect { requester, number } => {
                 let digest = self.digest();
                 self.send(requester, Via::Packet, &Body::Ack { number, digest });
             }
@@ -115,14 +117,15 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Probes a member on behalf of another one that got no ack.
-    fn relay_ping(&mut self, now: Time, from: NodeId, number: u32, target: NodeId) {
+    fn handle_ping_request(&mut self, now: Time, from: NodeId, number: u32, target: NodeId) {
         self.tree.forwards.note_loss(now);
         let is_known = self.table.get(from).is_some() && self.table.get(target).is_some();
         let nack = self.config.probe_timeout.mul_f64(NACK_AT);
         let nack = self.config.lifeguard.probe.then_some(nack);
         let times = (nack, self.config.probe_interval);
-        let relay = is_known.then(|| self.prober.relay((from, number), target, now, times));
-        match relay.flatten() {
+        let begun =
+            is_known.then(|| self.prober.begin_indirect((from, number), target, now, times));
+        match begun.flatten() {
             Some(number) => self.ping(target, Via::Packet, number),
             None => {
                 debug!(%from, %target, "dropped a request to probe a member");

@@ -228,7 +228,7 @@ fn a_live_member_that_was_declared_failed_learns_of_it_when_it_probes() {
 }
 
 #[test]
-fn a_ping_request_is_relayed_and_its_ack_passed_on() {
+fn a_ping_request_causes_a_ping_and_its_ack_is_passed_on() {
     let mut local = TestNode::new(3, probes());
     local.receive(1, &Body::PingRequest { number: 70, target: node(2) }, &[]);
     let sent = local.sent();

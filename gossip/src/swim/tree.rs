@@ -1,7 +1,7 @@
 //! The messages and timers of the [tree](crate::tree).
 
+mod forwarder;
 mod origin;
-mod relay;
 mod repair;
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! The forwards that are not acked yet, and the relays that have failed to ack one.
+//! The forwards that are not acked yet, and the forwarders that have failed to ack one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! The ring of the live members that have the tree, and how a range of it is split.
 //!
 //! The position of a member is the first eight bytes of its id. Its distance is how far it is behind
-//! this node, modulo 2⁶⁴. The neighbours of a node are about 1, 2, 3, 4, 8, 12, 16, 32, 48 … members
+//! this node, modulo 2⁶⁴. The children of a node are about 1, 2, 3, 4, 8, 12, 16, 32, 48 … members
 //! behind it, so a batch takes about log₄ n hops.
 
 use std::iter::{once, successors};
@@ -25,8 +25,8 @@ pub(crate) struct Ring {
     members: Vec<NodeId>,
     /// The live members without the tree.
     older: Vec<NodeId>,
-    /// The distances of the neighbours, in order.
-    neighbours: Vec<u64>,
+    /// The distances of the children, in order.
+    children: Vec<u64>,
 }
 
 /// The members with a distance above `after`, and up to `reach`.
@@ -43,8 +43,8 @@ pub(crate) fn has_tree(record: &Record) -> bool {
 
 impl Ring {
     pub(crate) fn new(own: NodeId) -> Self {
-        let (members, older, neighbours) = Default::default();
-        Self { own: position(own), digest: None, members, older, neighbours }
+        let (members, older, children) = Default::default();
+        Self { own: position(own), digest: None, members, older, children }
     }
 
     /// Computes the ring again if the live members have changed. Returns whether they have.
@@ -94,16 +94,16 @@ impl Ring {
         self.members.get(count(range.after)..count(range.reach)).unwrap_or_default()
     }
 
-    /// Splits a range before each neighbour. The first part may have no member.
+    /// Splits a range before each child. The first part may have no member.
     pub(crate) fn split(&self, range: Range) -> Vec<Range> {
         let is_inside = |distance: &&u64| **distance > range.after && **distance <= range.reach;
-        let ends = self.neighbours.iter().filter(is_inside).map(|distance| distance - 1);
+        let ends = self.children.iter().filter(is_inside).map(|distance| distance - 1);
         let mut after = range.after;
         let part = |reach| Range { after: std::mem::replace(&mut after, reach), reach };
         ends.chain(once(range.reach)).map(part).collect()
     }
 
-    /// Takes members that are sorted by id. A neighbour stays while it is within an eighth of its
+    /// Takes members that are sorted by id. A child stays while it is within an eighth of its
     /// place, or each join would change the conns of all nodes.
     fn set_members(&mut self, mut members: Vec<NodeId>) {
         members.dedup_by_key(|node| position(*node));
@@ -113,16 +113,16 @@ impl Ring {
         let index_of = |distance: &u64| {
             members.binary_search_by_key(distance, |node| self.distance(*node)).ok()
         };
-        let former: Vec<usize> = self.neighbours.iter().filter_map(index_of).collect();
-        let neighbour = |place: usize| {
+        let former: Vec<usize> = self.children.iter().filter_map(index_of).collect();
+        let child = |place: usize| {
             let kept = former.iter().find(|index| (**index + 1).abs_diff(place) <= place / 8);
             self.distance(members[kept.copied().unwrap_or(place - 1)])
         };
         let places = successors(Some(1_usize), |step| step.checked_mul(4))
             .flat_map(|step| [step, 2 * step, 3 * step])
             .take_while(|place| *place <= members.len());
-        let neighbours = places.map(neighbour).collect();
-        (self.neighbours, self.members) = (neighbours, members);
+        let children = places.map(child).collect();
+        (self.children, self.members) = (children, members);
     }
 }
 
@@ -153,9 +153,9 @@ mod tests {
     fn spread(own: NodeId, bound: u64, members: &[NodeId]) -> Vec<(NodeId, u32)> {
         let (ring, mut copies) = (ring(own, members), Vec::new());
         for part in ring.split(Range { after: 0, reach: ring.reach(bound) }) {
-            let Some(relay) = ring.within(part).first() else { continue };
-            copies.push((*relay, 1));
-            let below = spread(*relay, ring.bound(part.reach), members);
+            let Some(forwarder) = ring.within(part).first() else { continue };
+            copies.push((*forwarder, 1));
+            let below = spread(*forwarder, ring.bound(part.reach), members);
             copies.extend(below.into_iter().map(|(node, hops)| (node, hops + 1)));
         }
         copies
@@ -175,14 +175,14 @@ mod tests {
     }
 
     #[test]
-    fn a_join_changes_only_near_neighbours() {
+    fn a_join_changes_only_near_children() {
         let mut members = ids(1000);
         let joiner = members.remove(20);
         let mut ring = ring(members[0], &members);
-        let before = ring.neighbours.clone();
+        let before = ring.children.clone();
         members.insert(20, joiner);
         ring.set_members(members);
-        assert_eq!((ring.neighbours.len(), &ring.neighbours), (15, &before));
+        assert_eq!((ring.children.len(), &ring.children), (15, &before));
         assert!(ring.contains(joiner) && ring.within(ALL).len() == 999);
     }
 }

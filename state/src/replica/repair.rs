@@ -1,6 +1,6 @@
 //! Brings what pushes have missed.
 //!
-//! A round sends a neighbour the sum of all heads. If that differs, the two compare the sums of 64 ranges,
+//! A round sends a child the sum of all heads. If that differs, the two compare the sums of 64 ranges,
 //! and then the versions in the ranges that differ. Rounds follow a change after a second, and then become
 //! rare. A node that holds no state and misses none starts no round. It is brought up to date by the
 //! member before it in the ring, which starts a round whenever it has a new successor.
@@ -60,10 +60,10 @@ impl Replica {
     pub(super) fn start_round(&mut self) {
         let successor = self.successor();
         let is_new = std::mem::replace(&mut self.repair.successor, successor) != successor;
-        // Neighbours only, since this node has conns to them already.
-        let neighbours = self.ring.children(self.own);
-        let neighbour = if is_new { neighbours.first() } else { neighbours.choose(&mut self.rng) };
-        if let Some((to, _)) = neighbour {
+        // Children only, since this node has conns to them already.
+        let children = self.ring.children(self.own);
+        let child = if is_new { children.first() } else { children.choose(&mut self.rng) };
+        if let Some((to, _)) = child {
             self.send_sum(*to);
         }
     }
@@ -144,7 +144,7 @@ impl Replica {
         if has_news && has_more && !self.repair.is_round_open {
             self.send_sum(call.to);
         } else if has_news && call.step != Step::Ask {
-            // Other neighbours probably lack the same.
+            // Other children probably lack the same.
             self.repair.next_round = self.repair.next_round.min(now + INTERVAL_AFTER_NEWS);
         }
     }

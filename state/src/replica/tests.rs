@@ -228,8 +228,8 @@ fn a_change_reaches_64_nodes_in_three_hops_with_one_copy_each() {
 #[test]
 fn the_next_member_takes_over_from_one_that_does_not_reply() {
     let mut network = Network::new(1, 20);
-    let neighbours = network.nodes[0].ring.children(network.id(0));
-    let crashed = (0..20).find(|at| network.id(*at) == neighbours[4].0).unwrap();
+    let children = network.nodes[0].ring.children(network.id(0));
+    let crashed = (0..20).find(|at| network.id(*at) == children[4].0).unwrap();
     network.sides[crashed] = 1;
     network.set(0, "key", "1");
     // Without repair, which would hide a missing takeover.

@@ -154,7 +154,7 @@ impl<T: Merge> Holder<T> {
         }
     }
 
-    /// Compares the value with a neighbour: a second after a change of it or of the holders, and then more
+    /// Compares the value with a child: a second after a change of it or of the holders, and then more
     /// and more rarely. Returns once the node has left.
     async fn repair(&self) -> Option<()> {
         self.first_sync().await?;
@@ -165,8 +165,8 @@ impl<T: Merge> Holder<T> {
             tokio::select! {
                 biased;
                 () = sleep_until(due) => {
-                    let neighbours = self.ring(&self.driver.view()).children(self.driver.node);
-                    if let Some((to, _)) = self.driver.with(|replica, _| replica.choose(&neighbours)) {
+                    let children = self.ring(&self.driver.view()).children(self.driver.node);
+                    if let Some((to, _)) = self.driver.with(|replica, _| replica.choose(&children)) {
                         self.compare(to).await;
                     }
                     let max = MAX_INTERVAL + MAX_INTERVAL_PER_HOLDER * holders.len().min(2000) as u32;

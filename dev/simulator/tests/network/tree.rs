@@ -68,13 +68,13 @@ fn lost_forwards_are_sent_again() {
 }
 
 #[test]
-fn the_next_member_takes_over_for_a_relay_that_has_crashed_or_is_paused() {
+fn the_next_member_takes_over_for_a_forwarder_that_has_crashed_or_is_paused() {
     let mut net = cluster(3);
     (50..57).for_each(|at| net.crash(at));
     (57..60).for_each(|at| net.pause(at));
     check_reach(&mut net, 500 * MILLISECOND);
     assert!(net.hosts.iter().any(|host| host.swim.broadcast_counters().takeovers > 0));
-    // Relays that are known to be silent cost no time again.
+    // Forwarders that are known to be silent cost no time again.
     check_reach(&mut net, 8 * MILLISECOND);
     (57..60).for_each(|at| net.resume(at));
     net.run(10 * SECOND);
@@ -82,7 +82,7 @@ fn the_next_member_takes_over_for_a_relay_that_has_crashed_or_is_paused() {
 }
 
 #[test]
-fn relays_that_ack_and_drop_cost_time_and_no_rumor() {
+fn forwarders_that_ack_and_drop_cost_time_and_no_rumor() {
     let mut net = cluster(4);
     (44..SIZE).for_each(|at| net.hosts[at].withholds = true);
     check_reach(&mut net, 15 * SECOND);
@@ -90,7 +90,7 @@ fn relays_that_ack_and_drop_cost_time_and_no_rumor() {
 }
 
 #[test]
-fn a_narrow_bound_does_not_keep_a_relay_from_serving_its_range() {
+fn a_narrow_bound_does_not_keep_a_forwarder_from_serving_its_range() {
     let mut net = cluster(5);
     let rumor = net.broadcast(0, vec![7; 256]).expect("within the quota");
     let (_, forward) = net.captured[0].clone();

@@ -10,7 +10,7 @@ use tokio::{
 
 use crate::driver::relay::{
     any_conn::Streams,
-    forwarder::MAX_FLOW_BYTES_PER_SECOND,
+    carried::MAX_FLOW_BYTES_PER_SECOND,
     inner::RelayedConn,
     message::{Body, MAX_DATA},
     rate_limit::RateLimit,

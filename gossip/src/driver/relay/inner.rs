@@ -24,8 +24,8 @@ use crate::{
         MemberInfo,
         relay::{
             any_conn::SCHEME,
+            carried::{CarriedConns, Verdict},
             counters::RelayStats,
-            forwarder::{Forwarder, Verdict},
             message::{Body, CloseReason, RelayMessage, Step},
         },
     },
@@ -37,7 +37,7 @@ pub(super) struct RelayInner {
     pub(super) members: watch::Receiver<Vec<MemberInfo>>,
     is_enabled: AtomicBool,
     /// The conns of other members that this one relays.
-    forwarder: Mutex<Forwarder>,
+    carried: Mutex<CarriedConns>,
     /// The conns of this member that others relay.
     conns: Mutex<BTreeMap<ConnKey, mpsc::Sender<Body>>>,
     /// Takes the conns that other members have dialled.
@@ -76,7 +76,7 @@ impl RelayInner {
             endpoint,
             members,
             is_enabled: AtomicBool::new(true),
-            forwarder: Mutex::new(Forwarder::new(Instant::now())),
+            carried: Mutex::new(CarriedConns::new(Instant::now())),
             conns: Mutex::default(),
             accepted,
             stats: RelayStats::default(),
@@ -87,12 +87,12 @@ impl RelayInner {
     pub(super) fn set_enabled(&self, is_enabled: bool) {
         self.is_enabled.store(is_enabled, Relaxed);
         if !is_enabled {
-            self.forwarder().retain_members(|_| false);
+            self.carried().retain_members(|_| false);
         }
     }
 
     pub(super) fn counters(&self) -> RelayCounters {
-        let active = self.forwarder().len() as u64;
+        let active = self.carried().len() as u64;
         RelayCounters { active, ..self.stats.counters() }
     }
 
@@ -125,7 +125,7 @@ impl RelayInner {
             self.stats.refused();
             return reply(why);
         }
-        let verdict = self.forwarder().check((from, to), id, (&body, body.len()), now);
+        let verdict = self.carried().check((from, to), id, (&body, body.len()), now);
         match (verdict, &body) {
             (Verdict::Refuse, Body::Close(_)) => return,
             (Verdict::Refuse, _) => {
@@ -137,7 +137,7 @@ impl RelayInner {
         }
         match &body {
             Body::Accept => self.stats.opened(),
-            Body::Close(_) => self.forwarder().close((from, to), id),
+            Body::Close(_) => self.carried().close((from, to), id),
             _ => (),
         }
         let len = body.len();
@@ -155,7 +155,7 @@ impl RelayInner {
         let is_connected =
             from != to && self.is_live(from) && self.is_live(to) && self.is_connected(to);
         if is_connected {
-            self.forwarder().open((from, to), id, now)
+            self.carried().open((from, to), id, now)
         } else {
             Err(CloseReason::NotConnected)
         }
@@ -225,7 +225,7 @@ impl RelayInner {
     /// Ends the conns to, from and through nodes that are no live members any more.
     pub(super) fn on_members_changed(&self) {
         let is_live = |node| self.is_live(node);
-        self.forwarder().retain_members(is_live);
+        self.carried().retain_members(is_live);
         self.conns().retain(|key, _| is_live(key.relay) && is_live(key.node));
     }
 
@@ -269,8 +269,8 @@ impl RelayInner {
         self.endpoint.send_over_stream(to, Class::Gossip, message)
     }
 
-    fn forwarder(&self) -> MutexGuard<'_, Forwarder> {
-        self.forwarder.lock()
+    fn carried(&self) -> MutexGuard<'_, CarriedConns> {
+        self.carried.lock()
     }
 
     fn conns(&self) -> MutexGuard<'_, BTreeMap<ConnKey, mpsc::Sender<Body>>> {

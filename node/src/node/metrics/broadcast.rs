@@ -30,7 +30,7 @@ pub(super) const BROADCAST: &[Family<BroadcastCounters>] = &[
         name: "rumormill_tree_takeovers_total",
         kind: Counter,
         labels: &[],
-        help: "Times that the next member took over for a relay that did not ack in time.",
+        help: "Times that the next member took over for a forwarder that did not ack in time.",
         fill: |counters, series| series.put(&[], counters.takeovers),
     },
     Family {

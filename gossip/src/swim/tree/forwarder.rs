@@ -1,4 +1,4 @@
-//! This node as a relay: accepting batches, passing them on, and replacing relays that do not ack.
+//! This node as a forwarder: accepting batches, passing them on, and replacing forwarders that do not ack.
 
 use rumormill_transport_api::NodeId;
 use tracing::debug;
@@ -95,7 +95,7 @@ impl<S: Signer> Swim<S> {
             let after = self.tree.ring.distance(to);
             let rest = Range { after, reach };
             if timeouts == 1 && skipped < MAX_SKIPPED && !self.tree.ring.within(rest).is_empty() {
-                debug!(relay = %to, "a relay has not acked; the next member takes over");
+                debug!(forwarder = %to, "a forwarder has not acked; the next member takes over");
                 self.tree.counters.takeovers += 1;
                 self.delegate(&batch, rest, skipped + 1, now);
             }
@@ -113,9 +113,9 @@ impl<S: Signer> Swim<S> {
         while let [to, rest @ ..] = self.tree.ring.within(range) {
             let (to, is_last) = (*to, rest.is_empty());
             let is_fit = self.is_alive(to) && !self.tree.forwards.is_silent(to);
-            let is_relay = is_fit || is_last || skipped >= MAX_SKIPPED;
+            let is_forwarder = is_fit || is_last || skipped >= MAX_SKIPPED;
             range.after = self.tree.ring.distance(to);
-            let reach = if is_relay { range.reach } else { range.after };
+            let reach = if is_forwarder { range.reach } else { range.after };
             let mut token = 0;
             if !is_last || !is_fit || self.tree.forwards.is_lossy(now) {
                 let forward = Forward { to, batch: batch.clone(), reach, skipped };
@@ -125,7 +125,7 @@ impl<S: Signer> Swim<S> {
             self.tree.counters.forwarded += 1;
             let (bound, batch) = (self.tree.ring.bound(reach), batch.whole.clone());
             self.send_tree(to, Via::Stream, &TreeMessage::Forward { token, bound, batch });
-            if is_relay {
+            if is_forwarder {
                 return;
             }
             skipped += 1;

@@ -16,7 +16,7 @@ use crate::driver::relay::{
 /// One member can have one conn to each other one. It cannot use more than half of all conns, so
 /// that it does not keep out the others.
 #[derive(Debug)]
-pub(super) struct Forwarder {
+pub(super) struct CarriedConns {
     /// The conns by their dialer and the member that was dialled.
     conns: BTreeMap<(NodeId, NodeId), ForwardedConn>,
     rate: RateLimit,
@@ -53,7 +53,7 @@ pub(super) enum Verdict {
     Refuse,
 }
 
-impl Forwarder {
+impl CarriedConns {
     pub(super) fn new(now: Instant) -> Self {
         let rate = RateLimit::new(MAX_BYTES_PER_SECOND, MAX_BURST, now);
         Self { conns: BTreeMap::new(), rate, in_flight: 0 }
@@ -202,63 +202,63 @@ mod tests {
     }
 
     fn check(
-        forwarder: &mut Forwarder,
+        carried: &mut CarriedConns,
         path: (NodeId, NodeId),
         body: &Body,
         now: Instant,
     ) -> Verdict {
-        forwarder.check(path, 7, (body, body.len()), now)
+        carried.check(path, 7, (body, body.len()), now)
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_messages_of_open_conns_pass() {
         let now = Instant::now();
-        let mut forwarder = Forwarder::new(now);
-        assert_eq!(check(&mut forwarder, (A, B), &data(0, 1), now), Verdict::Refuse);
-        forwarder.open((A, B), 7, now).unwrap();
-        assert_eq!(check(&mut forwarder, (A, B), &data(0, 1), now), Verdict::Forward);
-        assert_eq!(check(&mut forwarder, (B, A), &Body::Accept, now), Verdict::Forward);
-        let other = forwarder.check((A, B), 8, (&data(0, 1), 1), now);
+        let mut carried = CarriedConns::new(now);
+        assert_eq!(check(&mut carried, (A, B), &data(0, 1), now), Verdict::Refuse);
+        carried.open((A, B), 7, now).unwrap();
+        assert_eq!(check(&mut carried, (A, B), &data(0, 1), now), Verdict::Forward);
+        assert_eq!(check(&mut carried, (B, A), &Body::Accept, now), Verdict::Forward);
+        let other = carried.check((A, B), 8, (&data(0, 1), 1), now);
         assert_eq!(other, Verdict::Refuse, "another conn");
-        forwarder.close((B, A), 8);
-        assert_eq!(forwarder.len(), 1);
-        forwarder.close((B, A), 7);
-        assert_eq!((forwarder.len(), forwarder.in_flight), (0, 0));
-        forwarder.open((A, B), 7, now).unwrap();
-        forwarder.retain_members(|node| node == A);
-        assert_eq!(forwarder.len(), 0, "B has failed");
+        carried.close((B, A), 8);
+        assert_eq!(carried.len(), 1);
+        carried.close((B, A), 7);
+        assert_eq!((carried.len(), carried.in_flight), (0, 0));
+        carried.open((A, B), 7, now).unwrap();
+        carried.retain_members(|node| node == A);
+        assert_eq!(carried.len(), 0, "B has failed");
     }
 
     #[tokio::test(start_paused = true)]
     async fn unacked_bytes_are_bounded() {
         let now = Instant::now();
-        let mut forwarder = Forwarder::new(now);
-        forwarder.open((A, B), 7, now).unwrap();
+        let mut carried = CarriedConns::new(now);
+        carried.open((A, B), 7, now).unwrap();
         let half = WINDOW / 2;
         for (offset, verdict) in
             [(0, Verdict::Forward), (half, Verdict::Forward), (2 * half + 2, Verdict::Drop)]
         {
-            assert_eq!(check(&mut forwarder, (A, B), &data(offset as u64, half), now), verdict);
+            assert_eq!(check(&mut carried, (A, B), &data(offset as u64, half), now), verdict);
         }
-        assert_eq!(forwarder.in_flight, WINDOW as u64);
-        assert_eq!(check(&mut forwarder, (A, B), &data(0, half), now), Verdict::Forward, "again");
-        assert_eq!(forwarder.in_flight, WINDOW as u64);
+        assert_eq!(carried.in_flight, WINDOW as u64);
+        assert_eq!(check(&mut carried, (A, B), &data(0, half), now), Verdict::Forward, "again");
+        assert_eq!(carried.in_flight, WINDOW as u64);
         // An ack of bytes that were never sent makes no room for more.
         let ack = Body::Ack { received: u64::MAX, taken: u64::MAX };
-        assert_eq!(check(&mut forwarder, (B, A), &ack, now), Verdict::Forward);
-        assert_eq!(forwarder.in_flight, 0);
-        assert_eq!(check(&mut forwarder, (A, B), &data(u64::MAX, 1), now), Verdict::Drop);
+        assert_eq!(check(&mut carried, (B, A), &ack, now), Verdict::Forward);
+        assert_eq!(carried.in_flight, 0);
+        assert_eq!(check(&mut carried, (A, B), &data(u64::MAX, 1), now), Verdict::Drop);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_is_cut_to_the_rate_of_its_flow() {
         let (start, mut passed) = (Instant::now(), 0);
-        let mut forwarder = Forwarder::new(start);
-        forwarder.open((A, B), 7, start).unwrap();
+        let mut carried = CarriedConns::new(start);
+        carried.open((A, B), 7, start).unwrap();
         for millis in 0..2000 {
             let now = start + Duration::from_millis(millis);
             for _ in 0..10 {
-                let verdict = check(&mut forwarder, (A, B), &data(0, 10_000), now);
+                let verdict = check(&mut carried, (A, B), &data(0, 10_000), now);
                 passed += if verdict == Verdict::Forward { 10_000 } else { 0 };
             }
         }
@@ -269,24 +269,24 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_member_cannot_use_all_conns() {
         let now = Instant::now();
-        let mut forwarder = Forwarder::new(now);
+        let mut carried = CarriedConns::new(now);
         let node = |number: usize| {
             let mut id = [9; 32];
             id[..8].copy_from_slice(&number.to_be_bytes());
             NodeId(id)
         };
-        let opened = (0..MAX_CONNS).filter(|at| forwarder.open((A, node(*at)), 1, now).is_ok());
+        let opened = (0..MAX_CONNS).filter(|at| carried.open((A, node(*at)), 1, now).is_ok());
         assert_eq!(opened.count(), MAX_CONNS / 2);
-        assert_eq!(forwarder.open((A, node(0)), 2, now), Err(CloseReason::Full), "too soon");
+        assert_eq!(carried.open((A, node(0)), 2, now), Err(CloseReason::Full), "too soon");
         let now = now + MIN_LIFETIME;
-        assert_eq!(forwarder.open((A, node(0)), 2, now), Ok(()), "it replaces the former one");
-        let opened = (0..MAX_CONNS).filter(|at| forwarder.open((node(*at), B), 1, now).is_ok());
+        assert_eq!(carried.open((A, node(0)), 2, now), Ok(()), "it replaces the former one");
+        let opened = (0..MAX_CONNS).filter(|at| carried.open((node(*at), B), 1, now).is_ok());
         assert_eq!(opened.count(), MAX_CONNS / 2);
-        assert_eq!(forwarder.open((node(1), node(2)), 1, now), Err(CloseReason::Full));
+        assert_eq!(carried.open((node(1), node(2)), 1, now), Err(CloseReason::Full));
         let later = now + MAX_IDLE;
-        assert_eq!(forwarder.open((node(1), node(2)), 1, later), Ok(()));
-        assert_eq!(forwarder.len(), 1, "the others were unused for too long");
+        assert_eq!(carried.open((node(1), node(2)), 1, later), Ok(()));
+        assert_eq!(carried.len(), 1, "the others were unused for too long");
         let close = Body::Unknown(Bytes::new());
-        assert_eq!(forwarder.check((A, B), 1, (&close, 0), later), Verdict::Refuse);
+        assert_eq!(carried.check((A, B), 1, (&close, 0), later), Verdict::Refuse);
     }
 }
