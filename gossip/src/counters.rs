@@ -3,8 +3,6 @@
 pub(crate) mod broadcast;
 pub(crate) mod relay;
 
-use crate::members::table::RecordRejection;
-
 /// Counters since the start. Everything that is refused or dropped is counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
@@ -54,14 +52,4 @@ pub struct Counters {
     pub rumors_unserved: u64,
     /// Rumors that were given up: the numbers in all [gaps](crate::Gap).
     pub rumors_lost: u64,
-}
-
-impl Counters {
-    pub(crate) fn count_rejection(&mut self, rejection: RecordRejection) {
-        match rejection {
-            RecordRejection::Stale => self.stale += 1,
-            RecordRejection::Undated => self.undated += 1,
-            RecordRejection::Full => self.full += 1,
-        }
-    }
 }

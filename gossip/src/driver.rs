@@ -10,7 +10,6 @@ mod outputs;
 mod own_member;
 mod peers;
 mod reachability;
-mod relay;
 mod relay_use;
 mod rumor_channel;
 pub(crate) mod subscription;
@@ -43,24 +42,23 @@ use tokio::{
 use tracing::{Instrument, debug_span};
 
 use crate::{
-    Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberStatus,
-    Profile, ProfileError, Signer, Start, Swim, Time, Version,
+    Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
+    MemberStatus, Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         former_members::FormerMembers,
         member_list::MemberList,
         reachability::Reachability,
-        relay::{Relay, RelayHandle},
         rumor_channel::{RumorChannel, RumorSender},
     },
+    relay::{Relay, RelayHandle},
 };
 
 #[cfg(feature = "stream")]
 pub use event_stream::EventStream;
 #[cfg(feature = "stream")]
 pub use event_stream::MissedEvents;
-#[doc(hidden)]
-pub use relay::recode_relay_message;
+
 pub use rumor_channel::{RumorEvent, RumorReceiver};
 
 /// The membership of a node in its cluster, over an endpoint.
@@ -83,32 +81,6 @@ pub struct Gossip {
     unsent: Arc<AtomicU64>,
     relay: RelayHandle,
     task: Mutex<Option<JoinHandle<()>>>,
-}
-
-/// A member, as this node sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberInfo {
-    /// Its id.
-    pub node: NodeId,
-    /// Its name; may be empty.
-    pub name: Box<str>,
-    /// The addresses that it advertises. Those that this version cannot parse are left out.
-    pub addresses: Vec<Addr>,
-    /// Its [`status`](Self::status).
-    pub standing: MemberStatus,
-    /// Its metadata; `None` until the first ones have arrived. After a change, these are the former
-    /// ones until [`Event::Described`] reports the new ones.
-    pub metadata: Option<Bytes>,
-    /// The version of its record.
-    pub version: Version,
-}
-
-impl MemberInfo {
-    /// Its status: whether it is alive, suspected, failed or has left.
-    #[must_use]
-    pub fn status(&self) -> MemberStatus {
-        self.standing
-    }
 }
 
 /// The process that continues with this node's key, after this one has ended for it.
@@ -422,6 +394,17 @@ impl Gossip {
         let (reply, report) = oneshot::channel();
         self.commands.send(Command::Leave(timeout, reply)).await.ok()?;
         report.await.ok()
+    }
+
+    /// Sets whether this member relays conns between other members that cannot dial each other. It
+    /// does by default. Its own conns may be relayed by others in any case.
+    pub fn set_relaying(&self, is_relaying: bool) {
+        self.relay.set_enabled(is_relaying);
+    }
+
+    /// Returns what this member has relayed for others.
+    pub fn relay_counters(&self) -> RelayCounters {
+        self.relay.counters()
     }
 }
 

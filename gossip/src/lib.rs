@@ -81,40 +81,32 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod driver;
+mod relay;
 
 mod swim;
 
+mod broadcast;
+
+mod signed;
+
 mod config;
 mod counters;
-mod output;
-mod time;
-
-mod broadcast_queue;
-mod detector;
-mod members;
-mod push_pull;
-mod rumors;
-mod tree;
-
 mod encoding;
-mod message;
-mod signed;
+mod time;
 
 mod deprecated;
 
+#[doc(hidden)]
+pub use broadcast::tree::wire::recode_tree_message;
 pub use config::{Config, Dissemination, Lifeguard};
 pub use counters::{Counters, broadcast::BroadcastCounters, relay::RelayCounters};
 pub use deprecated::*;
-#[cfg(feature = "stream")]
-pub use driver::EventStream;
-#[cfg(feature = "stream")]
-pub use driver::MissedEvents;
-#[doc(hidden)]
-pub use driver::recode_relay_message;
 #[cfg(feature = "typed")]
 pub use driver::typed_topic::TypedTopic;
-pub use driver::{Gossip, JoinError, KeyConflict, MemberInfo, RumorEvent, RumorReceiver};
+#[cfg(feature = "stream")]
+pub use driver::{EventStream, MissedEvents};
 pub use driver::{
+    Gossip, JoinError, KeyConflict, RumorEvent, RumorReceiver,
     subscription::{GapCause, Subscription, TopicEvent, TopicGap, TopicMessage},
     topic::{Topic, TopicError},
 };
@@ -124,23 +116,25 @@ pub use encoding::{
     },
     malformed::Malformed,
 };
-pub use members::{
-    forget::ForgetError,
-    leave::LeaveReport,
-    member::{Member, MemberStatus},
-};
-pub use message::{MAX_MESSAGE, MAX_RUMORS_MESSAGE};
-pub use output::{Event, Input, Output, Via};
+#[doc(hidden)]
+pub use relay::recode_relay_message;
 pub use signed::{
     batch::MAX_TOPIC_NAME,
     record::{
         MAX_ADDRESSES, MAX_ADDRESSES_BYTES, MAX_METADATA, MAX_NAME, MAX_RECORD, MAX_TICKET,
         Profile, ProfileError, Record, RecordState, Version,
     },
-    rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
+    rumor::{BroadcastError, Gap, MAX_RUMOR, MAX_RUMORS_MESSAGE, Rumor, RumorId},
     signer::{Grant, Signer, TestSigner},
 };
-pub use swim::{Start, Swim};
+pub use swim::{
+    Start, Swim,
+    members::{
+        forget::ForgetError,
+        leave::LeaveReport,
+        member::{Member, MemberInfo, MemberStatus},
+    },
+    message::MAX_MESSAGE,
+    output::{Event, Input, Output, Via},
+};
 pub use time::Time;
-#[doc(hidden)]
-pub use tree::wire::recode_tree_message;

@@ -1,18 +1,26 @@
 //! The membership state machine: inputs go in, outputs come out.
 
+pub(crate) mod output;
+
+pub(crate) mod detector;
+pub(crate) mod members;
+pub(crate) mod message;
+mod push_pull;
+pub(crate) mod queue;
+
+mod receive;
+mod send;
+mod timers;
+
 mod admission;
-mod broadcast;
 mod exchange;
 mod forget;
 mod identity;
-mod receive;
-mod rumor_repair;
-mod send;
 mod suspect;
 mod sweep;
-mod timers;
-mod tree;
 mod update;
+
+mod broadcast;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -24,24 +32,25 @@ use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast_queue::{BroadcastQueue, UpdateKey},
+    broadcast::{rumors::RumorState, tree::Tree},
     config::Config,
     counters::Counters,
-    detector::{awareness::Awareness, contacts::Contacts, probe::Prober, sweep::Sweeper},
-    members::{
-        forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
-        metadata::MetadataStore, table::MemberTable,
-    },
-    message::encode_record,
-    output::{Event, Input, Output, Via},
-    push_pull::page_limit::PageLimit,
-    rumors::RumorState,
     signed::{
         record::{Profile, ProfileError, Record, RecordHeader, RecordState, Version},
         signer::{ClusterSigner, Signer},
     },
+    swim::{
+        detector::{awareness::Awareness, contacts::Contacts, probe::Prober, sweep::Sweeper},
+        members::{
+            forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
+            metadata::MetadataStore, table::MemberTable,
+        },
+        message::encode_record,
+        output::{Event, Input, Output, Via},
+        push_pull::page_limit::PageLimit,
+        queue::{BroadcastQueue, UpdateKey},
+    },
     time::Time,
-    tree::Tree,
 };
 
 /// The membership of one node, as a state machine without a clock, sockets or randomness of its

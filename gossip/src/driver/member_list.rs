@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::watch;
 
-use crate::{Member, Signer, Swim, Time, driver::MemberInfo, unpack, unpack_broker};
+use crate::{Member, MemberInfo, Signer, Swim, Time, unpack, unpack_broker};
 
 impl super::Gossip {
     /// Calls `read` with the [members](Self::members), which are not copied. Gossip waits meanwhile.
@@ -104,8 +104,8 @@ mod tests {
     use super::*;
     use crate::{
         Config, Input, Profile, Start, TestSigner,
-        message::{Body, encode_body, encode_record},
         signed::record::tests::record,
+        swim::message::{Body, encode_body, encode_record},
     };
 
     #[test]

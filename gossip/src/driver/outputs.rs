@@ -9,8 +9,8 @@ use tracing::{trace, warn};
 
 use crate::{
     Event, Member, MemberStatus, Output, Via,
+    broadcast::tree::wire::is_tree_message,
     driver::{Driver, KeyConflict, RumorEvent, member_list::unpack_all},
-    tree::wire::is_tree_message,
 };
 
 impl Driver {

@@ -3,8 +3,8 @@
 use tokio::sync::watch;
 
 use crate::{
-    MemberStatus, RecordState, Signer, Swim,
-    driver::{Gossip, MemberInfo, member_list::unpack_all},
+    MemberInfo, MemberStatus, RecordState, Signer, Swim,
+    driver::{Gossip, member_list::unpack_all},
 };
 
 impl Gossip {

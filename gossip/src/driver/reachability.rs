@@ -13,9 +13,11 @@ use tracing::warn;
 
 use crate::{
     Member, MemberStatus, Time, Via,
-    detector::neighbors::MAX_NEIGHBORS,
     driver::{Driver, now, relay_use::RelayUse},
-    message::{Body, encode_body},
+    swim::{
+        detector::neighbors::MAX_NEIGHBORS,
+        message::{Body, encode_body},
+    },
 };
 
 /// What was reported about members that are not reached.

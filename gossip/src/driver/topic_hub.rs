@@ -12,8 +12,8 @@ use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
 
 use crate::{
-    BroadcastCounters, RumorEvent, RumorReceiver, driver::rumor_channel::RumorSender,
-    tree::topics::Delivery,
+    BroadcastCounters, RumorEvent, RumorReceiver, broadcast::topics::Delivery,
+    driver::rumor_channel::RumorSender,
 };
 
 /// The topics of a node.

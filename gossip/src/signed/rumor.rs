@@ -109,6 +109,9 @@ pub(super) const FORMAT: u8 = 1;
 pub(crate) const RUMOR_UPDATE: u8 = 3;
 pub(crate) const ANNOUNCEMENT_UPDATE: u8 = 4;
 
+/// Bytes of a message with rumors, at most; any single rumor fits.
+pub const MAX_RUMORS_MESSAGE: usize = 2 + RUMOR_OVERHEAD + MAX_RUMOR;
+
 impl Rumor {
     pub(crate) fn sign(
         epoch: u64,

@@ -4,9 +4,8 @@ use rumormill_endpoint::Denied;
 use tracing::info;
 
 use crate::{
-    output::Event,
     signed::{record::Record, signer::Signer},
-    swim::Swim,
+    swim::{Swim, output::Event},
     time::Time,
 };
 

@@ -8,17 +8,19 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    broadcast_queue::UpdateKey,
     encoding::address::unpack_features,
-    members::member::{Member, MemberStatus},
-    message::{Body, encode_body},
-    output::Via,
-    push_pull::{
-        partners::Partners,
-        ranges::{MIN_MEMBERS, RangeSums},
-    },
     signed::{record::Version, signer::Signer},
-    swim::Swim,
+    swim::{
+        Swim,
+        members::member::{Member, MemberStatus},
+        message::{Body, encode_body},
+        output::Via,
+        push_pull::{
+            partners::Partners,
+            ranges::{MIN_MEMBERS, RangeSums},
+        },
+        queue::UpdateKey,
+    },
     time::Time,
 };
 

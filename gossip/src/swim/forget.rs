@@ -5,18 +5,20 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
-    members::{
-        forget::{ForgetError, Forgotten},
-        member::MemberStatus,
-    },
-    message::{Body, encode_accusation, encode_body, encode_record},
-    output::Via,
     signed::{
         accusation::AccusationKind,
         record::{Record, RecordState},
         signer::Signer,
     },
-    swim::Swim,
+    swim::{
+        Swim,
+        members::{
+            forget::{ForgetError, Forgotten},
+            member::MemberStatus,
+        },
+        message::{Body, encode_accusation, encode_body, encode_record},
+        output::Via,
+    },
     time::Time,
 };
 

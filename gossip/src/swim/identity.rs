@@ -7,15 +7,17 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::debug;
 
 use crate::{
-    members::{key_conflict::Resolution, table::Freshness},
-    message::{Body, Update, encode_record},
-    output::{Event, Output, Via},
     signed::{
         record::{Record, RecordState, Version},
         rumor::Rumor,
         signer::{Grant, Signer},
     },
-    swim::Swim,
+    swim::{
+        Swim,
+        members::{key_conflict::Resolution, table::Freshness},
+        message::{Body, Update, encode_record},
+        output::{Event, Output, Via},
+    },
     time::Time,
 };
 

@@ -6,15 +6,17 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    detector::probe::AckMatch,
-    members::member::MemberStatus,
-    message::{Body, Message, StateRequest, encode_body},
-    output::{Event, Via},
-    push_pull,
+    broadcast::tree::wire::is_tree_message,
     signed::{record::Version, signer::Signer},
-    swim::Swim,
+    swim::{
+        Swim,
+        detector::probe::AckMatch,
+        members::member::MemberStatus,
+        message::{Body, Message, StateRequest, encode_body},
+        output::{Event, Via},
+        push_pull,
+    },
     time::Time,
-    tree::wire::is_tree_message,
 };
 
 /// When a helper without an ack sends a nack, as a part of the probe timeout.

@@ -6,13 +6,15 @@ use rumormill_transport_api::NodeId;
 use tracing::trace;
 
 use crate::{
-    broadcast_queue::UpdateKey,
-    detector::{contacts::FEW_MEMBERS, neighbors::MAX_NEIGHBORS},
-    message::{Body, encode_accusation, encode_body, encode_record},
-    output::{Output, Via},
-    push_pull::{self, LocalState},
     signed::{accusation::AccusationKind, signer::Signer},
-    swim::Swim,
+    swim::{
+        Swim,
+        detector::{contacts::FEW_MEMBERS, neighbors::MAX_NEIGHBORS},
+        message::{Body, encode_accusation, encode_body, encode_record},
+        output::{Output, Via},
+        push_pull::{self, LocalState},
+        queue::UpdateKey,
+    },
     time::Time,
 };
 

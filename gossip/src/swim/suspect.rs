@@ -6,12 +6,11 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
-    detector::probe::Probe,
     signed::{
         accusation::{Accusation, AccusationKind},
         signer::Signer,
     },
-    swim::Swim,
+    swim::{Swim, detector::probe::Probe},
     time::Time,
 };
 

@@ -5,11 +5,13 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
-    detector::sweep::{MAX_TARGETS, RoundOutcome, Sweep},
-    message::{Body, encode_accusation, encode_body},
-    output::Via,
     signed::{accusation::AccusationKind, signer::Signer},
-    swim::Swim,
+    swim::{
+        Swim,
+        detector::sweep::{MAX_TARGETS, RoundOutcome, Sweep},
+        message::{Body, encode_accusation, encode_body},
+        output::Via,
+    },
     time::Time,
 };
 

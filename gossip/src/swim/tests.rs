@@ -14,13 +14,15 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use super::*;
 use crate::{
     config::{Dissemination, Lifeguard},
-    members::member::MemberStatus,
-    message::{Body, Message, Update, encode_accusation, encode_body},
     signed::{
         accusation::{Accusation, AccusationKind},
         record::tests::{header, record},
         rumor::tests::rumor,
         signer::{Grant, TestSigner},
+    },
+    swim::{
+        members::member::MemberStatus,
+        message::{Body, Message, Update, encode_accusation, encode_body},
     },
 };
 

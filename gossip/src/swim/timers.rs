@@ -7,11 +7,13 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    members::{leave::Leave, member::MemberStatus, metadata::MetadataRequest},
-    message::{Body, encode_body},
-    output::{Output, Via},
     signed::{record::RecordState, signer::Signer},
-    swim::{EXPIRE_EVERY, Swim},
+    swim::{
+        EXPIRE_EVERY, Swim,
+        members::{leave::Leave, member::MemberStatus, metadata::MetadataRequest},
+        message::{Body, encode_body},
+        output::{Output, Via},
+    },
     time::Time,
 };
 

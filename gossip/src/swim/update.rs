@@ -7,20 +7,22 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::{debug, trace};
 
 use crate::{
-    detector::suspicion::Timing,
-    members::{
-        key_conflict::reports_conflict,
-        names::{ClaimBasis, NameClaim},
-        table::{Freshness, MemberChange, RecordRejection},
-    },
-    message::{Update, encode_accusation, encode_record},
-    output::{Event, Output},
     signed::{
         accusation::{Accusation, AccusationKind, RawAccusation, short_id},
         record::{Record, RecordState},
         signer::{Grant, Signer},
     },
-    swim::Swim,
+    swim::{
+        Swim,
+        detector::suspicion::Timing,
+        members::{
+            key_conflict::reports_conflict,
+            names::{ClaimBasis, NameClaim},
+            table::{Freshness, MemberChange, RecordRejection},
+        },
+        message::{Update, encode_accusation, encode_record},
+        output::{Event, Output},
+    },
     time::Time,
 };
 
@@ -193,7 +195,11 @@ impl<S: Signer> Swim<S> {
                         debug!(%node, reason = ?rejection, "dropped the record of an unknown node")
                     }
                 }
-                self.counters.count_rejection(rejection);
+                match rejection {
+                    RecordRejection::Stale => self.counters.stale += 1,
+                    RecordRejection::Undated => self.counters.undated += 1,
+                    RecordRejection::Full => self.counters.full += 1,
+                }
                 self.note_forgotten(record);
                 if rejection == RecordRejection::Undated && record.state == RecordState::Leaving {
                     self.remember_ended(record, now);

@@ -1,7 +1,7 @@
 //! Tests of forgetting members on request.
 
 use super::*;
-use crate::members::forget::{ForgetError, Forgotten};
+use crate::swim::members::forget::{ForgetError, Forgotten};
 
 /// Members without rumors and real conns, and the messages between them.
 struct Cluster {

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use rumormill_endpoint::Features;
 
 use super::*;
-use crate::{detector::neighbors::MAX_NEIGHBORS, pack_features, push_pull::ranges::RangeSums};
+use crate::{
+    pack_features,
+    swim::{detector::neighbors::MAX_NEIGHBORS, push_pull::ranges::RangeSums},
+};
 
 /// Returns node 0 with the members from 1 to `others`, which have these features.
 fn with_features(others: u8, features: Features, config: Config) -> TestNode {

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use super::*;
 use crate::{
-    message::MAX_PAGE,
-    rumors::wire::{DigestEntry, WantedNumbers, Watermark},
+    broadcast::wire::{DigestEntry, WantedNumbers, Watermark},
     signed::{
         record::tests::header,
         rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor},
     },
+    swim::message::MAX_PAGE,
 };
 
 /// A cluster of nodes, and the network between them.

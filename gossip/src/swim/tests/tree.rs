@@ -2,12 +2,13 @@
 
 use super::*;
 use crate::{
-    BroadcastError, Gap, pack_features,
-    signed::batch::{Batch, BatchId, Entry, Sequence},
-    tree::{
+    BroadcastError, Gap,
+    broadcast::{
         topics::Delivery,
-        wire::{TreeMessage, is_tree_message},
+        tree::wire::{TreeMessage, is_tree_message},
     },
+    pack_features,
+    signed::batch::{Batch, BatchId, Entry, Sequence},
 };
 
 struct TestCluster {

@@ -1,0 +1,155 @@
+//! The limits on the rumors of an origin.
+
+use std::time::Duration;
+
+use rumormill_transport_api::{Rate, RateUsage};
+
+use crate::{
+    config::Dissemination,
+    signed::{
+        batch::{Batch, MAX_ENTRIES},
+        rumor::{BroadcastError, MAX_RUMOR, RUMOR_OVERHEAD},
+    },
+    time::Time,
+};
+
+/// The limits on the rumors of an origin.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Quota {
+    rumors: Rate,
+    bytes: Rate,
+    /// Signatures, so that an origin cannot make members verify each message of its quota singly.
+    batches: Rate,
+}
+
+/// How much of a quota is used.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct QuotaUsage {
+    rumors: RateUsage<Time>,
+    bytes: RateUsage<Time>,
+    batches: RateUsage<Time>,
+}
+
+impl Quota {
+    /// Returns `times` the quota that an origin applies to itself.
+    pub(crate) fn new(config: &Dissemination, times: u64) -> Self {
+        let scaled = |count: usize| (count as u64).saturating_mul(times);
+        let (per_second, bytes) = (scaled(config.per_second), scaled(config.bytes_per_second));
+        // Otherwise the longest rumor would never pass.
+        let burst = bytes.max((config.longest.min(MAX_RUMOR) + RUMOR_OVERHEAD) as u64);
+        let rumors = Rate::per_second(per_second, scaled(config.burst));
+        // Those of an idle origin, those that are signed singly for older members, and full ones.
+        let batches = [
+            BATCHES_PER_SECOND * times,
+            scaled(config.without_tree().per_second),
+            bytes / (config.max_batch() as u64).div_ceil(2),
+            per_second / MAX_ENTRIES as u64,
+        ];
+        let batches = batches.into_iter().fold(0, u64::saturating_add);
+        let batches = Rate::per_second(batches, batches);
+        Self { rumors, bytes: Rate::per_second(bytes, burst), batches }
+    }
+}
+
+impl QuotaUsage {
+    /// How long it takes until another rumor with a payload of `len` bytes passes.
+    pub(crate) fn wait(self, len: usize, quota: Quota, now: Time) -> Duration {
+        let bytes = self.bytes.wait((len + RUMOR_OVERHEAD) as u64, quota.bytes, now);
+        self.rumors.wait(1, quota.rumors, now).max(bytes)
+    }
+
+    pub(crate) fn take(&mut self, len: usize, quota: Quota, now: Time) {
+        self.rumors.take(1, quota.rumors, now);
+        self.bytes.take((len + RUMOR_OVERHEAD) as u64, quota.bytes, now);
+    }
+
+    /// Takes a rumor of this node from the quota, if it passes.
+    pub(crate) fn reserve(
+        &mut self,
+        len: usize,
+        quota: Quota,
+        now: Time,
+    ) -> Result<(), BroadcastError> {
+        let wait = self.wait(len, quota, now);
+        if wait != Duration::ZERO {
+            return Err(BroadcastError::Full { wait });
+        }
+        self.take(len, quota, now);
+        Ok(())
+    }
+
+    /// Whether no batch passes now. One that passes may exceed the burst, and later ones pay for that.
+    pub(crate) fn is_exceeded(self, quota: Quota, now: Time) -> bool {
+        self.wait(0, quota, now).max(self.batches.wait(1, quota.batches, now)) != Duration::ZERO
+    }
+
+    pub(crate) fn take_batch(&mut self, batch: &Batch, quota: Quota, now: Time) {
+        self.rumors.take(batch.count(), quota.rumors, now);
+        self.bytes.take(batch.whole.len() as u64, quota.bytes, now);
+        self.batches.take(1, quota.batches, now);
+    }
+}
+
+/// The batches that an origin signs in a second, besides full ones.
+pub(crate) const BATCHES_PER_SECOND: u64 = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Time {
+        Time(Duration::from_secs(1000) + Duration::from_millis(millis))
+    }
+
+    /// How many are let through at once.
+    fn burst(usage: &mut QuotaUsage, quota: Quota, len: usize, now: Time) -> usize {
+        let is_allowed = |usage: &mut QuotaUsage| usage.wait(len, quota, now) == Duration::ZERO;
+        (0..100_000)
+            .take_while(|_| is_allowed(usage).then(|| usage.take(len, quota, now)).is_some())
+            .count()
+    }
+
+    #[test]
+    fn a_burst_passes_and_then_the_rate() {
+        let config = Dissemination { per_second: 10, burst: 20, ..Dissemination::default() };
+        let (quota, mut usage) = (Quota::new(&config, 1), QuotaUsage::default());
+        assert_eq!(burst(&mut usage, quota, 0, at(0)), 20);
+        assert_eq!(usage.wait(0, quota, at(0)), Duration::from_millis(100));
+        assert_eq!(burst(&mut usage, quota, 0, at(99)), 0);
+        assert_eq!(burst(&mut usage, quota, 0, at(550)), 5);
+        assert_eq!(burst(&mut usage, quota, 0, at(1_000_000)), 20, "and no more after a silence");
+        let (twice, mut usage) = (Quota::new(&config, 2), QuotaUsage::default());
+        assert_eq!(burst(&mut usage, twice, 0, at(0)), 40);
+        assert_eq!(burst(&mut usage, twice, 0, at(1000)), 20);
+    }
+
+    #[test]
+    fn bytes_count_and_the_longest_always_passes_once() {
+        let config = Dissemination {
+            per_second: 1000,
+            burst: 1000,
+            bytes_per_second: 1000,
+            longest: 5000,
+            ..Dissemination::default()
+        };
+        let (quota, mut usage) = (Quota::new(&config, 1), QuotaUsage::default());
+        assert_eq!(burst(&mut usage, quota, 5000, at(0)), 1);
+        assert_eq!(usage.wait(0, quota, at(0)), Duration::from_millis(RUMOR_OVERHEAD as u64));
+        assert_eq!(burst(&mut usage, quota, 500, at(2000)), 3);
+    }
+
+    #[test]
+    fn zero_and_huge_rates_do_not_panic() {
+        for count in [0, 1, usize::MAX] {
+            let config = Dissemination {
+                per_second: count,
+                burst: count,
+                bytes_per_second: count,
+                longest: 1,
+                ..Dissemination::default()
+            };
+            let (quota, mut usage) = (Quota::new(&config, 2), QuotaUsage::default());
+            assert!(1 <= burst(&mut usage, quota, 0, at(0)), "{count}");
+        }
+    }
+}

@@ -1,0 +1,375 @@
+//! The state of rumors: which were received, which are kept for others, and which are requested.
+//!
+//! Rumors travel over the [tree](crate::broadcast::tree), and by gossip while a member lacks that. Gossip pushes
+//! short rumors with member updates. Of longer ones only the ids are pushed, and members
+//! that lack a rumor pull it. Repair brings the rest: while a node keeps rumors, it regularly sends
+//! a digest of them to a random member, which requests exactly what it lacks.
+//!
+//! # What each message can change
+//!
+//! - **A signed rumor** alone moves a delivery window. By its number, the origin itself states that
+//!   all lower ones exist, so they may be given up.
+//! - **Digests and announcements** are not signed by the origin. They only make a node request
+//!   rumors from their sender: those missing below the highest number received, the next 63, and
+//!   the highest number that the sender claims. If the sender has none of them, a bounded number of
+//!   requests was in vain. No window changes, so there is no gap. The requests to one peer at a
+//!   time are bounded, so a false one does not keep others from being asked.
+//! - **A watermark** says after which number a joiner expects rumors. If it is too low, the joiner
+//!   reports a gap for older rumors. If it is too high, the joiner reports no gaps until it has
+//!   received rumors below it for longer than rumors are kept. In neither case does it suppress a
+//!   rumor.
+
+mod batches;
+pub(crate) mod delivery_window;
+pub(crate) mod digest;
+pub(crate) mod pulls;
+mod store;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rumormill_transport_api::{NodeId, Rate, RateUsage};
+
+use crate::{
+    broadcast::{
+        quota::{Quota, QuotaUsage},
+        rumors::{
+            delivery_window::{DeliveryWindow, NumberRange},
+            pulls::Pulls,
+            store::Store,
+        },
+        watermarks::Watermarks,
+    },
+    config::Dissemination,
+    counters::Counters,
+    signed::{
+        accusation::short_id,
+        rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
+    },
+    swim::queue::BroadcastQueue,
+    time::Time,
+};
+
+/// The state of all rumors of a node.
+#[derive(Debug)]
+pub(crate) struct RumorState {
+    config: Dissemination,
+    own: LocalOrigin,
+    /// The quota of every other origin: twice what it may broadcast, since rumors arrive in bursts.
+    quota: Quota,
+    /// The same for rumors that arrive over the tree.
+    tree_quota: Quota,
+    /// When a batch was kept last, unless it has expired.
+    last_batch: Option<Time>,
+    origins: BTreeMap<NodeId, RemoteOrigin>,
+    origins_max: usize,
+    /// When missing rumors of each origin are given up.
+    due: BTreeSet<(Time, NodeId)>,
+    store: Store,
+    pub(crate) pulls: Pulls,
+    pub(crate) watermarks: Watermarks,
+    pub(crate) queue: BroadcastQueue<RumorId>,
+    /// The bytes that were served to each node, and to all.
+    served: BTreeMap<NodeId, RateUsage<Time>>,
+    served_all: RateUsage<Time>,
+    /// The number of rumors that were given up.
+    lost: u64,
+}
+
+/// This node as an origin.
+#[derive(Debug)]
+struct LocalOrigin {
+    node: NodeId,
+    epoch: u64,
+    /// The number of its last rumor.
+    last: u64,
+    last_broadcast: Time,
+    usage: QuotaUsage,
+    quota: Quota,
+    tree_quota: Quota,
+}
+
+/// The live members that a rumor is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Some lack the tree, or this node does.
+    Mixed,
+    /// All have the tree.
+    Tree,
+}
+
+/// Another node, of which a rumor was received.
+#[derive(Debug)]
+struct RemoteOrigin {
+    window: DeliveryWindow,
+    usage: QuotaUsage,
+    /// Whether it is no longer a member. Its window is kept while there is room, so that its old
+    /// rumors are not delivered again if it returns.
+    is_gone: bool,
+}
+
+/// What to do with a rumor, decided before its signature is verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RumorPrecheck {
+    /// Its origin has exceeded its quota. The rumor may be accepted later.
+    Excessive,
+    /// It was received or given up before, or is from an earlier start of its origin.
+    Stale,
+    Wanted,
+}
+
+/// Rumors in the broadcast queue, at most; beyond it, those that were sent most are dropped and
+/// counted. Repair brings them.
+const MAX_SPREAD: usize = 2048;
+/// Bytes that are served in a second, to one node and to all.
+const MAX_SERVED_TO_ONE: u64 = 4 << 20;
+const MAX_SERVED_TO_ALL: u64 = 32 << 20;
+
+impl RumorState {
+    pub(crate) fn new(
+        config: &Dissemination,
+        (node, epoch): (NodeId, u64),
+        origins_max: usize,
+        now: Time,
+    ) -> Self {
+        let quota = Quota::new(&config.without_tree(), 1);
+        Self {
+            own: LocalOrigin {
+                node,
+                epoch,
+                last: 0,
+                last_broadcast: now,
+                usage: QuotaUsage::default(),
+                quota,
+                tree_quota: Quota::new(config, 1),
+            },
+            quota: Quota::new(&config.without_tree(), 2),
+            tree_quota: Quota::new(config, 2),
+            last_batch: None,
+            origins: BTreeMap::new(),
+            origins_max,
+            due: BTreeSet::new(),
+            store: Store::new(config.kept_bytes),
+            pulls: Pulls::new(config.pull_timeout.max(Duration::from_millis(1))),
+            watermarks: Watermarks::new(origins_max),
+            queue: BroadcastQueue::new(MAX_SPREAD),
+            served: BTreeMap::new(),
+            served_all: RateUsage::default(),
+            lost: 0,
+            config: config.clone(),
+        }
+    }
+
+    /// Takes the epoch and number of this node's next rumor, if the quota allows it.
+    pub(crate) fn reserve_for(
+        &mut self,
+        audience: Audience,
+        len: usize,
+        now: Time,
+    ) -> Result<(u64, u64), BroadcastError> {
+        let most = self.config.longest.min(MAX_RUMOR);
+        if most < len {
+            return Err(BroadcastError::TooLong { len, most });
+        }
+        let quota = if audience == Audience::Tree { self.own.tree_quota } else { self.own.quota };
+        self.own.usage.reserve(len, quota, now)?;
+        self.own.last += 1;
+        self.own.last_broadcast = now;
+        Ok((self.own.epoch, self.own.last))
+    }
+
+    /// Starts another epoch of this node. If `is_unheard`, returns the numbers and payloads of its
+    /// rumors that are kept, which are to be signed for that epoch; otherwise it counts from 1 again.
+    pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Vec<(u64, Bytes)> {
+        let LocalOrigin { node: origin, epoch: earlier, last, .. } = self.own;
+        self.own.epoch = epoch;
+        if !is_unheard {
+            self.own.last = 0;
+            return Vec::new();
+        }
+        let rumors = (1..=last).filter_map(|number| {
+            let id = RumorId { origin, epoch: earlier, number };
+            self.queue.remove(id);
+            Some((number, self.store.get(id)?.bytes.clone()))
+        });
+        rumors.collect()
+    }
+
+    /// Checks a rumor with a payload of `len` bytes. `current_epoch` is the epoch of its origin's
+    /// record.
+    pub(crate) fn precheck(
+        &self,
+        id: RumorId,
+        len: usize,
+        current_epoch: u64,
+        now: Time,
+    ) -> RumorPrecheck {
+        let origin = self.origins.get(&id.origin);
+        let is_stale = match origin.map(|origin| &origin.window) {
+            Some(window) if window.epoch == id.epoch => window.is_settled(id.number),
+            Some(window) => id.epoch < current_epoch.max(window.epoch) || id.number == 0,
+            None => id.epoch < current_epoch || id.number == 0,
+        };
+        let usage = origin.map_or_else(QuotaUsage::default, |origin| origin.usage);
+        match () {
+            () if is_stale => RumorPrecheck::Stale,
+            () if usage.wait(len, self.quota, now) != Duration::ZERO => RumorPrecheck::Excessive,
+            () => RumorPrecheck::Wanted,
+        }
+    }
+
+    /// Accepts a rumor that is wanted and verified. Returns the gaps that it reveals.
+    pub(crate) fn accept(&mut self, rumor: &Rumor, now: Time) -> Vec<Gap> {
+        let id = rumor.id();
+        self.pulls.done(id);
+        let mut gaps = self.ensure_window(id, now);
+        let (kept, quota) = (self.config.kept, self.quota);
+        gaps.extend(self.update_origin(id.origin, |origin| {
+            origin.is_gone = false;
+            origin.usage.take(rumor.bytes.len(), quota, now);
+            origin.window.mark_delivered(id.number, now, kept)
+        }));
+        gaps
+    }
+
+    /// Makes sure that the origin's window is for the epoch of this rumor. An earlier window is
+    /// closed.
+    fn ensure_window(&mut self, id: RumorId, now: Time) -> Vec<Gap> {
+        let earlier = self.origins.get(&id.origin).map(|origin| origin.window.epoch);
+        if earlier == Some(id.epoch) {
+            return Vec::new();
+        }
+        let gaps = self.update_origin(id.origin, |origin| origin.window.close());
+        let promised = match earlier {
+            Some(_) => 1,
+            None => self.watermarks.promised(short_id(id.origin), id.epoch, id.number),
+        };
+        self.make_room(id.origin);
+        let window = DeliveryWindow::new(id.epoch, promised, now);
+        let usage = self.origins.get(&id.origin).map(|origin| origin.usage).unwrap_or_default();
+        self.origins.insert(id.origin, RemoteOrigin { window, usage, is_gone: false });
+        gaps
+    }
+
+    /// If the table of origins is full, removes the former member that has been silent longest.
+    fn make_room(&mut self, newcomer: NodeId) {
+        if self.origins.len() < self.origins_max || self.origins.contains_key(&newcomer) {
+            return;
+        }
+        let former = self.origins.iter().filter(|(_, origin)| origin.is_gone);
+        let oldest =
+            former.min_by_key(|(_, origin)| origin.window.last_received()).map(|(node, _)| *node);
+        oldest.iter().for_each(|node| _ = self.origins.remove(node));
+    }
+
+    /// Changes the state of an origin, and updates when its missing rumors are given up.
+    fn update_origin(
+        &mut self,
+        node: NodeId,
+        change: impl FnOnce(&mut RemoteOrigin) -> Vec<NumberRange>,
+    ) -> Vec<Gap> {
+        let Some(origin) = self.origins.get_mut(&node) else { return Vec::new() };
+        let kept = self.config.kept;
+        origin.window.due(kept).iter().for_each(|due| _ = self.due.remove(&(*due, node)));
+        let ranges = change(origin);
+        self.due.extend(origin.window.due(kept).map(|due| (due, node)));
+        let epoch = origin.window.epoch;
+        for (from, to) in &ranges {
+            self.lost = self.lost.saturating_add((to - from).saturating_add(1));
+        }
+        ranges.into_iter().map(|(from, to)| Gap { origin: node, epoch, from, to }).collect()
+    }
+
+    /// Keeps a rumor for others, and queues it: whole if it has at most `max_pushed` bytes and the
+    /// config allows it, otherwise its id.
+    pub(crate) fn keep(&mut self, rumor: Rumor, max_pushed: usize, now: Time) {
+        let update: Bytes = if rumor.bytes.len() <= self.config.small.min(max_pushed) {
+            rumor.whole().clone()
+        } else {
+            rumor.announcement()
+        };
+        self.queue.put(rumor.id(), update);
+        let removed = self.store.put(rumor, now);
+        removed.into_iter().for_each(|id| self.queue.remove(id));
+    }
+
+    /// Returns a rumor, if it is kept.
+    pub(crate) fn kept(&self, id: RumorId) -> Option<&Rumor> {
+        self.store.get(id)
+    }
+
+    /// Whether rumors are kept or missing, so that repair is needed.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.store.is_empty() || !self.due.is_empty() || self.last_batch.is_some()
+    }
+
+    /// When missing rumors are given up next.
+    pub(crate) fn next_due(&self) -> Option<Time> {
+        self.due.first().map(|(due, _)| *due)
+    }
+
+    /// Gives up the rumors that no member can still have, and returns them as gaps.
+    pub(crate) fn give_up(&mut self, now: Time) -> Vec<Gap> {
+        let (kept, mut gaps) = (self.config.kept, Vec::new());
+        let is_due = |(due, _): &(Time, NodeId)| *due <= now;
+        while let Some((_, node)) = self.due.first().copied().filter(is_due) {
+            gaps.extend(self.update_origin(node, |origin| origin.window.expire(now, kept)));
+        }
+        gaps
+    }
+
+    /// Removes rumors that are too old to be requested.
+    pub(crate) fn expire(&mut self, now: Time) {
+        let removed = self.store.expire(now, self.config.kept);
+        removed.into_iter().for_each(|id| self.queue.remove(id));
+        self.last_batch.take_if(|at| now.since(*at) >= self.config.kept);
+        self.served.retain(|_, usage| !usage.is_idle(now));
+    }
+
+    /// Handles that an origin is no longer a member. Returns the gaps of its missing rumors.
+    pub(crate) fn forget(&mut self, node: NodeId) -> Vec<Gap> {
+        self.served.remove(&node);
+        self.update_origin(node, |origin| {
+            origin.is_gone = true;
+            origin.window.close()
+        })
+    }
+
+    /// Adds the counters of rumors.
+    pub(crate) fn count(&self, counters: Counters) -> Counters {
+        Counters {
+            rumors_unspread: self.queue.dropped,
+            rumors_displaced: counters.rumors_displaced + self.store.displaced,
+            rumors_unasked: counters.rumors_unasked + self.pulls.over_limit,
+            rumors_unanswered: self.pulls.failed,
+            rumors_lost: self.lost,
+            ..counters
+        }
+    }
+
+    /// Whether this node has neither received nor broadcast a rumor.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.origins.is_empty() && self.own.last == 0
+    }
+
+    /// Whether a node may be served this many bytes now. If so, they are counted.
+    pub(crate) fn may_serve(&mut self, node: NodeId, bytes: usize, now: Time) -> bool {
+        let (each, all) = (
+            Rate::per_second(MAX_SERVED_TO_ONE, MAX_SERVED_TO_ONE),
+            Rate::per_second(MAX_SERVED_TO_ALL, MAX_SERVED_TO_ALL),
+        );
+        let (bytes, usage) = (bytes as u64, self.served.entry(node).or_default());
+        let wait = usage.wait(bytes, each, now).max(self.served_all.wait(bytes, all, now));
+        if wait == Duration::ZERO {
+            usage.take(bytes, each, now);
+            self.served_all.take(bytes, all, now);
+        }
+        wait == Duration::ZERO
+    }
+}
+
+#[cfg(test)]
+mod tests;

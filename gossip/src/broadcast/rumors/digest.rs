@@ -1,0 +1,162 @@
+//! Digests of rumors and watermarks: how far each origin has come, and what follows from a
+//! difference.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use rand::{Rng, RngExt};
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    broadcast::{
+        rumors::{LocalOrigin, RemoteOrigin, RumorState, delivery_window::DeliveryWindow},
+        wire::{DigestEntry, Watermark},
+    },
+    signed::{accusation::short_id, rumor::RumorId},
+    time::Time,
+};
+
+/// Numbers above the highest received one that are requested because of a digest, besides the
+/// highest that it claims.
+const MAX_ABOVE_HIGHEST: usize = 63;
+/// Missing numbers of an origin that are requested at a time.
+const MAX_MISSING: usize = 128;
+
+impl RumorState {
+    /// Returns a digest of the origins with recent rumors.
+    pub(crate) fn digest(
+        &self,
+        max_entries: usize,
+        now: Time,
+        rng: &mut impl Rng,
+    ) -> Vec<DigestEntry> {
+        choose_entries(self.recent(now).collect(), max_entries, rng)
+    }
+
+    fn recent(&self, now: Time) -> impl Iterator<Item = (Time, DigestEntry)> {
+        let others = self.origins.iter().map(|(node, origin)| {
+            (origin.window.last_received(), digest_entry(*node, &origin.window))
+        });
+        let own = self.own_entry().map(|entry| (self.own.last_broadcast, entry));
+        let is_recent = move |(last_active, entry): &(Time, DigestEntry)| {
+            0 < entry.highest && now.since(*last_active) < self.config.kept
+        };
+        own.into_iter().chain(others).filter(is_recent)
+    }
+
+    pub(crate) fn own_entry(&self) -> Option<DigestEntry> {
+        let LocalOrigin { node, epoch, last, .. } = self.own;
+        (0 < last).then(|| DigestEntry { by: short_id(node), epoch, prefix: last, highest: last })
+    }
+
+    /// Returns this node's entry for an origin, if the node that sent `theirs` may lack some of its
+    /// rumors.
+    pub(crate) fn entry_if_newer(
+        &self,
+        node: NodeId,
+        theirs: &DigestEntry,
+        now: Time,
+    ) -> Option<DigestEntry> {
+        let (last_active, ours) = match self.origins.get(&node) {
+            Some(origin) => (origin.window.last_received(), digest_entry(node, &origin.window)),
+            None if node == self.own.node => (self.own.last_broadcast, self.own_entry()?),
+            None => return None,
+        };
+        let has_more = theirs.epoch < ours.epoch
+            || (theirs.epoch == ours.epoch && theirs.prefix < ours.highest);
+        (has_more && now.since(last_active) < self.config.kept).then_some(ours)
+    }
+
+    /// Returns the rumors of an origin that a digest entry claims and this node lacks.
+    pub(crate) fn missing(
+        &self,
+        node: NodeId,
+        claimed: &DigestEntry,
+        current_epoch: u64,
+        rng: &mut impl Rng,
+    ) -> Vec<RumorId> {
+        let (epoch, highest) = (claimed.epoch, claimed.highest);
+        let window = self.origins.get(&node).map(|origin| &origin.window);
+        let (mut numbers, known) = match window {
+            Some(window) if window.epoch == epoch => {
+                (missing_up_to(window, highest, rng), window.highest_known())
+            }
+            Some(window) if epoch < window.epoch => return Vec::new(),
+            Some(_) if epoch < current_epoch => return Vec::new(),
+            Some(_) => (Vec::new(), 0),
+            // The watermarks are not known yet.
+            None if self.watermarks.is_requesting() || epoch < current_epoch => return Vec::new(),
+            None => (Vec::new(), self.watermarks.promised(short_id(node), epoch, highest) - 1),
+        };
+        numbers.extend((known.saturating_add(1)..=highest).take(MAX_ABOVE_HIGHEST));
+        // Rumors in between may have expired already. The highest one shows how many there are.
+        numbers.extend((known < highest).then_some(highest));
+        let id = |number| RumorId { origin: node, epoch, number };
+        numbers.into_iter().map(id).collect()
+    }
+
+    /// Returns the watermarks of all origins, for a joiner.
+    pub(crate) fn all_watermarks(&self) -> Vec<Watermark> {
+        let mut watermarks: BTreeMap<_, Watermark> =
+            self.watermarks.received().map(|watermark| (watermark.by, *watermark)).collect();
+        for (node, RemoteOrigin { window, .. }) in &self.origins {
+            let (by, epoch) = (short_id(*node), window.epoch);
+            watermarks.insert(by, Watermark { by, epoch, highest: window.highest_known() });
+        }
+        let own = self.own_entry().map(|DigestEntry { by, epoch, highest, .. }| Watermark {
+            by,
+            epoch,
+            highest,
+        });
+        watermarks.extend(own.map(|own| (own.by, own)));
+        watermarks.into_values().collect()
+    }
+
+    /// Applies the watermarks to the rumors that arrived before them. Called once all watermarks
+    /// have arrived, or none will.
+    pub(crate) fn finish_watermarks(&mut self, now: Time) {
+        self.watermarks.finish();
+        let nodes: Vec<NodeId> = self.origins.keys().copied().collect();
+        for node in nodes {
+            let Some(origin) = self.origins.get(&node) else { continue };
+            let (epoch, first) = (origin.window.epoch, origin.window.highest());
+            let promised = self.watermarks.promised(short_id(node), epoch, first);
+            self.update_origin(node, |origin| {
+                origin.window.promise(promised, now);
+                Vec::new()
+            });
+        }
+    }
+}
+
+/// Returns the entries of a digest. If there is no room for all, it has the latest ones, and a random
+/// choice of the rest.
+pub(crate) fn choose_entries(
+    mut entries: Vec<(Time, DigestEntry)>,
+    max_entries: usize,
+    rng: &mut impl Rng,
+) -> Vec<DigestEntry> {
+    entries.sort_unstable_by_key(|(last_active, entry)| (Reverse(*last_active), entry.by));
+    if max_entries < entries.len() {
+        let rest = entries.get_mut(max_entries / 2..).unwrap_or_default();
+        let start = rng.random_range(0..rest.len().max(1));
+        rest.rotate_left(start.min(rest.len()));
+    }
+    entries.into_iter().map(|(_, entry)| entry).take(max_entries).collect()
+}
+
+fn digest_entry(node: NodeId, window: &DeliveryWindow) -> DigestEntry {
+    let (epoch, prefix, highest) = (window.epoch, window.prefix(), window.highest());
+    DigestEntry { by: short_id(node), epoch, prefix, highest }
+}
+
+/// Returns missing numbers up to a given one, starting at a random one, so that rumors that no
+/// member has do not hold up the rest.
+fn missing_up_to(window: &DeliveryWindow, up_to: u64, rng: &mut impl Rng) -> Vec<u64> {
+    let mut missing: Vec<u64> = window.missing().take_while(|number| *number <= up_to).collect();
+    if MAX_MISSING < missing.len() {
+        let start = rng.random_range(0..missing.len());
+        missing.rotate_left(start);
+        missing.truncate(MAX_MISSING);
+    }
+    missing
+}

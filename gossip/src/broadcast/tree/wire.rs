@@ -1,0 +1,237 @@
+//! Encoding and decoding of the messages of the tree. They carry no updates, and go only to members
+//! with the feature.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_transport_api::cursor::array;
+
+use crate::{
+    broadcast::wire::{DigestEntry, ListItem, Watermark, put_all, read_all},
+    encoding::malformed::{Malformed, end},
+    signed::{
+        accusation::ShortId,
+        batch::{FORWARD_OVERHEAD, RawBatch, Sequence},
+        rumor::MAX_RUMORS_MESSAGE,
+    },
+};
+
+/// A message of the tree. `B` is a batch: its bytes to encode, and a [`RawBatch`] when decoded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum TreeMessage<B> {
+    /// The receiver is to pass the batch to the members behind it, up to the position `bound`, and to
+    /// ack it unless the token is 0.
+    Forward { token: u32, bound: u64, batch: B },
+    /// Confirms the forward with this token.
+    Ack { token: u32 },
+    /// Asks for the batches with these numbers, as far as the receiver has them.
+    Request(Vec<WantedRange>),
+    /// Carries requested batches.
+    Batches(Vec<B>),
+    /// States which topic messages the sender has, and asks for a reply if the receiver has others.
+    Digest(Vec<DigestEntry>),
+    /// States which topic messages the sender has, in reply to a digest.
+    DigestReply(Vec<DigestEntry>),
+    /// Asks how far the topic messages of each origin have come.
+    WatermarksRequest,
+    /// Carries those watermarks, and the number of pages that follow.
+    Watermarks { pages_left: u16, watermarks: Vec<Watermark> },
+}
+
+/// Numbers of an origin that a node requests, including both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WantedRange {
+    pub(crate) sequence: Sequence,
+    pub(crate) by: ShortId,
+    pub(crate) epoch: u64,
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+}
+
+const FORMAT: u8 = 1;
+const FORWARD: u8 = 48;
+const ACK: u8 = 49;
+const REQUEST: u8 = 50;
+const BATCHES: u8 = 51;
+const DIGEST: u8 = 52;
+const DIGEST_REPLY: u8 = 53;
+const WATERMARKS_REQUEST: u8 = 54;
+const WATERMARKS: u8 = 55;
+
+pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
+    matches!(whole, [FORMAT, FORWARD..=WATERMARKS, ..])
+}
+
+/// Decodes a message of the tree, and encodes it again. For fuzz targets.
+#[doc(hidden)]
+pub fn recode_tree_message(whole: &[u8]) -> Option<Bytes> {
+    TreeMessage::read(whole).ok().map(|message| message.encode())
+}
+
+impl<B: AsRef<[u8]>> TreeMessage<B> {
+    pub(crate) fn encode(&self) -> Bytes {
+        let (kind, len) = match self {
+            Self::Forward { batch, .. } => (FORWARD, batch.as_ref().len()),
+            Self::Ack { .. } => (ACK, 0),
+            Self::Request(_) => (REQUEST, 0),
+            Self::Batches(batches) => (BATCHES, batches.iter().map(|it| it.as_ref().len()).sum()),
+            Self::Digest(_) => (DIGEST, 0),
+            Self::DigestReply(_) => (DIGEST_REPLY, 0),
+            Self::WatermarksRequest => (WATERMARKS_REQUEST, 0),
+            Self::Watermarks { .. } => (WATERMARKS, 0),
+        };
+        let mut buf = BytesMut::with_capacity(2 + FORWARD_OVERHEAD + len);
+        buf.put_slice(&[FORMAT, kind]);
+        match self {
+            Self::Forward { token, bound, batch } => {
+                buf.put_u32(*token);
+                buf.put_u64(*bound);
+                buf.put_slice(batch.as_ref());
+            }
+            Self::Ack { token } => buf.put_u32(*token),
+            Self::Request(ranges) => put_all(&mut buf, ranges),
+            Self::Batches(batches) => batches.iter().for_each(|it| buf.put_slice(it.as_ref())),
+            Self::Digest(entries) | Self::DigestReply(entries) => put_all(&mut buf, entries),
+            Self::WatermarksRequest => (),
+            Self::Watermarks { pages_left, watermarks } => {
+                buf.put_u16(*pages_left);
+                put_all(&mut buf, watermarks);
+            }
+        }
+        buf.freeze()
+    }
+}
+
+impl<'a> TreeMessage<RawBatch<'a>> {
+    pub(crate) fn read(mut whole: &'a [u8]) -> Result<Self, Malformed> {
+        if whole.len() > MAX_RUMORS_MESSAGE {
+            return Err(Malformed::Long);
+        }
+        let rest = &mut whole;
+        if rest.try_get_u8()? != FORMAT {
+            return Err(Malformed::Version);
+        }
+        let message = match rest.try_get_u8()? {
+            FORWARD => Self::Forward {
+                token: rest.try_get_u32()?,
+                bound: rest.try_get_u64()?,
+                batch: RawBatch::read(rest)?,
+            },
+            ACK => Self::Ack { token: rest.try_get_u32()? },
+            REQUEST => Self::Request(read_all(rest)?),
+            BATCHES => {
+                let mut batches = Vec::new();
+                while !rest.is_empty() {
+                    batches.push(RawBatch::read(rest)?);
+                }
+                Self::Batches(batches)
+            }
+            DIGEST => Self::Digest(read_all(rest)?),
+            DIGEST_REPLY => Self::DigestReply(read_all(rest)?),
+            WATERMARKS_REQUEST => Self::WatermarksRequest,
+            WATERMARKS => {
+                Self::Watermarks { pages_left: rest.try_get_u16()?, watermarks: read_all(rest)? }
+            }
+            _ => return Err(Malformed::Unknown),
+        };
+        end(rest).map(|()| message)
+    }
+}
+
+impl AsRef<[u8]> for RawBatch<'_> {
+    fn as_ref(&self) -> &[u8] {
+        self.whole
+    }
+}
+
+impl ListItem for WantedRange {
+    const MAX_COUNT: usize = 32;
+    const LEN: usize = 33;
+
+    fn put(self, buf: &mut BytesMut) {
+        buf.put_u8(self.sequence as u8);
+        buf.put_slice(&self.by);
+        buf.put_u64(self.epoch);
+        buf.put_u64(self.from);
+        buf.put_u64(self.to);
+    }
+
+    fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
+        let sequence = match rest.try_get_u8()? {
+            0 => Sequence::Rumors,
+            1 => Sequence::Topics,
+            _ => return Err(Malformed::Unknown),
+        };
+        let (by, epoch) = (array(rest)?, rest.try_get_u64()?);
+        Ok(Self { sequence, by, epoch, from: rest.try_get_u64()?, to: rest.try_get_u64()? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rumormill_identity::SecretKey;
+
+    use super::*;
+    use crate::signed::{
+        accusation::short_id,
+        batch::{Batch, BatchId, Entry},
+        signer::ClusterSigner,
+    };
+
+    /// The messages of docs/reference/wire.md, "The tree".
+    fn vectors() -> Vec<(&'static str, Bytes)> {
+        let signer = ClusterSigner::new(SecretKey::from_bytes(&[1; 32]), "test");
+        let (origin, epoch) = (signer.node(), 0x0102);
+        let entries = ["a", "bc"].map(|text| Entry { topic: "t".into(), payload: text.into() });
+        let batch = |sequence| {
+            Batch::sign(BatchId { sequence, origin, epoch, first: 3 }, &entries, &signer).whole
+        };
+        let by = short_id(origin);
+        let wanted = WantedRange { sequence: Sequence::Topics, by, epoch, from: 3, to: 4 };
+        let digest = vec![DigestEntry { by, epoch, prefix: 2, highest: 4 }];
+        let watermarks = vec![Watermark { by, epoch, highest: 4 }];
+        let messages = [
+            (
+                "forward",
+                TreeMessage::Forward { token: 7, bound: 9, batch: batch(Sequence::Rumors) },
+            ),
+            ("forward ack", TreeMessage::Ack { token: 7 }),
+            ("batch request", TreeMessage::Request(vec![wanted])),
+            ("batches", TreeMessage::Batches(vec![batch(Sequence::Topics)])),
+            ("topic digest", TreeMessage::Digest(digest.clone())),
+            ("topic digest reply", TreeMessage::DigestReply(digest)),
+            ("topic watermarks request", TreeMessage::WatermarksRequest),
+            ("topic watermarks", TreeMessage::Watermarks { pages_left: 0, watermarks }),
+        ];
+        messages.into_iter().map(|(name, message)| (name, message.encode())).collect()
+    }
+
+    #[test]
+    fn messages_are_those_of_the_reference() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/wire.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        for (name, whole) in vectors() {
+            let hex: String = whole.iter().map(|byte| format!("{byte:02x}")).collect();
+            let line = format!("{name}: {hex}");
+            assert!(page.lines().any(|it| it == line), "the page lacks {line}");
+            assert!(is_tree_message(&whole));
+            assert_eq!(recode_tree_message(&whole), Some(whole));
+        }
+    }
+
+    #[test]
+    fn no_altered_batch_is_accepted() {
+        let signer = ClusterSigner::new(SecretKey::from_bytes(&[1; 32]), "test");
+        let whole = vectors().swap_remove(3).1.split_off(2).to_vec();
+        let verify = |mut bytes: &[u8]| {
+            let raw = RawBatch::read(&mut bytes).ok()?;
+            raw.verify(signer.node(), &signer).filter(|_| raw.by == short_id(signer.node()))
+        };
+        let entries: Vec<_> = verify(&whole).unwrap().entries().collect();
+        let (topic, second) = &entries[1];
+        assert_eq!((&**topic, second.number, &*second.bytes), (&b"t"[..], 4, &b"bc"[..]));
+        for index in 0..whole.len() {
+            let mut altered = whole.clone();
+            altered[index] ^= 1;
+            assert_eq!((verify(&altered), verify(&whole[..index])), (None, None), "byte {index}");
+        }
+    }
+}

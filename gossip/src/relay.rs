@@ -1,0 +1,96 @@
+//! Carries conns between two members that cannot dial each other, through a third one.
+//!
+//! A relayed conn consists of two byte streams between its members. They travel in messages that
+//! each member exchanges with the relay, and that the relay passes on. The endpoint runs its
+//! handshake and its frames over them as over any conn, so the relay can neither forge nor repeat
+//! anything. docs/internals/relay.md describes the messages and the limits.
+
+mod inner;
+
+mod carried;
+mod conn;
+mod dialer;
+
+mod any_conn;
+mod counters;
+mod message;
+mod rate_limit;
+mod window;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rumormill_endpoint::{Endpoint, Message};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
+
+use crate::{
+    MemberInfo, RelayCounters,
+    relay::{
+        inner::RelayInner,
+        message::{RelayMessage, is_relay_message},
+    },
+};
+
+/// The relay of a member: it relays for others, and reaches members through others. Dropping it ends
+/// its conns.
+pub(crate) struct Relay {
+    inner: Arc<RelayInner>,
+    /// Aborts the task when it is dropped.
+    _task: JoinSet<()>,
+}
+
+/// Reads and sets the state of a relay. It does not keep the relay running.
+pub(crate) struct RelayHandle(Arc<RelayInner>);
+
+impl Relay {
+    pub(crate) fn start(
+        endpoint: Arc<Endpoint>,
+        members: watch::Receiver<Vec<MemberInfo>>,
+    ) -> Self {
+        let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
+        let inner = Arc::new(RelayInner::new(endpoint, members, sender));
+        let mut task = JoinSet::new();
+        task.spawn(dialer::run(inner.clone(), accepted));
+        Self { inner, _task: task }
+    }
+
+    pub(crate) fn handle(&self) -> RelayHandle {
+        RelayHandle(self.inner.clone())
+    }
+
+    /// The bytes that this member has relayed for others.
+    pub(crate) fn relayed_bytes(&self) -> u64 {
+        self.inner.counters().bytes
+    }
+
+    /// Takes a message if it is one of relays; returns any other one. Never waits.
+    pub(crate) fn take(&self, message: Message) -> Option<Message> {
+        if is_relay_message(&message.bytes) {
+            self.inner.receive(&message);
+            return None;
+        }
+        Some(message)
+    }
+}
+
+impl RelayHandle {
+    pub(crate) fn set_enabled(&self, is_enabled: bool) {
+        self.0.set_enabled(is_enabled);
+    }
+
+    pub(crate) fn counters(&self) -> RelayCounters {
+        self.0.counters()
+    }
+}
+
+/// Decodes a message between a member and a relay, and encodes it again. For fuzz targets.
+#[doc(hidden)]
+pub fn recode_relay_message(whole: &Bytes) -> Option<Bytes> {
+    RelayMessage::read(whole).ok().map(|message| message.encode())
+}
+
+/// The relayed conns that wait to be run, at most. Further ones are refused.
+const MAX_ACCEPTED: usize = 64;

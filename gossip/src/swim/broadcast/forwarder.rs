@@ -1,0 +1,218 @@
+//! This node as a forwarder: accepting batches, passing them on, and replacing forwarders that do not ack.
+
+use rumormill_transport_api::NodeId;
+use tracing::debug;
+
+use crate::{
+    broadcast::{
+        rumors::RumorPrecheck,
+        tree::{
+            claims::Claim,
+            forwards::{Forward, MAX_TIMEOUTS},
+            ring::Range,
+            wire::TreeMessage,
+        },
+    },
+    signed::{
+        batch::{Batch, BatchId, MAX_ENTRIES, RawBatch, Sequence},
+        signer::Signer,
+    },
+    swim::{
+        MAX_OUTPUTS, Swim,
+        broadcast::RumorRejection,
+        members::member::MemberStatus,
+        output::{Output, Via},
+        timers::next_tick,
+    },
+    time::Time,
+};
+
+/// Members that are passed over for one range, at most; then the rest of it is left to repair. A node
+/// that is cut off or starved would otherwise dial all members.
+const MAX_SKIPPED: usize = 6;
+/// Bytes of a batch that is sent again if its ack is overdue, at most. A longer one would add to the
+/// load of a member that is only slow.
+const MAX_RETRANSMITTED: usize = 4096;
+
+impl<S: Signer> Swim<S> {
+    pub(super) fn handle_forward(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        (token, bound): (u32, u64),
+        raw: &RawBatch<'_>,
+    ) {
+        match self.take_batch(now, from, raw) {
+            Ok(id) => {
+                let ring = &self.tree.ring;
+                let before = |node| ring.distance(node).saturating_sub(1);
+                let reach = ring.reach(bound).min(before(id.origin)).min(before(from));
+                self.pass_on(id, reach, now);
+            }
+            // Without an ack, the next member takes over, and the sender tries again.
+            Err(RumorRejection::Unknown | RumorRejection::Unpolled | RumorRejection::Forged) => {
+                return;
+            }
+            Err(RumorRejection::Stale | RumorRejection::Excessive) => (),
+        }
+        if token != 0 {
+            self.send_tree(from, Via::Stream, &TreeMessage::Ack { token });
+        }
+    }
+
+    /// Takes requested batches. A forged one ends the message: an honest sender has verified them.
+    pub(super) fn handle_batches(&mut self, now: Time, from: NodeId, batches: &[RawBatch<'_>]) {
+        for raw in batches {
+            if self.take_batch(now, from, raw) == Err(RumorRejection::Forged) {
+                return;
+            }
+        }
+    }
+
+    /// Keeps a batch, so that it can be passed on and requested.
+    pub(super) fn keep_batch(&mut self, batch: Batch, now: Time) {
+        if batch.id.sequence == Sequence::Rumors {
+            self.resume_repair(now);
+            self.rumors.keep_batch(&batch, now);
+        }
+        self.store_batch(batch, now);
+    }
+
+    pub(in crate::swim) fn store_batch(&mut self, batch: Batch, now: Time) {
+        if self.tree.store.is_empty() {
+            self.tree.repair_at = next_tick(self.timers.repair, self.batch_repair_interval(), now);
+        }
+        self.tree.store.put(batch, now);
+    }
+
+    /// Passes a kept batch to the members up to a distance that this node has not passed it to.
+    pub(super) fn pass_on(&mut self, id: BatchId, reach: u64, now: Time) {
+        let Some((batch, range)) = self.tree.store.serve(id, reach, now) else { return };
+        self.refresh_ring();
+        for part in self.tree.ring.split(range) {
+            self.delegate(&batch, part, 0, now);
+        }
+    }
+
+    pub(super) fn on_forward_timer(&mut self, now: Time) {
+        while let Some((forward, token, timeouts)) = self.tree.forwards.take_overdue(now) {
+            self.refresh_ring();
+            let Forward { to, batch, reach, skipped } = forward;
+            let after = self.tree.ring.distance(to);
+            let rest = Range { after, reach };
+            if timeouts == 1 && skipped < MAX_SKIPPED && !self.tree.ring.within(rest).is_empty() {
+                debug!(forwarder = %to, "a forwarder has not acked; the next member takes over");
+                self.tree.counters.takeovers += 1;
+                self.delegate(&batch, rest, skipped + 1, now);
+            }
+            let is_repeated = timeouts < MAX_TIMEOUTS && batch.whole.len() <= MAX_RETRANSMITTED;
+            if is_repeated && self.tree.ring.contains(to) && self.is_alive(to) {
+                let (bound, batch) = (self.tree.ring.bound(after), batch.whole);
+                self.send_tree(to, Via::Stream, &TreeMessage::Forward { token, bound, batch });
+            }
+        }
+    }
+
+    /// Gives a range to its first member that is neither suspected nor silent. Those before it get the
+    /// batch for themselves.
+    fn delegate(&mut self, batch: &Batch, mut range: Range, mut skipped: usize, now: Time) {
+        while let [to, rest @ ..] = self.tree.ring.within(range) {
+            let (to, is_last) = (*to, rest.is_empty());
+            let is_fit = self.is_alive(to) && !self.tree.forwards.is_silent(to);
+            let is_forwarder = is_fit || is_last || skipped >= MAX_SKIPPED;
+            range.after = self.tree.ring.distance(to);
+            let reach = if is_forwarder { range.reach } else { range.after };
+            let mut token = 0;
+            if !is_last || !is_fit || self.tree.forwards.is_lossy(now) {
+                let forward = Forward { to, batch: batch.clone(), reach, skipped };
+                token = self.tree.forwards.track(forward, now).unwrap_or(0);
+                self.tree.counters.untracked += u64::from(token == 0);
+            }
+            self.tree.counters.forwarded += 1;
+            let (bound, batch) = (self.tree.ring.bound(reach), batch.whole.clone());
+            self.send_tree(to, Via::Stream, &TreeMessage::Forward { token, bound, batch });
+            if is_forwarder {
+                return;
+            }
+            skipped += 1;
+        }
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.table.get(node).is_some_and(|member| member.standing == MemberStatus::Alive)
+    }
+
+    /// Delivers a batch if it is new. Returns its id if it is kept, now or from before.
+    fn take_batch(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        raw: &RawBatch<'_>,
+    ) -> Result<BatchId, RumorRejection> {
+        let mut rejection = self.rejection_without_origin(raw.by);
+        // There are several only if ids share a prefix; the signature then shows the right one.
+        for (origin, current_epoch) in self.origins(raw.by) {
+            let id = raw.id(origin);
+            if self.tree.store.contains(id) {
+                self.counters.rumors_stale += 1;
+                return Ok(id);
+            }
+            match self.check_batch(raw, origin, current_epoch, now) {
+                Ok(batch) => {
+                    self.accept_batch(batch, from, now);
+                    return Ok(id);
+                }
+                Err(reason) => rejection = rejection.max(reason),
+            }
+        }
+        self.count_rejection(rejection);
+        Err(rejection)
+    }
+
+    /// Returns a batch if it is wanted and genuine. The cheapest checks come first.
+    fn check_batch(
+        &self,
+        raw: &RawBatch<'_>,
+        origin: NodeId,
+        current_epoch: u64,
+        now: Time,
+    ) -> Result<Batch, RumorRejection> {
+        let id = raw.id(origin);
+        let precheck = match id.sequence {
+            Sequence::Rumors => self.rumors.precheck_batch(id, raw.last, current_epoch, now),
+            Sequence::Topics => self.tree.topics.precheck(id, raw.last, current_epoch, now),
+        };
+        match precheck {
+            RumorPrecheck::Stale => Err(RumorRejection::Stale),
+            RumorPrecheck::Excessive => Err(RumorRejection::Excessive),
+            RumorPrecheck::Wanted if self.outputs.len() + 2 * MAX_ENTRIES > MAX_OUTPUTS => {
+                Err(RumorRejection::Unpolled)
+            }
+            RumorPrecheck::Wanted => raw.verify(origin, &self.signer).ok_or(RumorRejection::Forged),
+        }
+    }
+
+    fn accept_batch(&mut self, batch: Batch, from: NodeId, now: Time) {
+        let BatchId { sequence, origin, epoch, first } = batch.id;
+        self.tree.counters.received += batch.count();
+        let (is_early, gossiped) = match sequence {
+            Sequence::Topics => (self.tree.topics.accept(batch.clone(), now), None),
+            Sequence::Rumors => {
+                self.resume_repair(now);
+                let (rumors, gaps) = self.rumors.accept_batch(&batch, now);
+                let is_gossiped = batch.is_single() && !self.is_tree_enough();
+                let gossiped = rumors.first().filter(|_| is_gossiped).cloned();
+                self.report_gaps(gaps);
+                rumors.into_iter().for_each(|rumor| self.emit(Output::Rumor(rumor)));
+                (self.rumors.is_early(batch.id), gossiped)
+            }
+        };
+        match gossiped {
+            Some(rumor) => self.keep_rumor(rumor, now),
+            None => self.keep_batch(batch, now),
+        }
+        if is_early {
+            self.note_claim(Claim { peer: from, sequence, origin, epoch, highest: first - 1 }, now);
+        }
+    }
+}

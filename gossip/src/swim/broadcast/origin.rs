@@ -1,0 +1,146 @@
+//! This node as an origin: signing its rumors and topic messages, and starting them on the tree.
+
+use bytes::Bytes;
+
+use crate::{
+    broadcast::rumors::Audience,
+    signed::{
+        batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
+        record::RecordState,
+        rumor::{BroadcastError, MAX_RUMOR, Rumor, RumorId},
+        signer::Signer,
+    },
+    swim::Swim,
+    time::Time,
+};
+
+impl<S: Signer> Swim<S> {
+    /// Publishes a message on a topic, whose name was checked.
+    pub(crate) fn publish(&mut self, now: Time, entry: Entry) -> Result<RumorId, BroadcastError> {
+        if self.is_over || self.own.state == RecordState::Leaving {
+            return Err(BroadcastError::Over);
+        }
+        self.handle_pause(now);
+        let (epoch, number) = self.tree.topics.reserve_number(&entry, now)?;
+        self.tree.counters.topic_published += 1;
+        self.enqueue(Sequence::Topics, entry, (epoch, number), now);
+        Ok(RumorId { origin: self.node(), epoch, number })
+    }
+
+    /// Gives a rumor its number, and sends it now or with the next batch.
+    pub(in crate::swim) fn start_rumor(
+        &mut self,
+        now: Time,
+        payload: Bytes,
+    ) -> Result<RumorId, BroadcastError> {
+        let audience = self.audience();
+        let (epoch, number) = self.rumors.reserve_for(audience, payload.len(), now)?;
+        if self.is_tree_enough() {
+            let entry = Entry { topic: Bytes::new(), payload };
+            self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
+        } else {
+            self.sign_pending(Sequence::Rumors, now);
+            self.send_singly((epoch, number), &payload, now);
+        }
+        Ok(RumorId { origin: self.node(), epoch, number })
+    }
+
+    /// Signs and sends all messages that wait for a batch.
+    pub(in crate::swim) fn flush_batches(&mut self, now: Time) {
+        self.sign_pending(Sequence::Rumors, now);
+        self.sign_pending(Sequence::Topics, now);
+    }
+
+    /// Continues the topics in another epoch. If no member can have received their messages, those are
+    /// signed again.
+    pub(in crate::swim) fn restart_topics(&mut self, epoch: u64, is_unheard: bool, now: Time) {
+        let Some(earlier) = self.tree.topics.restart(epoch, is_unheard) else { return };
+        let from =
+            BatchId { sequence: Sequence::Topics, origin: self.node(), epoch: earlier, first: 1 };
+        let batches: Vec<Batch> = self.tree.store.covering(from, u64::MAX).cloned().collect();
+        for batch in batches {
+            let entry = |(topic, rumor): (Bytes, Rumor)| Entry { topic, payload: rumor.bytes };
+            let entries: Vec<Entry> = batch.entries().map(entry).collect();
+            let batch = Batch::sign(BatchId { epoch, ..batch.id }, &entries, &self.signer);
+            self.keep_batch(batch, now);
+        }
+    }
+
+    /// Returns a rumor of this node that was sent in a batch, signed singly. An older member that this
+    /// node did not know then can get it in no other way.
+    pub(in crate::swim) fn sign_singly(&self, id: RumorId) -> Option<Rumor> {
+        let RumorId { origin, epoch, number } = id;
+        let from = BatchId { sequence: Sequence::Rumors, origin, epoch, first: number };
+        let batch =
+            self.tree.store.covering(from, number).next().filter(|_| origin == self.node())?;
+        let (_, rumor) = batch.entries().find(|(_, rumor)| rumor.number == number)?;
+        Some(Rumor::sign(epoch, number, &rumor.bytes, &self.signer))
+    }
+
+    pub(super) fn sign_if_due(&mut self, sequence: Sequence, now: Time) {
+        if self.tree.pending(sequence).due().is_some_and(|due| due <= now) {
+            self.sign_pending(sequence, now);
+        }
+    }
+
+    /// Whether rumors need no gossip. Those of a node without members wait in the queue of gossip.
+    pub(super) fn is_tree_enough(&mut self) -> bool {
+        self.audience() == Audience::Tree && !self.tree.ring.members().is_empty()
+    }
+
+    fn audience(&mut self) -> Audience {
+        if !self.has_tree(self.node()) {
+            return Audience::Mixed;
+        }
+        self.refresh_ring();
+        if self.tree.ring.older().is_empty() { Audience::Tree } else { Audience::Mixed }
+    }
+
+    fn enqueue(&mut self, sequence: Sequence, entry: Entry, id: (u64, u64), now: Time) {
+        let max_bytes = self.config.rumors.max_batch();
+        if !self.tree.pending(sequence).has_room(&entry, max_bytes) {
+            self.sign_pending(sequence, now);
+        }
+        self.tree.pending(sequence).push(entry, id, now);
+        self.sign_if_due(sequence, now);
+    }
+
+    fn sign_pending(&mut self, sequence: Sequence, now: Time) {
+        let Some(((epoch, first), entries)) = self.tree.pending(sequence).take(now) else { return };
+        if sequence == Sequence::Rumors && (entries.len() == 1 || !self.is_tree_enough()) {
+            for (number, entry) in (first..).zip(entries) {
+                self.send_singly((epoch, number), &entry.payload, now);
+            }
+            return;
+        }
+        let id = BatchId { sequence, origin: self.node(), epoch, first };
+        let batch = Batch::sign(id, &entries, &self.signer);
+        match sequence {
+            Sequence::Rumors => self.tree.batched_at = Some(now),
+            Sequence::Topics => _ = self.tree.topics.accept(batch.clone(), now),
+        }
+        self.keep_batch(batch, now);
+        self.start_on_tree(id, now);
+    }
+
+    fn send_singly(&mut self, (epoch, number): (u64, u64), payload: &[u8], now: Time) {
+        let rumor = Rumor::sign(epoch, number, payload, &self.signer);
+        let batch = Batch::single(&rumor);
+        let id = batch.id;
+        // The forward of a longer one may exceed the longest message of the endpoint.
+        let fits = payload.len() + FORWARD_OVERHEAD <= self.config.rumors.longest.min(MAX_RUMOR);
+        if fits && self.is_tree_enough() {
+            self.keep_batch(batch, now);
+        } else {
+            self.keep_rumor(rumor, now);
+        }
+        if fits && self.has_tree(self.node()) {
+            self.start_on_tree(id, now);
+        }
+    }
+
+    fn start_on_tree(&mut self, id: BatchId, now: Time) {
+        self.tree.counters.batches_signed += 1;
+        self.pass_on(id, u64::MAX, now);
+    }
+}

@@ -1,0 +1,268 @@
+//! Repair of rumors: comparing digests, requesting missing rumors, and serving requests.
+
+use bytes::{Bytes, BytesMut};
+use rand::Rng;
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    broadcast::{
+        tree::claims::Claim,
+        wire::{DigestEntry, ListItem, WantedNumbers, Watermark},
+    },
+    signed::{accusation::short_id, batch::Sequence, rumor::RumorId, signer::Signer},
+    swim::{
+        EXPIRE_EVERY, Swim,
+        message::{Body, MAX_PAGE, encode_body},
+        output::Via,
+        timers::next_tick,
+    },
+    time::Time,
+};
+
+/// What it costs to compare a digest, as bytes served.
+pub(super) const DIGEST_COST: usize = 64 << 10;
+/// What it costs to look up a rumor, as bytes served, whether it is found or not.
+pub(super) const LOOKUP_COST: usize = 64;
+/// What it costs to sign a rumor of a batch singly, as bytes served.
+const SIGNATURE_COST: usize = 8 << 10;
+
+impl<S: Signer> Swim<S> {
+    /// When the next task about rumors is due; `None` if there was no recent rumor.
+    pub(in crate::swim) fn rumors_due(&self) -> Option<Time> {
+        let has_peers = !self.prober.order().is_empty();
+        let is_repairing = self.config.rumors.repair_interval.is_some() && self.rumors.is_active();
+        let due = [
+            (has_peers && is_repairing).then_some(self.timers.repair),
+            self.rumors.next_due(),
+            self.rumors.pulls.next_due(),
+            self.rumors.watermarks.next_due().filter(|_| has_peers),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    pub(in crate::swim) fn on_rumor_timer(&mut self, now: Time, rng: &mut impl Rng) {
+        let gaps = self.rumors.give_up(now);
+        self.report_gaps(gaps);
+        self.request_rumors(now);
+        self.request_watermarks(now, rng);
+        let Some(interval) = self.config.rumors.repair_interval else { return };
+        if now < self.timers.repair || !self.rumors.is_active() {
+            return;
+        }
+        self.timers.repair = next_tick(self.timers.repair, interval, now);
+        self.rumors.expire(now);
+        if !self.rumors.is_active() {
+            return;
+        }
+        let entries = self.rumors.digest(self.max_digest_entries(), now, rng);
+        for to in self.prober.random_members(1, self.node(), rng) {
+            self.send(to, Via::Packet, &Body::RumorDigest(entries.clone()));
+        }
+    }
+
+    /// The number of digest entries that fit into a packet.
+    pub(super) fn max_digest_entries(&self) -> usize {
+        (self.room().saturating_sub(4) / DigestEntry::LEN).clamp(1, DigestEntry::MAX_COUNT)
+    }
+
+    /// Requests the rumors that the sender of a digest has and this node lacks. Returns the entries
+    /// in which this node is ahead; `None` if the digest was not looked at.
+    pub(in crate::swim) fn compare_rumor_digest(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        entries: &[DigestEntry],
+        rng: &mut impl Rng,
+    ) -> Option<Vec<DigestEntry>> {
+        if self.table.get(from).is_none() || !self.rumors.may_serve(from, DIGEST_COST, now) {
+            self.counters.rumors_unserved += 1;
+            return None;
+        }
+        let mut newer = Vec::new();
+        for entry in entries {
+            let (own, origins) = (self.node(), self.origins(entry.by));
+            if short_id(own) == entry.by {
+                newer.push(self.rumors.entry_if_newer(own, entry, now))
+            } else {
+                self.counters.rumors_unknown += u64::from(origins.is_empty())
+            }
+            for (origin, current_epoch) in origins {
+                if [own, from, origin].into_iter().all(|node| self.has_tree(node)) {
+                    let (sequence, DigestEntry { epoch, highest, .. }) = (Sequence::Rumors, *entry);
+                    self.note_claim(Claim { peer: from, sequence, origin, epoch, highest }, now);
+                } else {
+                    let missing = self.rumors.missing(origin, entry, current_epoch, rng);
+                    missing.into_iter().for_each(|id| self.rumors.pulls.offer(id, from, now));
+                }
+                newer.push(self.rumors.entry_if_newer(origin, entry, now));
+            }
+        }
+        Some(newer.into_iter().flatten().collect())
+    }
+
+    /// Replies to a digest with what its sender may lack, including origins that it did not mention
+    /// although it had room for them.
+    pub(in crate::swim) fn reply_rumor_digest(
+        &mut self,
+        now: Time,
+        to: NodeId,
+        theirs: &[DigestEntry],
+        newer: Option<Vec<DigestEntry>>,
+        rng: &mut impl Rng,
+    ) {
+        let (Some(mut newer), max_entries) = (newer, self.max_digest_entries()) else { return };
+        if theirs.len() < max_entries {
+            let is_unmentioned =
+                |entry: &DigestEntry| theirs.iter().all(|other| other.by != entry.by);
+            newer.extend(
+                self.rumors.digest(max_entries, now, rng).into_iter().filter(is_unmentioned),
+            );
+        }
+        newer.truncate(max_entries);
+        if !newer.is_empty() {
+            self.send(to, Via::Packet, &Body::RumorDigestReply(newer));
+        }
+    }
+
+    /// Sends the requests for rumors that are due.
+    pub(in crate::swim) fn request_rumors(&mut self, now: Time) {
+        for (to, ids) in self.rumors.pulls.take_requests(now) {
+            for wanted in WantedNumbers::of(&ids).chunks(WantedNumbers::MAX_COUNT) {
+                self.push(
+                    to,
+                    Via::Stream,
+                    encode_body(&Body::RumorRequest(wanted.to_vec())).freeze(),
+                );
+            }
+        }
+    }
+
+    /// Sends the requested rumors. Short ones share a page.
+    pub(in crate::swim) fn serve_rumors(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        wanted: &[WantedNumbers],
+    ) {
+        let (mut page, is_member) = (encode_body(&Body::Rumors), self.table.get(from).is_some());
+        for id in wanted.iter().flat_map(|want| self.requested_ids(*want)).collect::<Vec<_>>() {
+            let kept = self.rumors.kept(id).cloned();
+            let signed = (is_member && kept.is_none()).then(|| self.sign_singly(id)).flatten();
+            let effort = if signed.is_some() { SIGNATURE_COST } else { LOOKUP_COST };
+            let whole = kept.or(signed).map(|rumor| rumor.whole().clone());
+            let cost = effort + whole.as_ref().map_or(0, Bytes::len);
+            if !is_member || !self.rumors.may_serve(from, cost, now) {
+                self.counters.rumors_unserved += 1;
+                break;
+            }
+            self.add_to_page(&mut page, from, &whole.unwrap_or_default());
+        }
+        self.send_page(from, page);
+    }
+
+    /// The rumors that a request may stand for.
+    fn requested_ids(&self, wanted: WantedNumbers) -> Vec<RumorId> {
+        let own = Some(self.node()).filter(|own| short_id(*own) == wanted.by);
+        let origins: Vec<NodeId> = own.into_iter().chain(self.table.matching(wanted.by)).collect();
+        let id = |number, origin| RumorId { origin, epoch: wanted.epoch, number };
+        let ids = wanted.numbers().flat_map(|number| origins.iter().map(move |it| id(number, *it)));
+        ids.collect()
+    }
+
+    fn add_to_page(&mut self, page: &mut BytesMut, to: NodeId, whole: &Bytes) {
+        if MAX_PAGE < page.len() + whole.len() {
+            let full = std::mem::replace(page, encode_body(&Body::Rumors));
+            self.send_page(to, full);
+        }
+        page.extend_from_slice(whole);
+    }
+
+    fn send_page(&mut self, to: NodeId, page: BytesMut) {
+        if encode_body(&Body::Rumors).len() < page.len() {
+            self.push(to, Via::Stream, page.freeze());
+        }
+    }
+
+    /// Exchanges watermarks with a node that was reached: a new node requests them, and any other
+    /// node sends its own.
+    pub(in crate::swim) fn exchange_watermarks(&mut self, node: NodeId, now: Time) {
+        let has_no_members = self.table.iter().next().is_none();
+        if has_no_members && self.has_tree(self.node()) {
+            self.tree.topics.watermarks.begin(now);
+        }
+        if has_no_members && self.rumors.is_fresh() {
+            self.rumors.watermarks.begin(now);
+        }
+        match (self.rumors.watermarks.is_requesting(), has_no_members) {
+            (true, _) => {
+                self.push(node, Via::Stream, encode_body(&Body::WatermarksRequest).freeze())
+            }
+            (false, false) => self.send_watermarks(now, node),
+            (false, true) => (),
+        }
+    }
+
+    fn request_watermarks(&mut self, now: Time, rng: &mut impl Rng) {
+        if self.prober.order().is_empty() || !self.rumors.watermarks.is_due(now) {
+            return;
+        }
+        if self.rumors.watermarks.is_exhausted() {
+            self.rumors.finish_watermarks(now);
+            return;
+        }
+        for to in self.prober.random_members(1, self.node(), rng) {
+            self.push(to, Via::Stream, encode_body(&Body::WatermarksRequest).freeze());
+        }
+    }
+
+    /// Sends this node's watermarks, unless it is still waiting for those of others.
+    pub(in crate::swim) fn send_watermarks(&mut self, now: Time, to: NodeId) {
+        if self.rumors.watermarks.is_requesting() || !self.may_serve(to, now) {
+            return;
+        }
+        let mut watermarks = self.rumors.all_watermarks();
+        self.drop_forgotten_watermarks(&mut watermarks, now);
+        let mut pages: Vec<&[Watermark]> = watermarks.chunks(Watermark::MAX_COUNT).collect();
+        if pages.is_empty() {
+            pages.push(&[]);
+        }
+        let counts = (0..pages.len()).rev().map(|count| u16::try_from(count).unwrap_or(u16::MAX));
+        let page = |(watermarks, pages_left): (&[Watermark], u16)| {
+            encode_body(&Body::Watermarks { watermarks: watermarks.to_vec(), pages_left }).freeze()
+        };
+        let pages = pages.into_iter().zip(counts).map(page).collect();
+        self.serve(to, pages);
+    }
+
+    /// Those of forgotten members would pass from joiner to joiner for good, and displace those of live
+    /// ones. A new node may not know all members yet.
+    pub(super) fn drop_forgotten_watermarks(&self, watermarks: &mut Vec<Watermark>, now: Time) {
+        if self.process.member_since.is_some_and(|since| now.since(since) >= EXPIRE_EVERY) {
+            let own = short_id(self.node());
+            watermarks.retain(|it| it.by == own || self.table.matching(it.by).next().is_some());
+        }
+    }
+
+    /// Stores the watermarks of another node, if this one has requested them or is new and was
+    /// contacted first.
+    pub(in crate::swim) fn handle_watermarks(
+        &mut self,
+        now: Time,
+        watermarks: Vec<Watermark>,
+        pages_left: u16,
+    ) {
+        let is_new_node = self.table.iter().next().is_none() && self.rumors.is_fresh();
+        if !self.rumors.watermarks.is_requesting() && !is_new_node {
+            self.counters.rumors_stale += 1;
+            return;
+        }
+        if is_new_node && self.has_tree(self.node()) {
+            self.tree.topics.watermarks.begin(now);
+        }
+        self.rumors.watermarks.begin(now);
+        watermarks.into_iter().for_each(|watermark| self.rumors.watermarks.insert(watermark));
+        if pages_left == 0 {
+            self.rumors.finish_watermarks(now);
+        }
+    }
+}

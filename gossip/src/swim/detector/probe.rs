@@ -1,0 +1,392 @@
+//! The choice of the member to probe next, and the state of probes.
+//!
+//! SWIM (Das, Gupta, Motivala 2002): one member is probed in each period, round-robin in a shuffled
+//! order. Here a round has the [neighbors](super::neighbors) of a node, which in a small cluster are all
+//! members. If there is no ack in time, helpers probe the target as well, until the period ends.
+//!
+//! Some members probe a suspected member next, which takes no further messages. Otherwise a crash
+//! is sometimes reported late, because no member is due to confirm it.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rand::{Rng, RngExt};
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    swim::detector::{
+        late_acks::LateAcks,
+        neighbors::{MAX_NEIGHBORS, ProbeOrder, closest},
+    },
+    time::Time,
+};
+
+/// The probes of this node, for itself and for others.
+#[derive(Debug)]
+pub(crate) struct Prober {
+    order: ProbeOrder,
+    pub(crate) late_acks: LateAcks,
+    /// A member that is probed before its turn, because it may have failed.
+    urgent: Option<NodeId>,
+    /// Whether the last probe was of an urgent member. The next one is not, so that a member that
+    /// is urgent again and again does not keep others from being probed.
+    was_urgent: bool,
+    number: u32,
+    /// The probe of this period.
+    pub(crate) current: Option<Probe>,
+    indirect: BTreeMap<u32, IndirectProbe>,
+}
+
+/// The probe of one period.
+#[derive(Debug)]
+pub(crate) struct Probe {
+    pub(crate) target: NodeId,
+    pub(crate) number: u32,
+    /// When helpers are asked, unless they were.
+    pub(crate) escalate_at: Option<Time>,
+    pub(crate) is_acked: bool,
+    helpers: Vec<NodeId>,
+    /// Helpers that have sent a nack.
+    nacks: Vec<NodeId>,
+}
+
+/// A probe on behalf of another node.
+#[derive(Debug)]
+struct IndirectProbe {
+    requester: NodeId,
+    target: NodeId,
+    /// The number of the probe at the requester.
+    number: u32,
+    /// When to send a nack, unless it was sent.
+    nack_at: Option<Time>,
+    end: Time,
+}
+
+/// The probe that an ack belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AckMatch {
+    /// The probe of this period.
+    Own,
+    /// A probe on behalf of `requester`, where it has this number.
+    Indirect { requester: NodeId, number: u32 },
+    /// No current probe.
+    Nothing,
+}
+
+/// Probes on behalf of others at a time, at most. Beyond it, one that got a nack already gives way;
+/// if there is none, requests are dropped.
+const MAX_INDIRECT: usize = 256;
+
+impl Prober {
+    pub(crate) fn new(own: NodeId) -> Self {
+        Self {
+            order: ProbeOrder::new(own),
+            late_acks: LateAcks::default(),
+            urgent: None,
+            was_urgent: false,
+            number: 0,
+            current: None,
+            indirect: BTreeMap::new(),
+        }
+    }
+
+    /// All members that can be probed.
+    pub(crate) fn order(&self) -> &[NodeId] {
+        self.order.members()
+    }
+
+    /// Whether the cluster is so small that all members are neighbors.
+    pub(crate) fn has_only_neighbors(&self) -> bool {
+        self.order().len() <= MAX_NEIGHBORS
+    }
+
+    /// Sets whether all members are probed, or only the neighbors.
+    pub(crate) fn set_probes_all(&mut self, probes_all: bool) {
+        self.order.probes_all = probes_all;
+    }
+
+    /// Adds a joiner.
+    pub(crate) fn add(&mut self, node: NodeId, rng: &mut impl Rng) {
+        self.order.add(node, rng);
+    }
+
+    /// Removes a member. Probes of it on behalf of others stay open.
+    pub(crate) fn remove(&mut self, node: NodeId) {
+        self.order.remove(node);
+        self.urgent = self.urgent.filter(|urgent| *urgent != node);
+        self.current = self.current.take().filter(|probe| probe.target != node);
+    }
+
+    /// Probes a member before the others.
+    pub(crate) fn prioritize(&mut self, node: NodeId) {
+        if self.order().contains(&node) {
+            self.urgent = Some(node);
+        }
+    }
+
+    /// Starts the probe of a period. Returns its target and number, or `None` without members.
+    pub(crate) fn begin(&mut self, escalate_at: Time, rng: &mut impl Rng) -> Option<(NodeId, u32)> {
+        let urgent = self.urgent.take_if(|_| !self.was_urgent);
+        self.was_urgent = urgent.is_some();
+        let target = urgent.or_else(|| self.order.advance(rng))?;
+        let number = self.new_number();
+        self.current = Some(Probe {
+            target,
+            number,
+            escalate_at: Some(escalate_at),
+            is_acked: false,
+            helpers: Vec::new(),
+            nacks: Vec::new(),
+        });
+        Some((target, number))
+    }
+
+    /// Returns up to `count` helpers for a probe of `target`. In a large cluster they are among the
+    /// neighbors that are closest to it, which are the most likely to have a conn to it.
+    pub(crate) fn helpers(&self, count: usize, target: NodeId, rng: &mut impl Rng) -> Vec<NodeId> {
+        if self.has_only_neighbors() {
+            return self.random_members(count, target, rng);
+        }
+        let others = self.order.neighbors().iter().copied().filter(|node| *node != target);
+        let closest = closest(others.collect(), target, count.saturating_mul(2));
+        let mut draw = Draw::new(&closest);
+        std::iter::from_fn(|| draw.draw(rng)).take(count).collect()
+    }
+
+    /// Returns up to `count` distinct random members, without `except`. They are neighbors, unless
+    /// more are asked for than a node has.
+    pub(crate) fn random_members(
+        &self,
+        count: usize,
+        except: NodeId,
+        rng: &mut impl Rng,
+    ) -> Vec<NodeId> {
+        let from = if count <= MAX_NEIGHBORS { self.order.neighbors() } else { self.order() };
+        let (mut order, mut chosen) = (Draw::new(from), Vec::new());
+        while chosen.len() < count
+            && let Some(node) = order.draw(rng)
+        {
+            if node != except {
+                chosen.push(node);
+            }
+        }
+        chosen
+    }
+
+    /// Handles an ack.
+    pub(crate) fn on_ack(&mut self, from: NodeId, number: u32) -> AckMatch {
+        if let Some(probe) = &mut self.current
+            && probe.number == number
+            && (probe.target == from || probe.helpers.contains(&from))
+        {
+            probe.is_acked = true;
+            probe.escalate_at = None;
+            return AckMatch::Own;
+        }
+        match self.indirect.get(&number) {
+            Some(probe) if probe.target == from => {
+                let IndirectProbe { requester, number: theirs, .. } = *probe;
+                self.indirect.remove(&number);
+                AckMatch::Indirect { requester, number: theirs }
+            }
+            _ => AckMatch::Nothing,
+        }
+    }
+
+    /// Handles a nack of a helper.
+    pub(crate) fn on_nack(&mut self, from: NodeId, number: u32) {
+        if let Some(probe) = &mut self.current
+            && probe.number == number
+            && probe.helpers.contains(&from)
+            && !probe.nacks.contains(&from)
+        {
+            probe.nacks.push(from);
+        }
+    }
+
+    /// Starts a probe on behalf of `requester`. Returns its number, or `None` if there are too
+    /// many.
+    pub(crate) fn begin_indirect(
+        &mut self,
+        (requester, number): (NodeId, u32),
+        target: NodeId,
+        now: Time,
+        (nack_at, end): (Option<Duration>, Duration),
+    ) -> Option<u32> {
+        if MAX_INDIRECT <= self.indirect.len() {
+            // Without nacks, nothing shows which targets are silent.
+            let is_nacked = |probe: &IndirectProbe| nack_at.is_some() && probe.nack_at.is_none();
+            let (&nacked, _) = self.indirect.iter().find(|(_, probe)| is_nacked(probe))?;
+            self.indirect.remove(&nacked);
+        }
+        let own = self.new_number();
+        let (nack_at, end) = (nack_at.map(|after| now + after), now + end);
+        self.indirect.insert(own, IndirectProbe { requester, target, number, nack_at, end });
+        Some(own)
+    }
+
+    /// Returns the requester of a probe that is due for a nack, with the number there. Forgets the
+    /// probes that have ended.
+    pub(crate) fn take_due_nack(&mut self, now: Time) -> Option<(NodeId, u32)> {
+        self.indirect.retain(|_, probe| now < probe.end);
+        let is_due =
+            |probe: &&mut IndirectProbe| probe.nack_at.is_some_and(|nack_at| nack_at <= now);
+        let probe = self.indirect.values_mut().find(is_due)?;
+        probe.nack_at = None;
+        Some((probe.requester, probe.number))
+    }
+
+    /// When a probe on behalf of others is due.
+    pub(crate) fn next_indirect_due(&self) -> Option<Time> {
+        self.indirect.values().map(|probe| probe.nack_at.unwrap_or(probe.end)).min()
+    }
+
+    /// Returns a number that no recent probe has.
+    pub(crate) fn new_number(&mut self) -> u32 {
+        self.number = self.number.wrapping_add(1);
+        self.number
+    }
+}
+
+impl Probe {
+    /// Stores which helpers were asked.
+    pub(crate) fn escalate(&mut self, helpers: Vec<NodeId>) {
+        (self.helpers, self.escalate_at) = (helpers, None);
+    }
+
+    /// How many helpers were asked, and how many of them sent no nack.
+    pub(crate) fn helper_counts(&self) -> (usize, usize) {
+        (self.helpers.len(), self.helpers.len() - self.nacks.len())
+    }
+}
+
+/// Random draws without replacement, without copying the slice.
+struct Draw<'a> {
+    from: &'a [NodeId],
+    /// The index that took the place of each drawn one.
+    moved: BTreeMap<usize, usize>,
+    remaining: usize,
+}
+
+impl<'a> Draw<'a> {
+    fn new(from: &'a [NodeId]) -> Self {
+        Self { from, moved: BTreeMap::new(), remaining: from.len() }
+    }
+
+    fn draw(&mut self, rng: &mut impl Rng) -> Option<NodeId> {
+        self.remaining = self.remaining.checked_sub(1)?;
+        let index = rng.random_range(0..=self.remaining);
+        let last = self.moved.get(&self.remaining).copied().unwrap_or(self.remaining);
+        let drawn = self.moved.insert(index, last).unwrap_or(index);
+        self.from.get(drawn).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use rand::{SeedableRng, rngs::StdRng};
+
+    use super::*;
+
+    fn node(byte: u8) -> NodeId {
+        NodeId([byte; 32])
+    }
+
+    fn at(millis: u64) -> Time {
+        Time(Duration::from_millis(millis))
+    }
+
+    fn prober(nodes: u8) -> (Prober, StdRng) {
+        let (mut prober, mut rng) = (Prober::new(node(255)), StdRng::seed_from_u64(7));
+        (0..nodes).for_each(|byte| prober.add(node(byte), &mut rng));
+        (prober, rng)
+    }
+
+    fn begin(prober: &mut Prober, rng: &mut StdRng) -> (NodeId, u32) {
+        prober.begin(at(500), rng).unwrap()
+    }
+
+    #[test]
+    fn each_member_is_probed_once_in_a_round() {
+        let (mut prober, mut rng) = prober(9);
+        let mut round =
+            || -> Vec<NodeId> { (0..9).map(|_| begin(&mut prober, &mut rng).0).collect() };
+        let (first, second) = (round(), round());
+        assert_ne!(first, second, "rounds are shuffled");
+        for round in [first, second] {
+            assert_eq!(round.into_iter().collect::<BTreeSet<_>>().len(), 9);
+        }
+    }
+
+    #[test]
+    fn an_ack_counts_only_from_the_target_or_a_helper() {
+        let (mut prober, mut rng) = prober(3);
+        let (target, number) = begin(&mut prober, &mut rng);
+        let other = node((target.0[0] + 1) % 3);
+        assert_eq!(prober.on_ack(other, number), AckMatch::Nothing);
+        assert_eq!(prober.on_ack(target, number + 1), AckMatch::Nothing);
+        prober.current.as_mut().unwrap().escalate(vec![other]);
+        prober.on_nack(target, number);
+        assert_eq!(prober.current.as_ref().unwrap().helper_counts(), (1, 1));
+        prober.on_nack(other, number);
+        prober.on_nack(other, number);
+        assert_eq!(prober.current.as_ref().unwrap().helper_counts(), (1, 0));
+        assert_eq!(prober.on_ack(other, number), AckMatch::Own);
+        assert!(prober.current.unwrap().is_acked);
+    }
+
+    #[test]
+    fn ping_requests_get_a_nack_and_a_late_ack() {
+        let (mut prober, _) = prober(3);
+        let times = (Some(Duration::from_millis(400)), Duration::from_millis(1000));
+        let own = prober.begin_indirect((node(0), 77), node(1), at(0), times).unwrap();
+        assert_eq!(
+            (prober.take_due_nack(at(399)), prober.next_indirect_due()),
+            (None, Some(at(400)))
+        );
+        assert_eq!(prober.take_due_nack(at(400)), Some((node(0), 77)));
+        assert_eq!(
+            (prober.take_due_nack(at(400)), prober.next_indirect_due()),
+            (None, Some(at(1000)))
+        );
+        assert_eq!(prober.on_ack(node(2), own), AckMatch::Nothing);
+        let indirect = AckMatch::Indirect { requester: node(0), number: 77 };
+        assert_eq!(prober.on_ack(node(1), own), indirect, "late, and still good");
+        let begun =
+            (0..300).filter_map(|_| prober.begin_indirect((node(0), 7), node(1), at(0), times));
+        assert_eq!(begun.count(), MAX_INDIRECT);
+        prober.take_due_nack(at(400));
+        let mut begin = || prober.begin_indirect((node(2), 8), node(0), at(0), times).is_some();
+        assert_eq!([begin(), begin()], [true, false], "the one that got a nack gives way");
+        prober.take_due_nack(at(1000));
+        assert_eq!(prober.next_indirect_due(), None);
+    }
+
+    #[test]
+    fn random_members_are_distinct_and_leave_out_the_excluded_one() {
+        let (prober, mut rng) = prober(5);
+        for count in 0..9 {
+            let some = prober.random_members(count, node(2), &mut rng);
+            assert_eq!(some.len(), count.min(4));
+            assert_eq!(some.iter().collect::<BTreeSet<_>>().len(), some.len());
+            assert!(!some.contains(&node(2)));
+        }
+        let mut seen = BTreeSet::new();
+        (0..100).for_each(|_| seen.extend(prober.random_members(1, node(2), &mut rng)));
+        assert_eq!(seen.len(), 4);
+    }
+
+    #[test]
+    fn prioritized_members_are_probed_first() {
+        let (mut prober, mut rng) = prober(9);
+        prober.prioritize(node(5));
+        prober.prioritize(node(77));
+        assert_eq!(begin(&mut prober, &mut rng).0, node(5));
+        prober.remove(node(5));
+        assert!(prober.current.is_none(), "no probe waits for a removed member");
+        prober.prioritize(node(6));
+        let next = [begin(&mut prober, &mut rng).0, begin(&mut prober, &mut rng).0];
+        assert_eq!(next[1], node(6), "every other turn is the others'");
+    }
+}
