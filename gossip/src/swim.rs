@@ -6,7 +6,7 @@ pub(crate) mod detector;
 pub(crate) mod members;
 pub(crate) mod message;
 mod push_pull;
-pub(crate) mod queue;
+mod queue;
 
 mod receive;
 mod send;
@@ -21,6 +21,7 @@ mod sweep;
 mod update;
 
 mod broadcast;
+mod legacy;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -41,6 +42,7 @@ use crate::{
     },
     swim::{
         detector::{awareness::Awareness, contacts::Contacts, probe::Prober, sweep::Sweeper},
+        legacy::Legacy,
         members::{
             forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
             metadata::MetadataStore, table::MemberTable,
@@ -75,8 +77,7 @@ pub struct Swim<S> {
     forget_queue: BroadcastQueue<NodeId>,
     rumors: RumorState,
     tree: Tree,
-    /// How many more bytes rumors got than member updates, in packets that had no room for both.
-    rumor_surplus: i64,
+    legacy: Legacy,
     leave: Option<Leave>,
     timers: Timers,
     exchanges: exchange::Exchanges,
@@ -167,7 +168,7 @@ impl<S: Signer> Swim<S> {
                 now,
             ),
             tree: Tree::new(&config, own.node, start.epoch, now),
-            rumor_surplus: 0,
+            legacy: Legacy::new(&config.rumors),
             leave: None,
             exchanges: exchange::Exchanges::default(),
             contacts: Contacts::default(),
@@ -299,10 +300,12 @@ impl<S: Signer> Swim<S> {
 
     /// What was refused or dropped, by reason.
     pub fn counters(&self) -> Counters {
-        let Self { member_queue, forget_queue, rumors, .. } = self;
-        let spread_dropped = member_queue.dropped + forget_queue.dropped;
-        let rumors_displaced = self.tree.store.displaced;
-        rumors.count(Counters { spread_dropped, rumors_displaced, ..self.counters })
+        self.legacy.count(Counters {
+            spread_dropped: self.member_queue.dropped + self.forget_queue.dropped,
+            rumors_displaced: self.tree.store.displaced,
+            rumors_lost: self.rumors.lost,
+            ..self.counters
+        })
     }
 
     /// Returns the record of the process that continues with this node's key, if this one has ended
@@ -338,9 +341,8 @@ impl<S: Signer> Swim<S> {
     }
 
     fn has_updates(&self) -> bool {
-        let Self { member_queue, rumors, forget_queue, .. } = self;
-        let has_news =
-            !member_queue.is_empty() || !rumors.queue.is_empty() || !forget_queue.is_empty();
+        let Self { member_queue, legacy, forget_queue, .. } = self;
+        let has_news = !member_queue.is_empty() || legacy.has_queued() || !forget_queue.is_empty();
         has_news && !self.prober.order().is_empty()
     }
 

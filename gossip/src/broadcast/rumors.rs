@@ -1,9 +1,8 @@
-//! The state of rumors: which were received, which are kept for others, and which are requested.
+//! The state of rumors: which were received, and which are missing.
 //!
-//! Rumors travel over the [tree](crate::broadcast::tree), and by gossip while a member lacks that. Gossip pushes
-//! short rumors with member updates. Of longer ones only the ids are pushed, and members
-//! that lack a rumor pull it. Repair brings the rest: while a node keeps rumors, it regularly sends
-//! a digest of them to a random member, which requests exactly what it lacks.
+//! Rumors travel over the [tree](crate::broadcast::tree), and by gossip while a member
+//! lacks that. Repair brings the rest: while a node keeps rumors, it regularly sends a digest of
+//! them to a random member, which requests exactly what it lacks.
 //!
 //! # What each message can change
 //!
@@ -22,34 +21,25 @@
 mod batches;
 pub(crate) mod delivery_window;
 pub(crate) mod digest;
-pub(crate) mod pulls;
-mod store;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use bytes::Bytes;
 use rumormill_transport_api::{NodeId, Rate, RateUsage};
 
 use crate::{
     broadcast::{
         quota::{Quota, QuotaUsage},
-        rumors::{
-            delivery_window::{DeliveryWindow, NumberRange},
-            pulls::Pulls,
-            store::Store,
-        },
+        rumors::delivery_window::{DeliveryWindow, NumberRange},
         watermarks::Watermarks,
     },
     config::Dissemination,
-    counters::Counters,
     signed::{
         accusation::short_id,
         rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
     },
-    swim::queue::BroadcastQueue,
     time::Time,
 };
 
@@ -60,23 +50,20 @@ pub(crate) struct RumorState {
     own: LocalOrigin,
     /// The quota of every other origin: twice what it may broadcast, since rumors arrive in bursts.
     quota: Quota,
-    /// The same for rumors that arrive over the tree.
-    tree_quota: Quota,
     /// When a batch was kept last, unless it has expired.
     last_batch: Option<Time>,
     origins: BTreeMap<NodeId, RemoteOrigin>,
     origins_max: usize,
     /// When missing rumors of each origin are given up.
     due: BTreeSet<(Time, NodeId)>,
-    store: Store,
-    pub(crate) pulls: Pulls,
+
     pub(crate) watermarks: Watermarks,
-    pub(crate) queue: BroadcastQueue<RumorId>,
+
     /// The bytes that were served to each node, and to all.
     served: BTreeMap<NodeId, RateUsage<Time>>,
     served_all: RateUsage<Time>,
     /// The number of rumors that were given up.
-    lost: u64,
+    pub(crate) lost: u64,
 }
 
 /// This node as an origin.
@@ -89,16 +76,6 @@ struct LocalOrigin {
     last_broadcast: Time,
     usage: QuotaUsage,
     quota: Quota,
-    tree_quota: Quota,
-}
-
-/// The live members that a rumor is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audience {
-    /// Some lack the tree, or this node does.
-    Mixed,
-    /// All have the tree.
-    Tree,
 }
 
 /// Another node, of which a rumor was received.
@@ -121,9 +98,6 @@ pub(crate) enum RumorPrecheck {
     Wanted,
 }
 
-/// Rumors in the broadcast queue, at most; beyond it, those that were sent most are dropped and
-/// counted. Repair brings them.
-const MAX_SPREAD: usize = 2048;
 /// Bytes that are served in a second, to one node and to all.
 const MAX_SERVED_TO_ONE: u64 = 4 << 20;
 const MAX_SERVED_TO_ALL: u64 = 32 << 20;
@@ -135,7 +109,6 @@ impl RumorState {
         origins_max: usize,
         now: Time,
     ) -> Self {
-        let quota = Quota::new(&config.without_tree(), 1);
         Self {
             own: LocalOrigin {
                 node,
@@ -143,19 +116,16 @@ impl RumorState {
                 last: 0,
                 last_broadcast: now,
                 usage: QuotaUsage::default(),
-                quota,
-                tree_quota: Quota::new(config, 1),
+                quota: Quota::new(config, 1),
             },
-            quota: Quota::new(&config.without_tree(), 2),
-            tree_quota: Quota::new(config, 2),
+            quota: Quota::new(config, 2),
             last_batch: None,
             origins: BTreeMap::new(),
             origins_max,
             due: BTreeSet::new(),
-            store: Store::new(config.kept_bytes),
-            pulls: Pulls::new(config.pull_timeout.max(Duration::from_millis(1))),
+
             watermarks: Watermarks::new(origins_max),
-            queue: BroadcastQueue::new(MAX_SPREAD),
+
             served: BTreeMap::new(),
             served_all: RateUsage::default(),
             lost: 0,
@@ -163,48 +133,43 @@ impl RumorState {
         }
     }
 
-    /// Takes the epoch and number of this node's next rumor, if the quota allows it.
-    pub(crate) fn reserve_for(
+    /// Takes the epoch and number of this node's next rumor, if its quota allows it, or `lowered` in place
+    /// of that.
+    pub(crate) fn reserve_number(
         &mut self,
-        audience: Audience,
         len: usize,
+        lowered: Option<Quota>,
         now: Time,
     ) -> Result<(u64, u64), BroadcastError> {
         let most = self.config.longest.min(MAX_RUMOR);
         if most < len {
             return Err(BroadcastError::TooLong { len, most });
         }
-        let quota = if audience == Audience::Tree { self.own.tree_quota } else { self.own.quota };
+        let quota = lowered.unwrap_or(self.own.quota);
         self.own.usage.reserve(len, quota, now)?;
         self.own.last += 1;
         self.own.last_broadcast = now;
         Ok((self.own.epoch, self.own.last))
     }
 
-    /// Starts another epoch of this node. If `is_unheard`, returns the numbers and payloads of its
-    /// rumors that are kept, which are to be signed for that epoch; otherwise it counts from 1 again.
-    pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Vec<(u64, Bytes)> {
-        let LocalOrigin { node: origin, epoch: earlier, last, .. } = self.own;
-        self.own.epoch = epoch;
+    /// Starts another epoch of this node. If no member can have received its rumors, they keep their
+    /// numbers, and their earlier epoch and last number are returned.
+    pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Option<(u64, u64)> {
+        let earlier = std::mem::replace(&mut self.own.epoch, epoch);
         if !is_unheard {
             self.own.last = 0;
-            return Vec::new();
         }
-        let rumors = (1..=last).filter_map(|number| {
-            let id = RumorId { origin, epoch: earlier, number };
-            self.queue.remove(id);
-            Some((number, self.store.get(id)?.bytes.clone()))
-        });
-        rumors.collect()
+        is_unheard.then_some((earlier, self.own.last))
     }
 
-    /// Checks a rumor with a payload of `len` bytes. `current_epoch` is the epoch of its origin's
+    /// Checks a single rumor with a payload of `len` bytes. `current_epoch` is the epoch of its origin's
     /// record.
     pub(crate) fn precheck(
         &self,
         id: RumorId,
         len: usize,
         current_epoch: u64,
+        quota: Quota,
         now: Time,
     ) -> RumorPrecheck {
         let origin = self.origins.get(&id.origin);
@@ -216,17 +181,17 @@ impl RumorState {
         let usage = origin.map_or_else(QuotaUsage::default, |origin| origin.usage);
         match () {
             () if is_stale => RumorPrecheck::Stale,
-            () if usage.wait(len, self.quota, now) != Duration::ZERO => RumorPrecheck::Excessive,
+            () if usage.wait(len, quota, now) != Duration::ZERO => RumorPrecheck::Excessive,
             () => RumorPrecheck::Wanted,
         }
     }
 
-    /// Accepts a rumor that is wanted and verified. Returns the gaps that it reveals.
-    pub(crate) fn accept(&mut self, rumor: &Rumor, now: Time) -> Vec<Gap> {
+    /// Accepts a single rumor that is wanted and verified. Returns the gaps that it reveals.
+    pub(crate) fn accept(&mut self, rumor: &Rumor, quota: Quota, now: Time) -> Vec<Gap> {
         let id = rumor.id();
-        self.pulls.done(id);
+
         let mut gaps = self.ensure_window(id, now);
-        let (kept, quota) = (self.config.kept, self.quota);
+        let kept = self.config.kept;
         gaps.extend(self.update_origin(id.origin, |origin| {
             origin.is_gone = false;
             origin.usage.take(rumor.bytes.len(), quota, now);
@@ -283,27 +248,9 @@ impl RumorState {
         ranges.into_iter().map(|(from, to)| Gap { origin: node, epoch, from, to }).collect()
     }
 
-    /// Keeps a rumor for others, and queues it: whole if it has at most `max_pushed` bytes and the
-    /// config allows it, otherwise its id.
-    pub(crate) fn keep(&mut self, rumor: Rumor, max_pushed: usize, now: Time) {
-        let update: Bytes = if rumor.bytes.len() <= self.config.small.min(max_pushed) {
-            rumor.whole().clone()
-        } else {
-            rumor.announcement()
-        };
-        self.queue.put(rumor.id(), update);
-        let removed = self.store.put(rumor, now);
-        removed.into_iter().for_each(|id| self.queue.remove(id));
-    }
-
-    /// Returns a rumor, if it is kept.
-    pub(crate) fn kept(&self, id: RumorId) -> Option<&Rumor> {
-        self.store.get(id)
-    }
-
-    /// Whether rumors are kept or missing, so that repair is needed.
+    /// Whether batches of rumors are kept, or rumors are missing, so that repair is needed.
     pub(crate) fn is_active(&self) -> bool {
-        !self.store.is_empty() || !self.due.is_empty() || self.last_batch.is_some()
+        !self.due.is_empty() || self.last_batch.is_some()
     }
 
     /// When missing rumors are given up next.
@@ -321,10 +268,8 @@ impl RumorState {
         gaps
     }
 
-    /// Removes rumors that are too old to be requested.
+    /// Forgets what is too old to matter.
     pub(crate) fn expire(&mut self, now: Time) {
-        let removed = self.store.expire(now, self.config.kept);
-        removed.into_iter().for_each(|id| self.queue.remove(id));
         self.last_batch.take_if(|at| now.since(*at) >= self.config.kept);
         self.served.retain(|_, usage| !usage.is_idle(now));
     }
@@ -336,18 +281,6 @@ impl RumorState {
             origin.is_gone = true;
             origin.window.close()
         })
-    }
-
-    /// Adds the counters of rumors.
-    pub(crate) fn count(&self, counters: Counters) -> Counters {
-        Counters {
-            rumors_unspread: self.queue.dropped,
-            rumors_displaced: counters.rumors_displaced + self.store.displaced,
-            rumors_unasked: counters.rumors_unasked + self.pulls.over_limit,
-            rumors_unanswered: self.pulls.failed,
-            rumors_lost: self.lost,
-            ..counters
-        }
     }
 
     /// Whether this node has neither received nor broadcast a rumor.

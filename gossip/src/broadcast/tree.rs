@@ -47,8 +47,7 @@ pub(crate) struct Tree {
     pub(crate) topics: Topics,
     /// When the next digest is sent, if batches are kept.
     pub(crate) repair_at: Time,
-    /// When this node last signed rumors together, which older members cannot read.
-    pub(crate) batched_at: Option<Time>,
+
     pub(crate) counters: BroadcastCounters,
     pending: [Pending; 2],
 }
@@ -62,7 +61,7 @@ impl Tree {
             claims: Claims::default(),
             topics: Topics::new(config, own, epoch),
             repair_at: now,
-            batched_at: None,
+
             counters: BroadcastCounters::default(),
             pending: Default::default(),
         }

@@ -14,20 +14,19 @@ use tracing::debug;
 
 use crate::{
     broadcast::{
-        rumors::RumorPrecheck,
         topics::Delivery,
         tree::{ring::has_tree, wire::TreeMessage},
     },
     counters::broadcast::BroadcastCounters,
     signed::{
         accusation::{ShortId, short_id},
-        batch::{Batch, Sequence},
+        batch::Sequence,
         record::RecordState,
-        rumor::{Announcement, BroadcastError, Gap, RUMOR_OVERHEAD, RawRumor, Rumor, RumorId},
+        rumor::{BroadcastError, Gap, RumorId},
         signer::Signer,
     },
     swim::{
-        MAX_OUTPUTS, Swim,
+        Swim,
         output::{Output, Via},
         timers::next_tick,
     },
@@ -65,36 +64,19 @@ impl<S: Signer> Swim<S> {
         BroadcastCounters { topic_lost: self.tree.topics.lost, ..self.tree.counters }
     }
 
-    /// Keeps a rumor for others and queues it: whole if it is short, otherwise its id. A whole
-    /// rumor fits into a packet, whatever is configured.
-    pub(super) fn keep_rumor(&mut self, rumor: Rumor, now: Time) {
-        self.resume_repair(now);
-        if self.has_tree(self.node()) {
-            self.store_batch(Batch::single(&rumor), now);
-        }
-        let max_pushed = self.room().saturating_sub(2 + RUMOR_OVERHEAD);
-        self.rumors.keep(rumor, max_pushed, now);
+    /// Removes the rumors that are too old to be requested.
+    pub(super) fn expire_rumors(&mut self, now: Time) {
+        self.legacy.expire(now, self.config.rumors.kept);
+        self.rumors.expire(now);
     }
 
     /// Sets the timer of repair, if no rumor is kept or missing yet.
     pub(super) fn resume_repair(&mut self, now: Time) {
-        if !self.rumors.is_active() {
+        if !self.needs_repair() {
             // Keep the phase of the timer, so that nodes do not get into step.
             let interval = self.config.rumors.repair_interval.unwrap_or_default();
             self.timers.repair = next_tick(self.timers.repair, interval, now);
         }
-    }
-
-    pub(super) fn take_rumor(&mut self, raw: &RawRumor, now: Time) {
-        let mut rejection = self.rejection_without_origin(raw.by);
-        // There are several only if ids share a prefix; the signature then shows the right one.
-        for (origin, current_epoch) in self.origins(raw.by) {
-            match self.accept_rumor(raw, origin, current_epoch, now) {
-                Ok(()) => return,
-                Err(reason) => rejection = rejection.max(reason),
-            }
-        }
-        self.count_rejection(rejection);
     }
 
     pub(super) fn count_rejection(&mut self, rejection: RumorRejection) {
@@ -118,33 +100,6 @@ impl<S: Signer> Swim<S> {
         self.table.matching(by).filter_map(with_epoch).collect()
     }
 
-    /// Checks a rumor and delivers it. The cheapest checks come first.
-    fn accept_rumor(
-        &mut self,
-        raw: &RawRumor,
-        origin: NodeId,
-        current_epoch: u64,
-        now: Time,
-    ) -> Result<(), RumorRejection> {
-        match self.rumors.precheck(raw.id(origin), raw.len(), current_epoch, now) {
-            RumorPrecheck::Stale => return Err(RumorRejection::Stale),
-            RumorPrecheck::Excessive => return Err(RumorRejection::Excessive),
-            RumorPrecheck::Wanted if MAX_OUTPUTS <= self.outputs.len() => {
-                return Err(RumorRejection::Unpolled);
-            }
-            RumorPrecheck::Wanted => (),
-        }
-        let rumor = raw.resolve(origin);
-        if !rumor.is_genuine(&self.signer) {
-            return Err(RumorRejection::Forged);
-        }
-        let gaps = self.rumors.accept(&rumor, now);
-        self.report_gaps(gaps);
-        self.emit(Output::Rumor(rumor.clone()));
-        self.keep_rumor(rumor, now);
-        Ok(())
-    }
-
     pub(super) fn report_gaps(&mut self, gaps: Vec<Gap>) {
         gaps.into_iter().for_each(|gap| self.emit(Output::Gap(gap)));
     }
@@ -153,31 +108,6 @@ impl<S: Signer> Swim<S> {
     pub(super) fn forget_rumors_of(&mut self, node: NodeId) {
         let gaps = self.rumors.forget(node);
         self.report_gaps(gaps);
-    }
-
-    /// Handles the announcement of a rumor that is too long for packets.
-    pub(super) fn take_announcement(
-        &mut self,
-        from: NodeId,
-        announcement: Announcement,
-        now: Time,
-    ) {
-        let origins = self.origins(announcement.by);
-        if self.table.get(from).is_none()
-            || self.rejection_without_origin(announcement.by) == RumorRejection::Unknown
-                && origins.is_empty()
-        {
-            self.counters.rumors_unknown += 1;
-            return;
-        }
-        for (origin, current_epoch) in origins {
-            let id = announcement.id(origin);
-            match self.rumors.precheck(id, 0, current_epoch, now) {
-                RumorPrecheck::Wanted => self.rumors.pulls.offer(id, from, now),
-                RumorPrecheck::Stale => self.counters.rumors_stale += 1,
-                RumorPrecheck::Excessive => self.counters.rumors_excessive += 1,
-            }
-        }
     }
 
     /// Returns what the subscribers of topics get next. Nothing is kept for them before the first call.
@@ -240,7 +170,12 @@ impl<S: Signer> Swim<S> {
         record.or_else(|| (node == self.node()).then_some(&self.own)).is_some_and(has_tree)
     }
 
-    fn refresh_ring(&mut self) {
+    /// Whether rumors are kept or missing.
+    fn needs_repair(&self) -> bool {
+        self.legacy.has_kept() || self.rumors.is_active()
+    }
+
+    pub(super) fn refresh_ring(&mut self) {
         let tree = &mut self.tree;
         let live = self.table.iter().filter(|member| member.standing.is_live());
         if tree.ring.refresh(self.table.digest(), live.map(|member| &member.record)) {
@@ -252,3 +187,9 @@ impl<S: Signer> Swim<S> {
         self.push(to, via, message.encode());
     }
 }
+
+/// What it costs to compare a digest, as bytes served.
+const DIGEST_COST: usize = 64 << 10;
+
+/// What it costs to look up a rumor, as bytes served, whether it is found or not.
+pub(super) const LOOKUP_COST: usize = 64;

@@ -9,7 +9,6 @@ use tracing::debug;
 use crate::{
     signed::{
         record::{Record, RecordState, Version},
-        rumor::Rumor,
         signer::{Grant, Signer},
     },
     swim::{
@@ -76,10 +75,7 @@ impl<S: Signer> Swim<S> {
         // Until now no member can have received a rumor of this start, so they are all sent again.
         let is_unheard = self.process.member_since.is_none_or(|since| since == now);
         self.restart_topics(version.epoch, is_unheard, now);
-        for (number, bytes) in self.rumors.restart(version.epoch, is_unheard) {
-            let rumor = Rumor::sign(version.epoch, number, &bytes, &self.signer);
-            self.keep_rumor(rumor, now);
-        }
+        self.restart_rumors(version.epoch, is_unheard, now);
     }
 
     /// Reports that two processes run with the key of `node`, as a conflict of the node with itself.

@@ -10,7 +10,7 @@ use rumormill_transport_api::{
 };
 
 use crate::{
-    broadcast::wire::{DigestEntry, WantedNumbers, Watermark, put_all, read_all},
+    broadcast::wire::{DigestEntry, Watermark, put_all, read_all},
     encoding::malformed::Malformed,
     signed::{
         accusation::{Accusation, RawAccusation},
@@ -18,6 +18,7 @@ use crate::{
         rumor::{ANNOUNCEMENT_UPDATE, Announcement, MAX_RUMORS_MESSAGE, RUMOR_UPDATE, RawRumor},
     },
     swim::{
+        legacy::wire::WantedNumbers,
         members::forget::{FORGOTTEN_UPDATE, Forgotten},
         output::Via,
         push_pull::ranges::RangeSums,

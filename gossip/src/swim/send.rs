@@ -22,10 +22,6 @@ use crate::{
 const SEAL_OVERHEAD: usize = 51 + 13 + 64;
 /// The smallest packet size that is used, whatever is configured.
 const MIN_PACKET: usize = 960;
-/// The largest difference between the bytes of rumors and of member updates that is made up for: a
-/// few packets.
-const MAX_RUMOR_SURPLUS: i64 = 4096;
-
 impl<S: Signer> Swim<S> {
     /// Sends a message, and fills the rest of the packet with updates.
     pub(super) fn send(&mut self, to: NodeId, via: Via, body: &Body) {
@@ -59,26 +55,6 @@ impl<S: Signer> Swim<S> {
     fn send_with(&mut self, to: NodeId, via: Via, mut buf: BytesMut, first: Option<UpdateKey>) {
         self.fill(&mut buf, first);
         self.push(to, via, buf.freeze());
-    }
-
-    /// Fills a message with queued updates, `first` before all others.
-    ///
-    /// The kind that got fewer bytes so far, member updates or rumors, goes before the other one.
-    /// So each gets half of the room, however long single updates are.
-    fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
-        let share = (self.room(), self.config.retransmits(self.size()));
-        let Self { member_queue, rumors, rumor_surplus, .. } = self;
-        let is_contended = !member_queue.is_empty() && !rumors.queue.is_empty();
-        let (member_bytes, rumor_bytes) = if first.is_none() && *rumor_surplus < 0 {
-            let (rumor_bytes, member_bytes) = rumors.queue.fill(member_queue, buf, share, None);
-            (member_bytes, rumor_bytes)
-        } else {
-            member_queue.fill(&mut rumors.queue, buf, share, first)
-        };
-        if is_contended {
-            *rumor_surplus = (*rumor_surplus + rumor_bytes as i64 - member_bytes as i64)
-                .clamp(-MAX_RUMOR_SURPLUS, MAX_RUMOR_SURPLUS);
-        }
     }
 
     pub(super) fn room(&self) -> usize {
@@ -160,5 +136,11 @@ impl<S: Signer> Swim<S> {
 
     pub(super) fn digest(&self) -> u64 {
         push_pull::digest(self.local_state())
+    }
+
+    /// Fills a message with queued updates, `first` before all others.
+    fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
+        let share = (self.room(), self.config.retransmits(self.size()));
+        self.legacy.fill(&mut self.member_queue, buf, share, first);
     }
 }

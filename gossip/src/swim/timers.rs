@@ -259,7 +259,7 @@ impl<S: Signer> Swim<S> {
         leave.remove_left(|node| standing(node) == Some(MemberStatus::Left), now, linger);
         // Without other live members, queued rumors go nowhere and need not be waited for.
         let is_heard = self.config.gossip_interval.is_some() && 0 < self.table.live_count();
-        if is_heard && self.rumors.queue.has_from(self.own.node) {
+        if is_heard && self.legacy.has_queued_from(self.own.node) {
             leave.extend_until(now + LEAVE_RETRY_INTERVAL);
         }
         let unconfirmed = leave.due_requests(now, LEAVE_RETRY_INTERVAL);
@@ -297,7 +297,7 @@ impl<S: Signer> Swim<S> {
             let Self { config, table, .. } = self;
             let expired = table.expire(now, config.failed_kept, config.tombstones_kept);
             self.clean_up(expired);
-            self.rumors.expire(now);
+            self.expire_rumors(now);
             self.expire_challenges(now);
         }
     }

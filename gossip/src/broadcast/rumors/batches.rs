@@ -34,7 +34,7 @@ impl RumorState {
         };
         if is_stale {
             RumorPrecheck::Stale
-        } else if origin.is_some_and(|origin| origin.usage.is_exceeded(self.tree_quota, now)) {
+        } else if origin.is_some_and(|origin| origin.usage.is_exceeded(self.quota, now)) {
             RumorPrecheck::Excessive
         } else {
             RumorPrecheck::Wanted
@@ -45,7 +45,7 @@ impl RumorState {
     pub(crate) fn accept_batch(&mut self, batch: &Batch, now: Time) -> (Vec<Rumor>, Vec<Gap>) {
         let BatchId { origin, epoch, first, .. } = batch.id;
         let mut gaps = self.ensure_window(RumorId { origin, epoch, number: first }, now);
-        let (kept, quota, mut rumors) = (self.config.kept, self.tree_quota, Vec::new());
+        let (kept, quota, mut rumors) = (self.config.kept, self.quota, Vec::new());
         gaps.extend(self.update_origin(origin, |origin| {
             origin.is_gone = false;
             origin.usage.take_batch(batch, quota, now);
@@ -59,18 +59,13 @@ impl RumorState {
             }
             lost
         }));
-        rumors.iter().for_each(|rumor| self.pulls.done(rumor.id()));
+
         (rumors, gaps)
     }
 
-    /// Keeps the rumor of a batch for older members, if it is signed singly. Nothing is queued for gossip.
-    pub(crate) fn keep_batch(&mut self, batch: &Batch, now: Time) {
+    /// Notes that a batch of rumors is kept, so that repair goes on.
+    pub(crate) fn note_kept_batch(&mut self, now: Time) {
         self.last_batch = Some(now);
-        if batch.is_single()
-            && let Some((_, rumor)) = batch.entries().next()
-        {
-            self.store.put(rumor, now).into_iter().for_each(|id| self.queue.remove(id));
-        }
     }
 
     /// Whether the rumor before an accepted batch is promised and missing.

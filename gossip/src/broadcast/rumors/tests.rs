@@ -12,6 +12,8 @@ use crate::{
 
 struct TestState {
     state: RumorState,
+    /// The quota of other origins.
+    quota: Quota,
     now: Time,
     rng: StdRng,
 }
@@ -32,7 +34,7 @@ impl TestState {
     fn new(config: &Dissemination) -> Self {
         let now = Time(Duration::from_secs(1_000_000));
         let state = RumorState::new(config, (node(0), 1), 8, now);
-        Self { state, now, rng: StdRng::seed_from_u64(7) }
+        Self { state, quota: Quota::new(config, 2), now, rng: StdRng::seed_from_u64(7) }
     }
 
     /// Accepts a rumor if it is wanted, and returns what is given up by that.
@@ -42,11 +44,10 @@ impl TestState {
         epoch: u64,
         number: u64,
     ) -> Result<Vec<(u64, u64)>, RumorPrecheck> {
-        match self.state.precheck(id(by, epoch, number), 1, 1, self.now) {
+        match self.state.precheck(id(by, epoch, number), 1, 1, self.quota, self.now) {
             RumorPrecheck::Wanted => {
                 let rumor = rumor(by, epoch, number, b"a");
-                let gaps = self.state.accept(&rumor, self.now);
-                self.state.keep(rumor, 1000, self.now);
+                let gaps = self.state.accept(&rumor, self.quota, self.now);
                 Ok(gaps.into_iter().map(|gap| (gap.from, gap.to)).collect())
             }
             rejection => Err(rejection),
@@ -101,10 +102,7 @@ fn missing_rumors_are_given_up_once_after_the_retention_time() {
     assert_eq!(test.pass(119), []);
     assert_eq!(test.pass(1), [Gap { origin: node(1), epoch: 1, from: 1, to: 3 }]);
     assert_eq!((test.accept(1, 1, 2), test.pass(1000)), (Err(RumorPrecheck::Stale), vec![]));
-    assert_eq!(
-        (test.state.next_due(), test.state.count(Counters::default()).rumors_lost),
-        (None, 3)
-    );
+    assert_eq!((test.state.next_due(), test.state.lost), (None, 3));
 }
 
 #[test]
@@ -178,15 +176,12 @@ fn an_origin_has_its_quota_locally_and_twice_that_at_others() {
     let config = Dissemination { per_second: 10, burst: 10, ..Dissemination::default() };
     let mut test = TestState::new(&config);
     for number in 1..=10 {
-        assert_eq!(test.state.reserve_for(Audience::Mixed, 1, test.now), Ok((1, number)));
+        assert_eq!(test.state.reserve_number(1, None, test.now), Ok((1, number)));
     }
     let wait = Duration::from_millis(100);
-    assert_eq!(
-        test.state.reserve_for(Audience::Mixed, 1, test.now),
-        Err(BroadcastError::Full { wait })
-    );
+    assert_eq!(test.state.reserve_number(1, None, test.now), Err(BroadcastError::Full { wait }));
     test.now = test.now + wait;
-    assert_eq!(test.state.reserve_for(Audience::Mixed, 1, test.now), Ok((1, 11)));
+    assert_eq!(test.state.reserve_number(1, None, test.now), Ok((1, 11)));
     for number in 1..=20 {
         assert_eq!(test.accept(1, 1, number), Ok(vec![]));
     }
@@ -200,15 +195,15 @@ fn an_origin_has_its_quota_locally_and_twice_that_at_others() {
 fn a_rumor_that_is_too_long_is_an_error() {
     let mut test = TestState::new(&Dissemination { longest: 100, ..Dissemination::default() });
     assert_eq!(
-        test.state.reserve_for(Audience::Mixed, 101, test.now),
+        test.state.reserve_number(101, None, test.now),
         Err(BroadcastError::TooLong { len: 101, most: 100 })
     );
-    assert_eq!(test.state.reserve_for(Audience::Mixed, 100, test.now), Ok((1, 1)));
+    assert_eq!(test.state.reserve_number(100, None, test.now), Ok((1, 1)));
     let mut test =
         TestState::new(&Dissemination { longest: usize::MAX, ..Dissemination::default() });
     let (len, most) = (MAX_RUMOR + 1, MAX_RUMOR);
     assert_eq!(
-        test.state.reserve_for(Audience::Mixed, len, test.now),
+        test.state.reserve_number(len, None, test.now),
         Err(BroadcastError::TooLong { len, most })
     );
 }

@@ -23,8 +23,7 @@ use crate::{
     },
     swim::{
         EXPIRE_EVERY, Swim,
-        broadcast::rumor_repair::{DIGEST_COST, LOOKUP_COST},
-        message::Body,
+        broadcast::{DIGEST_COST, LOOKUP_COST},
         output::Via,
         timers::next_tick,
     },
@@ -76,13 +75,7 @@ impl<S: Signer> Swim<S> {
         if let Some(to) = self.tree.ring.members().choose(rng).filter(|_| !entries.is_empty()) {
             self.send_tree(*to, Via::Packet, &TreeMessage::Digest(entries));
         }
-        // Only the origin can sign the rumors of a batch for an older member.
-        let has_batched =
-            self.tree.batched_at.is_some_and(|at| now.since(at) < self.config.rumors.kept);
-        if let Some(to) = self.tree.ring.older().choose(rng).filter(|_| has_batched) {
-            let own = self.rumors.own_entry().into_iter().collect();
-            self.send(*to, Via::Packet, &Body::RumorDigest(own));
-        }
+        self.offer_batched_rumors(now, rng);
     }
 
     fn topic_digest(&self, now: Time, rng: &mut impl Rng) -> Vec<DigestEntry> {

@@ -73,7 +73,8 @@ impl<S: Signer> Swim<S> {
     pub(super) fn keep_batch(&mut self, batch: Batch, now: Time) {
         if batch.id.sequence == Sequence::Rumors {
             self.resume_repair(now);
-            self.rumors.keep_batch(&batch, now);
+            self.rumors.note_kept_batch(now);
+            self.legacy.keep_batch(&batch, now);
         }
         self.store_batch(batch, now);
     }
@@ -200,6 +201,7 @@ impl<S: Signer> Swim<S> {
             Sequence::Rumors => {
                 self.resume_repair(now);
                 let (rumors, gaps) = self.rumors.accept_batch(&batch, now);
+                self.legacy.on_delivered(&rumors);
                 let is_gossiped = batch.is_single() && !self.is_tree_enough();
                 let gossiped = rumors.first().filter(|_| is_gossiped).cloned();
                 self.report_gaps(gaps);

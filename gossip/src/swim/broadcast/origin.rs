@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use crate::{
-    broadcast::rumors::Audience,
     signed::{
         batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
         record::RecordState,
@@ -33,8 +32,8 @@ impl<S: Signer> Swim<S> {
         now: Time,
         payload: Bytes,
     ) -> Result<RumorId, BroadcastError> {
-        let audience = self.audience();
-        let (epoch, number) = self.rumors.reserve_for(audience, payload.len(), now)?;
+        let lowered = self.gossip_quota();
+        let (epoch, number) = self.rumors.reserve_number(payload.len(), lowered, now)?;
         if self.is_tree_enough() {
             let entry = Entry { topic: Bytes::new(), payload };
             self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
@@ -66,34 +65,10 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    /// Returns a rumor of this node that was sent in a batch, signed singly. An older member that this
-    /// node did not know then can get it in no other way.
-    pub(in crate::swim) fn sign_singly(&self, id: RumorId) -> Option<Rumor> {
-        let RumorId { origin, epoch, number } = id;
-        let from = BatchId { sequence: Sequence::Rumors, origin, epoch, first: number };
-        let batch =
-            self.tree.store.covering(from, number).next().filter(|_| origin == self.node())?;
-        let (_, rumor) = batch.entries().find(|(_, rumor)| rumor.number == number)?;
-        Some(Rumor::sign(epoch, number, &rumor.bytes, &self.signer))
-    }
-
     pub(super) fn sign_if_due(&mut self, sequence: Sequence, now: Time) {
         if self.tree.pending(sequence).due().is_some_and(|due| due <= now) {
             self.sign_pending(sequence, now);
         }
-    }
-
-    /// Whether rumors need no gossip. Those of a node without members wait in the queue of gossip.
-    pub(super) fn is_tree_enough(&mut self) -> bool {
-        self.audience() == Audience::Tree && !self.tree.ring.members().is_empty()
-    }
-
-    fn audience(&mut self) -> Audience {
-        if !self.has_tree(self.node()) {
-            return Audience::Mixed;
-        }
-        self.refresh_ring();
-        if self.tree.ring.older().is_empty() { Audience::Tree } else { Audience::Mixed }
     }
 
     fn enqueue(&mut self, sequence: Sequence, entry: Entry, id: (u64, u64), now: Time) {
@@ -116,7 +91,7 @@ impl<S: Signer> Swim<S> {
         let id = BatchId { sequence, origin: self.node(), epoch, first };
         let batch = Batch::sign(id, &entries, &self.signer);
         match sequence {
-            Sequence::Rumors => self.tree.batched_at = Some(now),
+            Sequence::Rumors => self.legacy.batched_at = Some(now),
             Sequence::Topics => _ = self.tree.topics.accept(batch.clone(), now),
         }
         self.keep_batch(batch, now);

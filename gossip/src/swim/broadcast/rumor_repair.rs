@@ -1,40 +1,33 @@
-//! Repair of rumors: comparing digests, requesting missing rumors, and serving requests.
+//! Repair of rumors: comparing digests, and the watermarks of a joiner.
 
-use bytes::{Bytes, BytesMut};
 use rand::Rng;
 use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
         tree::claims::Claim,
-        wire::{DigestEntry, ListItem, WantedNumbers, Watermark},
+        wire::{DigestEntry, ListItem, Watermark},
     },
-    signed::{accusation::short_id, batch::Sequence, rumor::RumorId, signer::Signer},
+    signed::{accusation::short_id, batch::Sequence, signer::Signer},
     swim::{
         EXPIRE_EVERY, Swim,
-        message::{Body, MAX_PAGE, encode_body},
+        broadcast::DIGEST_COST,
+        message::{Body, encode_body},
         output::Via,
         timers::next_tick,
     },
     time::Time,
 };
 
-/// What it costs to compare a digest, as bytes served.
-pub(super) const DIGEST_COST: usize = 64 << 10;
-/// What it costs to look up a rumor, as bytes served, whether it is found or not.
-pub(super) const LOOKUP_COST: usize = 64;
-/// What it costs to sign a rumor of a batch singly, as bytes served.
-const SIGNATURE_COST: usize = 8 << 10;
-
 impl<S: Signer> Swim<S> {
     /// When the next task about rumors is due; `None` if there was no recent rumor.
     pub(in crate::swim) fn rumors_due(&self) -> Option<Time> {
         let has_peers = !self.prober.order().is_empty();
-        let is_repairing = self.config.rumors.repair_interval.is_some() && self.rumors.is_active();
+        let is_repairing = self.config.rumors.repair_interval.is_some() && self.needs_repair();
         let due = [
             (has_peers && is_repairing).then_some(self.timers.repair),
             self.rumors.next_due(),
-            self.rumors.pulls.next_due(),
+            self.legacy.next_due(),
             self.rumors.watermarks.next_due().filter(|_| has_peers),
         ];
         due.into_iter().flatten().min()
@@ -46,12 +39,12 @@ impl<S: Signer> Swim<S> {
         self.request_rumors(now);
         self.request_watermarks(now, rng);
         let Some(interval) = self.config.rumors.repair_interval else { return };
-        if now < self.timers.repair || !self.rumors.is_active() {
+        if now < self.timers.repair || !self.needs_repair() {
             return;
         }
         self.timers.repair = next_tick(self.timers.repair, interval, now);
-        self.rumors.expire(now);
-        if !self.rumors.is_active() {
+        self.expire_rumors(now);
+        if !self.needs_repair() {
             return;
         }
         let entries = self.rumors.digest(self.max_digest_entries(), now, rng);
@@ -91,8 +84,7 @@ impl<S: Signer> Swim<S> {
                     let (sequence, DigestEntry { epoch, highest, .. }) = (Sequence::Rumors, *entry);
                     self.note_claim(Claim { peer: from, sequence, origin, epoch, highest }, now);
                 } else {
-                    let missing = self.rumors.missing(origin, entry, current_epoch, rng);
-                    missing.into_iter().for_each(|id| self.rumors.pulls.offer(id, from, now));
+                    self.pull_claimed(now, from, origin, current_epoch, entry, rng);
                 }
                 newer.push(self.rumors.entry_if_newer(origin, entry, now));
             }
@@ -121,65 +113,6 @@ impl<S: Signer> Swim<S> {
         newer.truncate(max_entries);
         if !newer.is_empty() {
             self.send(to, Via::Packet, &Body::RumorDigestReply(newer));
-        }
-    }
-
-    /// Sends the requests for rumors that are due.
-    pub(in crate::swim) fn request_rumors(&mut self, now: Time) {
-        for (to, ids) in self.rumors.pulls.take_requests(now) {
-            for wanted in WantedNumbers::of(&ids).chunks(WantedNumbers::MAX_COUNT) {
-                self.push(
-                    to,
-                    Via::Stream,
-                    encode_body(&Body::RumorRequest(wanted.to_vec())).freeze(),
-                );
-            }
-        }
-    }
-
-    /// Sends the requested rumors. Short ones share a page.
-    pub(in crate::swim) fn serve_rumors(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        wanted: &[WantedNumbers],
-    ) {
-        let (mut page, is_member) = (encode_body(&Body::Rumors), self.table.get(from).is_some());
-        for id in wanted.iter().flat_map(|want| self.requested_ids(*want)).collect::<Vec<_>>() {
-            let kept = self.rumors.kept(id).cloned();
-            let signed = (is_member && kept.is_none()).then(|| self.sign_singly(id)).flatten();
-            let effort = if signed.is_some() { SIGNATURE_COST } else { LOOKUP_COST };
-            let whole = kept.or(signed).map(|rumor| rumor.whole().clone());
-            let cost = effort + whole.as_ref().map_or(0, Bytes::len);
-            if !is_member || !self.rumors.may_serve(from, cost, now) {
-                self.counters.rumors_unserved += 1;
-                break;
-            }
-            self.add_to_page(&mut page, from, &whole.unwrap_or_default());
-        }
-        self.send_page(from, page);
-    }
-
-    /// The rumors that a request may stand for.
-    fn requested_ids(&self, wanted: WantedNumbers) -> Vec<RumorId> {
-        let own = Some(self.node()).filter(|own| short_id(*own) == wanted.by);
-        let origins: Vec<NodeId> = own.into_iter().chain(self.table.matching(wanted.by)).collect();
-        let id = |number, origin| RumorId { origin, epoch: wanted.epoch, number };
-        let ids = wanted.numbers().flat_map(|number| origins.iter().map(move |it| id(number, *it)));
-        ids.collect()
-    }
-
-    fn add_to_page(&mut self, page: &mut BytesMut, to: NodeId, whole: &Bytes) {
-        if MAX_PAGE < page.len() + whole.len() {
-            let full = std::mem::replace(page, encode_body(&Body::Rumors));
-            self.send_page(to, full);
-        }
-        page.extend_from_slice(whole);
-    }
-
-    fn send_page(&mut self, to: NodeId, page: BytesMut) {
-        if encode_body(&Body::Rumors).len() < page.len() {
-            self.push(to, Via::Stream, page.freeze());
         }
     }
 

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use super::*;
 use crate::{
-    broadcast::wire::{DigestEntry, WantedNumbers, Watermark},
+    broadcast::wire::{DigestEntry, Watermark},
     signed::{
         record::tests::header,
         rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor},
     },
-    swim::message::MAX_PAGE,
+    swim::{legacy::wire::WantedNumbers, message::MAX_PAGE},
 };
 
 /// A cluster of nodes, and the network between them.

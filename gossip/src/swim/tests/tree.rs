@@ -275,7 +275,7 @@ fn an_older_member_gets_the_batches_from_before_the_origin_knew_it() {
     let mut cluster = TestCluster::with_tree(3);
     cluster.broadcast(100, 10);
     cluster.pass(20);
-    assert!(cluster.nodes[0].swim.tree.batched_at.is_some());
+    assert!(cluster.nodes[0].swim.legacy.batched_at.is_some());
     // Its watermarks are lost, so it is promised all rumors.
     cluster.start(3, Kind::Older, 1);
     cluster.nodes[3].is_deaf = true;
