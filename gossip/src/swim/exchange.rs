@@ -12,13 +12,13 @@ use crate::{
     signed::{record::Version, signer::Signer},
     swim::{
         Swim,
-        members::member::{Member, MemberStatus},
-        message::{Body, encode_body},
-        output::Via,
-        push_pull::{
-            partners::Partners,
+        members::{
+            member::{Member, MemberStatus},
             ranges::{MIN_MEMBERS, RangeSums},
         },
+        message::{Body, encode_body},
+        output::Via,
+        push_pull::partners::Partners,
         queue::UpdateKey,
     },
     time::Time,

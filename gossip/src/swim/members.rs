@@ -5,6 +5,7 @@ pub(crate) mod table;
 
 pub(crate) mod metadata;
 pub(crate) mod names;
+pub(crate) mod ranges;
 pub(crate) mod tombstones;
 
 pub(crate) mod forget;

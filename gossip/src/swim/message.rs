@@ -19,9 +19,11 @@ use crate::{
     },
     swim::{
         legacy::wire::WantedNumbers,
-        members::forget::{FORGOTTEN_UPDATE, Forgotten},
+        members::{
+            forget::{FORGOTTEN_UPDATE, Forgotten},
+            ranges::RangeSums,
+        },
         output::Via,
-        push_pull::ranges::RangeSums,
     },
 };
 

@@ -3,7 +3,7 @@
 //! One node sends the fingerprints of its members. The other replies with the members that differ,
 //! and with the fingerprints that it does not know; the first then sends those members. Neither
 //! keeps state between these steps, and equal tables cost eight bytes a member. Large tables
-//! are first compared by the sums of [`ranges`], and only those that differ take these steps.
+//! are first compared by [`RangeSums`], and only the ranges that differ take these steps.
 //!
 //! About one join in a hundred misses a member. So tables that differ in two acks in a row are
 //! exchanged, and a node that has joined soon exchanges state with a second member. A page is
@@ -11,7 +11,6 @@
 
 pub(crate) mod page_limit;
 pub(crate) mod partners;
-pub(crate) mod ranges;
 
 use std::collections::BTreeSet;
 
@@ -23,6 +22,7 @@ use crate::{
     swim::{
         members::{
             member::{Member, MemberStatus, fingerprint},
+            ranges::RangeSums,
             table::MemberTable,
         },
         message::{
@@ -41,6 +41,21 @@ pub(crate) struct LocalState<'a> {
 
 const FIRST: NodeId = NodeId([0; 32]);
 const LAST: NodeId = NodeId([255; 32]);
+
+impl RangeSums {
+    /// Returns the sums of a table and its own node.
+    pub(crate) fn of(state: LocalState<'_>) -> Self {
+        let mut sums = state.table.range_sums().clone();
+        sums.add(state.own.node, own_fingerprint(state.own));
+        sums
+    }
+
+    /// Returns the requests for the ranges in which another node's sums differ from `state`.
+    pub(crate) fn requests(&self, state: LocalState<'_>) -> Vec<Bytes> {
+        let Some(spans) = self.differing(&Self::of(state)) else { return requests(state) };
+        spans.into_iter().flat_map(|(first, last)| requests_between(state, first, last)).collect()
+    }
+}
 
 /// The digest of the live members, including this node.
 pub(crate) fn digest(state: LocalState<'_>) -> u64 {

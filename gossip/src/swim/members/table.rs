@@ -23,9 +23,9 @@ use crate::{
         members::{
             member::{Member, MemberStatus},
             names::Names,
+            ranges::RangeSums,
             tombstones::{Removal, Tombstone, Tombstones},
         },
-        push_pull::ranges::RangeSums,
     },
     time::Time,
 };

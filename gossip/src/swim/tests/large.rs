@@ -7,7 +7,7 @@ use rumormill_endpoint::Features;
 use super::*;
 use crate::{
     pack_features,
-    swim::{detector::neighbors::MAX_NEIGHBORS, push_pull::ranges::RangeSums},
+    swim::{detector::neighbors::MAX_NEIGHBORS, members::ranges::RangeSums},
 };
 
 /// Returns node 0 with the members from 1 to `others`, which have these features.

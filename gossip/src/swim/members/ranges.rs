@@ -1,12 +1,9 @@
 //! Sums over ranges of ids, by which two large tables are compared before fingerprints are sent.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use rumormill_transport_api::NodeId;
 
-use crate::{
-    encoding::malformed::Malformed,
-    swim::push_pull::{LocalState, own_fingerprint, requests, requests_between},
-};
+use crate::encoding::malformed::Malformed;
 
 /// The sum of the fingerprints of all known members in each range. The first six bits of an id
 /// are the number of its range.
@@ -28,13 +25,6 @@ impl Default for RangeSums {
 }
 
 impl RangeSums {
-    /// Returns the sums of a table and its own node.
-    pub(crate) fn of(state: LocalState<'_>) -> Self {
-        let mut sums = state.table.range_sums().clone();
-        sums.add(state.own.node, own_fingerprint(state.own));
-        sums
-    }
-
     pub(crate) fn add(&mut self, node: NodeId, fingerprint: u64) {
         let sum = &mut self.0[usize::from(node.0[0]) / RANGE_WIDTH];
         *sum = sum.wrapping_add(fingerprint);
@@ -44,20 +34,20 @@ impl RangeSums {
         self.add(node, fingerprint.wrapping_neg());
     }
 
-    /// Returns the requests for the ranges in which another node's sums differ from `state`.
-    pub(crate) fn requests(&self, state: LocalState<'_>) -> Vec<Bytes> {
-        let ours = Self::of(state);
-        let differing: Vec<usize> = (0..RANGES).filter(|it| self.0[*it] != ours.0[*it]).collect();
+    /// Returns the first and the last id of each run of ranges whose sums differ; `None` if most do.
+    pub(crate) fn differing(&self, other: &Self) -> Option<Vec<(NodeId, NodeId)>> {
+        let differing: Vec<usize> = (0..RANGES).filter(|it| self.0[*it] != other.0[*it]).collect();
         if differing.len() > RANGES / 2 {
-            return requests(state);
+            return None;
         }
-        let of_run = |run: &[usize]| {
-            let (mut first, mut last) = ([0; 32], [255; 32]);
+        let ends = |run: &[usize]| {
+            let mut first = [0; 32];
+            let mut last = [255; 32];
             first[0] = (run[0] * RANGE_WIDTH) as u8;
             last[0] = ((run[0] + run.len()) * RANGE_WIDTH - 1) as u8;
-            requests_between(state, NodeId(first), NodeId(last))
+            (NodeId(first), NodeId(last))
         };
-        differing.chunk_by(|one, next| one + 1 == *next).flat_map(of_run).collect()
+        Some(differing.chunk_by(|one, next| one + 1 == *next).map(ends).collect())
     }
 
     pub(crate) fn put(&self, buf: &mut BytesMut) {
