@@ -1,8 +1,5 @@
 //! What was refused or dropped, by reason.
 
-pub(crate) mod broadcast;
-pub(crate) mod relay;
-
 /// Counters since the start. Everything that is refused or dropped is counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
@@ -52,4 +49,45 @@ pub struct Counters {
     pub rumors_unserved: u64,
     /// Rumors that were given up: the numbers in all [gaps](crate::Gap).
     pub rumors_lost: u64,
+}
+
+/// Counters of the tree and of topics, since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BroadcastCounters {
+    /// Batches that this node has signed for the tree. Under load each has many messages.
+    pub batches_signed: u64,
+    /// Rumors and topic messages of other members that arrived in a new batch.
+    pub received: u64,
+    /// Copies of batches that this node has sent to members, without retransmissions.
+    pub forwarded: u64,
+    /// Ranges that the next member took over, because a forwarder did not ack in time.
+    pub takeovers: u64,
+    /// Copies that asked for no ack, because too many were unacked.
+    pub untracked: u64,
+    /// Requests for missing batches.
+    pub repair_requests: u64,
+    /// Topic messages that this node has published.
+    pub topic_published: u64,
+    /// Topic messages that never reached this node, and were reported in gaps.
+    pub topic_lost: u64,
+    /// Topic messages that a subscriber missed because it was too slow, or could not decode.
+    pub topic_missed: u64,
+}
+
+/// What this member has relayed for others since its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RelayCounters {
+    /// Conns that are relayed now.
+    pub active: u64,
+    /// Conns that were relayed, the active ones included.
+    pub conns: u64,
+    /// Bytes that were passed on, those that were sent again included.
+    pub bytes: u64,
+    /// Messages that were dropped: a limit was reached, they were malformed or relayed before, or
+    /// their conn had ended.
+    pub dropped: u64,
+    /// Conns that this member has refused to relay.
+    pub refused: u64,
 }

@@ -1,16 +1,12 @@
 //! Runs the membership state machine with an endpoint and a clock.
 
-mod admission;
 mod broadcast_request;
 #[cfg(feature = "stream")]
 mod event_stream;
-mod former_members;
 mod member_list;
 mod outputs;
-mod own_member;
 mod peers;
 mod reachability;
-mod relay_use;
 mod rumor_channel;
 pub(crate) mod subscription;
 pub(crate) mod topic;
@@ -46,8 +42,8 @@ use crate::{
     MemberStatus, Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
-        former_members::FormerMembers,
         member_list::MemberList,
+        peers::FormerMembers,
         reachability::Reachability,
         rumor_channel::{RumorChannel, RumorSender},
     },
@@ -112,7 +108,7 @@ enum Command {
     Broadcast(BroadcastRequest),
     Contact(NodeId),
     Forget(NodeId, oneshot::Sender<Result<(), ForgetError>>),
-    Recheck(admission::Recheck),
+    Recheck(Recheck),
     SetProfile(Profile),
     SetMetadata(Bytes),
     Leave(Duration, oneshot::Sender<LeaveReport>),
@@ -120,6 +116,14 @@ enum Command {
 
 /// Signs with the key of an endpoint.
 struct EndpointSigner(Arc<Endpoint>);
+
+/// How much of the admission of each member is checked.
+#[derive(Clone, Copy, Debug)]
+enum Recheck {
+    All,
+    /// All but the signatures, which were verified when the records arrived.
+    Tickets,
+}
 
 impl Signer for EndpointSigner {
     fn node(&self) -> NodeId {
@@ -186,7 +190,7 @@ impl Gossip {
         let (rumor_channel, (counters_sender, counters)) =
             (Arc::<RumorChannel>::default(), watch::channel(swim.counters()));
         let (key_conflict_sender, key_conflict) = watch::channel(None);
-        let (own_member_sender, own_member) = watch::channel(own_member::info(&swim));
+        let (own_member_sender, own_member) = watch::channel(member_list::own_info(&swim));
         let endpoint_events = endpoint.events();
         let relay = Relay::start(endpoint.clone(), members.clone());
         let relay_handle = relay.handle();
@@ -406,6 +410,18 @@ impl Gossip {
     pub fn relay_counters(&self) -> RelayCounters {
         self.relay.counters()
     }
+
+    /// Removes the members that the endpoint does not admit any more, with their rumors. Call it after
+    /// [`set_admission`](rumormill_endpoint::Endpoint::set_admission). Cancel-safe.
+    pub async fn recheck_admission(&self) {
+        drop(self.commands.send(Command::Recheck(Recheck::All)).await);
+    }
+
+    /// Like [`recheck_admission`](Self::recheck_admission), but verifies no signature. It suffices when
+    /// tickets were revoked or time has passed. Cancel-safe.
+    pub async fn recheck_tickets(&self) {
+        drop(self.commands.send(Command::Recheck(Recheck::Tickets)).await);
+    }
 }
 
 impl Drop for Gossip {
@@ -554,6 +570,14 @@ impl Driver {
     fn next_wake(&self) -> Instant {
         let wait = self.swim.deadline().map(|due| due.since(now(&self.clock)));
         Instant::now() + wait.unwrap_or(MAX_WAKE_INTERVAL).min(MAX_WAKE_INTERVAL)
+    }
+
+    fn recheck(&mut self, recheck: Recheck) {
+        let endpoint = &self.endpoint;
+        self.swim.remove_denied(now(&self.clock), |record| match recheck {
+            Recheck::All => endpoint.admits(record.node, &record.ticket).map(drop),
+            Recheck::Tickets => endpoint.still_admits(record.node, &record.ticket),
+        });
     }
 }
 

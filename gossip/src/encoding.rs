@@ -1,4 +1,212 @@
 //! What all encodings of this crate share: the form of addresses, and the error of decoders.
 
-pub(crate) mod address;
-pub(crate) mod malformed;
+use std::net::SocketAddr;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
+use rumormill_endpoint::Features;
+use rumormill_transport_api::{
+    Addr,
+    cursor::{array, slice},
+};
+
+/// Why a message, record or address could not be decoded. No part of it was used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+pub enum Malformed {
+    /// A part of it exceeds its limit.
+    #[error("a part of it is longer than allowed")]
+    Long,
+    /// It ends too early.
+    #[error("it is cut short")]
+    Short,
+    /// A field has an unknown value, or bytes are left over.
+    #[error("a field has an unknown value")]
+    Unknown,
+    /// Its version is not supported.
+    #[error("it is of another version")]
+    Version,
+}
+
+impl From<TryGetError> for Malformed {
+    fn from(_: TryGetError) -> Self {
+        Self::Short
+    }
+}
+
+/// Reads a slice that is preceded by its length in one byte.
+pub(crate) fn short_slice<'a>(rest: &mut &'a [u8], max: usize) -> Result<&'a [u8], Malformed> {
+    let len = usize::from(rest.try_get_u8()?);
+    if len <= max { Ok(slice(rest, len)?) } else { Err(Malformed::Long) }
+}
+
+/// Checks that no bytes are left over.
+pub(crate) fn end(rest: &[u8]) -> Result<(), Malformed> {
+    if rest.is_empty() { Ok(()) } else { Err(Malformed::Unknown) }
+}
+
+/// Encodes an address for a record. Options are left out, since the dialer chooses them. Returns
+/// `None` if it takes more than [`MAX_ADDRESS`] bytes.
+pub fn pack(addr: &Addr) -> Option<Bytes> {
+    pack_as(addr, 0)
+}
+
+/// Encodes an address of the broker that a member hosts, as [`pack`] does. No member dials it to
+/// reach the node.
+pub fn pack_broker(addr: &Addr) -> Option<Bytes> {
+    pack_as(addr, OF_BROKER)
+}
+
+/// Encodes the features of a member as an entry among the addresses of its record. It takes one of
+/// their places.
+pub fn pack_features(features: Features) -> Bytes {
+    [&FEATURES[..], &features.to_bytes()].concat().into()
+}
+
+/// Returns the features among the addresses of a record; none if it has no entry for them.
+pub fn unpack_features(addresses: &[Bytes]) -> Features {
+    let entry = addresses.iter().find_map(|address| address.strip_prefix(&FEATURES));
+    entry.map_or(Features::NONE, Features::from_bytes)
+}
+
+fn pack_as(addr: &Addr, flag: u8) -> Option<Bytes> {
+    let mut buf = BytesMut::with_capacity(32);
+    buf.put_u8(u8::try_from(addr.scheme().len()).ok()?);
+    buf.put_slice(addr.scheme().as_bytes());
+    match plain_socket(addr.rest()) {
+        Some(SocketAddr::V4(socket)) => {
+            buf.put_u8(V4 | flag);
+            buf.put_slice(&socket.ip().octets());
+            buf.put_u16(socket.port());
+        }
+        Some(SocketAddr::V6(socket)) => {
+            buf.put_u8(V6 | flag);
+            buf.put_slice(&socket.ip().octets());
+            buf.put_u16(socket.port());
+        }
+        None => {
+            buf.put_u8(TEXT | flag);
+            buf.put_slice(addr.rest().as_bytes());
+        }
+    }
+    (buf.len() <= MAX_ADDRESS).then(|| buf.freeze())
+}
+
+/// Parses an IP address and port, if its text is the canonical one, so that decoding restores the
+/// same text.
+fn plain_socket(rest: &str) -> Option<SocketAddr> {
+    rest.parse().ok().filter(|socket: &SocketAddr| socket.to_string() == rest && !has_scope(socket))
+}
+
+fn has_scope(socket: &SocketAddr) -> bool {
+    matches!(socket, SocketAddr::V6(socket) if socket.scope_id() != 0 || socket.flowinfo() != 0)
+}
+
+/// Decodes an address of a record.
+///
+/// # Errors
+/// [`Malformed`], also for kinds that this version does not know. The other addresses of the record
+/// may still be good.
+pub fn unpack(bytes: &[u8]) -> Result<Addr, Malformed> {
+    unpack_as(bytes, 0)
+}
+
+/// Decodes an address of the broker that a member hosts.
+///
+/// # Errors
+/// [`Malformed`], also for the addresses of the node itself.
+pub fn unpack_broker(bytes: &[u8]) -> Result<Addr, Malformed> {
+    unpack_as(bytes, OF_BROKER)
+}
+
+fn unpack_as(mut bytes: &[u8], flag: u8) -> Result<Addr, Malformed> {
+    let scheme = text(short_slice(&mut bytes, Addr::MAX_SCHEME)?)?;
+    let socket = |ip: std::net::IpAddr, port| SocketAddr::new(ip, port).to_string();
+    let rest = match bytes.try_get_u8()? ^ flag {
+        TEXT => text(std::mem::take(&mut bytes))?.to_owned(),
+        V4 => socket(array::<4>(&mut bytes)?.into(), bytes.try_get_u16()?),
+        V6 => socket(array::<16>(&mut bytes)?.into(), bytes.try_get_u16()?),
+        _ => return Err(Malformed::Unknown),
+    };
+    end(bytes)?;
+    Addr::new(scheme, &rest).map_err(|_| Malformed::Unknown)
+}
+
+fn text(bytes: &[u8]) -> Result<&str, Malformed> {
+    std::str::from_utf8(bytes).map_err(|_| Malformed::Unknown)
+}
+
+/// Bytes of an address, at most.
+pub const MAX_ADDRESS: usize = 128;
+
+const TEXT: u8 = 0;
+const V4: u8 = 4;
+const V6: u8 = 6;
+
+/// Added to the kind of an address of a broker. Older nodes ignore such a kind.
+const OF_BROKER: u8 = 0x80;
+
+/// The beginning of the entry with a member's features: an empty scheme, and a kind that older nodes
+/// ignore.
+const FEATURES: [u8; 2] = [0, 0x40];
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Calls `read` with every prefix of `whole`, with each bit of it flipped, and with a byte
+    /// appended.
+    ///
+    /// This shows that malformed bytes cause no panic. `read` itself asserts what else must hold
+    /// for them.
+    pub(crate) fn for_each_corruption(whole: &[u8], mut read: impl FnMut(&[u8])) {
+        for len in 0..whole.len() {
+            read(&whole[..len]);
+        }
+        for bit in 0..8 * whole.len() {
+            let mut bent = whole.to_vec();
+            bent[bit / 8] ^= 1 << (bit % 8);
+            read(&bent);
+        }
+        let longer: Vec<u8> = whole.iter().copied().chain([0]).collect();
+        read(&longer);
+    }
+
+    #[test]
+    fn features_are_an_entry_that_is_no_address() {
+        let (entry, address) = (pack_features(Features::PIECES), "tcp://a:1".parse().unwrap());
+        assert_eq!(*entry, [0, 0x40, 1]);
+        assert!(unpack(&entry).is_err() && unpack_broker(&entry).is_err());
+        let address = pack(&address).unwrap();
+        assert_eq!(unpack_features(std::slice::from_ref(&address)), Features::NONE);
+        assert_eq!(unpack_features(&[address, entry]), Features::PIECES);
+        assert_eq!(unpack_features(&[vec![0, 0x40, 0x81, 7, 7].into()]), Features::PIECES);
+    }
+
+    fn check(text: &str, len: usize) {
+        let addr: Addr = text.parse().unwrap();
+        let packed = pack(&addr).unwrap();
+        assert_eq!(packed.len(), len, "{text}");
+        assert_eq!(unpack(&packed).unwrap(), addr);
+        let of_broker = pack_broker(&addr).unwrap();
+        assert_eq!(unpack_broker(&of_broker).unwrap(), addr);
+        assert!(unpack(&of_broker).is_err() && unpack_broker(&packed).is_err());
+        for_each_corruption(&packed, |bytes| drop(unpack(bytes)));
+    }
+
+    #[test]
+    fn addresses_come_back_as_they_were() {
+        check("tcp://127.0.0.1:7946", 4 + 1 + 6);
+        check("quic://[::1]:7946", 5 + 1 + 18);
+        check("tcp://node.example:7946", 4 + 1 + 17);
+        check("unix:///run/a.sock", 5 + 1 + 11);
+        check("mem://a", 4 + 1 + 1);
+    }
+
+    #[test]
+    fn unusual_texts_stay_texts() {
+        for text in ["tcp://[::0001]:1", "tcp://[fe80::1%252]:80", "tcp://127.0.0.1:007"] {
+            let addr: Addr = text.parse().unwrap();
+            assert_eq!(unpack(&pack(&addr).unwrap()).unwrap(), addr, "{text}");
+        }
+        assert_eq!(pack(&Addr::new("unix", &"/a".repeat(100)).unwrap()), None);
+    }
+}

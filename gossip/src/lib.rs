@@ -99,7 +99,7 @@ mod deprecated;
 #[doc(hidden)]
 pub use broadcast::tree::wire::recode_tree_message;
 pub use config::{Config, Dissemination, Lifeguard};
-pub use counters::{Counters, broadcast::BroadcastCounters, relay::RelayCounters};
+pub use counters::{BroadcastCounters, Counters, RelayCounters};
 pub use deprecated::*;
 #[cfg(feature = "typed")]
 pub use driver::typed_topic::TypedTopic;
@@ -111,10 +111,8 @@ pub use driver::{
     topic::{Topic, TopicError},
 };
 pub use encoding::{
-    address::{
-        MAX_ADDRESS, pack, pack_broker, pack_features, unpack, unpack_broker, unpack_features,
-    },
-    malformed::Malformed,
+    MAX_ADDRESS, Malformed, pack, pack_broker, pack_features, unpack, unpack_broker,
+    unpack_features,
 };
 #[doc(hidden)]
 pub use relay::recode_relay_message;

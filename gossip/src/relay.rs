@@ -12,7 +12,6 @@ mod conn;
 mod dialer;
 
 mod any_conn;
-mod counters;
 mod message;
 mod rate_limit;
 mod window;

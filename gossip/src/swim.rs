@@ -12,7 +12,6 @@ mod receive;
 mod send;
 mod timers;
 
-mod admission;
 mod exchange;
 mod forget;
 mod identity;
@@ -41,7 +40,11 @@ use crate::{
         signer::{ClusterSigner, Signer},
     },
     swim::{
-        detector::{awareness::Awareness, contacts::Contacts, probe::Prober, sweep::Sweeper},
+        detector::{
+            neighbors::Contacts,
+            probe::{Awareness, Prober},
+            sweep::Sweeper,
+        },
         legacy::Legacy,
         members::{
             forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
@@ -49,7 +52,7 @@ use crate::{
         },
         message::encode_record,
         output::{Event, Input, Output, Via},
-        push_pull::page_limit::PageLimit,
+        push_pull::PageLimit,
         queue::{BroadcastQueue, UpdateKey},
     },
     time::Time,

@@ -15,25 +15,24 @@
 //! - **An ack** by a forwarder that withholds the batch leaves its range to repair.
 //! - **Digests and watermarks** only cause requests, as those of [rumors](crate::broadcast::rumors) do.
 
-pub(crate) mod claims;
 pub(crate) mod forwards;
-pub(crate) mod pending;
 pub(crate) mod ring;
 pub(crate) mod store;
 pub(crate) mod wire;
 
-use rumormill_transport_api::NodeId;
+use std::collections::{BTreeMap, VecDeque};
+
+use rumormill_transport_api::{NodeId, Rate, RateUsage};
 
 use crate::{
     broadcast::{
+        quota::BATCHES_PER_SECOND,
         topics::Topics,
-        tree::{
-            claims::Claims, forwards::Forwards, pending::Pending, ring::Ring, store::BatchStore,
-        },
+        tree::{forwards::Forwards, ring::Ring, store::BatchStore},
     },
     config::Config,
-    counters::broadcast::BroadcastCounters,
-    signed::batch::Sequence,
+    counters::BroadcastCounters,
+    signed::batch::{Entry, MAX_ENTRIES, Sequence},
     time::Time,
 };
 
@@ -50,6 +49,40 @@ pub(crate) struct Tree {
 
     pub(crate) counters: BroadcastCounters,
     pending: [Pending; 2],
+}
+
+/// The claims that wait, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Claims {
+    waiting: BTreeMap<ClaimKey, Claim>,
+    due: VecDeque<(Time, ClaimKey)>,
+}
+
+/// That a peer has the messages of an origin up to a number.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Claim {
+    pub(crate) peer: NodeId,
+    pub(crate) sequence: Sequence,
+    pub(crate) origin: NodeId,
+    pub(crate) epoch: u64,
+    pub(crate) highest: u64,
+}
+
+/// Each peer has claims of its own, so that a false one displaces no other.
+type ClaimKey = (NodeId, Sequence, NodeId);
+
+/// The entries of the next batch of one sequence.
+///
+/// A signature costs each receiver more than all else, so an origin makes a limited number of them.
+/// An idle origin signs at once. A busy one signs what has accumulated, every 10 ms.
+#[derive(Debug, Default)]
+pub(crate) struct Pending {
+    entries: Vec<Entry>,
+    /// The epoch and the number of the first entry.
+    start: (u64, u64),
+    bytes: usize,
+    due: Option<Time>,
+    signatures: RateUsage<Time>,
 }
 
 impl Tree {
@@ -84,3 +117,60 @@ impl Tree {
         due.into_iter().flatten().min()
     }
 }
+
+impl Claims {
+    /// Adds a claim, in place of an earlier one of that peer. Returns whether there was room.
+    pub(crate) fn insert(&mut self, claim: Claim, due: Time) -> bool {
+        let (key, has_room) =
+            ((claim.peer, claim.sequence, claim.origin), self.due.len() < MAX_CLAIMS);
+        if has_room && self.waiting.insert(key, claim).is_none() {
+            self.due.push_back((due, key));
+        }
+        has_room
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Time> {
+        self.due.front().map(|(due, _)| *due)
+    }
+
+    pub(crate) fn take_due(&mut self, now: Time) -> Option<Claim> {
+        self.next_due().filter(|due| *due <= now)?;
+        self.waiting.remove(&self.due.pop_front()?.1)
+    }
+}
+
+impl Pending {
+    /// When the entries are to be signed; `None` if there are none.
+    pub(crate) fn due(&self) -> Option<Time> {
+        self.due
+    }
+
+    /// Whether a batch of up to `max_bytes` has room for another entry.
+    pub(crate) fn has_room(&self, entry: &Entry, max_bytes: usize) -> bool {
+        self.entries.len() < MAX_ENTRIES && self.bytes + entry.max_len() <= max_bytes
+    }
+
+    /// Adds the entry with this epoch and number, which follows the others.
+    pub(crate) fn push(&mut self, entry: Entry, id: (u64, u64), now: Time) {
+        if self.entries.is_empty() {
+            self.start = id;
+            self.due = Some(now + self.signatures.wait(1, SIGNATURES, now));
+        }
+        self.bytes += entry.max_len();
+        self.entries.push(entry);
+    }
+
+    /// Takes all entries, with the epoch and the number of the first.
+    pub(crate) fn take(&mut self, now: Time) -> Option<((u64, u64), Vec<Entry>)> {
+        self.due.take()?;
+        // A full batch may exceed the rate, and must not delay the next one.
+        self.signatures.try_take(1, SIGNATURES, now);
+        self.bytes = 0;
+        Some((self.start, std::mem::take(&mut self.entries)))
+    }
+}
+
+/// Claims that wait, at most. Further ones are dropped and counted; the next digest repeats them.
+const MAX_CLAIMS: usize = 4096;
+
+const SIGNATURES: Rate = Rate::per_second(BATCHES_PER_SECOND, 16);

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 use rumormill_transport_api::cursor::{array, slice};
 
-use crate::{encoding::malformed::Malformed, signed::accusation::ShortId};
+use crate::{encoding::Malformed, signed::accusation::ShortId};
 
 /// Which rumors of an origin a node has received in one epoch. It is not signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

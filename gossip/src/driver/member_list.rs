@@ -6,13 +6,22 @@ use bytes::Bytes;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::watch;
 
-use crate::{Member, MemberInfo, Signer, Swim, Time, unpack, unpack_broker};
+use crate::{
+    Member, MemberInfo, MemberStatus, RecordState, Signer, Swim, Time, driver::Gossip, unpack,
+    unpack_broker,
+};
 
-impl super::Gossip {
+impl Gossip {
     /// Calls `read` with the [members](Self::members), which are not copied. Gossip waits meanwhile.
     #[doc(hidden)]
     pub fn read_members<T>(&self, read: impl FnOnce(&[MemberInfo]) -> T) -> T {
         read(&self.members.borrow())
+    }
+
+    /// Returns receivers of this node's own entry and of the other members. Both end with the membership.
+    #[doc(hidden)]
+    pub fn watch_records(&self) -> (watch::Receiver<MemberInfo>, watch::Receiver<Vec<MemberInfo>>) {
+        (self.own_member.clone(), self.members.clone())
     }
 }
 
@@ -93,6 +102,26 @@ fn broker_addrs(member: &Member) -> Vec<(NodeId, Addr)> {
 /// Returns the addresses that this version can read.
 pub(super) fn unpack_all(addresses: &[Bytes]) -> Vec<Addr> {
     addresses.iter().filter_map(|bytes| unpack(bytes).ok()).collect()
+}
+
+/// Publishes the entry of this node, if it has signed a new record.
+pub(super) fn update_own(sender: &watch::Sender<MemberInfo>, swim: &Swim<impl Signer>) {
+    if sender.borrow().version != swim.own().version {
+        sender.send_replace(own_info(swim));
+    }
+}
+
+pub(super) fn own_info(swim: &Swim<impl Signer>) -> MemberInfo {
+    let record = swim.own();
+    let is_alive = record.state == RecordState::Alive;
+    MemberInfo {
+        node: record.node,
+        name: record.name.clone(),
+        addresses: unpack_all(&record.addresses),
+        standing: if is_alive { MemberStatus::Alive } else { MemberStatus::Left },
+        metadata: Some(swim.own_metadata()),
+        version: record.version,
+    }
 }
 
 #[cfg(test)]

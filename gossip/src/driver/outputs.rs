@@ -10,7 +10,10 @@ use tracing::{trace, warn};
 use crate::{
     Event, Member, MemberStatus, Output, Via,
     broadcast::tree::wire::is_tree_message,
-    driver::{Driver, KeyConflict, RumorEvent, member_list::unpack_all},
+    driver::{
+        Driver, KeyConflict, RumorEvent,
+        member_list::{unpack_all, update_own},
+    },
 };
 
 impl Driver {
@@ -50,7 +53,7 @@ impl Driver {
         }
         self.deliver_topics();
         self.member_list.update(&self.swim, &changed);
-        super::own_member::update(&self.own_member_sender, &self.swim);
+        update_own(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {
             let (addresses, session) = (unpack_all(&record.addresses), record.session);
             self.key_conflict_sender.send_replace(Some(KeyConflict { addresses, session }));

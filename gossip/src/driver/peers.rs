@@ -1,14 +1,27 @@
 //! Keeps the peers of the endpoint in step with the members. Gossip owns what is known of a member,
 //! and the endpoint may drop its copy when it needs room or does not admit the member.
 
+use std::{collections::BTreeSet, future::pending, sync::Arc};
+
 use rumormill_endpoint::{Endpoint, Presence};
 use rumormill_transport_api::NodeId;
+use tokio::task::JoinSet;
 use tracing::warn;
 
 use crate::{
     Config, Dissemination, MAX_RUMOR, MAX_RUMORS_MESSAGE, MemberStatus, driver::Driver, unpack,
     unpack_features,
 };
+
+/// The dials of former members that are under way. Dropping it ends them.
+///
+/// Most of them are gone for good. Messages that waited for such a dial would be dropped as unreachable,
+/// which says that a live member cannot be reached. So the dial comes first, and the messages follow it.
+#[derive(Debug, Default)]
+pub(super) struct FormerMembers {
+    dialling: BTreeSet<NodeId>,
+    dials: JoinSet<(NodeId, bool)>,
+}
 
 impl Driver {
     /// Tells the endpoint the status, the session, the features and the ticket of a member.
@@ -47,6 +60,30 @@ impl Driver {
     }
 }
 
+impl FormerMembers {
+    /// Starts to dial a member, unless that is under way.
+    pub(super) fn dial(&mut self, endpoint: &Arc<Endpoint>, node: NodeId) {
+        if self.dialling.len() < MAX_DIALS && self.dialling.insert(node) {
+            let endpoint = endpoint.clone();
+            self.dials.spawn(async move { (node, endpoint.dial_peer(node).await) });
+        }
+    }
+
+    /// Waits until a dial has reached its member. Cancel-safe.
+    pub(super) async fn next_reached(&mut self) -> NodeId {
+        while let Some(ended) = self.dials.join_next().await {
+            // An error is a panic, or the end of the runtime.
+            let Ok((node, is_reached)) = ended else { continue };
+            self.dialling.remove(&node);
+            if is_reached {
+                return node;
+            }
+        }
+        self.dialling.clear();
+        pending().await
+    }
+}
+
 /// Limits the config to what the endpoint can do. A rumor longer than its messages would reach no
 /// member.
 pub(super) fn clamp_config(config: Config, endpoint: &Endpoint) -> Config {
@@ -65,3 +102,6 @@ fn members_max(config: &Config, max_peers: usize) -> usize {
     }
     members_max.min(max_peers)
 }
+
+/// Dials at a time. Beyond it, a member waits for its next turn.
+const MAX_DIALS: usize = 16;

@@ -13,7 +13,7 @@ use tracing::warn;
 
 use crate::{
     Member, MemberStatus, Time, Via,
-    driver::{Driver, now, relay_use::RelayUse},
+    driver::{Driver, now},
     swim::{
         detector::neighbors::MAX_NEIGHBORS,
         message::{Body, encode_body},
@@ -57,6 +57,18 @@ enum Change {
     Found,
 }
 
+/// Since when this node takes part in relayed conns, as an end or as their relay.
+///
+/// A member can only relay to those that it has a conn with, and in a large cluster these are its
+/// neighbors. Where not all members reach each other, the few that could relay would seldom have both
+/// conns. So the nodes that take part in relayed conns probe all members, at the cost of handshakes.
+#[derive(Debug, Default)]
+struct RelayUse {
+    /// The first and the last time at which it did.
+    span: Option<(Time, Time)>,
+    relayed_bytes: u64,
+}
+
 /// How often the routes to live members are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -66,6 +78,12 @@ const MEMBERS_PER_CHECK: f64 = 256.0;
 const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lines about one subject.
 const MAX_LINES: Rate = Rate::new(1, Duration::from_secs(60), 16);
+
+/// How long relays have to be in use. A shorter use bridges a slow dial.
+const MIN_USE: Duration = Duration::from_secs(30);
+
+/// After how long a pause the use has ended.
+const USE_TIMEOUT: Duration = Duration::from_secs(90);
 
 impl Driver {
     /// Warns of the addresses of a member that this node does not dial, once of each.
@@ -260,6 +278,19 @@ impl Default for Reachability {
     }
 }
 
+impl RelayUse {
+    /// Notes whether a member is reached through a relay, and the bytes that this node has relayed so
+    /// far. Returns whether the use lasts.
+    fn update(&mut self, is_relayed: bool, relayed_bytes: u64, now: Time) -> bool {
+        let has_relayed = std::mem::replace(&mut self.relayed_bytes, relayed_bytes) < relayed_bytes;
+        if is_relayed || has_relayed {
+            self.span.get_or_insert((now, now)).1 = now;
+        }
+        self.span.take_if(|(_, last)| now.since(*last) >= USE_TIMEOUT);
+        self.span.is_some_and(|(first, last)| last.since(first) >= MIN_USE)
+    }
+}
+
 /// Returns the number of reports that were left out, if there were any.
 fn non_zero(dropped: u64) -> Option<u64> {
     (0 < dropped).then_some(dropped)
@@ -332,5 +363,14 @@ mod tests {
         assert_eq!(state.exclude(NODE, addrs(&[1, 2, 3])), addrs(&[3]));
         assert_eq!(state.exclude(NODE, addrs(&[])), []);
         assert!(state.excluded.is_empty());
+    }
+
+    #[test]
+    fn only_a_use_that_lasts_counts() {
+        let mut usage = RelayUse::default();
+        let steps = [(0, 9), (5, 9), (100, 9), (105, 20), (140, 30), (225, 30), (230, 30)];
+        let lasts =
+            steps.map(|(at, bytes)| usage.update(false, bytes, Time(Duration::from_secs(at))));
+        assert_eq!(lasts, [false, false, false, false, true, true, false]);
     }
 }

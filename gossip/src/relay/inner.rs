@@ -10,7 +10,7 @@ use std::{
 
 use rumormill_endpoint::{Class, Endpoint, Message, SendError};
 use rumormill_transport_api::{
-    NodeId,
+    LogLimiter, NodeId,
     sync::{Mutex, MutexGuard},
 };
 use tokio::{
@@ -23,7 +23,6 @@ use crate::{
     relay::{
         any_conn::SCHEME,
         carried::{CarriedConns, Verdict},
-        counters::RelayStats,
         message::{Body, CloseReason, RelayMessage, Step},
     },
 };
@@ -59,6 +58,16 @@ pub(super) struct RelayedConn {
     /// What the other end has sent. It ends if the relay is gone.
     pub(super) arrived: mpsc::Receiver<Body>,
     pub(super) is_closed: bool,
+}
+
+/// The counters, and what decides when dropped messages are logged.
+#[derive(Debug)]
+struct RelayStats(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    counters: RelayCounters,
+    limiter: LogLimiter<()>,
 }
 
 impl RelayInner {
@@ -299,6 +308,53 @@ impl Drop for RelayedConn {
         if !self.is_closed {
             self.send(Body::Close(CloseReason::Finished));
         }
+    }
+}
+
+impl Default for RelayStats {
+    fn default() -> Self {
+        let (counters, limiter) = (RelayCounters::default(), LogLimiter::new(1));
+        Self(Mutex::new(State { counters, limiter }))
+    }
+}
+
+impl RelayStats {
+    /// Returns the counters; `active` is not among them.
+    fn counters(&self) -> RelayCounters {
+        self.with(|state| state.counters)
+    }
+
+    fn relayed(&self, bytes: usize) {
+        self.with(|state| state.counters.bytes += bytes as u64);
+    }
+
+    fn opened(&self) {
+        self.with(|state| state.counters.conns += 1);
+    }
+
+    fn refused(&self) {
+        self.with(|state| state.counters.refused += 1);
+    }
+
+    /// Counts a message of a conn that is not relayed any more. That is normal for a moment after its
+    /// end.
+    fn late(&self) {
+        self.with(|state| state.counters.dropped += 1);
+    }
+
+    /// Counts a dropped message of a member, and logs it from time to time.
+    fn dropped(&self, from: NodeId, why: &str, now: Instant) {
+        let unlogged = self.with(|state| {
+            state.counters.dropped += 1;
+            state.limiter.admit((), now)
+        });
+        if let Some(unlogged) = unlogged {
+            tracing::warn!(%from, why, "a message was not relayed{unlogged}");
+        }
+    }
+
+    fn with<R>(&self, f: impl FnOnce(&mut State) -> R) -> R {
+        f(&mut self.0.lock())
     }
 }
 

@@ -190,7 +190,7 @@ const MAX_LEN: usize = HEAD + MAX_DATA;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{encoding::malformed::tests::for_each_corruption, swim::message::Message};
+    use crate::{encoding::tests::for_each_corruption, swim::message::Message};
 
     fn messages() -> Vec<RelayMessage> {
         let bodies = [

@@ -7,16 +7,15 @@
 
 use bytes::{Buf, BufMut, BytesMut};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, cursor::array};
 
 use crate::{
-    encoding::malformed::Malformed,
+    encoding::Malformed,
     signed::{
         record::Version,
         signer::{ClusterSigner, Signer},
     },
 };
-use rumormill_transport_api::cursor::array;
 
 /// An accusation whose parties are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +127,7 @@ mod tests {
     use rumormill_identity::SecretKey;
 
     use super::*;
-    use crate::encoding::malformed::tests::for_each_corruption;
+    use crate::encoding::tests::for_each_corruption;
 
     const ABOUT: NodeId = NodeId([9; 32]);
     const VERSION: Version = Version { epoch: 0x0102, n: 3 };

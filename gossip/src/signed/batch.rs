@@ -11,7 +11,7 @@ use rumormill_transport_api::{
 };
 
 use crate::{
-    encoding::malformed::{Malformed, short_slice},
+    encoding::{Malformed, short_slice},
     signed::{
         accusation::{ShortId, short_id},
         rumor::{FORMAT, HEAD, MAX_RUMOR, RUMOR_OVERHEAD, RUMOR_UPDATE, Rumor, RumorId},

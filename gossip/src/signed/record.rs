@@ -6,16 +6,12 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, cursor::array};
 
 use crate::{
-    encoding::{
-        address::MAX_ADDRESS,
-        malformed::{Malformed, end, short_slice},
-    },
+    encoding::{MAX_ADDRESS, Malformed, end, short_slice},
     signed::signer::{ClusterSigner, Signer},
 };
-use rumormill_transport_api::cursor::array;
 
 /// What a member has published about itself, with its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -276,7 +272,7 @@ pub(crate) mod tests {
     use rumormill_identity::SecretKey;
 
     use super::*;
-    use crate::{encoding::malformed::tests::for_each_corruption, signed::signer::TestSigner};
+    use crate::{encoding::tests::for_each_corruption, signed::signer::TestSigner};
 
     pub(crate) fn header(epoch: u64, n: u32) -> RecordHeader {
         RecordHeader {

@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{
+    NodeId,
+    cursor::{array, slice},
+};
 
 use crate::{
-    encoding::malformed::Malformed,
+    encoding::Malformed,
     signed::{
         accusation::{ShortId, short_id},
         signer::{ClusterSigner, Signer},
     },
 };
-use rumormill_transport_api::cursor::{array, slice};
 
 /// A message from one member to all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -238,7 +240,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::{
-        encoding::malformed::{end, tests::for_each_corruption},
+        encoding::{end, tests::for_each_corruption},
         signed::signer::TestSigner,
     };
 

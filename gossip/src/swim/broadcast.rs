@@ -17,7 +17,7 @@ use crate::{
         topics::Delivery,
         tree::{ring::has_tree, wire::TreeMessage},
     },
-    counters::broadcast::BroadcastCounters,
+    counters::BroadcastCounters,
     signed::{
         accusation::{ShortId, short_id},
         batch::Sequence,

@@ -1,8 +1,5 @@
 //! Failure detection: probes and suspicions, with the extensions of Lifeguard.
 
-pub(crate) mod awareness;
-pub(crate) mod contacts;
-pub(crate) mod late_acks;
 pub(crate) mod neighbors;
 pub(crate) mod probe;
 pub(crate) mod suspicion;

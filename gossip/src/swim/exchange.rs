@@ -8,7 +8,7 @@ use rumormill_transport_api::NodeId;
 use tracing::{debug, trace};
 
 use crate::{
-    encoding::address::unpack_features,
+    encoding::unpack_features,
     signed::{record::Version, signer::Signer},
     swim::{
         Swim,
@@ -18,7 +18,6 @@ use crate::{
         },
         message::{Body, encode_body},
         output::Via,
-        push_pull::partners::Partners,
         queue::UpdateKey,
     },
     time::Time,
@@ -35,6 +34,13 @@ pub(super) struct Exchanges {
     /// The latest joins that were queued for gossip, the oldest first.
     joins: VecDeque<(NodeId, Version)>,
 }
+
+/// The members that were chosen for an exchange lately, and since when.
+///
+/// While members join or are suspected, a node exchanges state up to five times a second. Each new
+/// partner costs a stream and its handshake, which a starved node can afford least.
+#[derive(Debug, Default)]
+struct Partners(Vec<(NodeId, Time)>);
 
 /// How long digests have to differ before they cause an exchange: two acks in a row, if a probe is
 /// sent every second.
@@ -53,6 +59,12 @@ const MANY_MEMBERS: usize = 8;
 /// The joins that are gossiped at a time. Beyond it, the oldest are left to exchanges: a thousand would
 /// fill all packets for three minutes.
 const MAX_GOSSIPED_JOINS: usize = 64;
+
+/// The partners at a time. Beyond it, one of them stands in for any other member.
+const MAX_PARTNERS: usize = 4;
+
+/// How long a member stays a partner.
+const PARTNER_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<S: Signer> Swim<S> {
     /// Exchanges state if a peer knows other members, and the difference lasts.
@@ -136,5 +148,26 @@ impl<S: Signer> Swim<S> {
         trace!(%with, "comparing ranges of members");
         let sums = Body::RangeSums(RangeSums::of(self.local_state()));
         self.push(with, Via::Stream, encode_body(&sums).freeze());
+    }
+}
+
+impl Partners {
+    /// Returns `wanted` if it is a partner or there is room for it, or else a random partner.
+    fn choose(
+        &mut self,
+        wanted: NodeId,
+        is_alive: impl Fn(NodeId) -> bool,
+        now: Time,
+        rng: &mut impl Rng,
+    ) -> NodeId {
+        self.0.retain(|(node, since)| now.since(*since) < PARTNER_TIMEOUT && is_alive(*node));
+        if self.0.iter().any(|(node, _)| *node == wanted) {
+            return wanted;
+        }
+        if self.0.len() < MAX_PARTNERS {
+            self.0.push((wanted, now));
+            return wanted;
+        }
+        self.0.choose(rng).map_or(wanted, |(node, _)| *node)
     }
 }

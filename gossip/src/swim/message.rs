@@ -11,7 +11,7 @@ use rumormill_transport_api::{
 
 use crate::{
     broadcast::wire::{DigestEntry, Watermark, put_all, read_all},
-    encoding::malformed::Malformed,
+    encoding::Malformed,
     signed::{
         accusation::{Accusation, RawAccusation},
         record::{MAX_METADATA, MAX_RECORD, Record, Version},
@@ -325,7 +325,7 @@ impl Update {
 mod tests {
     use super::*;
     use crate::{
-        encoding::malformed::tests::for_each_corruption,
+        encoding::tests::for_each_corruption,
         signed::{
             accusation::AccusationKind,
             record::tests::record,

@@ -9,7 +9,7 @@ use crate::{
     signed::{accusation::AccusationKind, signer::Signer},
     swim::{
         Swim,
-        detector::{contacts::FEW_MEMBERS, neighbors::MAX_NEIGHBORS},
+        detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS},
         message::{Body, encode_accusation, encode_body, encode_record},
         output::{Output, Via},
         push_pull::{self, LocalState},

@@ -10,7 +10,7 @@ use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    encoding::address::unpack_features,
+    encoding::unpack_features,
     signed::{accusation::short_id, record::Record},
 };
 

@@ -6,7 +6,7 @@ use rumormill_transport_api::cursor::array;
 
 use crate::{
     broadcast::wire::{DigestEntry, ListItem, Watermark, put_all, read_all},
-    encoding::malformed::{Malformed, end},
+    encoding::{Malformed, end},
     signed::{
         accusation::ShortId,
         batch::{FORWARD_OVERHEAD, RawBatch, Sequence},

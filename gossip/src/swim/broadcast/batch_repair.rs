@@ -11,7 +11,7 @@ use crate::{
     broadcast::{
         rumors::{delivery_window::NumberRange, digest::choose_entries},
         tree::{
-            claims::Claim,
+            Claim,
             wire::{TreeMessage, WantedRange},
         },
         wire::{DigestEntry, ListItem, Watermark},

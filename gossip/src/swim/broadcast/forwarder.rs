@@ -7,7 +7,7 @@ use crate::{
     broadcast::{
         rumors::RumorPrecheck,
         tree::{
-            claims::Claim,
+            Claim,
             forwards::{Forward, MAX_TIMEOUTS},
             ring::Range,
             wire::TreeMessage,

@@ -5,7 +5,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
-        tree::claims::Claim,
+        tree::Claim,
         wire::{DigestEntry, ListItem, Watermark},
     },
     signed::{accusation::short_id, batch::Sequence, signer::Signer},

@@ -6,7 +6,12 @@
 //! The distance is the same from both ends, so most neighbors are mutual and share a conn, and each
 //! member is probed once in a period on average. Any node can tell who the neighbors of another are.
 
-use rand::{Rng, RngExt, seq::SliceRandom};
+use std::collections::VecDeque;
+
+use rand::{
+    Rng, RngExt,
+    seq::{IndexedRandom, SliceRandom},
+};
 use rumormill_transport_api::NodeId;
 
 use crate::signed::accusation::short_id;
@@ -22,8 +27,19 @@ pub(crate) struct ProbeOrder {
     pub(crate) probes_all: bool,
 }
 
+/// The latest contacts, the oldest first. Beyond [`MAX_NEIGHBORS`], the oldest gives way.
+///
+/// The first packet to a member costs a handshake. Nodes that start together have much to gossip, and
+/// would all shake hands with all neighbors within two seconds, which starves them and their seed. So a new
+/// node gossips with its contacts, while its probes add the other neighbors one by one.
+#[derive(Debug, Default)]
+pub(crate) struct Contacts(VecDeque<NodeId>);
+
 /// The neighbors of a node. With `lan` each is probed at least every 63 s, so its conn stays open.
 pub(crate) const MAX_NEIGHBORS: usize = 32;
+
+/// Up to how many other members the handshakes with all of them do no harm.
+pub(crate) const FEW_MEMBERS: usize = 16;
 
 /// Returns the distance of two nodes: the finalizer of SplitMix64, of both ids.
 pub(crate) fn distance(one: NodeId, other: NodeId) -> u64 {
@@ -97,6 +113,33 @@ impl ProbeOrder {
         let target = self.members.get(self.next).copied();
         self.next += 1;
         target
+    }
+}
+
+impl Contacts {
+    pub(crate) fn add(&mut self, node: NodeId) {
+        if !self.0.contains(&node) {
+            if self.0.len() == MAX_NEIGHBORS {
+                self.0.pop_front();
+            }
+            self.0.push_back(node);
+        }
+    }
+
+    /// Returns as many live contacts as are `wanted`. Those become contacts only if there are too few.
+    pub(crate) fn choose(
+        &mut self,
+        wanted: Vec<NodeId>,
+        is_live: impl Fn(NodeId) -> bool,
+        rng: &mut impl Rng,
+    ) -> Vec<NodeId> {
+        self.0.retain(|node| is_live(*node));
+        for node in &wanted {
+            if self.0.len() <= wanted.len() {
+                self.add(*node);
+            }
+        }
+        self.0.make_contiguous().sample(rng, wanted.len()).copied().collect()
     }
 }
 

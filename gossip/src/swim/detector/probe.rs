@@ -7,16 +7,16 @@
 //! Some members probe a suspected member next, which takes no further messages. Otherwise a crash
 //! is sometimes reported late, because no member is due to confirm it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    swim::detector::{
-        late_acks::LateAcks,
-        neighbors::{MAX_NEIGHBORS, ProbeOrder, closest},
-    },
+    swim::detector::neighbors::{MAX_NEIGHBORS, ProbeOrder, closest},
     time::Time,
 };
 
@@ -72,9 +72,44 @@ pub(crate) enum AckMatch {
     Nothing,
 }
 
+/// Watches the probes that had no ack in time.
+///
+/// A probe is repeated over a stream in case its packets are lost. If they are only late, as on a
+/// starved machine, the stream is later still, and its handshake adds to the load.
+#[derive(Debug, Default)]
+pub(crate) struct LateAcks {
+    overdue: VecDeque<Overdue>,
+    /// When a packet was late last.
+    last: Option<Time>,
+}
+
+#[derive(Debug)]
+struct Overdue {
+    target: NodeId,
+    number: u32,
+    /// Whether the next ack may be the one to a ping over a stream.
+    awaits_stream: bool,
+}
+
+/// The local health score: the multiplier of timeouts, less one.
+///
+/// Lifeguard's local health multiplier (arXiv 1707.00788): a node that gets no acks, and no nacks
+/// from its helpers either, is probably slow itself, and allows more time.
+#[derive(Debug, Default)]
+pub(crate) struct Awareness(u32);
+
 /// Probes on behalf of others at a time, at most. Beyond it, one that got a nack already gives way;
 /// if there is none, requests are dropped.
 const MAX_INDIRECT: usize = 256;
+
+/// The probes that are watched; the oldest gives way.
+const MAX_OVERDUE: usize = 8;
+
+/// How long packets count as late after one was.
+const LATE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The paper's S: timeouts get up to nine times as long.
+const MAX_SCORE: u32 = 8;
 
 impl Prober {
     pub(crate) fn new(own: NodeId) -> Self {
@@ -281,6 +316,66 @@ impl<'a> Draw<'a> {
     }
 }
 
+impl LateAcks {
+    /// Whether a packet was late recently.
+    pub(crate) fn is_recent(&self, now: Time) -> bool {
+        self.last.is_some_and(|last| now.since(last) < LATE_TIMEOUT)
+    }
+
+    /// Notes that a probe had no ack in time, and whether it is repeated over a stream.
+    pub(crate) fn on_timeout(&mut self, target: NodeId, number: u32, awaits_stream: bool) {
+        if self.overdue.len() >= MAX_OVERDUE {
+            self.overdue.pop_front();
+        }
+        self.overdue.push_back(Overdue { target, number, awaits_stream });
+    }
+
+    /// Notes an ack. One more than a stream explains has come as a packet.
+    pub(crate) fn on_ack(&mut self, from: NodeId, number: u32, now: Time) {
+        let probe = self.overdue.iter_mut().find(|it| (it.target, it.number) == (from, number));
+        if probe.is_some_and(|probe| !std::mem::take(&mut probe.awaits_stream)) {
+            self.last = Some(now);
+        }
+    }
+}
+
+impl Awareness {
+    /// A probe was answered.
+    pub(crate) fn probe_acked(&mut self) {
+        self.0 = self.0.saturating_sub(1);
+    }
+
+    /// A probe was not answered. Of the `asked` helpers, `silent` did not even send a nack.
+    ///
+    /// The paper also adds one for the probe itself. Here, as in memberlist, a probe whose helpers
+    /// all sent a nack adds nothing: the target is the silent node.
+    pub(crate) fn probe_failed(&mut self, asked: usize, silent: usize) {
+        self.worsen(if asked == 0 { 1 } else { silent });
+    }
+
+    /// This node was suspected, and had to refute that.
+    pub(crate) fn suspected(&mut self) {
+        self.worsen(1);
+    }
+
+    /// This node was paused for a while.
+    pub(crate) fn paused(&mut self) {
+        self.worsen(1);
+    }
+
+    pub(crate) fn score(&self) -> u32 {
+        self.0
+    }
+
+    pub(crate) fn stretch(&self, time: Duration) -> Duration {
+        time.saturating_mul(1 + self.0)
+    }
+
+    fn worsen(&mut self, by: usize) {
+        self.0 = self.0.saturating_add(u32::try_from(by).unwrap_or(MAX_SCORE)).min(MAX_SCORE);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -388,5 +483,23 @@ mod tests {
         prober.prioritize(node(6));
         let next = [begin(&mut prober, &mut rng).0, begin(&mut prober, &mut rng).0];
         assert_eq!(next[1], node(6), "every other turn is the others'");
+    }
+
+    #[test]
+    fn health_stays_within_its_bounds() {
+        let mut awareness = Awareness::default();
+        awareness.probe_acked();
+        assert_eq!(awareness.score(), 0);
+        awareness.probe_failed(0, 0);
+        awareness.suspected();
+        assert_eq!(awareness.stretch(Duration::from_secs(1)), Duration::from_secs(3));
+        awareness.probe_failed(3, 0);
+        assert_eq!(awareness.score(), 2, "all helpers have replied");
+        awareness.probe_failed(3, 2);
+        assert_eq!(awareness.score(), 4);
+        awareness.probe_failed(3, usize::MAX);
+        assert_eq!(awareness.stretch(Duration::from_secs(1)), Duration::from_secs(9));
+        (0..9).for_each(|_| awareness.probe_acked());
+        assert_eq!(awareness.score(), 0);
     }
 }

@@ -5,7 +5,7 @@ use rumormill_transport_api::cursor::array;
 
 use crate::{
     broadcast::wire::ListItem,
-    encoding::malformed::Malformed,
+    encoding::Malformed,
     signed::{
         accusation::{ShortId, short_id},
         rumor::RumorId,

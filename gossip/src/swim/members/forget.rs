@@ -3,9 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_transport_api::{NodeId, cursor::array};
 
-use crate::{
-    encoding::malformed::Malformed, signed::record::Version, swim::members::member::MemberStatus,
-};
+use crate::{encoding::Malformed, signed::record::Version, swim::members::member::MemberStatus};
 
 /// Why a member cannot be forgotten. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 use rumormill_transport_api::NodeId;
 
-use crate::encoding::malformed::Malformed;
+use crate::encoding::Malformed;
 
 /// The sum of the fingerprints of all known members in each range. The first six bits of an id
 /// are the number of its range.
