@@ -1,6 +1,5 @@
 //! Which nodes may be members: all, those of a list, or those with a ticket.
 
-pub(crate) mod recent_refusals;
 pub(crate) mod refusal;
 pub(crate) mod refusal_log;
 

@@ -1,6 +1,5 @@
 //! A conn to an authenticated peer, from its handshake to its end.
 
-mod arrivals;
 pub(crate) mod attach;
 pub(crate) mod context;
 pub(crate) mod coop;
@@ -12,9 +11,7 @@ pub(crate) mod link;
 pub(crate) mod pacer;
 mod read_ahead;
 pub(crate) mod read_loop;
-mod repoll;
 pub(crate) mod sent_frames;
-mod spare_buffers;
 mod stall;
 pub(crate) mod write_loop;
 
@@ -35,11 +32,11 @@ use crate::{
     accept::limit::AcceptPermit,
     conn::{
         context::{CloseReason, ConnContext},
+        coop::repoll,
         headroom::Origin,
         input_limiter::InputLimiter,
         limit::Permit,
         link::Link,
-        repoll::repoll,
         sent_frames::{AckTimeouts, Unacked},
         write_loop::WriteLoop,
     },

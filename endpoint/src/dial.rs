@@ -4,7 +4,6 @@ pub(crate) mod connector;
 pub(crate) mod policy;
 pub(crate) mod race;
 pub(crate) mod retry;
-mod without_message;
 
 use std::{sync::Arc, time::Duration};
 

@@ -4,7 +4,6 @@ pub(crate) mod admit;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod inner;
-mod invited;
 mod members;
 pub(crate) mod peer_sender;
 mod peer_table;
@@ -25,7 +24,7 @@ use tokio::{
 
 use crate::{
     accept::accept_conns,
-    admission::{Admission, Denied, Ticket, recent_refusals::RecentRefusal},
+    admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
     config::Config,
     conn::run_connection,
     dial::{connector::run_connector, policy::DialDenied},

@@ -18,7 +18,6 @@ mod initiator;
 pub mod message;
 pub(crate) mod offer;
 pub mod refusal_message;
-mod refuse;
 mod responder;
 
 use std::sync::Arc;

@@ -1,8 +1,6 @@
 //! The inboxes: queues of received messages that the application has not taken yet.
 
-pub(crate) mod backlog;
 pub(crate) mod message_batch;
-pub(crate) mod named_receiver;
 pub(crate) mod reassembly;
 
 #[cfg(feature = "stream")]
@@ -16,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use rumormill_transport_api::{
     NodeId,
     sync::{Mutex, MutexGuard},
@@ -39,6 +38,16 @@ use crate::{
 #[derive(Debug)]
 pub struct Inbox(Arc<InboxSender>);
 
+/// Takes the payloads of named protocols in the read loop of a conn, so it must never block.
+pub trait NamedReceiver: Send + Sync {
+    /// A request has arrived. Its first 8 bytes are the id for its reply.
+    fn on_request(&self, from: NodeId, request: Bytes);
+    /// A request of a peer that has only an invitation has arrived. By default it is ignored.
+    fn on_invited_request(&self, _from: NodeId, _request: Bytes) {}
+    /// A message has arrived.
+    fn on_message(&self, from: NodeId, message: Bytes);
+}
+
 /// The sending side of an [`Inbox`], shared by all conns.
 #[derive(Debug)]
 pub(crate) struct InboxSender {
@@ -46,7 +55,7 @@ pub(crate) struct InboxSender {
     queue: Mutex<InboxQueue>,
     taken: Notify,
     limits: QueueLimits,
-    /// The bytes that the [backlogs](backlog) of all peers may still take.
+    /// The bytes that the [backlogs](Backlog) of all peers may still take.
     backlog_room: Arc<Semaphore>,
     counters: Arc<EndpointCounters>,
 }
@@ -79,6 +88,13 @@ struct InboxQueue {
     /// Wakes the task that waits for a message. There is at most one, since the inbox has one owner.
     reader: Option<Waker>,
 }
+
+/// The messages of a peer that wait for room in the inbox, while its conn is read on. The permits bound
+/// the backlogs of all peers together.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog(Mutex<Option<VecDeque<Waiting>>>);
+
+pub(crate) type Waiting = (Undelivered, OwnedSemaphorePermit);
 
 pub(crate) fn inbox(
     class: Class,
@@ -215,7 +231,7 @@ impl InboxSender {
 
     /// A batch keeps its whole frame alive, so that is what it costs.
     fn backlog_cost(&self, Undelivered { messages, .. }: &Undelivered) -> u32 {
-        let cost = messages.buffer_len() + size_of::<backlog::Waiting>() + OVERHEAD;
+        let cost = messages.buffer_len() + size_of::<Waiting>() + OVERHEAD;
         cost.min(self.limits.bytes).min(MAX_BACKLOG_BYTES) as u32
     }
 
@@ -377,6 +393,29 @@ fn cost(messages: &MessageBatch) -> usize {
 impl Drop for Undelivered {
     fn drop(&mut self) {
         self.counters.overflowed(self.class, self.messages.len() as u64);
+    }
+}
+
+impl Backlog {
+    /// Whether a task is delivering the backlog, so that later messages have to follow it.
+    pub(crate) fn is_active(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    /// Adds messages. Returns whether the caller has to start the task that delivers them.
+    pub(crate) fn push(&self, waiting: Waiting) -> bool {
+        let mut queue = self.0.lock();
+        let is_first = queue.is_none();
+        queue.get_or_insert_default().push_back(waiting);
+        is_first
+    }
+
+    /// Takes the oldest messages. After `None`, the task has to end.
+    pub(crate) fn pop(&self) -> Option<Waiting> {
+        let mut queue = self.0.lock();
+        let next = queue.as_mut()?.pop_front();
+        queue.take_if(|_| next.is_none());
+        next
     }
 }
 

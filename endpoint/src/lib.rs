@@ -79,13 +79,13 @@ mod deprecated;
 
 pub use admission::{
     Admission, Denied, MAX_NAME, MAX_REVOKED, Revocations, Ticket, Tickets,
-    recent_refusals::RecentRefusal,
     refusal::{Refusal, RefusalReason},
+    refusal_log::RecentRefusal,
 };
 pub use config::{Config, Signing};
 pub use deprecated::*;
 pub use dial::{
-    policy::{DialDenied, DialPolicy, IpNetwork, IpNetworkError},
+    policy::{DialDenied, DialPolicy},
     retry::{Jitter, Retry, RetryBudget},
 };
 pub use endpoint::{
@@ -101,8 +101,9 @@ pub use inbox::{
     Inbox,
     message_batch::{Message, MessageBatch, MessageRef},
 };
-pub use peer::{member::Presence, outbox::QueueLimits, status::PeerStatus};
+pub use peer::{Presence, outbox::QueueLimits, status::PeerStatus};
 pub use pool::{Pool, PooledConn};
+pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
 pub use stats::{
     ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot,
     transport::{ConnFailure, DialFailure, TransportSnapshot},

@@ -24,7 +24,7 @@ use crate::{
     stats::Dropped,
 };
 
-pub use crate::inbox::named_receiver::NamedReceiver;
+pub use crate::inbox::NamedReceiver;
 
 /// Sends the payloads of named protocols to one peer, in the queue of its bulk messages.
 #[derive(Clone)]

@@ -2,10 +2,8 @@
 
 pub(crate) mod conns;
 mod features;
-pub(crate) mod member;
 pub(crate) mod outbox;
 pub(crate) mod pause;
-mod refused_replies;
 pub(crate) mod requests;
 pub(crate) mod retransmits;
 pub(crate) mod route;
@@ -37,14 +35,12 @@ use crate::{
     dial::retry::Retry,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
-    inbox::backlog::Backlog,
+    inbox::Backlog,
     peer::{
         conns::{ConnRole, Declined, PeerConns},
-        member::{Membership, Presence},
         outbox::{Outbox, QueueLimits},
         pause::Pause,
-        refused_replies::RefusedReplies,
-        requests::Requests,
+        requests::{RefusedReplies, Requests},
         retransmits::Retransmits,
         route::{Route, Routes},
         session::Session,
@@ -55,6 +51,18 @@ use crate::{
 };
 
 pub(crate) use requests::RequestOutcome;
+
+/// Whether a member takes part in its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Presence {
+    /// It is alive, or only suspected.
+    Live,
+    /// It is gone without having left.
+    Failed,
+    /// It has left.
+    Left,
+}
 
 /// A peer: its queues, sessions, routes and conns.
 #[derive(Debug)]
@@ -108,6 +116,18 @@ struct PeerState {
     /// What gossip has reported; `None` if the peer is no member.
     membership: Option<Membership>,
     is_forgotten: bool,
+}
+
+/// The last report about a peer that is a member.
+#[derive(Clone, Debug)]
+pub(crate) struct Membership {
+    pub(crate) presence: Presence,
+    /// Since when it has that presence.
+    pub(crate) since: Instant,
+    /// The session in its record.
+    pub(crate) session: u64,
+    /// The ticket in its record.
+    pub(crate) ticket: Bytes,
 }
 
 impl PeerState {
@@ -553,6 +573,10 @@ impl Peer {
         self.requests.complete(id, reply)
     }
 
+    pub(crate) fn ticket_in_record(&self) -> Option<Bytes> {
+        self.lock().membership.as_ref().map(|membership| membership.ticket.clone())
+    }
+
     fn lock(&self) -> MutexGuard<'_, PeerState> {
         self.state.lock()
     }
@@ -564,6 +588,13 @@ pub(crate) struct ConnCountGuard<'a>(&'a Peer, &'a Arc<Link>);
 impl Drop for ConnCountGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().open.retain(|link| !Arc::ptr_eq(link, self.1));
+    }
+}
+
+impl Membership {
+    /// Returns since when the member has failed or left; `None` if it is live.
+    pub(crate) fn gone_since(&self) -> Option<Instant> {
+        (self.presence != Presence::Live).then_some(self.since)
     }
 }
 

@@ -9,8 +9,6 @@ use rumormill_protocol::{Protocols, ServeError};
 use rumormill_transport_api::NodeId;
 use tokio::sync::watch;
 
-#[cfg(feature = "typed")]
-use crate::shared::{Merge, Shared, SharedError};
 use crate::{
     changes::{KeyChanges, MemberChanges},
     driver::Driver,
@@ -19,10 +17,13 @@ use crate::{
     member_state::{MemberState, Readiness},
     owners::Owners,
     placement::Placement,
+    replica::Stats,
     selector::Selector,
-    stats::Stats,
     view::View,
 };
+
+#[cfg(feature = "typed")]
+use crate::shared::{Merge, Shared, SharedError};
 
 /// Writes the state of this node, and reads that of all live members.
 ///

@@ -36,7 +36,6 @@ mod shared;
 mod view;
 
 mod error;
-mod stats;
 
 mod driver;
 mod exchange;
@@ -52,10 +51,10 @@ pub use member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE, MemberSt
 pub use owners::Owners;
 pub use ownership::{Ownership, OwnershipChange};
 pub use placement::Placement;
+pub use replica::Stats;
 pub use selector::Selector;
 #[cfg(feature = "typed")]
 pub use shared::{MAX_SHARED, Merge, Shared, SharedError};
-pub use stats::Stats;
 pub use view::{Member, View};
 #[doc(hidden)]
 pub use wire::recode;

@@ -14,7 +14,7 @@ use crate::{
     endpoint::inner::EndpointInner,
     features::Features,
     frame::{Class, INBOX_PAUSE, INBOX_RESUME},
-    inbox::{SLOW_INTERVAL, backlog::Waiting, message_batch::MessageBatch},
+    inbox::{SLOW_INTERVAL, Waiting, message_batch::MessageBatch},
     peer::{Peer, pause::PAUSE_TIMEOUT},
 };
 

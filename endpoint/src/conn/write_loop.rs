@@ -19,8 +19,7 @@ use crate::{
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
         link::{ABORTED, DRAINING, OPEN, Scope},
-        sent_frames::{NextAction, SentFrame},
-        spare_buffers::SpareBuffers,
+        sent_frames::{NextAction, SentFrame, SpareBuffers},
     },
     frame::{
         Class, HEAD, Kind, Lane, MAX_ACK_BYTES, encoded_payloads::EncodedPayloads,

@@ -283,7 +283,7 @@ impl EndpointInner {
     }
 
     /// Runs a conn that was dialled for `role`.
-    pub(super) async fn run_dialled(
+    pub(crate) async fn run_dialled(
         self: &Arc<Self>,
         established: Established,
         addr: Addr,

@@ -2,17 +2,13 @@
 //!
 //! Networks are parsed here, because `ipnet` silently accepts `10.1.2.3/8`.
 
-mod network;
-
 use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Component, Path, PathBuf},
 };
 
-use rumormill_transport_api::{Addr, Caps, Error as TransportError, HostPort};
-
-pub use network::{IpNetwork, IpNetworkError};
+use rumormill_transport_api::{Addr, Caps, Error as TransportError, HostPort, IpNetwork};
 
 /// Which advertised addresses this node dials.
 ///

@@ -44,7 +44,7 @@ use crate::{
     },
     frame::{Class, Lane},
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
-    inbox::{self, named_receiver::NamedReceiver, reassembly::StalledMessages},
+    inbox::{self, NamedReceiver, reassembly::StalledMessages},
     peer::{Peer, conns::ConnRole, route::Route, session::Session, status::dial_problem},
     pool::Pool,
     seal::{Cluster, NodeSession},

@@ -1,4 +1,4 @@
-//! Applies what a membership protocol reports about peers.
+//! Applies what a membership protocol reports about peers, and dials those that may be back.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,11 +13,7 @@ use crate::{
         error::RequestFailure,
         inner::{DialReason, EndpointInner},
     },
-    peer::{
-        Peer,
-        conns::ConnRole,
-        member::{Membership, Presence},
-    },
+    peer::{Membership, Peer, Presence, conns::ConnRole},
 };
 
 impl Endpoint {
@@ -61,6 +57,33 @@ impl Endpoint {
             }
             Presence::Live | Presence::Failed | Presence::Left => (),
         }
+    }
+
+    /// Dials a known peer at all its addresses, whatever their back-off, unless it is connected. Returns
+    /// whether it is connected now.
+    ///
+    /// Use it for a peer that is probably gone: unlike a message, a dial that fails is not counted as
+    /// [dropped](crate::Dropped).
+    ///
+    /// # Cancel safety
+    /// Dropping the future ends the dial.
+    pub async fn dial_peer(&self, node: NodeId) -> bool {
+        let Some(peer) = self.inner.peer(node) else { return false };
+        self.reset_backoff(node);
+        for role in [ConnRole::UrgentStream, ConnRole::Packets] {
+            if peer.is_connected() || self.inner.is_closed() {
+                break;
+            }
+            let addrs = peer.with_routes(|routes| routes.to_try(role.delivery(), Instant::now()));
+            if let Some((established, addr)) =
+                self.inner.dial_fastest(&addrs, &peer, role, None).await
+            {
+                let inner = self.inner.clone();
+                let run = async move { inner.run_dialled(established, addr, role).await };
+                return self.inner.try_spawn(run).is_ok();
+            }
+        }
+        peer.is_connected()
     }
 }
 

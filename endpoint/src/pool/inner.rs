@@ -1,34 +1,36 @@
 //! The state that the clones of a pool, its conns and its background task share.
 
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
-    AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, PeerIdentity, Target,
-    Transport,
+    AnyConn, AnyReader, AnyTransport, Delivery, Error as TransportError, Idempotent, PeerIdentity,
+    Reader, Target, Transport,
     sync::{Mutex, MutexGuard},
 };
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, watch},
+    task::coop,
     time::{Instant, timeout, timeout_at},
 };
 
-use super::{
-    error::Error,
-    health::{Health, health},
-    idle::{IdleConns, IdleEntry, IdleLimits, Origin, TargetRef},
-    limits::Limits,
-    stats::{Ended, Snapshot},
-};
 use crate::{
     conn::limit::{ConnLimiter, Counted, Evictable, IdleSlot, LimitReached, Permit},
     endpoint::clock::saturating_add,
+    pool::{
+        Limits,
+        error::Error,
+        idle::{IdleConns, IdleEntry, IdleLimits, Origin, TargetRef},
+        stats::{Ended, Snapshot},
+    },
 };
 
 /// The state that the clones of a pool, its conns and its background task share.
@@ -71,6 +73,16 @@ pub(super) struct ActiveConn {
     pub(super) is_reused: bool,
     /// Whether the first request was sent with the dial.
     pub(super) has_request: bool,
+}
+
+/// The health of a conn on which no reply is due.
+pub(super) enum Health {
+    /// The conn is open and silent.
+    Good,
+    /// The conn has ended with this error.
+    Ended(TransportError),
+    /// The peer has sent an unsolicited message.
+    Spoke,
 }
 
 impl PoolInner {
@@ -365,4 +377,19 @@ async fn open_with_request(
 /// Returns the time in `within` from now, which is at most ten years away.
 pub(super) fn deadline_after(within: Duration) -> Instant {
     saturating_add(Instant::now(), within)
+}
+
+/// Polls the reader once, without waiting.
+///
+/// By the second rule of the transport contract, dropping the future of a reader loses nothing. If
+/// there is a message, it is taken, but then the conn is not reused.
+pub(super) fn health(reader: &mut AnyReader) -> Health {
+    let mut arrived = Vec::new();
+    // Otherwise every conn would seem silent to a task that has used up its cooperative budget.
+    let recv = pin!(coop::unconstrained(reader.recv(&mut arrived)));
+    match recv.poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Pending => Health::Good,
+        Poll::Ready(Ok(())) => Health::Spoke,
+        Poll::Ready(Err(error)) => Health::Ended(error),
+    }
 }

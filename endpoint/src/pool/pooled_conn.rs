@@ -11,11 +11,10 @@ use rumormill_transport_api::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{
+use crate::pool::{
     Idempotency,
     error::Error,
-    health::{Health, health},
-    inner::{ActiveConn, CheckoutPermit, deadline_after},
+    inner::{ActiveConn, CheckoutPermit, Health, deadline_after, health},
     stats::Ended,
 };
 

@@ -8,13 +8,14 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-use super::{
-    health::{Health, health},
-    idle::{IdleEntry, IdleId},
-    inner::{IdleConn, PoolInner},
-    stats::Ended,
+use crate::{
+    conn::limit::Permit,
+    pool::{
+        idle::{IdleEntry, IdleId},
+        inner::{Health, IdleConn, PoolInner, health},
+        stats::Ended,
+    },
 };
-use crate::conn::limit::Permit;
 
 /// Checks and closes idle conns until the pool is closed.
 pub(super) async fn run_reaper(pool: Arc<PoolInner>) {
