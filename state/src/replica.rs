@@ -9,7 +9,6 @@ mod members;
 mod push;
 mod repair;
 
-mod quota;
 mod store;
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
@@ -17,13 +16,13 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, Rate, RateUsage};
 
 use crate::{
     edit::Edit,
     error::StateError,
     member_state::MemberState,
-    replica::{quota::Quota, repair::Repair, store::Store},
+    replica::{repair::Repair, store::Store},
     ring::Ring,
     view::View,
     wire::{Head, Message, Version},
@@ -60,7 +59,7 @@ pub(crate) struct Replica {
     /// The present state of this node, which may be ahead of what it has signed.
     local: MemberState,
     has_unsigned: bool,
-    signing_quota: Quota,
+    signing_quota: RateUsage<Duration>,
     /// Whether the program reads states, so that members are asked for those that are missing.
     is_wanted: bool,
     view: View,
@@ -107,7 +106,7 @@ impl Replica {
             rng,
             local: MemberState::default(),
             has_unsigned: false,
-            signing_quota: Quota::default(),
+            signing_quota: RateUsage::default(),
             is_wanted: false,
             view: View::default(),
             has_view_changed: false,
@@ -181,8 +180,9 @@ impl Replica {
     /// When [`wake`](Self::wake) has something to do.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let calls = (!self.calls.is_empty()).then_some(Duration::ZERO);
+        // The wait from the start of the clock is the time at which the quota allows it.
         let signing =
-            self.has_unsigned.then(|| self.signing_quota.next(SIGNING_INTERVAL, SIGNING_BURST));
+            self.has_unsigned.then(|| self.signing_quota.wait(1, SIGNING_RATE, Duration::ZERO));
         [calls, signing, self.round_due(), self.asks_due(), self.store.next_expiry()]
             .into_iter()
             .flatten()
@@ -241,7 +241,7 @@ impl Replica {
     /// Signs the state of this node and pushes it, if it has changed and the quota allows.
     fn sign_if_due(&mut self, now: Duration) {
         let Some(epoch) = self.view.get(self.own).map(|member| member.epoch()) else { return };
-        if !self.has_unsigned || !self.signing_quota.take(now, SIGNING_INTERVAL, SIGNING_BURST) {
+        if !self.has_unsigned || !self.signing_quota.try_take(1, SIGNING_RATE, now) {
             return;
         }
         self.has_unsigned = false;
@@ -277,8 +277,9 @@ impl Replica {
 /// The bytes of all states. Beyond it the largest are not held, which [`Stats::skipped`] shows.
 const MAX_TOTAL: usize = 64 << 20;
 /// A node signs ten versions a second, and as many at once. Changes in between are merged.
-const SIGNING_INTERVAL: Duration = Duration::from_millis(100);
-const SIGNING_BURST: u32 = 10;
+const SIGNING_RATE: Rate = Rate::per_second(10, 10);
+/// It accepts twice as many of each other member.
+const ACCEPTED_RATE: Rate = Rate::per_second(20, 20);
 
 #[cfg(test)]
 mod tests;

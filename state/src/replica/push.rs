@@ -6,9 +6,9 @@ use bytes::Bytes;
 use rumormill_gossip::MemberStatus;
 use rumormill_transport_api::NodeId;
 
-use super::{Call, Replica, SIGNING_BURST, SIGNING_INTERVAL, Step, members::Relation, store::Held};
 use crate::{
     member_state::{MemberState, decode_entries},
+    replica::{ACCEPTED_RATE, Call, Replica, Step, members::Relation, store::Held},
     wire::{Contents, Head, Message},
 };
 
@@ -35,7 +35,7 @@ impl Replica {
         let origin = head.node;
         // Twice what an honest member signs.
         let mut quota = self.store.get(origin).map(|entry| entry.quota).unwrap_or_default();
-        if !quota.take(now, SIGNING_INTERVAL / 2, SIGNING_BURST * 2) {
+        if !quota.try_take(1, ACCEPTED_RATE, now) {
             self.stats.over_quota += 1;
             return Message::Done;
         }

@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, RateUsage};
 use tracing::warn;
 
-use super::quota::Quota;
 use crate::{
     member_state::MemberState,
     wire::{Head, RANGES, range_of},
@@ -31,7 +30,7 @@ pub(super) struct Entry {
     pub(super) is_current: bool,
     /// The widest bound up to which this version was passed on, and how often that was done.
     pub(super) forwarded: Option<(NodeId, u8)>,
-    pub(super) quota: Quota,
+    pub(super) quota: RateUsage<Duration>,
     expiry: Option<Duration>,
     fingerprint: u64,
 }
