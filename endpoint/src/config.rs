@@ -85,7 +85,7 @@ pub enum Signing {
     /// All frames, as in version 0.1. They are not encrypted.
     Always,
     /// All frames except those that are protected otherwise. That is so with each peer that can
-    /// agree on a [session key](crate::session), which encrypts the frames, unless the transport has
+    /// agree on a session key, which encrypts the frames, unless the transport has
     /// authenticated the peer as this very node and encrypts them itself.
     UnlessSecure,
 }

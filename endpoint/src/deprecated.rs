@@ -98,6 +98,7 @@ impl Snapshot {
 
 /// [`ack`](crate::ack).
 #[deprecated(note = "renamed to `ack`")]
+#[doc(hidden)]
 pub mod echo {
     pub use crate::ack::*;
 
@@ -116,6 +117,7 @@ pub mod echo {
 
 /// [`handshake::message`](crate::handshake::message).
 #[deprecated(note = "renamed to `handshake::message`")]
+#[doc(hidden)]
 pub mod hello {
     pub use crate::handshake::message::*;
 

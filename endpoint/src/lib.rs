@@ -34,7 +34,7 @@
 //! # Guarantees
 //!
 //! - **Origin:** a message comes from the node that it names, and no other host can read it. Two nodes
-//!   agree on a [session key](session) when they meet, and encrypt their frames with it. A frame that
+//!   agree on a session key when they meet, and encrypt their frames with it. A frame that
 //!   was replayed, altered, redirected, or sent before a restart is refused and counted
 //!   ([`Rejected`]).
 //! - **Delivery:** at most once. Over a stream, the messages of a class arrive in order as long as
@@ -62,6 +62,7 @@ mod peer;
 mod accept;
 mod conn;
 mod dial;
+#[doc(hidden)]
 pub mod handshake;
 
 mod inbox;
@@ -70,9 +71,13 @@ pub mod named;
 pub mod pool;
 mod stats;
 
+#[doc(hidden)]
 pub mod ack;
+#[doc(hidden)]
 pub mod frame;
+#[doc(hidden)]
 pub mod seal;
+#[doc(hidden)]
 pub mod session;
 
 mod deprecated;
@@ -96,6 +101,7 @@ pub use endpoint::{
     peer_sender::{PeerSender, TrySendError},
 };
 pub use features::{Features, Unsupported};
+#[doc(inline)]
 pub use frame::Class;
 pub use inbox::{
     Inbox,
@@ -104,6 +110,8 @@ pub use inbox::{
 pub use peer::{Presence, outbox::QueueLimits, status::PeerStatus};
 pub use pool::{Pool, PooledConn};
 pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
+#[doc(inline)]
+pub use seal::Cluster;
 pub use stats::{
     ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot,
     transport::{ConnFailure, DialFailure, TransportSnapshot},

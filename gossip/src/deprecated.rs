@@ -14,11 +14,13 @@ pub type Rumors = RumorReceiver;
 
 /// [`TestSigner`].
 #[deprecated(note = "renamed to `TestSigner`")]
+#[doc(hidden)]
 pub type StandIn = TestSigner;
 
 /// [`TestSigner`], of which the type alias has no constructor.
 #[deprecated(note = "renamed to `TestSigner`")]
 #[expect(non_snake_case, reason = "it stands for the constructor of the type")]
+#[doc(hidden)]
 pub fn StandIn(node: NodeId) -> TestSigner {
     TestSigner(node)
 }
@@ -29,6 +31,7 @@ pub type Standing = MemberStatus;
 
 /// [`RecordState`].
 #[deprecated(note = "renamed to `RecordState`")]
+#[doc(hidden)]
 pub type State = RecordState;
 
 /// [`MAX_ADDRESSES_BYTES`](crate::MAX_ADDRESSES_BYTES).
@@ -37,6 +40,7 @@ pub const MAX_PLACES: usize = crate::MAX_ADDRESSES_BYTES;
 
 /// [`MAX_RUMORS_MESSAGE`](crate::MAX_RUMORS_MESSAGE).
 #[deprecated(note = "renamed to `MAX_RUMORS_MESSAGE`")]
+#[doc(hidden)]
 pub const MAX_RUMORS: usize = crate::MAX_RUMORS_MESSAGE;
 
 impl Member {

@@ -39,7 +39,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
-    MemberStatus, Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time,
+    Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         member_list::MemberList,
@@ -275,8 +275,8 @@ impl Gossip {
         members.iter().filter(|member| member.standing.is_live()).cloned().collect()
     }
 
-    /// The addresses that other live members announce for their brokers
-    /// ([`pack_broker`](crate::pack_broker)), by id. Whether they may be dialled is not checked.
+    /// The addresses that other live members announce for their brokers, by id. Whether they may be
+    /// dialled is not checked.
     pub fn brokers(&self) -> watch::Receiver<Vec<(NodeId, Addr)>> {
         self.brokers.clone()
     }

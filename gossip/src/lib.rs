@@ -1,53 +1,41 @@
 //! Cluster membership with failure detection, and broadcasts to all members.
 //!
-//! [`Gossip`] runs both over an endpoint. [`Swim`] is the state machine inside it, without a clock,
-//! sockets or tasks.
-//!
-//! Members detect each other's failures by SWIM (Das, Gupta, Motivala 2002) with the extensions of
-//! Lifeguard (arXiv 1707.00788), and spread updates with the probes themselves. Each member signs
-//! its own [`Record`]. Accusations by others are signed by them, and count for one version of that
-//! record.
+//! [`Gossip`] is the membership of one node. It lists the [members](Gossip::members), reports
+//! [events](Gossip::events), and has the [topics](Gossip::topic). A `rumormill::Node` starts one and
+//! joins the cluster with it. A program with an endpoint of its own calls [`Gossip::start`].
 //!
 //! ```
-//! use std::time::Duration;
+//! use rumormill_gossip::{Gossip, TopicEvent};
 //!
-//! use rumormill_gossip::{Config, Event, Input, Output, Profile, Start, Swim, Time};
-//! use rumormill_identity::SecretKey;
+//! # async fn example(gossip: Gossip) -> Result<(), Box<dyn std::error::Error>> {
+//! gossip.join(&"tcp://10.0.0.1:7946".parse()?).await?;
+//! for member in gossip.live_members() {
+//!     println!("{} is at {:?}", member.name, member.addresses);
+//! }
 //!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let (mut rng, now) = (rand::rng(), Time(Duration::from_secs(1_800_000_000)));
-//! let mut start = |session| {
-//!     let start = Start { cluster: "docs".into(), session, epoch: 1, profile: Profile::default() };
-//!     Swim::new(Config::lan(), SecretKey::generate(), start, now, &mut rng)
-//! };
-//! let mut nodes = [start(1)?, start(2)?];
-//!
-//! // The first node has reached the other. The caller delivers their messages.
-//! let (first, other) = (nodes[0].node(), nodes[1].node());
-//! nodes[0].handle(now, Input::Contact(other), &mut rng);
-//! for at in [0, 1, 0, 1] {
-//!     let from = nodes[at].node();
-//!     while let Some(output) = nodes[at].poll() {
-//!         if let Output::Send { bytes, .. } = output {
-//!             nodes[1 - at].handle(now, Input::Received { from, bytes }, &mut rng);
-//!         }
+//! let topic = gossip.topic("invalidate")?;
+//! let mut keys = topic.subscribe();
+//! topic.publish("user/42").await?;
+//! while let Some(event) = keys.recv().await {
+//!     match event {
+//!         TopicEvent::Message(key) => println!("{:?} has changed", key.value),
+//!         TopicEvent::Gap(gap) => println!("{} messages were missed", gap.count),
 //!     }
 //! }
-//! assert!(nodes[0].member(other).is_some() && nodes[1].member(first).is_some());
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # Driving the state machine
+//! # Members
 //!
-//! The caller sends each [`Output::Send`] to its node, sealed, so that the sender is verified and
-//! no replay arrives. It passes in received messages ([`Swim::handle`]) and the time
-//! ([`Swim::wake`], at [`Swim::deadline`]), and takes all outputs ([`Swim::poll`]) after each call.
-//! The same calls always have the same outcome.
+//! Members detect each other's failures by SWIM (Das, Gupta, Motivala 2002) with the extensions of
+//! Lifeguard (arXiv 1707.00788), and spread updates with the probes themselves. Each member signs
+//! its own record, which has its [`Profile`]. Accusations by others are signed by them, and count for one
+//! [`Version`] of that record.
 //!
-//! # Rumors
+//! # Rumors and topics
 //!
-//! A rumor is a message from one member to all ([`Swim::broadcast`], [`Gossip::broadcast`]). Its
+//! A rumor is a message from one member to all ([`Gossip::broadcast`]). Its
 //! origin signs it, and it travels at once over a tree that each node computes from the members, so
 //! that each gets one copy. The tree has the members whose [`Profile`] has their
 //! [features](pack_features). While there are others, rumors are gossiped as well: a short one with
@@ -96,8 +84,6 @@ mod time;
 
 mod deprecated;
 
-#[doc(hidden)]
-pub use broadcast::tree::wire::recode_tree_message;
 pub use config::{Config, Dissemination, Lifeguard};
 pub use counters::{BroadcastCounters, Counters, RelayCounters};
 pub use deprecated::*;
@@ -110,29 +96,40 @@ pub use driver::{
     subscription::{GapCause, Subscription, TopicEvent, TopicGap, TopicMessage},
     topic::{Topic, TopicError},
 };
-pub use encoding::{
-    MAX_ADDRESS, Malformed, pack, pack_broker, pack_features, unpack, unpack_broker,
-    unpack_features,
-};
-#[doc(hidden)]
-pub use relay::recode_relay_message;
+pub use encoding::{MAX_ADDRESS, pack, pack_features};
 pub use signed::{
     batch::MAX_TOPIC_NAME,
     record::{
-        MAX_ADDRESSES, MAX_ADDRESSES_BYTES, MAX_METADATA, MAX_NAME, MAX_RECORD, MAX_TICKET,
-        Profile, ProfileError, Record, RecordState, Version,
+        MAX_ADDRESSES, MAX_ADDRESSES_BYTES, MAX_METADATA, MAX_NAME, MAX_TICKET, Profile,
+        ProfileError, Version,
     },
-    rumor::{BroadcastError, Gap, MAX_RUMOR, MAX_RUMORS_MESSAGE, Rumor, RumorId},
-    signer::{Grant, Signer, TestSigner},
+    rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
 };
 pub use swim::{
-    Start, Swim,
     members::{
         forget::ForgetError,
         leave::LeaveReport,
-        member::{Member, MemberInfo, MemberStatus},
+        member::{MemberInfo, MemberStatus},
     },
-    message::MAX_MESSAGE,
-    output::{Event, Input, Output, Via},
+    output::Event,
 };
-pub use time::Time;
+
+// The state machine and its encodings, for the node, the simulator and the fuzz targets.
+#[doc(hidden)]
+pub use self::{
+    broadcast::tree::wire::recode_tree_message,
+    encoding::{Malformed, pack_broker, unpack, unpack_broker, unpack_features},
+    relay::recode_relay_message,
+    signed::{
+        record::{MAX_RECORD, Record, RecordState},
+        rumor::MAX_RUMORS_MESSAGE,
+        signer::{Grant, Signer, TestSigner},
+    },
+    swim::{
+        Start, Swim,
+        members::member::Member,
+        message::MAX_MESSAGE,
+        output::{Input, Output, Via},
+    },
+    time::Time,
+};

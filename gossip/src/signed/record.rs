@@ -43,7 +43,8 @@ pub struct Record {
 pub struct Profile {
     /// A name of at most [`MAX_NAME`] bytes without control characters; may be empty.
     pub name: Box<str>,
-    /// At most [`MAX_ADDRESSES`] addresses, encoded by [`pack`](crate::pack), the best first.
+    /// At most [`MAX_ADDRESSES`] addresses, encoded by [`pack`](crate::pack), the best first. One of them
+    /// may be the node's [features](crate::pack_features).
     pub addresses: Vec<Bytes>,
     /// Application data of at most [`MAX_METADATA`] bytes. Other members fetch them when they have
     /// changed.
