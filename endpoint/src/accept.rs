@@ -31,7 +31,8 @@ pub(crate) async fn accept_conns(
         };
         tracing::trace!(remote = %conn.info.remote, "accepted a conn");
         inner.counters.links.accepted.add(1);
-        let (cloned, runtime) = (inner.clone(), conn.reader.runtime().cloned());
+        let cloned = inner.clone();
+        let runtime = conn.reader.runtime().cloned();
         inner.spawn_on(runtime.as_ref(), async move {
             let _permit = permit;
             receive(&cloned, conn).await;

@@ -169,8 +169,8 @@ impl PendingAcks {
         self.bytes += len;
         let was_due = self.is_due;
         self.is_due |= urgency == AckUrgency::Now
-            || MAX_UNACKED_FRAMES <= self.frames
-            || MAX_UNACKED_BYTES <= self.bytes;
+            || self.frames >= MAX_UNACKED_FRAMES
+            || self.bytes >= MAX_UNACKED_BYTES;
         self.is_due && !was_due
     }
 
@@ -237,7 +237,10 @@ impl PendingAcks {
                 into.push(class, Kind::Echo, &ack.to_bytes());
             }
         }
-        (self.since, self.frames, self.bytes, self.is_due) = (None, 0, 0, false);
+        self.since = None;
+        self.frames = 0;
+        self.bytes = 0;
+        self.is_due = false;
         before < into.count()
     }
 }

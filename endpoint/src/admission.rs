@@ -222,7 +222,8 @@ impl Ticket {
     fn read(signed: &[u8]) -> Result<(Self, Envelope<'_>), Malformed> {
         let (envelope, mut rest) = Envelope::read(signed)?;
         let node = NodeId(array(&mut rest)?);
-        let (not_after, serial) = (rest.try_get_u64()?, rest.try_get_u64()?);
+        let not_after = rest.try_get_u64()?;
+        let serial = rest.try_get_u64()?;
         let len = usize::from(rest.try_get_u8()?);
         let name = rest.split_off(..len).filter(|name| name.len() <= MAX_NAME);
         let name =

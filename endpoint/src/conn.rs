@@ -57,7 +57,8 @@ pub(crate) async fn run_connection(
     lane: Lane,
     established: Established,
 ) {
-    let (node, remote) = (established.peer.node, link.remote());
+    let node = established.peer.node;
+    let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
     repoll(pin!(run_established(endpoint, link, lane, established).instrument(span))).await;
 }
@@ -79,7 +80,9 @@ async fn run_established(
     };
     let role = ConnRole::of_conn(info.caps.delivery, lane);
     let counters = endpoint.counters.transports.counters(info.remote.scheme());
-    let (peer, session, info) = (&peer, &session, &info);
+    let peer = &peer;
+    let session = &session;
+    let info = &info;
     let context = ConnContext {
         endpoint,
         peer,
@@ -113,7 +116,7 @@ async fn run_established(
             CloseReason::LocallyClosed
         }
         never = context.hold_permit(permit, accept_permit.as_ref()) => match never {},
-        reason = context.run(write_loop, (reader, writer), input_limiter, arrived) => reason,
+        reason = context.run(write_loop, reader, writer, input_limiter, arrived) => reason,
         () = context.stalled(role) => CloseReason::Broken(ConnFailure::Silent),
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
@@ -194,7 +197,8 @@ impl ConnContext<'_> {
         let addr = link.route().unwrap_or(&info.remote);
         let is_successor = |other: &Arc<Link>| other.route() == Some(addr) && other.is_after(link);
         if !(link.is_replaced() && peer.with_conns(|conns| conns.links().any(is_successor))) {
-            let (mut rng, problem) = (endpoint.rng(), broken(why).into());
+            let mut rng = endpoint.rng();
+            let problem = broken(why).into();
             peer.with_routes(|routes| routes.on_failure(addr, problem, Instant::now(), &mut *rng));
         }
     }
@@ -215,7 +219,8 @@ impl ConnContext<'_> {
     async fn run(
         &self,
         mut write_loop: WriteLoop<'_>,
-        (mut reader, mut writer): (AnyReader, AnyWriter),
+        mut reader: AnyReader,
+        mut writer: AnyWriter,
         input_limiter: InputLimiter,
         arrived: Vec<Bytes>,
     ) -> CloseReason {

@@ -67,7 +67,8 @@ impl EndpointInner {
         }
         let after = self.config.timeouts.dial;
         let timed_out = || Error::Timeout { addr: addr.clone(), after };
-        let (counters, since) = (self.counters.transports.counters(addr.scheme()), Instant::now());
+        let counters = self.counters.transports.counters(addr.scheme());
+        let since = Instant::now();
         let deadline = since + after;
         let busy = |LimitReached { limit }| Error::Busy { limit };
         let permit = self.conn_limiter.acquire(deadline).await.map_err(busy)?;
@@ -88,7 +89,7 @@ impl EndpointInner {
         let dialled = Instant::now();
         counters.record_latency(Latency::Dial, dialled - since);
         let established =
-            handshake::initiate(self, (conn, permit), addr, expected, lane, deadline).await?;
+            handshake::initiate(self, conn, permit, addr, expected, lane, deadline).await?;
         counters.record_latency(Latency::Handshake, dialled.elapsed());
         self.counters.links.dialled.add(1);
         Ok(established)
@@ -102,7 +103,8 @@ impl EndpointInner {
         role: ConnRole,
         until: Option<Instant>,
     ) -> Option<(Established, Addr)> {
-        let (mut race, mut waiting) = (Race::new(), addrs.iter());
+        let mut race = Race::new();
+        let mut waiting = addrs.iter();
         loop {
             match waiting.next() {
                 Some(addr) => race.start(addr, self.attempt(addr, peer, role, until)),
@@ -110,7 +112,7 @@ impl EndpointInner {
                 None => (),
             }
             // Conns of other peers are not evicted for more than one attempt.
-            let may_start = 0 < waiting.len() && self.conn_limiter.has_room();
+            let may_start = waiting.len() > 0 && self.conn_limiter.has_room();
             let next_start = may_start.then(|| Instant::now() + ATTEMPT_DELAY);
             match race.next_ended(next_start).await {
                 Some((addr, Ok(established))) => {
@@ -132,8 +134,8 @@ impl EndpointInner {
         until: Option<Instant>,
     ) -> Result<Established, Error> {
         tracing::debug!(%addr, ?role, "dialling");
-        let (since, dialling) =
-            (Instant::now(), self.connect(addr, Some(peer), role.handshake_lane()));
+        let since = Instant::now();
+        let dialling = self.connect(addr, Some(peer), role.handshake_lane());
         let until = until.unwrap_or(since + 2 * self.config.timeouts.dial);
         let timed_out = |_| Error::Timeout { addr: addr.clone(), after: since.elapsed() };
         timeout_at(until, dialling).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)))
@@ -150,7 +152,7 @@ impl EndpointInner {
     ) {
         let mut rng = self.rng();
         peer.with_routes(|routes| {
-            for (slow, after) in race.running().filter(|(_, after)| ATTEMPT_DELAY <= *after) {
+            for (slow, after) in race.running().filter(|(_, after)| *after >= ATTEMPT_DELAY) {
                 let after = Duration::from_millis(after.as_millis() as u64);
                 let problem = format!("no answer within {after:?}, and {addr} was quicker");
                 routes.on_failure(slow, problem.into(), Instant::now(), &mut *rng);

@@ -98,10 +98,12 @@ impl Endpoint {
     ) -> Result<(Self, Inboxes), Error> {
         check(&config)?;
         let config = config.with_room_for_max_message();
-        let (counters, limits) = (Arc::new(EndpointCounters::of(registry.schemes())), config.inbox);
+        let counters = Arc::new(EndpointCounters::of(registry.schemes()));
+        let limits = config.inbox;
         let inbox = |class| inbox::inbox(class, limits, counters.clone());
-        let (control, gossip, bulk) =
-            (inbox(Class::Control), inbox(Class::Gossip), inbox(Class::Bulk));
+        let control = inbox(Class::Control);
+        let gossip = inbox(Class::Gossip);
+        let bulk = inbox(Class::Bulk);
         let accepting = Arc::new(Semaphore::new(config.max_accepted));
         let senders = [control.0, gossip.0, bulk.0];
         let (dial_requests, requests) = mpsc::channel(max_dial_requests(&config));
@@ -190,7 +192,8 @@ impl Endpoint {
         node: NodeId,
         routes: Vec<Addr>,
     ) -> Result<Vec<(Addr, DialDenied)>, Error> {
-        let (mut allowed, mut refused) = (Vec::new(), Vec::new());
+        let mut allowed = Vec::new();
+        let mut refused = Vec::new();
         for addr in routes {
             match self.inner.may_dial(&addr) {
                 Ok(()) => allowed.push(addr),
@@ -271,8 +274,8 @@ impl Endpoint {
         if established.peer.routes().is_empty() {
             established.peer.set_routes(self.inner.routes(self.inner.reached_at(addr)));
         }
-        let (inner, link) =
-            (self.inner.clone(), established.link(Some(addr.clone().without_options())));
+        let inner = self.inner.clone();
+        let link = established.link(Some(addr.clone().without_options()));
         self.inner.try_spawn(async move {
             run_connection(&inner, &link, Lane::Urgent, established).await;
         })?;

@@ -51,9 +51,11 @@ impl Features {
     pub const STATE: Self = Self(1 << 5);
     /// All features of this version.
     pub const SUPPORTED: Self = {
-        let (mut all, mut index) = (Self::NONE, 0);
+        let mut all = Self::NONE;
+        let mut index = 0;
         while index < NAMES.len() {
-            (all, index) = (all.union(NAMES[index].0), index + 1);
+            all = all.union(NAMES[index].0);
+            index = index + 1;
         }
         all
     };

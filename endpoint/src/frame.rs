@@ -264,7 +264,8 @@ impl Frame {
             _ => return Err(Malformed::Unknown),
         };
         let lane = Lane::of(rest.try_get_u8()?)?;
-        let (tag, from) = (array(&mut rest)?, NodeId(array(&mut rest)?));
+        let tag = array(&mut rest)?;
+        let from = NodeId(array(&mut rest)?);
         let counter = rest.try_get_u64()?;
         let signature = if is_signed {
             Some(*rest.last_chunk::<SIGNATURE_LEN>().ok_or(Malformed::Short)?)
@@ -315,7 +316,7 @@ impl Iterator for Payloads {
     type Item = Result<Payload, Malformed>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.rest().is_empty() && 0 < self.split {
+        if self.rest().is_empty() && self.split > 0 {
             return None;
         }
         self.split += 1;

@@ -134,8 +134,8 @@ impl Inbox {
     /// Cancel-safe: messages leave the queue in the poll that returns.
     pub async fn recv_many(&mut self, into: &mut Vec<Message>) -> Option<usize> {
         let take_all = |queue: &mut InboxQueue| Some(queue.take_all());
-        let (before, batches) =
-            (into.len(), poll_fn(|context| self.poll_take(context, take_all)).await?);
+        let before = into.len();
+        let batches = poll_fn(|context| self.poll_take(context, take_all)).await?;
         batches.into_iter().for_each(|batch| into.extend(batch));
         Some(into.len() - before)
     }
@@ -208,8 +208,10 @@ impl InboxSender {
 
     /// Whether a message that was in the full queue [`SLOW_INTERVAL`] ago is still there.
     pub(crate) fn is_slow(&self) -> bool {
-        let (mut queue, now) = (self.lock(), Instant::now());
-        let (pushed, taken) = (queue.pushed, queue.pushed - queue.len as u64);
+        let mut queue = self.lock();
+        let now = Instant::now();
+        let pushed = queue.pushed;
+        let taken = queue.pushed - queue.len as u64;
         queue.full_at.take_if(|(_, end)| *end <= taken);
         now >= queue.full_at.get_or_insert((now, pushed)).0 + SLOW_INTERVAL
     }
@@ -274,10 +276,11 @@ impl InboxSender {
             messages.split_to(messages.len());
             return true;
         }
-        let (mut count, mut overflowed) = (0, 0);
+        let mut count = 0;
+        let mut overflowed = 0;
         loop {
             let fitting = queue.room_for(messages, self.limits);
-            if 0 < fitting {
+            if fitting > 0 {
                 queue.push(messages.split_to(fitting));
                 count += fitting as u64;
             }
@@ -287,11 +290,11 @@ impl InboxSender {
             overflowed += 1;
         }
         self.counters.overflowed(self.class, overflowed);
-        let reader = queue.reader.take_if(|_| 0 < count);
+        let reader = queue.reader.take_if(|_| count > 0);
         drop(queue);
         self.counters.delivered(self.class, count);
         reader.into_iter().for_each(Waker::wake);
-        0 < count
+        count > 0
     }
 
     pub(crate) fn close(&self) {
@@ -363,7 +366,8 @@ impl InboxQueue {
 
     fn take_all(&mut self) -> VecDeque<MessageBatch> {
         if self.cancelled.is_empty() {
-            (self.len, self.cost) = (0, 0);
+            self.len = 0;
+            self.cost = 0;
             return mem::take(&mut self.batches);
         }
         let next = || {

@@ -96,9 +96,11 @@ impl NamedSender {
             NamedKind::Request => NAMED_REQUEST,
             NamedKind::Reply(id) => id,
         };
-        let what = (Class::Bulk, bytes.len());
+        let len = bytes.len();
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes };
-        self.endpoint.queue(&self.peer, Lane::Bulk, what, |outbox| outbox.push(Lane::Bulk, payload))
+        self.endpoint.queue(&self.peer, Lane::Bulk, Class::Bulk, len, |outbox| {
+            outbox.push(Lane::Bulk, payload)
+        })
     }
 
     /// Queues a payload that is not worth waiting for. If the queue is full, it is counted as displaced.

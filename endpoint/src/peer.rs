@@ -143,7 +143,7 @@ impl PeerState {
         let session = former.and_then(|index| self.former.remove(index)).unwrap_or(session);
         session.sealer.skip_to(counter_floor);
         self.former.extend(self.session.replace(session.clone()));
-        if MAX_FORMER < self.former.len() {
+        if self.former.len() > MAX_FORMER {
             self.former.pop_front();
         }
         self.candidate = None;
@@ -236,7 +236,8 @@ impl Peer {
         let links: Vec<Arc<Link>> = state.conns.links().cloned().collect();
         let is_refused = state.routes.is_refused();
         let lacks_streams = [ConnRole::UrgentStream, ConnRole::Bulk].into_iter().all(|role| {
-            let (routes, delivery) = (&state.routes, role.delivery());
+            let routes = &state.routes;
+            let delivery = role.delivery();
             state.conns.link(role).is_none() && routes.has(delivery) && !routes.may_work(delivery)
         });
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
@@ -489,7 +490,8 @@ impl Peer {
         if state.is_forgotten || !state.conns.carries(role.lane()) {
             return Vec::new();
         }
-        let (routes, delivery) = (&state.routes, role.delivery());
+        let routes = &state.routes;
+        let delivery = role.delivery();
         match state.conns.link(role).map(|link| (link.route(), link.scope())) {
             // Any direct route is better than a relayed conn, whichever side has dialled that.
             None | Some((_, Scope::Relayed)) => routes.better_than(None, delivery),
@@ -557,7 +559,7 @@ impl Peer {
 
     /// Whether no route was found in the last attempt.
     pub(crate) fn has_failed(&self) -> bool {
-        0 < self.failures.load(Relaxed) && !self.lock().routes.has_working()
+        self.failures.load(Relaxed) > 0 && !self.lock().routes.has_working()
     }
 
     pub(crate) fn count_failure(&self) {

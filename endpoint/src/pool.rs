@@ -200,7 +200,8 @@ impl Pool {
         idempotency: Idempotency,
         within: Duration,
     ) -> Result<Bytes, Error> {
-        let (request, deadline) = (request.into(), deadline_after(within));
+        let request = request.into();
+        let deadline = deadline_after(within);
         let may_be_early = target.early && idempotency == Idempotency::Idempotent;
         let early = may_be_early.then(|| Idempotent::new(request.clone()));
         let mut conn = PooledConn::new(self.0.inner.checkout(target, deadline, early).await?);
@@ -240,7 +241,8 @@ impl Pool {
     /// Not cancel-safe: the pool is closed even if the future is dropped, and its idle conns are
     /// then closed abruptly.
     pub async fn close(&self, deadline: Duration) -> usize {
-        let (inner, deadline) = (&self.0.inner, deadline_after(deadline));
+        let inner = &self.0.inner;
+        let deadline = deadline_after(deadline);
         reaper::close_all(inner, inner.close(), deadline).await;
         let reaper = self.0.take_reaper();
         if let Some(reaper) = reaper {

@@ -109,7 +109,8 @@ impl Sealer {
     /// Creates a sealer for frames from `from` to `to`. There must be only one for the same
     /// sessions, or counters would be used twice.
     pub fn new(cluster: &Cluster, from: NodeSession, to: NodeSession) -> Self {
-        let (key, tag) = (cluster.key(from, to), cluster.tag(to));
+        let key = cluster.key(from, to);
+        let tag = cluster.tag(to);
         Self { key, tag, from: from.node, counters: Default::default() }
     }
 
@@ -192,7 +193,8 @@ pub enum Require {
 impl Opener {
     /// Creates an opener for frames from `from`, whose public key is `peer`, to `to`.
     pub fn new(cluster: &Cluster, from: NodeSession, peer: PublicKey, to: NodeSession) -> Self {
-        let (key, tag) = (cluster.key(from, to), cluster.tag(to));
+        let key = cluster.key(from, to);
+        let tag = cluster.tag(to);
         Self { key, tag, peer, windows: Default::default() }
     }
 

@@ -273,7 +273,7 @@ fn counted<T: Copy>(reasons: &[T], counts: &[Counter]) -> Vec<(T, u64)> {
 
 fn add_each(counters: &[Counter; CLASSES], messages: [u32; CLASSES]) {
     for (counter, count) in counters.iter().zip(messages) {
-        if 0 < count {
+        if count > 0 {
             counter.add(u64::from(count));
         }
     }

@@ -184,11 +184,13 @@ impl Gossip {
             Swim::new(config, EndpointSigner(endpoint.clone()), start, now(&clock), &mut rng)?;
         let (commands, command_receiver) = mpsc::channel(MAX_COMMANDS);
         let member_list = MemberList::default();
-        let (members, brokers) = (member_list.members.subscribe(), member_list.brokers.subscribe());
+        let members = member_list.members.subscribe();
+        let brokers = member_list.brokers.subscribe();
         let status_times = member_list.status_times.subscribe();
-        let (events, unsent) = (broadcast::Sender::new(MAX_EVENTS), Arc::default());
-        let (rumor_channel, (counters_sender, counters)) =
-            (Arc::<RumorChannel>::default(), watch::channel(swim.counters()));
+        let events = broadcast::Sender::new(MAX_EVENTS);
+        let unsent = Arc::default();
+        let rumor_channel = Arc::<RumorChannel>::default();
+        let (counters_sender, counters) = watch::channel(swim.counters());
         let (key_conflict_sender, key_conflict) = watch::channel(None);
         let (own_member_sender, own_member) = watch::channel(member_list::own_info(&swim));
         let endpoint_events = endpoint.events();
@@ -382,7 +384,7 @@ impl Gossip {
     /// Dropping the future changes nothing.
     pub async fn set_metadata(&self, metadata: impl Into<Bytes>) -> Result<(), ProfileError> {
         let metadata = metadata.into();
-        if MAX_METADATA < metadata.len() {
+        if metadata.len() > MAX_METADATA {
             return Err(ProfileError::Metadata(metadata.len()));
         }
         drop(self.commands.send(Command::SetMetadata(metadata)).await);
@@ -532,7 +534,7 @@ impl Driver {
     /// Tells the state machine if the system clock was set, or the machine has slept.
     fn check_clock(&mut self, now: Time) {
         let offset = clock_offset(&self.clock);
-        if MAX_CLOCK_DRIFT < offset.abs_diff(self.clock_offset) {
+        if offset.abs_diff(self.clock_offset) > MAX_CLOCK_DRIFT {
             let seconds = offset.saturating_sub(self.clock_offset);
             tracing::info!(seconds, "the system clock was set, or the machine has slept");
             self.clock_offset = offset;

@@ -153,7 +153,8 @@ impl<S: Signer> Swim<S> {
         let signer = ClusterSigner::new(signer, &start.cluster);
         signer.check()?;
         let version = Version { epoch: start.epoch, n: 1 };
-        let (session, issued) = (start.session, signer.unix_seconds(now));
+        let session = start.session;
+        let issued = signer.unix_seconds(now);
         let header = RecordHeader { session, version, state: RecordState::Alive, issued };
         let own = Record::sign(header, start.profile.clone(), &signer);
         let mut swim = Self {
@@ -164,12 +165,7 @@ impl<S: Signer> Swim<S> {
             prober: Prober::new(own.node),
             sweeper: Sweeper::default(),
             awareness: Awareness::default(),
-            rumors: RumorState::new(
-                &config.rumors,
-                (own.node, start.epoch),
-                config.members_max,
-                now,
-            ),
+            rumors: RumorState::new(&config.rumors, own.node, start.epoch, config.members_max, now),
             tree: Tree::new(&config, own.node, start.epoch, now),
             legacy: Legacy::new(&config.rumors),
             leave: None,
@@ -235,7 +231,7 @@ impl<S: Signer> Swim<S> {
             probe,
             self.sweeper.current.as_ref().map(|sweep| sweep.round_end),
             gossip.map(|_| self.timers.gossip),
-            self.timers.exchange.filter(|_| 0 < self.table.live_count()),
+            self.timers.exchange.filter(|_| self.table.live_count() > 0),
             self.timers.heal.filter(|_| self.has_absent()),
             self.timers.follow_up_exchange,
             Some(self.timers.re_sign),
@@ -321,7 +317,8 @@ impl<S: Signer> Swim<S> {
     /// date on this node's record, and after a long sleep the other members have forgotten it.
     pub fn clock_changed(&mut self, now: Time) {
         // An ack from before the sleep does not come any more.
-        (self.prober.current, self.sweeper.current) = (None, None);
+        self.prober.current = None;
+        self.sweeper.current = None;
         if !self.is_over && self.own.state == RecordState::Alive {
             self.reissue(RecordState::Alive, now);
         }
@@ -378,9 +375,10 @@ impl<S: Signer> Swim<S> {
     }
 
     fn reissue_as(&mut self, version: Version, state: RecordState, now: Time) {
-        let (session, issued) = (self.own.session, self.signer.unix_seconds(now));
-        let (header, profile) =
-            (RecordHeader { session, version, state, issued }, self.profile.clone());
+        let session = self.own.session;
+        let issued = self.signer.unix_seconds(now);
+        let header = RecordHeader { session, version, state, issued };
+        let profile = self.profile.clone();
         self.own = Record::sign(header, profile, &self.signer);
         self.queue_own_record();
     }

@@ -69,7 +69,8 @@ impl EncodedCall<Bytes, Bytes> {
     pub(crate) fn of_bytes(dispatcher: Arc<Dispatcher>, name: &str, body: &[u8]) -> Self {
         let mut request = Request::head(RequestKind::Call, name.as_bytes(), body.len());
         request.extend_from_slice(body);
-        let (name, request) = (name.to_owned().into(), Some(request));
+        let name = name.to_owned().into();
+        let request = Some(request);
         Self { dispatcher, name, request, timeout: DEFAULT_TIMEOUT, decode: (Some, Some) }
     }
 }
@@ -80,7 +81,7 @@ impl<T, E> EncodedCall<T, E> {
         let span = info_span!("call", protocol = &*name, %to, call = Empty);
         let reply = match request {
             Some(request) => {
-                exchange(&dispatcher, (to, &name), request, deadline).instrument(span).await
+                exchange(&dispatcher, to, &name, request, deadline).instrument(span).await
             }
             None => Err(ErrorKind::InvalidRequest),
         };
@@ -97,7 +98,8 @@ impl<T, E> EncodedCall<T, E> {
 /// Sends a request, and returns the status and the body of its reply.
 pub(crate) async fn exchange(
     dispatcher: &Dispatcher,
-    (to, name): (NodeId, &str),
+    to: NodeId,
+    name: &str,
     request: Vec<u8>,
     deadline: Instant,
 ) -> Result<(Status, Bytes), ErrorKind> {
@@ -135,7 +137,8 @@ async fn remote(
             Box::pin(sender.wait_for_room(request.len())).await.map_err(ErrorKind::of_send)?;
         }
         let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-        let (open, left) = (sender.open_request(), left.ok_or(ErrorKind::NotSent)?);
+        let open = sender.open_request();
+        let left = left.ok_or(ErrorKind::NotSent)?;
         Request::stamp(&mut request, open.id(), left);
         let encoded = Bytes::from(request);
         match sender.try_send(NamedKind::Request, encoded.clone()) {
@@ -163,7 +166,8 @@ async fn local(
     sent: &mut Option<u64>,
 ) -> Result<Bytes, ErrorKind> {
     let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-    let (id, (reply_to, reply)) = (dispatcher.next_id(), oneshot::channel());
+    let id = dispatcher.next_id();
+    let (reply_to, reply) = oneshot::channel();
     Request::stamp(&mut request, id, left.ok_or(ErrorKind::NotSent)?);
     let request = Request::decode(request.into()).ok_or(ErrorKind::InvalidRequest)?;
     *sent = Some(id);

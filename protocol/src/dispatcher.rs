@@ -132,7 +132,8 @@ impl Dispatcher {
         let is_allowed = served.as_ref().is_some_and(|served| served.allows(from));
         let status = match (served.as_ref().map(|served| &served.handler), request.kind) {
             (Some(Handler::Calls(service)), RequestKind::Call) if is_allowed => {
-                let (Request { id, body, timeout, .. }, arrival) = (request, Instant::now());
+                let Request { id, body, timeout, .. } = request;
+                let arrival = Instant::now();
                 let deadline = arrival + timeout;
                 return service.offer(Job { from, id, body, arrival, deadline, reply_to });
             }
@@ -141,7 +142,7 @@ impl Dispatcher {
                 Status::Denied
             }
             (Some(Handler::Streams(slots, handler)), RequestKind::Open) => {
-                let accept = || self.accept(from, name, &request.body, (slots, handler));
+                let accept = || self.accept(from, name, &request.body, slots, handler);
                 let refusal = if is_allowed { accept().err() } else { Some(Status::Denied) };
                 refusal.inspect(|status| slots.count(*status)).unwrap_or(Status::Ok)
             }
@@ -159,7 +160,8 @@ impl Dispatcher {
         from: NodeId,
         name: &str,
         body: &[u8],
-        (slots, handler): (&Arc<Slots>, &StreamHandler),
+        slots: &Arc<Slots>,
+        handler: &StreamHandler,
     ) -> Result<(), Status> {
         let id = body.try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
         let id = id.ok_or(Status::InvalidRequest)?;
@@ -170,10 +172,12 @@ impl Dispatcher {
         let link = self.link(from).map_err(|_| Status::Busy)?;
         let Some(driver) = self.streams.add(from, id, link) else { return Ok(()) };
         let stream =
-            Stream::start(self.streams.clone(), (from, id, driver), name, Some(slot.clone()));
+            Stream::start(self.streams.clone(), from, id, driver, name, Some(slot.clone()));
         slots.count(Status::Ok);
         let span = info_span!("handle", protocol = name, %from, stream = id ^ 1);
-        let (name, slots, handler) = (name.to_owned(), slots.clone(), handler.clone());
+        let name = name.to_owned();
+        let slots = slots.clone();
+        let handler = handler.clone();
         let mut is_closed = self.is_closed.subscribe();
         let task = async move {
             tokio::select! {

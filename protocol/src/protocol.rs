@@ -134,7 +134,8 @@ impl Protocol {
         }
         let handler = match handler {
             Unstarted::Calls(handler) => {
-                let (limits, is_closed) = ((concurrency, queue), dispatcher.is_closed.subscribe());
+                let limits = (concurrency, queue);
+                let is_closed = dispatcher.is_closed.subscribe();
                 Handler::Calls(Arc::new(Service::new(name.clone(), handler, limits, is_closed)))
             }
             Unstarted::Streams(handler) => {

@@ -95,7 +95,9 @@ impl PendingOpen {
     }
 
     async fn open(&self) -> Result<Stream, ErrorKind> {
-        let (dispatcher, to, deadline) = (&*self.protocols.0, self.to, deadline(self.timeout));
+        let dispatcher = &*self.protocols.0;
+        let to = self.to;
+        let deadline = deadline(self.timeout);
         // Added before the request, since the other side may write before its reply arrives.
         let id = dispatcher.next_id();
         let driver = dispatcher.streams.add(to, id, dispatcher.link(to)?).ok_or(ErrorKind::Busy)?;
@@ -105,7 +107,7 @@ impl PendingOpen {
         // The other side knows a repeated request by its id, so one that was lost can be sent again.
         for attempt in 1.. {
             let until = deadline.min(Instant::now() + RETRY_TIMEOUT * attempt);
-            match exchange(dispatcher, (to, &self.name), request.clone(), until).await {
+            match exchange(dispatcher, to, &self.name, request.clone(), until).await {
                 Ok((Status::Ok, _)) => break,
                 Ok((status, _)) => return Err(ErrorKind::of_status(status)),
                 Err(ErrorKind::Lost | ErrorKind::NotSent | ErrorKind::Timeout)
@@ -115,7 +117,7 @@ impl PendingOpen {
             }
         }
         std::mem::forget(unopened);
-        Ok(Stream::start(dispatcher.streams.clone(), (to, id, driver), &self.name, None))
+        Ok(Stream::start(dispatcher.streams.clone(), to, id, driver, &self.name, None))
     }
 }
 

@@ -68,7 +68,8 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
     /// # Cancel safety
     /// If the future is dropped, the open calls are cancelled.
     pub async fn first(mut self, count: usize) -> Result<Vec<(NodeId, T)>, QuorumError<T, E>> {
-        let (mut replies, mut errors) = (Vec::new(), Vec::new());
+        let mut replies = Vec::new();
+        let mut errors = Vec::new();
         if count == 0 {
             self.start();
         }
@@ -90,10 +91,12 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
     }
 
     fn start(&mut self) {
-        let (call, deadline) = (Arc::new(self.call.clone()), deadline(self.call.timeout));
+        let call = Arc::new(self.call.clone());
+        let deadline = deadline(self.call.timeout);
         let permits = Arc::new(Semaphore::new(MAX_OPEN_CALLS));
         for node in std::mem::take(&mut self.unstarted) {
-            let (call, permits) = (call.clone(), permits.clone());
+            let call = call.clone();
+            let permits = permits.clone();
             let task = async move {
                 // The calls that hold the permits end by the same deadline.
                 let _permit = permits.acquire().await;

@@ -87,7 +87,8 @@ impl Service {
             if job.body.len() < MAX_COPIED_BODY {
                 job.body = Bytes::copy_from_slice(&job.body);
             }
-            let (from, len) = (job.from, job.body.len());
+            let from = job.from;
+            let len = job.body.len();
             state.queue.push(from, job, len)
         };
         state.stats.busy += refused.len() as u64;

@@ -42,11 +42,14 @@ impl Stream {
     /// the latest when the table fails all streams.
     pub(crate) fn start(
         table: Arc<StreamTable>,
-        (peer, id, driver): (NodeId, u64, Arc<Driver>),
+        peer: NodeId,
+        id: u64,
+        driver: Arc<Driver>,
         protocol: &str,
         slot: Option<Arc<Slot>>,
     ) -> Self {
-        let (running, held) = (driver.clone(), slot.clone());
+        let running = driver.clone();
+        let held = slot.clone();
         tokio::spawn(async move {
             running.run().await;
             drop(held);
@@ -81,7 +84,8 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (mut state, before) = (self.driver.state.lock(), into.remaining());
+        let mut state = self.driver.state.lock();
+        let before = into.remaining();
         loop {
             let bytes = state.recv.read(into.remaining());
             if bytes.is_empty() {

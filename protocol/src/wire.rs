@@ -179,8 +179,10 @@ impl Message {
             }
             RESET => Self::Reset { stream, received: number()? },
             DATA => {
-                let (offset, flags) = (number()?, bytes.try_get_u8().ok()?);
-                let (is_end, is_blocked) = (flags & END != 0, flags & BLOCKED != 0);
+                let offset = number()?;
+                let flags = bytes.try_get_u8().ok()?;
+                let is_end = flags & END != 0;
+                let is_blocked = flags & BLOCKED != 0;
                 let needs_no_ack = flags & NO_ACK != 0;
                 Self::Data {
                     stream,

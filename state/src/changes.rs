@@ -147,7 +147,8 @@ impl KeyChanges {
             }
             MemberChange::Removed { member, .. } => (member.state(), None),
         };
-        let (node, empty) = (change.member().id(), MemberState::default());
+        let node = change.member().id();
+        let empty = MemberState::default();
         let keys = old.unwrap_or(&empty).changes_to(new.unwrap_or(&empty), &self.prefix);
         self.unread.extend(keys.map(|(key, value)| KeyChange {
             node,
@@ -159,7 +160,8 @@ impl KeyChanges {
 
 /// Returns the changes from `old` to `new`, which was selected from `all`.
 fn differences(old: &View, new: &View, all: &View) -> impl Iterator<Item = MemberChange> {
-    let (old, new) = (old.ids().zip(old), new.ids().zip(new));
+    let old = old.ids().zip(old);
+    let new = new.ids().zip(new);
     join(old, new).filter_map(move |(node, old, new)| match (old, new) {
         (Some(old), Some(new)) if old.epoch() != new.epoch() => {
             Some(MemberChange::Restarted { old: old.clone(), new: new.clone() })

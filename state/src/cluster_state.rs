@@ -47,7 +47,7 @@ impl ClusterState {
         seed: Option<u64>,
     ) -> Result<Self, ServeError> {
         let rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
-        let driver = Driver::start(endpoint, gossip, protocols, has_joined, (timeout, rng))?;
+        let driver = Driver::start(endpoint, gossip, protocols, has_joined, timeout, rng)?;
         Ok(Self { driver })
     }
 

@@ -74,9 +74,11 @@ impl Driver {
         gossip: &Gossip,
         protocols: &Protocols,
         has_joined: watch::Receiver<bool>,
-        (timeout, rng): (Duration, StdRng),
+        timeout: Duration,
+        rng: StdRng,
     ) -> Result<Arc<Self>, ServeError> {
-        let (node, signer) = (endpoint.node(), Arc::downgrade(endpoint));
+        let node = endpoint.node();
+        let signer = Arc::downgrade(endpoint);
         let sign = move |digest: &[u8; 32]| {
             signer.upgrade().map_or([0; SIGNATURE_LEN], |endpoint| endpoint.sign(PURPOSE, digest))
         };
@@ -147,7 +149,8 @@ impl Driver {
     /// Waits until the node has joined and has the state of each live member. Returns false if it leaves
     /// first.
     pub(crate) async fn synced(self: &Arc<Self>) -> bool {
-        let (mut has_joined, mut views) = (self.has_joined.clone(), self.views());
+        let mut has_joined = self.has_joined.clone();
+        let mut views = self.views();
         views.current();
         if has_joined.wait_for(|has_joined| *has_joined).await.is_err() {
             return false;
@@ -161,10 +164,11 @@ impl Driver {
     }
 
     fn step<T>(&self, locked: &mut Locked, change: impl FnOnce(&mut Replica, Duration) -> T) -> T {
-        let (Locked { replica, is_active, membership }, now) = (locked, self.start.elapsed());
+        let Locked { replica, is_active, membership } = locked;
+        let now = self.start.elapsed();
         {
-            let (own, others) =
-                (membership.own.borrow_and_update(), membership.others.borrow_and_update());
+            let own = membership.own.borrow_and_update();
+            let others = membership.others.borrow_and_update();
             if !std::mem::replace(is_active, true) || own.has_changed() || others.has_changed() {
                 replica.set_members(now, &own, &others, |node| self.has_feature(node));
             }
@@ -238,7 +242,8 @@ impl Driver {
                     Step::Versions | Step::Fetch => self.timeout * PAGE_TIMEOUTS,
                     _ => self.timeout,
                 };
-                let (driver, request) = (self.clone(), request.encode());
+                let driver = self.clone();
+                let request = request.encode();
                 calls.spawn(async move {
                     (
                         call,

@@ -30,7 +30,8 @@ impl Exchange {
         protocols: &Protocols,
         handler: impl Fn(NodeId, Bytes) -> Option<Bytes> + Clone + Send + Sync + 'static,
     ) -> Result<(), ServeError> {
-        let (of_calls, max_len) = (handler.clone(), self.max_len);
+        let of_calls = handler.clone();
+        let max_len = self.max_len;
         let on_call = move |(), caller: Caller, request: Bytes| {
             let reply = (request.len() <= max_len).then(|| of_calls(caller.node(), request));
             std::future::ready(reply.flatten().ok_or_else(Bytes::new))

@@ -114,7 +114,8 @@ impl MemberState {
         if len > MAX_STATE {
             return Err(len);
         }
-        let (mut bytes, mut offsets) = (Vec::with_capacity(len), Vec::new());
+        let mut bytes = Vec::with_capacity(len);
+        let mut offsets = Vec::new();
         for (key, value) in merged() {
             offsets.push(bytes.len() as u16);
             encode_entry((key, Some(value)), &mut bytes);
@@ -183,7 +184,8 @@ pub(crate) fn decode_entries(mut bytes: &[u8]) -> Option<Vec<Entry<'_>>> {
 
 /// Returns the name and the value of a tag, if an entry is a valid one.
 pub(crate) fn as_tag<'a>(key: &'a str, value: &'a [u8]) -> Option<(&'a str, &'a str)> {
-    let (name, value) = (key.strip_prefix(TAG_PREFIX)?, str::from_utf8(value).ok()?);
+    let name = key.strip_prefix(TAG_PREFIX)?;
+    let value = str::from_utf8(value).ok()?;
     (is_tag_name(name) && is_tag_value(value)).then_some((name, value))
 }
 
@@ -201,7 +203,8 @@ pub(crate) fn join<K: Ord + Copy, A, B>(
     left: impl Iterator<Item = (K, A)>,
     right: impl Iterator<Item = (K, B)>,
 ) -> impl Iterator<Item = (K, Option<A>, Option<B>)> {
-    let (mut left, mut right) = (left.peekable(), right.peekable());
+    let mut left = left.peekable();
+    let mut right = right.peekable();
     iter::from_fn(move || {
         let (key, order) = match (left.peek(), right.peek()) {
             (Some((a, _)), Some((b, _))) => (*a.min(b), a.cmp(b)),
@@ -209,7 +212,8 @@ pub(crate) fn join<K: Ord + Copy, A, B>(
             (None, Some((key, _))) => (*key, Ordering::Greater),
             (None, None) => return None,
         };
-        let (a, b) = (left.next_if(|_| order.is_le()), right.next_if(|_| order.is_ge()));
+        let a = left.next_if(|_| order.is_le());
+        let b = right.next_if(|_| order.is_ge());
         Some((key, a.map(|(_, item)| item), b.map(|(_, item)| item)))
     })
 }

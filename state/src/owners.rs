@@ -90,10 +90,12 @@ async fn follow(driver: &Arc<Driver>, placement: &Placement, sender: &watch::Sen
             }
             view = views.changed() => {
                 let Some(view) = view else { return };
-                let (new, now) = (placement.candidates(&view), Instant::now());
+                let new = placement.candidates(&view);
+                let now = Instant::now();
                 if new != candidates {
                     let latest = due.map_or(now + placement.settle * MAX_SETTLES, |due| due.1);
-                    (candidates, due) = (new, Some((now + placement.settle, latest)));
+                    candidates = new;
+                    due = Some((now + placement.settle, latest));
                 }
             }
         }

@@ -91,7 +91,8 @@ impl Ownership {
     }
 
     pub(crate) fn among(candidates: Vec<Candidate>, placement: &Placement, own: NodeId) -> Self {
-        let (owners, partitions) = (placement.assign(&candidates), placement.partitions);
+        let owners = placement.assign(&candidates);
+        let partitions = placement.partitions;
         let mut hasher = blake3::Hasher::new();
         hasher.update(&partitions.to_be_bytes());
         owners.iter().for_each(|owner| _ = hasher.update(&owner.0));

@@ -117,9 +117,10 @@ impl Placement {
         let ready =
             view.iter().filter(|member| member.is_ready() && member.matches(&self.selector));
         let candidates = ready.filter(|member| self.weight(member) > 0).map(|member| {
-            let (value, next) =
-                (self.spread_tag.as_ref().and_then(|tag| member.tag(tag)), groups.len());
-            let (seed, weight) = (self.seed(member), self.weight(member));
+            let value = self.spread_tag.as_ref().and_then(|tag| member.tag(tag));
+            let next = groups.len();
+            let seed = self.seed(member);
+            let weight = self.weight(member);
             let group = *groups.entry(value).or_insert(next);
             Candidate { node: member.id(), epoch: member.epoch(), seed, weight, group }
         });
@@ -131,7 +132,8 @@ impl Placement {
     pub(crate) fn assign(&self, candidates: &[Candidate]) -> Vec<NodeId> {
         let replicas = self.replicas.min(candidates.len());
         let mut owners = Vec::with_capacity(self.partitions as usize * replicas);
-        let (mut scores, mut used) = (Vec::new(), vec![0_u8; candidates.len()]);
+        let mut scores = Vec::new();
+        let mut used = vec![0_u8; candidates.len()];
         for partition in 0..self.partitions {
             let point = mix(u64::from(partition).wrapping_add(GOLDEN));
             scores.clear();
@@ -151,7 +153,8 @@ impl Placement {
     }
 
     fn seed(&self, member: &Member) -> u64 {
-        let (id, name) = (member.id(), member.name().as_bytes());
+        let id = member.id();
+        let name = member.name().as_bytes();
         let identity = if self.is_by_name && !name.is_empty() { name } else { &id.0 };
         let key = blake3::hash(self.name.as_bytes());
         blake3::keyed_hash(key.as_bytes(), identity).as_bytes().as_slice().get_u64()

@@ -163,7 +163,8 @@ impl Replica {
     pub(crate) fn update(&mut self, edit: &Edit) -> Result<(), StateError> {
         let state = edit.apply(&self.local)?;
         if state != self.local {
-            (self.local, self.has_unsigned) = (state.clone(), true);
+            self.local = state.clone();
+            self.has_unsigned = true;
             self.show(self.own, Some(state));
         }
         Ok(())

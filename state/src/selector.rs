@@ -81,7 +81,8 @@ impl Term {
             },
             None => (text.strip_prefix('!').unwrap_or(text), None, text.starts_with('!')),
         };
-        let (name, value) = (name.trim(), value.map(str::trim));
+        let name = name.trim();
+        let value = value.map(str::trim);
         let is_valid = is_tag_name(name) && value.is_none_or(is_tag_value);
         is_valid.then(|| Self { name: name.into(), value: value.map(Into::into), is_negated })
     }

@@ -159,7 +159,8 @@ impl Member {
 
     /// Whether a program would see a difference. The number of the record is none.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
-        let (a, b) = (&self.info, &other.info);
+        let a = &self.info;
+        let b = &other.info;
         let info_differs = || {
             (&a.name, &a.addresses, a.standing, &a.metadata)
                 != (&b.name, &b.addresses, b.standing, &b.metadata)

@@ -56,7 +56,8 @@ pub(crate) enum Contents {
 impl Head {
     /// Returns a head whose signature is still to be set.
     pub(crate) fn unsigned(node: NodeId, version: Version, state: &MemberState) -> Self {
-        let (len, hash) = (state.encoded().len() as u16, blake3::hash(state.encoded()).into());
+        let len = state.encoded().len() as u16;
+        let hash = blake3::hash(state.encoded()).into();
         Self { node, version, len, hash, signature: [0; SIGNATURE_LEN] }
     }
 
@@ -195,7 +196,8 @@ fn decode_version(from: &mut Bytes) -> Option<(NodeId, Version)> {
 }
 
 fn decode_push(from: &mut Bytes, contents: fn(Bytes) -> Contents) -> Option<Message> {
-    let (bound, head) = (NodeId(array(from)?), Head::decode(from)?);
+    let bound = NodeId(array(from)?);
+    let head = Head::decode(from)?;
     let rest = (from.len() <= usize::from(head.len)).then(|| std::mem::take(from))?;
     Some(Message::Push { bound, head, contents: contents(rest) })
 }

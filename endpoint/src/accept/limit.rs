@@ -39,8 +39,8 @@ pub(crate) struct AcceptPermit {
 impl AcceptLimiter {
     /// Creates the limits of the sources. `accepted` is the maximum number of accepted conns.
     pub(crate) fn of(accepted: usize) -> Arc<Self> {
-        let (open, unauthenticated) =
-            ((accepted / 2).max(MIN_CONNS_PER_SOURCE), (accepted / 4).max(MIN_CONNS_PER_SOURCE));
+        let open = (accepted / 2).max(MIN_CONNS_PER_SOURCE);
+        let unauthenticated = (accepted / 4).max(MIN_CONNS_PER_SOURCE);
         Arc::new(Self { sources: Mutex::default(), open, unauthenticated })
     }
 
@@ -54,8 +54,8 @@ impl AcceptLimiter {
         let source = source(info);
         if let Some(ip) = source {
             let mut sources = self.lock();
-            if MAX_SOURCES <= sources.len() {
-                sources.retain(|_, source| 0 < source.open);
+            if sources.len() >= MAX_SOURCES {
+                sources.retain(|_, source| source.open > 0);
             }
             let source = sources.entry(ip).or_insert_with(|| Source::new(now));
             let is_enough =

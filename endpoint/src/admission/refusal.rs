@@ -91,7 +91,8 @@ impl RefusalReason {
 /// The text continues a sentence about the refused node.
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (why, clocks) = (self.why, self.clocks());
+        let why = self.why;
+        let clocks = self.clocks();
         match why.is_date() {
             true if clocks.is_small() => write!(f, "{why}; {clocks}; {}", why.remedy()),
             true => write!(f, "{why}; {clocks}; set the clock that is wrong, or {}", why.remedy()),

@@ -140,7 +140,7 @@ impl RecentRefusals {
         let known = entries.iter().position(|entry| entry.refusal.is_like(&refusal));
         let known = known.and_then(|index| entries.remove(index));
         refusal.count = known.map_or(0, |entry| entry.refusal.count) + 1;
-        if MAX_REFUSALS <= entries.len() {
+        if entries.len() >= MAX_REFUSALS {
             entries.pop_front();
         }
         entries.push_back(Entry { refusal, last: now });
@@ -158,7 +158,8 @@ impl RecentRefusals {
 
 impl RecentRefusal {
     pub(crate) fn new(addr: &Addr, node: Option<NodeId>, reason: impl Into<Box<str>>) -> Self {
-        let (addr, reason) = (addr.clone(), reason.into());
+        let addr = addr.clone();
+        let reason = reason.into();
         Self { addr, node, is_by_peer: false, reason, count: 0, age: Duration::ZERO }
     }
 

@@ -31,7 +31,8 @@ impl Endpoint {
     /// # Cancel safety
     /// Dropping the future closes the conn.
     pub async fn connect_relayed(&self, conn: AnyConn, node: NodeId) -> Result<(), Error> {
-        let (inner, addr) = (&self.inner, conn.info.remote.clone());
+        let inner = &self.inner;
+        let addr = conn.info.remote.clone();
         if !self.uses_relays() {
             return Err(Error::Confidential { addr });
         }
@@ -41,7 +42,7 @@ impl Endpoint {
         let permit = inner.conn_limiter.acquire(deadline).await.map_err(busy)?;
         let lane = Lane::Urgent;
         let established =
-            handshake::initiate(inner, (conn, permit), &addr, Some(&peer), lane, deadline).await?;
+            handshake::initiate(inner, conn, permit, &addr, Some(&peer), lane, deadline).await?;
         inner.counters.links.dialled.add(1);
         let cloned = inner.clone();
         inner.spawn(async move { run_relayed(&cloned, Some(addr), lane, established).await });

@@ -48,7 +48,8 @@ impl CoopBudget {
     /// shorter for a while after each, since the next one would have to wait for them.
     pub(crate) fn observe(&mut self, urgent: u64, now: Instant) {
         if self.urgent != urgent {
-            (self.urgent, self.last_urgent) = (urgent, Some(now));
+            self.urgent = urgent;
+            self.last_urgent = Some(now);
         } else if self.last_urgent.is_some_and(|since| MAX_URGENT_INTERVAL <= now - since) {
             self.last_urgent = None;
         }

@@ -25,7 +25,9 @@ use crate::{
 impl ConnContext<'_> {
     /// Adds a piece to its message. Returns the message once it is complete.
     pub(super) fn reassemble(&self, lane: Lane, piece: Piece) -> Option<OpenedFrame> {
-        let (class, len, max) = (piece.class, piece.total, self.endpoint.config.max_message);
+        let class = piece.class;
+        let len = piece.total;
+        let max = self.endpoint.config.max_message;
         let reassembled = self.session.reassembly.lock().add(lane as usize, piece, max);
         match reassembled {
             Reassembled::Complete(payload) => OpenedFrame::read(payload, lane)
@@ -93,7 +95,8 @@ impl ConnContext<'_> {
     /// Counts a received message that is not delivered, and logs the first one of the conn.
     fn drop_received(&self, class: Class, len: usize) {
         self.endpoint.counters.overflowed(class, 1);
-        let (node, max) = (self.peer.node, self.endpoint.config.max_message);
+        let node = self.peer.node;
+        let max = self.endpoint.config.max_message;
         self.warned_of_drop.call_once(|| {
             if len > max {
                 tracing::warn!(%node, len, max, "dropped a message longer than max_message");

@@ -60,7 +60,7 @@ impl Headroom {
     /// Adds the conn of an authenticated peer.
     pub(crate) fn register(&self, link: &Arc<Link>, origin: Origin) {
         let mut conns = self.conns.lock();
-        conns.retain(|(link, _)| 0 < link.strong_count());
+        conns.retain(|(link, _)| link.strong_count() > 0);
         conns.push((Arc::downgrade(link), origin));
         let Counts { all, accepted, per_source } = self.marks;
         if conns.len() > all.min(accepted).min(per_source) {

@@ -39,9 +39,11 @@ pub(crate) struct LastFlight {
 
 impl InputLimiter {
     pub(crate) fn new(info: &Info, last_flight: Option<LastFlight>) -> Self {
-        let (is_lossy, now) = (info.caps.delivery == Delivery::Datagram, Instant::now());
+        let is_lossy = info.caps.delivery == Delivery::Datagram;
+        let now = Instant::now();
         let max_faults = if is_lossy { MAX_FORGERIES } else { MAX_FAULTS };
-        let (faults, opened) = (RateUsage::new(now), is_lossy.then_some(now));
+        let faults = RateUsage::new(now);
+        let opened = is_lossy.then_some(now);
         Self { is_lossy, max_faults, faults, opened, last_flight }
     }
 

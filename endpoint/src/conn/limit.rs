@@ -177,8 +177,9 @@ impl ConnLimiter {
     fn count_refusal(&self) {
         let mut refusals = self.refusals.lock();
         refusals.count += 1;
-        if refusals.warned.is_none_or(|warned| WARN_INTERVAL <= warned.elapsed()) {
-            let (limit, refused) = (self.limit, refusals.count);
+        if refusals.warned.is_none_or(|warned| warned.elapsed() >= WARN_INTERVAL) {
+            let limit = self.limit;
+            let refused = refusals.count;
             tracing::warn!(
                 limit,
                 refused,
@@ -191,7 +192,7 @@ impl ConnLimiter {
     /// Returns a free permit, unless other tasks wait.
     pub(crate) fn try_reserve(&self) -> Option<Permit> {
         // A free permit may already be meant for a waiting task.
-        if 0 < self.waiting.load(SeqCst) {
+        if self.waiting.load(SeqCst) > 0 {
             return None;
         }
         let permit = self.permits.clone().try_acquire_owned().ok()?;
@@ -296,7 +297,7 @@ impl Drop for Counted<'_> {
 }
 
 fn is_alive(evictable: &Weak<dyn Evictable>) -> bool {
-    0 < evictable.strong_count()
+    evictable.strong_count() > 0
 }
 
 /// Returns the owners that still exist. They are used without the lock, since dropping them may run

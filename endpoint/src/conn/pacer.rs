@@ -33,7 +33,8 @@ pub(crate) struct Flight {
 
 impl Pacer {
     pub(crate) fn new(now: Instant) -> Self {
-        let (window, base) = (INITIAL_WINDOW, Duration::MAX);
+        let window = INITIAL_WINDOW;
+        let base = Duration::MAX;
         Self { rate: 0.0, window, base, unacked: 0, unacked_pieces: 0, last_piece: now }
     }
 

@@ -59,8 +59,10 @@ impl ConnContext<'_> {
         mut input_limiter: InputLimiter,
         mut arrived: Vec<Bytes>,
     ) -> CloseReason {
-        let (mut budget, cost) = (CoopBudget::default(), self.frame_cost());
-        let (mut ended, mut memory) = (None, BytesMut::new());
+        let mut budget = CoopBudget::default();
+        let cost = self.frame_cost();
+        let mut ended = None;
+        let mut memory = BytesMut::new();
         let mut sequence = self.sequence.clone();
         let sends_whole = !self.is_lossy() && !self.offer.features.contains(Features::PIECES);
         let mut arrivals = sends_whole.then(Arrivals::default);
@@ -70,7 +72,7 @@ impl ConnContext<'_> {
             self.counters.moved(Direction::In, arrived.len(), bytes);
             budget.observe(self.peer.outbox.taken(Lane::Urgent), Instant::now());
             budget.consume(bytes).await;
-            if 1 < arrived.len() && !self.is_authenticated_by_transport() {
+            if arrived.len() > 1 && !self.is_authenticated_by_transport() {
                 memory.reserve(bytes.min(MAX_MEMORY));
             }
             for whole in arrived.drain(..) {
@@ -158,7 +160,8 @@ impl ConnContext<'_> {
         memory: &mut BytesMut,
     ) -> Result<(), Rejected> {
         if let Some(head) = EncryptedHead::parse(&whole).map_err(|_| Rejected::Malformed)? {
-            let (number, len) = ((head.lane, head.counter), whole.len());
+            let number = (head.lane, head.counter);
+            let len = whole.len();
             let opened =
                 self.open_encrypted(head, sequence.as_mut().map(Sequence::advance), whole, memory);
             if opened.is_ok() {
@@ -191,7 +194,9 @@ impl ConnContext<'_> {
         whole: Bytes,
         memory: &mut BytesMut,
     ) -> Result<OpenedFrame, Rejected> {
-        let (lane, counter, opener) = (head.lane, head.counter, &self.session.opener);
+        let lane = head.lane;
+        let counter = head.counter;
+        let opener = &self.session.opener;
         let key = self.session.keys.find(head.key).ok_or(Rejected::Elsewhere)?;
         // In a sequence, even a frame that is not needed any more has to be the genuine one.
         if !self.is_sequenced() {
@@ -224,7 +229,7 @@ impl ConnContext<'_> {
     ) -> Result<(), Rejected> {
         let is_retransmit =
             matches!(opened, Err(Rejected::Replayed)) && self.is_retransmit(lane, counter);
-        let ack = |urgency| self.queue_ack((lane, counter), len, urgency);
+        let ack = |urgency| self.queue_ack(lane, counter, len, urgency);
         match &opened {
             Ok(frame) => {
                 tracing::trace!(?lane, counter, payloads = frame.count, "received a frame");
@@ -261,7 +266,7 @@ impl ConnContext<'_> {
         self.is_lossy() && self.link.is_young() && !self.link.pending_acks().has(lane, counter)
     }
 
-    fn queue_ack(&self, (lane, counter): (Lane, u64), len: usize, urgency: AckUrgency) {
+    fn queue_ack(&self, lane: Lane, counter: u64, len: usize, urgency: AckUrgency) {
         if self.link.pending_acks().on_received(lane, counter, len, urgency, Instant::now()) {
             self.link.wake();
         }
@@ -371,7 +376,8 @@ impl Arrivals {
     /// Runs `recv`, and calls `on_progress` about once a second while it is woken without a result.
     /// Cancel-safe if `recv` is.
     async fn watch<T>(&mut self, recv: impl Future<Output = T>, on_progress: impl Fn()) -> T {
-        let (mut recv, waker) = (pin!(recv), Waker::from(self.waker.clone()));
+        let mut recv = pin!(recv);
+        let waker = Waker::from(self.waker.clone());
         let received = poll_fn(|context| {
             let earlier = self.waker.task.lock().replace(context.waker().clone());
             drop(earlier);

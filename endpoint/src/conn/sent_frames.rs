@@ -210,7 +210,9 @@ impl SentFrame {
         payloads.push_encoded(&[&self.body(bytes)?]);
         let position = sequence.map(Sequence::advance);
         let frame = key.seal_payloads((self.lane, self.counter), position, payloads)?;
-        (self.bytes, self.key, self.position) = (Some(frame.clone()), Some(key.clone()), position);
+        self.bytes = Some(frame.clone());
+        self.key = Some(key.clone());
+        self.position = position;
         Some(frame)
     }
 
@@ -225,14 +227,17 @@ impl SentFrame {
 
     /// Sets the number of its messages in each class, and whether the peer has to ack the frame.
     pub(crate) fn with(mut self, messages: [u32; 3], is_ack_eliciting: bool) -> Self {
-        (self.messages, self.is_ack_eliciting) = (messages, is_ack_eliciting);
+        self.messages = messages;
+        self.is_ack_eliciting = is_ack_eliciting;
         self
     }
 
     /// Returns the frame as it is sent now over another conn.
     pub(crate) fn again(self, now: Instant) -> Self {
-        let (is_unopened, is_reported_missing) = (false, false);
-        let (sent, last_sent) = (now, now);
+        let is_unopened = false;
+        let is_reported_missing = false;
+        let sent = now;
+        let last_sent = now;
         Self {
             is_ack_eliciting: true,
             sent,
@@ -283,11 +288,11 @@ impl SentFrames {
         }
         self.frames.push_back(frame);
         // A frame that is not kept any more counts as arrived.
-        if MAX_FRAMES < self.frames.len() {
+        if self.frames.len() > MAX_FRAMES {
             self.pop_first();
         }
         let mut whole = self.frames.iter_mut();
-        while MAX_BYTES < self.bytes
+        while self.bytes > MAX_BYTES
             && let Some(oldest) = whole.next()
         {
             self.bytes -= oldest.len();
@@ -351,7 +356,9 @@ impl SentFrames {
             self.measure_round_trip(latest, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
-        let (mut carried, mut lost, mut pieces) = ([0; 3], Vec::new(), Vec::new());
+        let mut carried = [0; 3];
+        let mut lost = Vec::new();
+        let mut pieces = Vec::new();
         for _ in 0..self.frames.len() {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
@@ -373,7 +380,8 @@ impl SentFrames {
                 self.frames.push_back(frame);
             }
         }
-        (self.last_ack, self.probed) = (Some(now), None);
+        self.last_ack = Some(now);
+        self.probed = None;
         lost.extend(self.take_lost(timeouts, now));
         AckOutcome { carried, lost, pieces }
     }
@@ -455,7 +463,8 @@ impl SentFrames {
         for frame in self.frames.iter_mut().filter(|frame| frame.lane != Lane::Urgent) {
             let Some(bytes) = &frame.bytes else { continue };
             if frame.last_sent + interval <= now && frames.len() < MAX_RETRANSMITS {
-                (frame.last_sent, frame.is_retransmit) = (now, true);
+                frame.last_sent = now;
+                frame.is_retransmit = true;
                 frames.push(bytes.clone());
             }
             let oldest =
@@ -488,7 +497,8 @@ impl SentFrames {
 
     /// Notes that a probe was sent.
     pub(crate) fn on_probe_sent(&mut self, now: Instant) {
-        (self.probed, self.is_probe_requested) = (Some(now), false);
+        self.probed = Some(now);
+        self.is_probe_requested = false;
     }
 
     /// Has a probe be the next action.
@@ -538,7 +548,9 @@ impl SentFrames {
     /// Removes all frames of a conn for which no more acks can arrive. Returns those that were
     /// reported missing; the others count as arrived.
     pub(crate) fn take_missing(&mut self) -> Vec<SentFrame> {
-        (self.bytes, self.fresh, self.retransmit_from) = (0, 0, None);
+        self.bytes = 0;
+        self.fresh = 0;
+        self.retransmit_from = None;
         std::mem::take(&mut self.frames)
             .into_iter()
             .filter(|frame| frame.is_reported_missing)
@@ -548,8 +560,11 @@ impl SentFrames {
     /// Removes all frames of a conn that has ended. Where an ack may get lost or was not requested,
     /// old frames count as arrived, unless the peer has reported them missing.
     pub(crate) fn take_unacked(&mut self, timeouts: &AckTimeouts, now: Instant) -> Unacked {
-        (self.bytes, self.fresh, self.retransmit_from) = (0, 0, None);
-        let (mut retransmits, mut lost) = (VecDeque::new(), Vec::new());
+        self.bytes = 0;
+        self.fresh = 0;
+        self.retransmit_from = None;
+        let mut retransmits = VecDeque::new();
+        let mut lost = Vec::new();
         for frame in std::mem::take(&mut self.frames) {
             let is_open = frame.is_ack_eliciting && self.largest_acked < frame.number;
             let is_recent = now - frame.sent <= timeouts.silence;

@@ -176,7 +176,8 @@ impl<'a> WriteLoop<'a> {
     /// Sends the batch. A peer that does not read, but sends acks, is waited for.
     async fn send(&mut self, writer: &mut AnyWriter) -> Result<(), ConnFailure> {
         let ConnContext { endpoint, link, counters, .. } = self.context;
-        let (frames, bytes) = (self.batch.len(), self.batch.bytes());
+        let frames = self.batch.len();
+        let bytes = self.batch.bytes();
         let mut sending = std::pin::pin!(writer.send(&mut self.batch));
         let since = Instant::now();
         let mut until = since + endpoint.config.timeouts.write;
@@ -316,8 +317,10 @@ impl<'a> WriteLoop<'a> {
 
     fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) {
         let ConnContext { endpoint, peer, session, link, .. } = self.context;
-        let (sealer, payloads) = (&session.sealer, std::mem::take(&mut self.payloads));
-        let (count, messages) = (payloads.count(), payloads.messages());
+        let sealer = &session.sealer;
+        let payloads = std::mem::take(&mut self.payloads);
+        let count = payloads.count();
+        let messages = payloads.messages();
         if lane == Lane::Bulk {
             peer.requests.on_sealed(payloads.request_ids(), session.theirs.session);
             self.has_coalesced = messages[Class::Bulk as usize] > 1;
@@ -359,7 +362,8 @@ impl<'a> WriteLoop<'a> {
         if peer.retransmits().is_empty() {
             return;
         }
-        let (mut unopened, mut count) = (Vec::new(), 0);
+        let mut unopened = Vec::new();
+        let mut count = 0;
         // The write loop is woken when there is room for more.
         while count < MAX_RETRANSMITS && !self.is_full() {
             let lanes = self.fitting_lanes();
@@ -384,7 +388,8 @@ impl<'a> WriteLoop<'a> {
     /// its messages are then sent in a new frame.
     fn retransmit(&mut self, retransmit: Retransmit, now: Instant) -> Option<Retransmit> {
         let ConnContext { peer, session, link, .. } = self.context;
-        let (lane, counter) = (retransmit.sent_frame.lane, retransmit.sent_frame.counter);
+        let lane = retransmit.sent_frame.lane;
+        let counter = retransmit.sent_frame.counter;
         if !Arc::ptr_eq(&retransmit.session, session) {
             if retransmit.is_unopened() {
                 return Some(retransmit);

@@ -171,7 +171,8 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         role: ConnRole,
     ) -> DialOutcome {
-        let (since, mut is_reported) = (Instant::now(), false);
+        let since = Instant::now();
+        let mut is_reported = false;
         let mut dialling = pin!(self.dial_routes(peer, role));
         let outcome = loop {
             if let Ok(outcome) = timeout(DIAL_CHECK_INTERVAL, &mut dialling).await {
@@ -179,7 +180,7 @@ impl EndpointInner {
             }
             let is_slow = peer.dial_head_start(role.delivery()) <= since.elapsed();
             let has_other = is_slow && self.try_substitute(peer, role, false);
-            if !has_other && !is_reported && MAX_UNREPORTED <= since.elapsed() {
+            if !has_other && !is_reported && since.elapsed() >= MAX_UNREPORTED {
                 self.report_stuck(peer);
                 is_reported = true;
             }
@@ -194,7 +195,8 @@ impl EndpointInner {
     /// of conn, that one becomes the substitute.
     async fn dial_routes(self: &Arc<Self>, peer: &Arc<Peer>, role: ConnRole) -> DialOutcome {
         let now = Instant::now();
-        let (own, other) = (role.delivery(), role.substitute().delivery());
+        let own = role.delivery();
+        let other = role.substitute().delivery();
         let (up, has_better) = peer.with_routes(|routes| {
             let is_there = routes.has(other) && !routes.has(own);
             (routes.up(own, now), is_there || !routes.up(other, now).is_empty())
@@ -289,7 +291,8 @@ impl EndpointInner {
         addr: Addr,
         role: ConnRole,
     ) {
-        let (peer, link) = (established.peer.clone(), established.link(Some(addr)));
+        let peer = established.peer.clone();
+        let link = established.link(Some(addr));
         // A transport may have conns of both kinds.
         if ConnRole::of_conn(established.info.caps.delivery, role.handshake_lane()) != role {
             peer.with_conns(|conns| conns.set_substituted(role));

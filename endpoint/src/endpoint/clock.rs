@@ -75,7 +75,7 @@ impl Clock {
             TimeOfDay::System { .. } => Duration::from_nanos(SystemClock.nanos()),
             TimeOfDay::Virtual(_) => Duration::MAX,
         };
-        let has_parted = MAX_DIFFERENCE < unix.abs_diff(expected);
+        let has_parted = unix.abs_diff(expected) > MAX_DIFFERENCE;
         let unix = if has_parted { Duration::from_nanos(self.unix_nanos()) } else { unix };
         Moment { monotonic: now, unix }
     }

@@ -107,7 +107,8 @@ impl EndpointInner {
         let pool = Pool::with_conn_limiter(conn_limiter.clone(), registry.clone(), config.pool);
         let mut rng = config.seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let accept_limiter = AcceptLimiter::of(config.max_accepted);
-        let (all, accepted) = (config.max_conns, config.max_accepted);
+        let all = config.max_conns;
+        let accepted = config.max_accepted;
         Self {
             headroom: Headroom::new(Counts {
                 all,
@@ -169,7 +170,8 @@ impl EndpointInner {
     /// again until the endpoint is closed. The system clock may have been set since their handshakes.
     pub(crate) async fn expire_keys_and_tickets(&self) {
         while timeout(EXPIRY_INTERVAL, self.closed()).await.is_err() {
-            let (mut peers, now) = (self.peers(), Instant::now());
+            let mut peers = self.peers();
+            let now = Instant::now();
             self.stalled.lock().expire(now);
             peers.iter().for_each(|peer| peer.expire_keys(now));
             self.retired.lock().iter().for_each(|(_, session)| session.keys.expire(now));

@@ -206,7 +206,7 @@ impl PeerSender {
         len: usize,
         push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
     ) -> Result<(), SendError> {
-        self.endpoint.queue(&self.peer, Lane::Bulk, (Class::Bulk, len), push)
+        self.endpoint.queue(&self.peer, Lane::Bulk, Class::Bulk, len, push)
     }
 }
 

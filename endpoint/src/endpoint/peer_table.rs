@@ -89,12 +89,14 @@ impl EndpointInner {
         interest: Interest,
         routes: impl FnOnce() -> Vec<Addr>,
     ) -> Result<Arc<Peer>, Error> {
-        let (mut peers, mut removed) = (self.peers.write(), None);
+        let mut peers = self.peers.write();
+        let mut removed = None;
         let peer = match peers.get(&node) {
             Some(known) => known.clone(),
             None => {
                 removed = self.make_room(&mut peers, interest)?;
-                let (limits, counters) = (self.config.outbox, self.counters.clone());
+                let limits = self.config.outbox;
+                let counters = self.counters.clone();
                 let peer = Arc::new(Peer::new(node, limits, counters, self.revive(node)));
                 peer.set_routes(self.routes(routes()));
                 peers.insert(node, peer.clone());
@@ -112,7 +114,8 @@ impl EndpointInner {
 
     /// Takes a peer out of the table if that is necessary to add another one.
     fn make_room(&self, peers: &mut Peers, interest: Interest) -> Result<Option<Arc<Peer>>, Error> {
-        let (limit, share) = (self.config.max_peers, self.config.max_peers.div_ceil(2));
+        let limit = self.config.max_peers;
+        let share = self.config.max_peers.div_ceil(2);
         let has_its_share = interest == Interest::Inbound
             && share <= peers.len()
             && share <= peers.values().filter(|peer| peer.is_inbound_only()).count();

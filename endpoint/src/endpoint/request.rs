@@ -111,7 +111,8 @@ impl Endpoint {
         within: Duration,
         attempts: u32,
     ) -> Result<Bytes, RequestFailure> {
-        let (endpoint, deadline) = (&self.inner, saturating_add(Instant::now(), within));
+        let endpoint = &self.inner;
+        let deadline = saturating_add(Instant::now(), within);
         let peer = endpoint.peer(to).ok_or(SendError::UnknownPeer)?;
         let guard = CancelOnDrop { endpoint, peer: &peer, id: endpoint.next_request_id() };
         // By then it is known whether a frame was lost over datagrams, be it the request or the reply.

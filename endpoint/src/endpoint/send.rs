@@ -58,8 +58,9 @@ impl Endpoint {
     ) -> Result<(), SendError> {
         self.inner.check_open()?;
         let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
-        let (class, len) = (payload.class, payload.bytes.len());
-        self.inner.queue(&peer, lane, (class, len), |outbox| {
+        let class = payload.class;
+        let len = payload.bytes.len();
+        self.inner.queue(&peer, lane, class, len, |outbox| {
             if class == Class::Bulk && !matches!(payload.kind, Kind::Reply(_)) {
                 peer.pause.admit(1, len)?;
             }
@@ -74,9 +75,12 @@ impl EndpointInner {
     pub(crate) fn signal(self: &Arc<Self>, peer: &Arc<Peer>, id: u64, bytes: Bytes) {
         let knows_it = |features: Features| features.contains(Features::PROTOCOLS);
         if peer.is_connected() && peer.features().is_some_and(knows_it) {
-            let what = (Class::Bulk, bytes.len());
+            let len = bytes.len();
             let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes };
-            self.queue(peer, Lane::Bulk, what, |outbox| outbox.push(Lane::Bulk, payload)).ok();
+            self.queue(peer, Lane::Bulk, Class::Bulk, len, |outbox| {
+                outbox.push(Lane::Bulk, payload)
+            })
+            .ok();
         }
     }
 
@@ -91,13 +95,14 @@ impl EndpointInner {
         self: &Arc<Self>,
         peer: &Arc<Peer>,
         lane: Lane,
-        (class, len): (Class, usize),
+        class: Class,
+        len: usize,
         push: impl FnOnce(&Outbox) -> Result<Pushed, SendError>,
     ) -> Result<(), SendError> {
         self.check(peer, len)?;
         let Pushed { count, displaced, is_first } = push(&peer.outbox)?;
         self.counters.sent(class, count);
-        if 0 < displaced {
+        if displaced > 0 {
             self.counters.dropped(class, Dropped::Displaced, displaced);
         }
         if peer.must_dial(is_first) {

@@ -99,7 +99,9 @@ impl EncodedPayloads {
     ) -> Option<&'a [u8]> {
         let room = max.saturating_sub(self.len()).min(expected);
         self.reserve(room);
-        let (mut end, mut count, mut contents) = (self.buffer.len(), 0, 0);
+        let mut end = self.buffer.len();
+        let mut count = 0;
+        let mut contents = 0;
         // Overwriting costs less than appending each short message.
         self.buffer.resize(end + room, 0);
         let refused = loop {
@@ -111,11 +113,14 @@ impl EncodedPayloads {
             let (head, payload) = self.buffer[end..next].split_at_mut(MESSAGE_HEAD);
             head.copy_from_slice(&PayloadHead::of_message(Class::Bulk, message.len()));
             payload.copy_from_slice(message);
-            (end, count, contents) = (next, count + 1, contents + message.len());
+            end = next;
+            count += 1;
+            contents += message.len();
             self.largest = self.largest.max(message.len());
         };
         self.buffer.truncate(end);
-        (self.count, self.contents) = (self.count + count, self.contents + contents);
+        self.count += count;
+        self.contents += contents;
         self.messages[Class::Bulk as usize] += count as u32;
         refused
     }

@@ -41,7 +41,7 @@ impl OpenedFrame {
             let (contents, behind) = rest.split_at(len);
             rest = behind;
             frame.count += 1;
-            if MAX_PAYLOADS < frame.count {
+            if frame.count > MAX_PAYLOADS {
                 return Err(Malformed::Crowded);
             }
             match kind {
@@ -62,7 +62,8 @@ impl OpenedFrame {
 
     fn count_messages(&mut self, class: Class, count: usize, len: usize) {
         let (messages, bytes) = &mut self.messages[class as usize];
-        (*messages, *bytes) = (*messages + count, *bytes + count * len);
+        *messages += count;
+        *bytes += count * len;
     }
 
     /// Adds an ack. There is at most one for each lane, since each costs a search through all
@@ -79,7 +80,7 @@ impl OpenedFrame {
 
     /// Whether there is any message, request or reply.
     pub(crate) fn has_messages(&self) -> bool {
-        !self.replies.is_empty() || self.messages.iter().any(|(count, _)| 0 < *count)
+        !self.replies.is_empty() || self.messages.iter().any(|(count, _)| *count > 0)
     }
 
     /// Returns how urgently the frame has to be acked. Where a probe and its reply are a frame each, the
@@ -122,10 +123,10 @@ impl OpenedFrame {
         via: &Arc<Addr>,
     ) -> impl Iterator<Item = (Class, MessageBatch)> {
         let classes = [Class::Control, Class::Gossip, Class::Bulk].into_iter().zip(self.messages);
-        let classes = classes.filter(|(_, (count, _))| 0 < *count);
+        let classes = classes.filter(|(_, (count, _))| *count > 0);
         classes.map(move |(class, (count, bytes))| {
             let payloads = self.payloads.clone();
-            (class, MessageBatch::new(from, via.clone(), class, payloads, (count, bytes)))
+            (class, MessageBatch::new(from, via.clone(), class, payloads, count, bytes))
         })
     }
 }
@@ -133,12 +134,14 @@ impl OpenedFrame {
 /// Removes the messages from the beginning of `rest` that have this class and length, at most `max`.
 /// Returns their number.
 fn skip_equal(rest: &mut &[u8], class: Class, len: usize, max: usize) -> usize {
-    let (head, mut count) = (PayloadHead::of_message(class, len), 0);
+    let head = PayloadHead::of_message(class, len);
+    let mut count = 0;
     while count < max
         && rest.first_chunk() == Some(&head)
         && let Some(behind) = rest.get(head.len() + len..)
     {
-        (*rest, count) = (behind, count + 1);
+        *rest = behind;
+        count += 1;
     }
     count
 }

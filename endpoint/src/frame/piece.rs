@@ -57,12 +57,14 @@ impl Piece {
         let class = rest.try_get_u8()? & 0xf;
         let class = lane.classes().iter().find(|known| **known as u8 == class);
         let class = *class.ok_or(Malformed::Unknown)?;
-        let (id, len) = (rest.try_get_u64()?, rest.try_get_u32()? as usize);
+        let id = rest.try_get_u64()?;
+        let len = rest.try_get_u32()? as usize;
         if rest.len() < len {
             return Err(Malformed::Short);
         }
         let mut bytes = rest.split_to(len);
-        let (total, offset) = (bytes.try_get_u32()? as usize, bytes.try_get_u32()? as usize);
+        let total = bytes.try_get_u32()? as usize;
+        let offset = bytes.try_get_u32()? as usize;
         if bytes.is_empty() || bytes.len() > total.saturating_sub(offset) {
             return Err(Malformed::Unknown);
         }

@@ -42,7 +42,8 @@ use crate::{
 /// Not cancel-safe: dropping the future drops the conn.
 pub(crate) async fn initiate(
     endpoint: &EndpointInner,
-    (conn, permit): (AnyConn, Permit),
+    conn: AnyConn,
+    permit: Permit,
     addr: &Addr,
     expected: Option<&Arc<Peer>>,
     lane: Lane,
@@ -125,7 +126,7 @@ impl HandshakeConn<'_> {
             let message = match reply {
                 ListenerReply::Message(message) => message,
                 ListenerReply::Key(answer) => {
-                    return self.agree(expected, lane, (&hello, &answer), deadline).await;
+                    return self.agree(expected, lane, &hello, &answer, deadline).await;
                 }
             };
             match message {
@@ -166,8 +167,10 @@ impl HandshakeConn<'_> {
         let confirmed = Frame::parse(self.request_reply(confirm, deadline, is_reply).await?);
         let (peer, session) = self.register_peer(session, expected, &reply.claim)?;
         self.on_offer(&session, confirmed.map_or(Offer::NONE, |frame| offer_in(&frame)), None);
-        let (dialer, peer_max) = (self.endpoint.us.node, reply.claim.max_frame);
-        let (key, last_flight) = (None, None);
+        let dialer = self.endpoint.us.node;
+        let peer_max = reply.claim.max_frame;
+        let key = None;
+        let last_flight = None;
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })
     }
 
@@ -177,11 +180,14 @@ impl HandshakeConn<'_> {
         &mut self,
         expected: Option<&Arc<Peer>>,
         lane: Lane,
-        (hello, answer): (&Hello, &KeyAnswer),
+        hello: &Hello,
+        answer: &KeyAnswer,
         deadline: Instant,
     ) -> HandshakeResult<HandshakeData> {
-        let (claim, endpoint) = (&answer.claim, self.endpoint);
-        let (theirs, nonce) = (claim.party, answer.refusal_nonce());
+        let claim = &answer.claim;
+        let endpoint = self.endpoint;
+        let theirs = claim.party;
+        let nonce = answer.refusal_nonce();
         self.claimed = Some(Claimed { party: theirs, nonce, reader: CanRead::Yes });
         let expires = self.check(claim)?;
         // From here on the listener expects a confirmation.
@@ -199,8 +205,10 @@ impl HandshakeConn<'_> {
         let key = exchange.key(now);
         session.keys.add(&key);
         self.on_offer(&session, answer.offer(), Some(exchange.transcript()));
-        let (dialer, peer_max) = (endpoint.us.node, claim.max_frame);
-        let (key, last_flight) = (Some(key), None);
+        let dialer = endpoint.us.node;
+        let peer_max = claim.max_frame;
+        let key = Some(key);
+        let last_flight = None;
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })
     }
 

@@ -141,7 +141,7 @@ impl HandshakeMessage {
     /// # Errors
     /// [`Malformed`].
     pub fn parse(whole: &Bytes) -> Result<Option<Self>, Malformed> {
-        if MAX_HANDSHAKE_MESSAGE < whole.len() {
+        if whole.len() > MAX_HANDSHAKE_MESSAGE {
             return Ok(None);
         }
         let mut rest = &whole[..];
@@ -225,7 +225,7 @@ impl PeerClaims {
         let max_frame = rest.try_get_u32()?;
         let nonce = array(rest)?;
         let len = usize::from(rest.try_get_u16()?);
-        if MAX_TICKET < len {
+        if len > MAX_TICKET {
             return Err(Malformed::Unknown);
         }
         let ticket = Bytes::copy_from_slice(rest.split_off(..len).ok_or(Malformed::Short)?);
@@ -279,7 +279,7 @@ impl CookieKey {
         };
         let node = hello.claim.party.node;
         let is_shown = |cookie| self.knows(cookie, from, node, second);
-        if hello.cookie.as_ref().is_some_and(is_shown) && MAX_HANDSHAKE_MESSAGE <= len {
+        if hello.cookie.as_ref().is_some_and(is_shown) && len >= MAX_HANDSHAKE_MESSAGE {
             None
         } else {
             Some(HandshakeMessage::Challenge(Challenge {

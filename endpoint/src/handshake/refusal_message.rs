@@ -62,7 +62,8 @@ impl RefusalMessage {
             return None;
         }
         let kind = rest.try_get_u8().ok()?;
-        let (nonce, unix_seconds) = (array(&mut rest).ok()?, rest.try_get_u64().ok()?);
+        let nonce = array(&mut rest).ok()?;
+        let unix_seconds = rest.try_get_u64().ok()?;
         let message = match kind {
             REFUSED => Self::Refused {
                 nonce,

@@ -87,7 +87,8 @@ async fn authenticate_dialer(
     let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
     let error = match conn.run_responder(None, deadline).instrument(span).await {
         Ok(data) => {
-            let (node, from) = (data.peer.node, &conn.info.remote);
+            let node = data.peer.node;
+            let from = &conn.info.remote;
             debug!(%node, %from, lane = ?data.lane, "the dialer is authenticated");
             accept_permit.mark_authenticated();
             return Some((data.lane, conn.into_established(data, (permit, Some(accept_permit)))));
@@ -170,7 +171,8 @@ impl HandshakeConn<'_> {
             return self.send_reset(&whole, deadline).await.map(|()| None);
         };
         if let Some(exchange) = &mut pending.exchange {
-            let (endpoint, now) = (self.endpoint, self.endpoint.config.clock.moment());
+            let endpoint = self.endpoint;
+            let now = self.endpoint.config.clock.moment();
             let keys = (&endpoint.key, pending.session.opener.peer());
             // Another conn may have agreed on a key since the Hello.
             let find = |tag| {
@@ -237,7 +239,9 @@ impl HandshakeConn<'_> {
         session: &Session,
         challenge: Nonce,
     ) -> HandshakeResult<(Option<ListenerExchange>, Bytes)> {
-        let (claim, nonce, endpoint) = (self.claims(), hello.nonce, self.endpoint);
+        let claim = self.claims();
+        let nonce = hello.nonce;
+        let endpoint = self.endpoint;
         if endpoint.has_session_keys() && is_marked(&nonce) {
             let known = session.keys.resumable(endpoint.config.clock.moment());
             let (exchange, answer) = ListenerExchange::answer_with(
@@ -280,7 +284,8 @@ impl HandshakeConn<'_> {
             }
         };
         self.send(reply.clone(), deadline).await?;
-        let (hello, peer_max) = (hello.nonce, hello.claim.max_frame);
+        let peer_max = hello.claim.max_frame;
+        let hello = hello.nonce;
         let last_flight = self.is_lossy().then_some(LastFlight { hello, confirm, reply });
         let dialer = peer.node;
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })

@@ -69,7 +69,8 @@ impl MessageBatch {
         via: Arc<Addr>,
         class: Class,
         payloads: Bytes,
-        (len, bytes): (usize, usize),
+        len: usize,
+        bytes: usize,
     ) -> Self {
         Self { from, via, class, payloads, len, bytes }
     }
@@ -101,8 +102,10 @@ impl MessageBatch {
 
     /// Returns an iterator over the messages, in order.
     pub fn iter(&self) -> impl Iterator<Item = MessageRef<'_>> + Clone {
-        let (class, mut rest) = (self.class, &self.payloads[..]);
-        let (mut last, mut last_len) = ([u8::MAX; MESSAGE_HEAD], 0);
+        let class = self.class;
+        let mut rest = &self.payloads[..];
+        let mut last = [u8::MAX; MESSAGE_HEAD];
+        let mut last_len = 0;
         (0..self.len).map_while(move |_| {
             // Most messages have the same head as the one before.
             if rest.first_chunk() == Some(&last)
@@ -134,7 +137,8 @@ impl MessageBatch {
     pub(crate) fn split_to(&mut self, count: usize) -> Self {
         let mut first = self.clone();
         if self.len <= count {
-            (self.len, self.bytes) = (0, 0);
+            self.len = 0;
+            self.bytes = 0;
             return first;
         }
         while self.len + count > first.len
@@ -142,20 +146,22 @@ impl MessageBatch {
         {
             self.remove_first(contents);
         }
-        (first.len, first.bytes) = (first.len - self.len, first.bytes - self.bytes);
+        first.len -= self.len;
+        first.bytes -= self.bytes;
         first
     }
 
     /// Returns the position of the first message in `payloads`, and its id for the reply.
     fn first(&self) -> Option<(Range<usize>, Option<u64>)> {
         let mut rest = &self.payloads[..];
-        let message = next_message(self.class, &mut rest).filter(|_| 0 < self.len)?;
+        let message = next_message(self.class, &mut rest).filter(|_| self.len > 0)?;
         let end = self.payloads.len() - rest.len();
         Some((end - message.bytes.len()..end, message.question))
     }
 
     fn remove_first(&mut self, contents: Range<usize>) {
-        (self.len, self.bytes) = (self.len - 1, self.bytes - contents.len());
+        self.len -= 1;
+        self.bytes -= contents.len();
         self.payloads.advance(contents.end);
     }
 }

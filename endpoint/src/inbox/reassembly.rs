@@ -102,7 +102,8 @@ impl StalledMessages {
     /// more than `max_bytes`, the oldest ones are discarded.
     pub(crate) fn add(&mut self, session: &Arc<Mutex<Reassembly>>, max_bytes: usize, now: Instant) {
         let reassembly = session.lock();
-        let (pieces, bytes) = (reassembly.pieces, reassembly.allocated());
+        let pieces = reassembly.pieces;
+        let bytes = reassembly.allocated();
         drop(reassembly);
         if bytes == 0 {
             return;

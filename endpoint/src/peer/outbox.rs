@@ -94,7 +94,8 @@ pub(crate) struct Pushed {
 impl Outbox {
     pub(crate) fn new(limits: QueueLimits) -> Self {
         let is_closed = AtomicBool::new(false);
-        let (ready, room) = (Default::default(), Notify::new());
+        let ready = Default::default();
+        let room = Notify::new();
         Self { queues: Mutex::default(), ready, room, limits, is_closed }
     }
 
@@ -106,7 +107,8 @@ impl Outbox {
     /// # Errors
     /// [`SendError::Full`], or [`SendError::UnknownPeer`] after [`close`](Self::close).
     pub(crate) fn push(&self, lane: Lane, payload: Payload) -> Result<Pushed, SendError> {
-        let (class, len) = (payload.class, payload.bytes.len());
+        let class = payload.class;
+        let len = payload.bytes.len();
         self.push_with(lane, class, len, |queue| queue.push(payload))
     }
 
@@ -131,11 +133,12 @@ impl Outbox {
             return Err(SendError::UnknownPeer);
         }
         let queue = &mut queues[Class::Bulk as usize];
-        let (before, is_first) = (queue.len, queue.len == 0);
+        let before = queue.len;
+        let is_first = queue.len == 0;
         let cost = messages.bytes() + messages.len() * OVERHEAD;
         let fits = queue.has_room_for(messages.len(), cost, self.limits);
         match messages.copies().filter(|_| fits) {
-            Some(copies) => queue.push_copies(copies, (messages.len(), cost)),
+            Some(copies) => queue.push_copies(copies, messages.len(), cost),
             None => {
                 let fits = |message: &Message<'_>, queue: &Queue| {
                     queue.has_room(message.len() + OVERHEAD, self.limits)
@@ -144,7 +147,8 @@ impl Outbox {
                     if !fits(&message, queue) {
                         break;
                     }
-                    let (len, slices) = (message.len(), message.slices());
+                    let len = message.len();
+                    let slices = message.slices();
                     queue.push_encoded(Class::Bulk, Kind::Message, len, slices);
                 }
             }
@@ -171,7 +175,8 @@ impl Outbox {
         }
         let is_first = queues_of(lane).iter().all(|queue| queues[*queue].waiting.is_empty());
         let queue = &mut queues[if lane == Lane::Heavy { URGENT_STREAM } else { class as usize }];
-        let (cost, mut displaced) = (len + OVERHEAD, 0);
+        let cost = len + OVERHEAD;
+        let mut displaced = 0;
         if self.limits.bytes < cost {
             return Err(SendError::Full);
         }
@@ -342,7 +347,8 @@ impl Outbox {
     ) {
         let mut queues = self.lock();
         for queue in queues_of(lane) {
-            let (queue, end) = (&mut queues[*queue], positions.0[*queue]);
+            let end = positions.0[*queue];
+            let queue = &mut queues[*queue];
             while queue.taken < end
                 && let Some(payload) = queue.pop()
             {
@@ -363,7 +369,7 @@ impl Outbox {
     pub(crate) fn next_len(&self, lane: Lane) -> usize {
         let queues = self.lock();
         let mut queues = queues_of(lane).iter().map(|queue| &queues[*queue]);
-        queues.find(|queue| 0 < queue.len).map_or(0, Queue::first_len)
+        queues.find(|queue| queue.len > 0).map_or(0, Queue::first_len)
     }
 
     /// Whether no message is queued at all.
@@ -448,7 +454,8 @@ impl Queue {
     fn push_copies<'a>(
         &mut self,
         mut messages: impl Iterator<Item = &'a [u8]>,
-        (count, cost): (usize, usize),
+        count: usize,
+        cost: usize,
     ) {
         let mut next = match self.waiting.back_mut() {
             Some(Queued::Encoded(last)) => {
@@ -463,7 +470,8 @@ impl Queue {
             next = encoded.push_messages(&mut messages, MAX_ENCODED_BYTES, cost);
             self.waiting.push_back(Queued::Encoded(encoded));
         }
-        (self.len, self.cost) = (self.len + count, self.cost + cost);
+        self.len += count;
+        self.cost += cost;
     }
 
     fn pop(&mut self) -> Option<Payload> {
@@ -492,10 +500,10 @@ impl Queue {
                 let may_take = must_take && count > 0;
                 may_take.then(|| Queued::Encoded(encoded.take(0, 1)))?
             }
-            Queued::Encoded(encoded) if !fits && must_take && 0 < count => {
+            Queued::Encoded(encoded) if !fits && must_take && count > 0 => {
                 Queued::Encoded(encoded.take(bytes, count))
             }
-            _ if fits || (must_take && 0 < count) => self.waiting.pop_front()?,
+            _ if fits || (must_take && count > 0) => self.waiting.pop_front()?,
             _ => return None,
         };
         self.on_taken(next.count(), next.cost());

@@ -36,7 +36,8 @@ struct Paused {
 impl Pause {
     /// Begins or renews the pause. `outbox` has the limits of the queue to the peer.
     pub(crate) fn begin(&self, outbox: QueueLimits) {
-        let (mut state, until) = (self.state.lock(), Instant::now() + PAUSE_TIMEOUT);
+        let mut state = self.state.lock();
+        let until = Instant::now() + PAUSE_TIMEOUT;
         let room = QueueLimits { bytes: outbox.bytes.div_ceil(2), ..outbox };
         state.get_or_insert(Paused { until, room }).until = until;
         self.is_set.store(true, Relaxed);

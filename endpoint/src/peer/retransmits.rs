@@ -57,7 +57,7 @@ impl Retransmits {
             self.waiting.push_back(retransmit);
         }
         let mut displaced = VecDeque::new();
-        while MAX_RETRANSMITS < self.waiting.len() || MAX_BYTES < self.bytes {
+        while self.waiting.len() > MAX_RETRANSMITS || self.bytes > MAX_BYTES {
             displaced.extend(self.pop(|_| true));
         }
         displaced

@@ -80,8 +80,10 @@ impl Routes {
     pub(crate) fn replaced_by(&self, mut routes: Vec<Route>) -> Self {
         for route in &mut routes {
             if let Some(known) = self.0.iter().find(|known| known.addr == route.addr) {
-                (route.failures, route.down) = (known.failures, known.down);
-                (route.is_working, route.has_worked) = (known.is_working, known.has_worked);
+                route.failures = known.failures;
+                route.down = known.down;
+                route.is_working = known.is_working;
+                route.has_worked = known.has_worked;
                 if route.caps.is_some() && known.caps.is_some() {
                     route.caps = known.caps;
                     route.problem = known.problem.clone();
@@ -122,7 +124,7 @@ impl Routes {
     /// attempt has failed come last, so that only a search for better routes waits for them.
     pub(crate) fn up(&self, delivery: Delivery, now: Instant) -> Vec<Addr> {
         let mut up: Vec<&Route> = self.of(delivery).filter(|route| route.is_up(now)).collect();
-        up.sort_by_key(|route| 0 < route.failures);
+        up.sort_by_key(|route| route.failures > 0);
         up.into_iter().map(|route| route.addr.clone()).collect()
     }
 
@@ -188,8 +190,12 @@ impl Routes {
     /// Notes that a route leads to the peer, over a conn with these capabilities.
     pub(crate) fn on_success(&mut self, addr: &Addr, caps: Caps) {
         if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
-            (route.failures, route.down, route.caps) = (0, None, Some(caps));
-            (route.is_working, route.has_worked, route.problem) = (true, true, None);
+            route.failures = 0;
+            route.down = None;
+            route.caps = Some(caps);
+            route.is_working = true;
+            route.has_worked = true;
+            route.problem = None;
             route.is_refused = false;
         }
     }
@@ -205,7 +211,8 @@ impl Routes {
         if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
             route.failures = route.failures.saturating_add(1);
             route.down = Some(now + retry_delay(route.failures, rng));
-            (route.is_working, route.problem) = (false, Some(problem));
+            route.is_working = false;
+            route.problem = Some(problem);
             route.is_refused = false;
         }
     }

@@ -36,7 +36,13 @@ impl Session {
     pub(crate) fn new(cluster: &Cluster, ours: NodeSession, theirs: NodeSession) -> Option<Self> {
         let sealer = Sealer::new(cluster, ours, theirs);
         let opener = Opener::new(cluster, theirs, PublicKey::of(theirs.node)?, ours);
-        let (keys, offer, reassembly) = Default::default();
-        Some(Self { theirs, sealer, opener, keys, offer, reassembly })
+        Some(Self {
+            theirs,
+            sealer,
+            opener,
+            keys: Default::default(),
+            offer: Default::default(),
+            reassembly: Default::default(),
+        })
     }
 }

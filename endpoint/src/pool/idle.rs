@@ -345,7 +345,7 @@ impl<T> IdleConns<T> {
     /// Removes a target that has no users and no idle conns.
     fn prune(&mut self, id: TargetId) {
         let Entry::Occupied(target) = self.by_id.entry(id) else { return };
-        if 0 < target.get().users || !target.get().idle.is_empty() {
+        if target.get().users > 0 || !target.get().idle.is_empty() {
             return;
         }
         let addr = &target.remove().target.addr;

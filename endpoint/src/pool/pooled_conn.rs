@@ -58,7 +58,8 @@ pub(super) struct RequestFailure {
 
 impl PooledConn {
     pub(super) fn new((permit, active): (CheckoutPermit, ActiveConn)) -> Self {
-        let (state, arrived) = (UseState::Reusable, Vec::new().into_iter());
+        let state = UseState::Reusable;
+        let arrived = Vec::new().into_iter();
         Self { permit, conn_in_use: Some(active), state, arrived }
     }
 
@@ -188,7 +189,8 @@ impl PooledConn {
         let before = self.begin()?;
         let ActiveConn { conn, has_request, .. } = self.conn_in_use_mut();
         let unsent = (!mem::take(has_request)).then_some(request);
-        let (mut batch, mut arrived) = (Batch::from_iter(unsent), Vec::new());
+        let mut batch = Batch::from_iter(unsent);
+        let mut arrived = Vec::new();
         let exchange = async {
             conn.writer.send(&mut batch).await?;
             conn.reader.recv(&mut arrived).await
@@ -232,7 +234,7 @@ impl PooledConn {
         if matches!(self.state, UseState::Broken(_)) {
             return Err(Error::Broken);
         }
-        let has_more = 0 < self.arrived.len();
+        let has_more = self.arrived.len() > 0;
         match health(&mut self.conn_in_use_mut().conn.reader) {
             Health::Good if !has_more => Ok(()),
             Health::Ended(error) if !has_more => Err(self.failed(error)),

@@ -69,7 +69,9 @@ fn check_conn(pool: &PoolInner, id: IdleId) {
 
 /// Removes the idle conns that have expired, or are too many.
 fn expired(pool: &PoolInner) -> Vec<IdleEntry<IdleConn>> {
-    let (now, mut idle_conns, mut expired) = (Instant::now(), pool.idle_conns(), Vec::new());
+    let now = Instant::now();
+    let mut idle_conns = pool.idle_conns();
+    let mut expired = Vec::new();
     while idle_conns.oldest().is_some_and(|since| pool.limits.idle_for <= now - since) {
         expired.extend(idle_conns.pop_oldest(Ended::Expired));
     }

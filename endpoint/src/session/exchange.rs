@@ -131,7 +131,8 @@ impl KeyAnswer {
             1 => true,
             _ => return Err(Malformed::Unknown),
         };
-        let (known, share) = (array(&mut rest)?, array(&mut rest)?);
+        let known = array(&mut rest)?;
+        let share = array(&mut rest)?;
         let offer = rest;
         if !rest.is_empty() && asks_for_offer(&nonce) {
             Offer::read(&mut rest)?;
@@ -320,10 +321,13 @@ impl ListenerExchange {
         let has_offered = asks_for_offer(&hello.nonce);
         let offer = if has_offered { offer.encode() } else { Bytes::new() };
         let own = Ephemeral::generate();
-        let (nonce, has_aes, share) = (hello.nonce, Cipher::has_aes(), own.share);
+        let nonce = hello.nonce;
+        let has_aes = Cipher::has_aes();
+        let share = own.share;
         let known = known.map(SessionKey::tag).unwrap_or_default();
         let answer = KeyAnswer { claim, nonce, has_aes, known, share, offer }.encode();
-        let (said, refusal_nonce) = (said(cluster, hello, &answer), refusal_nonce(&share));
+        let said = said(cluster, hello, &answer);
+        let refusal_nonce = refusal_nonce(&share);
         (Self { said, refusal_nonce, has_offered, own: Some(own), agreed: None }, answer)
     }
 
@@ -383,7 +387,8 @@ impl ListenerExchange {
         find: impl FnOnce(Tag) -> Option<Arc<SessionKey>>,
     ) -> Result<Confirmed, ExchangeError> {
         let mut proof = &whole[CONFIRM_HEAD..];
-        let (tag, offer) = (array(&mut proof)?, self.read_offer(&mut proof)?);
+        let tag = array(&mut proof)?;
+        let offer = self.read_offer(&mut proof)?;
         let key = find(tag).ok_or(ExchangeError::Forged)?;
         let transcript = transcript(&[&self.said, &whole[..whole.len() - proof.len()]]);
         let secrets = Secrets::new(key.resumption(), transcript);

@@ -86,13 +86,15 @@ impl EncryptedHead {
             return Err(Malformed::Short);
         }
         let [lane] = array(&mut rest)?;
-        let (key, counter) = (array(&mut rest)?, u64::from_be_bytes(array(&mut rest)?));
+        let key = array(&mut rest)?;
+        let counter = u64::from_be_bytes(array(&mut rest)?);
         Ok(Some(Self { lane: Lane::of(lane)?, key, counter }))
     }
 
     fn encode(self) -> [u8; Self::LEN] {
         let mut head = [VERSION; Self::LEN];
-        (head[1], head[2]) = (ENCRYPTED, self.lane.byte());
+        head[1] = ENCRYPTED;
+        head[2] = self.lane.byte();
         head[3..11].copy_from_slice(&self.key);
         head[11..].copy_from_slice(&self.counter.to_be_bytes());
         head

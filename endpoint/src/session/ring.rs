@@ -43,7 +43,7 @@ impl KeyRing {
         if key.is_confirmed() {
             keys.current = Some(key.clone());
         }
-        if MAX_KEYS < keys.all.len() {
+        if keys.all.len() > MAX_KEYS {
             keys.all.pop_front();
         }
     }
@@ -68,7 +68,8 @@ impl KeyRing {
     /// the key of the conn, which the peer has even if no frame has shown that yet. It may have lost
     /// earlier ones.
     pub(crate) fn sealing(&self, own: &Weak<SessionKey>, now: Moment) -> Option<Arc<SessionKey>> {
-        let (keys, own) = (self.lock(), own.upgrade());
+        let keys = self.lock();
+        let own = own.upgrade();
         let age = own.as_ref().and_then(|own| keys.position(own));
         let current = keys.current.as_ref().filter(|current| age <= keys.position(current));
         current.or(own.as_ref()).filter(|key| key.is_usable(now)).cloned()

@@ -189,7 +189,8 @@ impl TransportCounters {
     fn snapshot(&self, scheme: &str) -> TransportSnapshot {
         // Read first, so that never more conns have ended than were opened.
         let ended = self.ended.get();
-        let (dialled, accepted) = (self.dialled.get(), self.accepted.get());
+        let dialled = self.dialled.get();
+        let accepted = self.accepted.get();
         TransportSnapshot {
             scheme: scheme.into(),
             dialled,

@@ -34,7 +34,8 @@ impl Quota {
     /// Returns `times` the quota that an origin applies to itself.
     pub(crate) fn new(config: &Dissemination, times: u64) -> Self {
         let scaled = |count: usize| (count as u64).saturating_mul(times);
-        let (per_second, bytes) = (scaled(config.per_second), scaled(config.bytes_per_second));
+        let per_second = scaled(config.per_second);
+        let bytes = scaled(config.bytes_per_second);
         // Otherwise the longest rumor would never pass.
         let burst = bytes.max((config.longest.min(MAX_RUMOR) + RUMOR_OVERHEAD) as u64);
         let rumors = Rate::per_second(per_second, scaled(config.burst));

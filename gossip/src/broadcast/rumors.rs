@@ -105,7 +105,8 @@ const MAX_SERVED_TO_ALL: u64 = 32 << 20;
 impl RumorState {
     pub(crate) fn new(
         config: &Dissemination,
-        (node, epoch): (NodeId, u64),
+        node: NodeId,
+        epoch: u64,
         origins_max: usize,
         now: Time,
     ) -> Self {
@@ -260,7 +261,8 @@ impl RumorState {
 
     /// Gives up the rumors that no member can still have, and returns them as gaps.
     pub(crate) fn give_up(&mut self, now: Time) -> Vec<Gap> {
-        let (kept, mut gaps) = (self.config.kept, Vec::new());
+        let kept = self.config.kept;
+        let mut gaps = Vec::new();
         let is_due = |(due, _): &(Time, NodeId)| *due <= now;
         while let Some((_, node)) = self.due.first().copied().filter(is_due) {
             gaps.extend(self.update_origin(node, |origin| origin.window.expire(now, kept)));
@@ -290,11 +292,10 @@ impl RumorState {
 
     /// Whether a node may be served this many bytes now. If so, they are counted.
     pub(crate) fn may_serve(&mut self, node: NodeId, bytes: usize, now: Time) -> bool {
-        let (each, all) = (
-            Rate::per_second(MAX_SERVED_TO_ONE, MAX_SERVED_TO_ONE),
-            Rate::per_second(MAX_SERVED_TO_ALL, MAX_SERVED_TO_ALL),
-        );
-        let (bytes, usage) = (bytes as u64, self.served.entry(node).or_default());
+        let each = Rate::per_second(MAX_SERVED_TO_ONE, MAX_SERVED_TO_ONE);
+        let all = Rate::per_second(MAX_SERVED_TO_ALL, MAX_SERVED_TO_ALL);
+        let bytes = bytes as u64;
+        let usage = self.served.entry(node).or_default();
         let wait = usage.wait(bytes, each, now).max(self.served_all.wait(bytes, all, now));
         if wait == Duration::ZERO {
             usage.take(bytes, each, now);
@@ -332,7 +333,9 @@ impl RumorState {
     pub(crate) fn accept_batch(&mut self, batch: &Batch, now: Time) -> (Vec<Rumor>, Vec<Gap>) {
         let BatchId { origin, epoch, first, .. } = batch.id;
         let mut gaps = self.ensure_window(RumorId { origin, epoch, number: first }, now);
-        let (kept, quota, mut rumors) = (self.config.kept, self.quota, Vec::new());
+        let kept = self.config.kept;
+        let quota = self.quota;
+        let mut rumors = Vec::new();
         gaps.extend(self.update_origin(origin, |origin| {
             origin.is_gone = false;
             origin.usage.take_batch(batch, quota, now);
@@ -364,7 +367,8 @@ impl RumorState {
     pub(crate) fn missing_ranges(
         &self,
         node: NodeId,
-        (epoch, highest): (u64, u64),
+        epoch: u64,
+        highest: u64,
         current_epoch: u64,
     ) -> Vec<NumberRange> {
         let mut ranges = Vec::new();

@@ -190,7 +190,8 @@ impl Topics {
     pub(crate) fn missing(
         &self,
         node: NodeId,
-        (epoch, highest): (u64, u64),
+        epoch: u64,
+        highest: u64,
         current_epoch: u64,
     ) -> Vec<NumberRange> {
         let mut ranges = Vec::new();
@@ -215,7 +216,9 @@ impl Topics {
     /// The entries for a digest: the origins with recent messages, each with the time of its last one.
     pub(crate) fn recent(&self, now: Time) -> Vec<(Time, DigestEntry)> {
         let entry = |(node, origin): (&NodeId, &Origin)| {
-            let (by, epoch, prefix) = (short_id(*node), origin.epoch, origin.settled);
+            let by = short_id(*node);
+            let epoch = origin.epoch;
+            let prefix = origin.settled;
             (origin.last_received, DigestEntry { by, epoch, prefix, highest: origin.highest() })
         };
         let entries = self.origins.iter().map(entry);
@@ -226,7 +229,8 @@ impl Topics {
     pub(crate) fn all_watermarks(&self) -> Vec<Watermark> {
         let mut all: BTreeMap<_, _> = self.watermarks.received().map(|it| (it.by, *it)).collect();
         for (node, origin) in &self.origins {
-            let (by, highest) = (short_id(*node), origin.highest().max(origin.promised - 1));
+            let by = short_id(*node);
+            let highest = origin.highest().max(origin.promised - 1);
             all.insert(by, Watermark { by, epoch: origin.epoch, highest });
         }
         all.into_values().collect()
@@ -246,7 +250,8 @@ impl Topics {
                 (if id.origin == self.own { id.first } else { promised }, QuotaUsage::default())
             }
         };
-        let (epoch, held) = (id.epoch, BTreeMap::new());
+        let epoch = id.epoch;
+        let held = BTreeMap::new();
         Origin { epoch, settled: 0, promised, held, last_delivered: now, last_received: now, usage }
     }
 

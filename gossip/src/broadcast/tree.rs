@@ -121,8 +121,8 @@ impl Tree {
 impl Claims {
     /// Adds a claim, in place of an earlier one of that peer. Returns whether there was room.
     pub(crate) fn insert(&mut self, claim: Claim, due: Time) -> bool {
-        let (key, has_room) =
-            ((claim.peer, claim.sequence, claim.origin), self.due.len() < MAX_CLAIMS);
+        let key = (claim.peer, claim.sequence, claim.origin);
+        let has_room = self.due.len() < MAX_CLAIMS;
         if has_room && self.waiting.insert(key, claim).is_none() {
             self.due.push_back((due, key));
         }

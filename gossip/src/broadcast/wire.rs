@@ -62,7 +62,8 @@ impl ListItem for DigestEntry {
     }
 
     fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
-        let (by, epoch) = (array(rest)?, rest.try_get_u64()?);
+        let by = array(rest)?;
+        let epoch = rest.try_get_u64()?;
         Ok(Self { by, epoch, prefix: rest.try_get_u64()?, highest: rest.try_get_u64()? })
     }
 }

@@ -18,7 +18,8 @@ use crate::{
 
 impl Driver {
     pub(super) fn handle_outputs(&mut self) {
-        let (mut changed, mut events) = (BTreeSet::new(), Vec::new());
+        let mut changed = BTreeSet::new();
+        let mut events = Vec::new();
         while let Some(output) = self.swim.poll() {
             match output {
                 Output::Send { to, via, bytes } => self.send(to, via, bytes),
@@ -55,7 +56,8 @@ impl Driver {
         self.member_list.update(&self.swim, &changed);
         update_own(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {
-            let (addresses, session) = (unpack_all(&record.addresses), record.session);
+            let addresses = unpack_all(&record.addresses);
+            let session = record.session;
             self.key_conflict_sender.send_replace(Some(KeyConflict { addresses, session }));
         }
         // After the members, so that a receiver of an event finds its member there. An error would

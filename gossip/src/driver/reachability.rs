@@ -92,7 +92,8 @@ impl Driver {
         let new = self.reachability.exclude(node, addrs);
         for (addr, why) in excluded.iter().filter(|(addr, _)| new.contains(addr)) {
             if let Some(dropped) = self.reachability.excluded_lines.admit(Instant::now()) {
-                let (setting, unreported) = (setting(why), non_zero(dropped));
+                let setting = setting(why);
+                let unreported = non_zero(dropped);
                 warn!(
                     %node, %addr, setting, %why, unreported,
                     "an address of a member is not dialled"
@@ -118,7 +119,8 @@ impl Driver {
         if self.swim.live() == 0 && self.reachability.unreached.is_empty() {
             return;
         }
-        let (troubled, mut is_relayed) = (self.endpoint.troubled_peers(), false);
+        let troubled = self.endpoint.troubled_peers();
+        let mut is_relayed = false;
         let mut found: Vec<_> = self.reachability.unreached.keys().copied().collect();
         found.retain(|(node, _)| troubled.binary_search_by_key(node, |peer| peer.node).is_err());
         found.retain(|(node, _)| self.endpoint.peer_status(*node).is_some());
@@ -247,7 +249,7 @@ impl Reachability {
         // A suspected member may have failed; that is no matter of routes.
         let is_due = status == Some(MemberStatus::Alive)
             && !known.is_told
-            && UNREACHED_TIMEOUT <= now.since(known.since);
+            && now.since(known.since) >= UNREACHED_TIMEOUT;
         known.is_told |= is_due;
         is_due.then_some(Change::Lost)
     }
@@ -293,7 +295,7 @@ impl RelayUse {
 
 /// Returns the number of reports that were left out, if there were any.
 fn non_zero(dropped: u64) -> Option<u64> {
-    (0 < dropped).then_some(dropped)
+    (dropped > 0).then_some(dropped)
 }
 
 /// The configuration key that would allow an address.

@@ -105,7 +105,7 @@ impl ChannelState {
         }
         self.bytes += cost(&event);
         self.queue.push_back(event);
-        while MAX_QUEUED < self.queue.len() || MAX_QUEUED_BYTES < self.bytes {
+        while self.queue.len() > MAX_QUEUED || self.bytes > MAX_QUEUED_BYTES {
             self.pop();
         }
     }
@@ -119,7 +119,7 @@ impl ChannelState {
     fn take(&mut self, receiver: u64) -> Option<RumorEvent> {
         let next = &mut self.receivers.get_mut(&receiver)?.next;
         let missed = self.first_seq.saturating_sub(*next);
-        if 0 < missed {
+        if missed > 0 {
             *next = self.first_seq;
             return Some(RumorEvent::Missed(missed));
         }
@@ -151,7 +151,8 @@ impl RumorReceiver {
     pub(super) fn new(channel: &Arc<RumorChannel>) -> Self {
         let mut state = channel.lock();
         state.last_receiver += 1;
-        let (receiver, next) = (state.last_receiver, state.first_seq + state.queue.len() as u64);
+        let receiver = state.last_receiver;
+        let next = state.first_seq + state.queue.len() as u64;
         state.receivers.insert(receiver, ReceiverState { next, waker: None });
         Self { channel: Arc::clone(channel), id: receiver }
     }

@@ -23,7 +23,8 @@ pub(super) async fn relayed_conn(
     us: NodeId,
     max_message: usize,
 ) -> Result<(AnyConn, Streams)> {
-    let ((writer, outgoing), (reader, incoming)) = (duplex(MAX_BUFFERED), duplex(MAX_BUFFERED));
+    let (writer, outgoing) = duplex(MAX_BUFFERED);
+    let (reader, incoming) = duplex(MAX_BUFFERED);
     let caps = Caps::STREAM.with_max_message(max_message + MAX_FRAME_OVERHEAD);
     let framing = Framing { max_message: caps.max_message, ..Framing::default() };
     let conn = Conn {

@@ -62,7 +62,8 @@ impl CarriedConns {
     /// Adds a conn. It replaces an earlier one between the same members.
     pub(super) fn open(
         &mut self,
-        (from, to): (NodeId, NodeId),
+        from: NodeId,
+        to: NodeId,
         id: u64,
         now: Instant,
     ) -> Result<(), CloseReason> {
@@ -72,7 +73,7 @@ impl CarriedConns {
         }
         self.remove((from, to));
         let share = self.conns.keys().filter(|(dialer, other)| *dialer == from || *other == from);
-        if MAX_CONNS <= self.conns.len() || MAX_CONNS / 2 <= share.count() {
+        if self.conns.len() >= MAX_CONNS || share.count() >= MAX_CONNS / 2 {
             return Err(CloseReason::Full);
         }
         let rate = RateLimit::new(MAX_FLOW_BYTES_PER_SECOND, MAX_BURST, now);
@@ -86,7 +87,8 @@ impl CarriedConns {
         &mut self,
         (from, to): (NodeId, NodeId),
         id: u64,
-        (body, len): (&Body, usize),
+        body: &Body,
+        len: usize,
         now: Instant,
     ) -> Verdict {
         let (is_dialer, key) =
@@ -101,7 +103,7 @@ impl CarriedConns {
             self.in_flight -= back.ack(*received);
         }
         let Some(added) = flow.growth(body) else { return Verdict::Drop };
-        let is_full = 0 < added && MAX_IN_FLIGHT < self.in_flight + added;
+        let is_full = added > 0 && self.in_flight + added > MAX_IN_FLIGHT;
         if is_full || !self.rate.is_ready(now) || !flow.rate.try_take(len, now) {
             return Verdict::Drop;
         }
@@ -112,7 +114,7 @@ impl CarriedConns {
     }
 
     /// Removes a conn, whichever of the members has dialled it.
-    pub(super) fn close(&mut self, (from, to): (NodeId, NodeId), id: u64) {
+    pub(super) fn close(&mut self, from: NodeId, to: NodeId, id: u64) {
         for key in [(from, to), (to, from)] {
             if self.has(key, id) {
                 self.remove(key);
@@ -207,7 +209,7 @@ mod tests {
         body: &Body,
         now: Instant,
     ) -> Verdict {
-        carried.check(path, 7, (body, body.len()), now)
+        carried.check(path, 7, body, body.len(), now)
     }
 
     #[tokio::test(start_paused = true)]
@@ -215,16 +217,16 @@ mod tests {
         let now = Instant::now();
         let mut carried = CarriedConns::new(now);
         assert_eq!(check(&mut carried, (A, B), &data(0, 1), now), Verdict::Refuse);
-        carried.open((A, B), 7, now).unwrap();
+        carried.open(A, B, 7, now).unwrap();
         assert_eq!(check(&mut carried, (A, B), &data(0, 1), now), Verdict::Forward);
         assert_eq!(check(&mut carried, (B, A), &Body::Accept, now), Verdict::Forward);
-        let other = carried.check((A, B), 8, (&data(0, 1), 1), now);
+        let other = carried.check((A, B), 8, &data(0, 1), 1, now);
         assert_eq!(other, Verdict::Refuse, "another conn");
-        carried.close((B, A), 8);
+        carried.close(B, A, 8);
         assert_eq!(carried.len(), 1);
-        carried.close((B, A), 7);
+        carried.close(B, A, 7);
         assert_eq!((carried.len(), carried.in_flight), (0, 0));
-        carried.open((A, B), 7, now).unwrap();
+        carried.open(A, B, 7, now).unwrap();
         carried.retain_members(|node| node == A);
         assert_eq!(carried.len(), 0, "B has failed");
     }
@@ -233,7 +235,7 @@ mod tests {
     async fn unacked_bytes_are_bounded() {
         let now = Instant::now();
         let mut carried = CarriedConns::new(now);
-        carried.open((A, B), 7, now).unwrap();
+        carried.open(A, B, 7, now).unwrap();
         let half = WINDOW / 2;
         for (offset, verdict) in
             [(0, Verdict::Forward), (half, Verdict::Forward), (2 * half + 2, Verdict::Drop)]
@@ -254,7 +256,7 @@ mod tests {
     async fn a_flood_is_cut_to_the_rate_of_its_flow() {
         let (start, mut passed) = (Instant::now(), 0);
         let mut carried = CarriedConns::new(start);
-        carried.open((A, B), 7, start).unwrap();
+        carried.open(A, B, 7, start).unwrap();
         for millis in 0..2000 {
             let now = start + Duration::from_millis(millis);
             for _ in 0..10 {
@@ -275,18 +277,18 @@ mod tests {
             id[..8].copy_from_slice(&number.to_be_bytes());
             NodeId(id)
         };
-        let opened = (0..MAX_CONNS).filter(|at| carried.open((A, node(*at)), 1, now).is_ok());
+        let opened = (0..MAX_CONNS).filter(|at| carried.open(A, node(*at), 1, now).is_ok());
         assert_eq!(opened.count(), MAX_CONNS / 2);
-        assert_eq!(carried.open((A, node(0)), 2, now), Err(CloseReason::Full), "too soon");
+        assert_eq!(carried.open(A, node(0), 2, now), Err(CloseReason::Full), "too soon");
         let now = now + MIN_LIFETIME;
-        assert_eq!(carried.open((A, node(0)), 2, now), Ok(()), "it replaces the former one");
-        let opened = (0..MAX_CONNS).filter(|at| carried.open((node(*at), B), 1, now).is_ok());
+        assert_eq!(carried.open(A, node(0), 2, now), Ok(()), "it replaces the former one");
+        let opened = (0..MAX_CONNS).filter(|at| carried.open(node(*at), B, 1, now).is_ok());
         assert_eq!(opened.count(), MAX_CONNS / 2);
-        assert_eq!(carried.open((node(1), node(2)), 1, now), Err(CloseReason::Full));
+        assert_eq!(carried.open(node(1), node(2), 1, now), Err(CloseReason::Full));
         let later = now + MAX_IDLE;
-        assert_eq!(carried.open((node(1), node(2)), 1, later), Ok(()));
+        assert_eq!(carried.open(node(1), node(2), 1, later), Ok(()));
         assert_eq!(carried.len(), 1, "the others were unused for too long");
         let close = Body::Unknown(Bytes::new());
-        assert_eq!(carried.check((A, B), 1, (&close, 0), later), Verdict::Refuse);
+        assert_eq!(carried.check((A, B), 1, &close, 0, later), Verdict::Refuse);
     }
 }

@@ -33,7 +33,8 @@ impl RelayedConn {
     /// Carries the streams of the endpoint until both have ended, or the conn is closed.
     pub(super) async fn run(mut self, streams: Streams) {
         let Streams { mut outgoing, incoming } = streams;
-        let (mut incoming, mut buffer) = (Some(incoming), BytesMut::new());
+        let mut incoming = Some(incoming);
+        let mut buffer = BytesMut::new();
         let mut state = StreamState::new(Instant::now());
         while !self.is_closed && !state.is_finished(Instant::now()) {
             let now = Instant::now();
@@ -55,8 +56,8 @@ impl RelayedConn {
                     });
                     state.received.take(count, Instant::now());
                 }
-                read = outgoing.read_buf(&mut free), if 0 < room => match read {
-                    Ok(count) if 0 < count => {
+                read = outgoing.read_buf(&mut free), if room > 0 => match read {
+                    Ok(count) if count > 0 => {
                         self.send(state.send(&mut buffer));
                     }
                     _ => self.send(state.end()),
@@ -103,7 +104,8 @@ impl StreamState {
     }
 
     fn send(&mut self, buffer: &mut BytesMut) -> Body {
-        let (bytes, now) = (buffer.split().freeze(), Instant::now());
+        let bytes = buffer.split().freeze();
+        let now = Instant::now();
         let is_busy = self.read_len <= bytes.len();
         self.read_len = if is_busy { MAX_DATA } else { MIN_READ };
         self.rate.try_take(bytes.len(), now);

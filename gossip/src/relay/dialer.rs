@@ -45,10 +45,12 @@ enum Ended {
 
 /// Runs the relayed conns of this member, until membership ends.
 pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<RelayedConn>) {
-    let (mut members, mut events) = (inner.members.clone(), inner.endpoint.events());
+    let mut members = inner.members.clone();
+    let mut events = inner.endpoint.events();
     let mut stuck_peers = inner.endpoint.stuck_peers();
     let mut stalled_peers = inner.endpoint.stalled_peers();
-    let (mut dials, mut tasks) = (Dials::default(), JoinSet::new());
+    let mut dials = Dials::default();
+    let mut tasks = JoinSet::new();
     loop {
         let stuck = tokio::select! {
             biased;
@@ -151,7 +153,8 @@ impl RelayInner {
 
 /// Runs a conn that another member has dialled.
 async fn accept(conn: RelayedConn) -> Ended {
-    let (endpoint, relay) = (conn.inner.endpoint.clone(), conn.key.relay);
+    let endpoint = conn.inner.endpoint.clone();
+    let relay = conn.key.relay;
     if let Ok((any, streams)) = relayed_conn(relay, endpoint.node(), endpoint.max_message()).await {
         endpoint.accept_relayed(any);
         conn.run(streams).await;
@@ -163,7 +166,8 @@ async fn accept(conn: RelayedConn) -> Ended {
 async fn dial(inner: Arc<RelayInner>, node: NodeId, attempt: u32) -> Ended {
     let mut candidates = inner.candidates(node, attempt);
     while let Some(conn) = first_accepted(&inner, &mut candidates, node).await {
-        let (endpoint, relay) = (&inner.endpoint, conn.key.relay);
+        let endpoint = &inner.endpoint;
+        let relay = conn.key.relay;
         let created = relayed_conn(relay, endpoint.node(), endpoint.max_message()).await;
         let Ok((any, streams)) = created else { break };
         let connecting = async {
@@ -178,7 +182,7 @@ async fn dial(inner: Arc<RelayInner>, node: NodeId, attempt: u32) -> Ended {
         if let (true, ()) = tokio::join!(connecting, conn.run(streams)) {
             // The other side closes the conn at once if it still has a direct one, which may be dead.
             // Without a back-off, both would repeat that as fast as the network allows.
-            let was_reached = MIN_STABLE_LIFETIME <= since.elapsed();
+            let was_reached = since.elapsed() >= MIN_STABLE_LIFETIME;
             return Ended::Dialled { node, was_reached };
         }
     }
@@ -235,7 +239,8 @@ impl Dials {
             return;
         }
         let delay = backoff_delay(MIN_BACKOFF, MAX_BACKOFF, dial.failures);
-        (dial.failures, dial.next) = (dial.failures + 1, Some(now + delay));
+        dial.failures += 1;
+        dial.next = Some(now + delay);
     }
 
     fn failures(&self, node: NodeId) -> u32 {

@@ -122,7 +122,7 @@ impl RelayInner {
         // A reply that is not sent is one to a message that comes again.
         let reply = |why| {
             let body = Body::Close(why);
-            self.send(from, Step::FromRelay, (to, id), body).unwrap_or_default();
+            self.send(from, Step::FromRelay, to, id, body).unwrap_or_default();
         };
         if body == Body::Open
             && let Err(why) = self.open(from, to, id, now)
@@ -131,7 +131,7 @@ impl RelayInner {
             self.stats.refused();
             return reply(why);
         }
-        let verdict = self.carried().check((from, to), id, (&body, body.len()), now);
+        let verdict = self.carried().check((from, to), id, &body, body.len(), now);
         match (verdict, &body) {
             (Verdict::Refuse, Body::Close(_)) => return,
             (Verdict::Refuse, _) => {
@@ -143,11 +143,11 @@ impl RelayInner {
         }
         match &body {
             Body::Accept => self.stats.opened(),
-            Body::Close(_) => self.carried().close((from, to), id),
+            Body::Close(_) => self.carried().close(from, to, id),
             _ => (),
         }
         let len = body.len();
-        match self.send(to, Step::FromRelay, (from, id), body) {
+        match self.send(to, Step::FromRelay, from, id, body) {
             Ok(()) => self.stats.relayed(len),
             Err(_) => self.stats.dropped(from, "the queue for the other member is full", now),
         }
@@ -161,7 +161,7 @@ impl RelayInner {
         let is_connected =
             from != to && self.is_live(from) && self.is_live(to) && self.is_connected(to);
         if is_connected {
-            self.carried().open((from, to), id, now)
+            self.carried().open(from, to, id, now)
         } else {
             Err(CloseReason::NotConnected)
         }
@@ -210,7 +210,7 @@ impl RelayInner {
     pub(super) fn add(self: &Arc<Self>, key: ConnKey) -> Option<RelayedConn> {
         let mut conns = self.conns();
         let with_node = conns.keys().filter(|other| other.node == key.node).count();
-        let is_full = MAX_CONNS <= conns.len() || MAX_CONNS_WITH_NODE <= with_node;
+        let is_full = conns.len() >= MAX_CONNS || with_node >= MAX_CONNS_WITH_NODE;
         if is_full || conns.contains_key(&key) {
             return None;
         }
@@ -261,14 +261,15 @@ impl RelayInner {
     /// Sends a message to the other end of a conn of this member.
     pub(super) fn send_to_relay(&self, key: ConnKey, body: Body) {
         // What is not sent counts as lost, and is sent again.
-        self.send(key.relay, Step::ToRelay, (key.node, key.id), body).unwrap_or_default();
+        self.send(key.relay, Step::ToRelay, key.node, key.id, body).unwrap_or_default();
     }
 
     fn send(
         &self,
         to: NodeId,
         step: Step,
-        (node, conn): (NodeId, u64),
+        node: NodeId,
+        conn: u64,
         body: Body,
     ) -> Result<(), SendError> {
         let message = RelayMessage { step, node, conn, body }.encode();
@@ -313,7 +314,8 @@ impl Drop for RelayedConn {
 
 impl Default for RelayStats {
     fn default() -> Self {
-        let (counters, limiter) = (RelayCounters::default(), LogLimiter::new(1));
+        let counters = RelayCounters::default();
+        let limiter = LogLimiter::new(1);
         Self(Mutex::new(State { counters, limiter }))
     }
 }

@@ -72,7 +72,7 @@ pub(super) fn is_relay_message(whole: &[u8]) -> bool {
 
 impl RelayMessage {
     pub(super) fn read(whole: &Bytes) -> Result<Self, Malformed> {
-        if MAX_LEN < whole.len() {
+        if whole.len() > MAX_LEN {
             return Err(Malformed::Long);
         }
         let mut rest = &whole[..];
@@ -84,7 +84,8 @@ impl RelayMessage {
             2 => Step::FromRelay,
             _ => return Err(Malformed::Unknown),
         };
-        let (node, conn) = (NodeId(array(&mut rest)?), rest.try_get_u64()?);
+        let node = NodeId(array(&mut rest)?);
+        let conn = rest.try_get_u64()?;
         let body = Body::read(&whole.slice(whole.len() - rest.len()..))?;
         Ok(Self { step, node, conn, body })
     }

@@ -88,7 +88,8 @@ impl SendWindow {
 
     fn push(&mut self, body: Body, now: Instant) -> Body {
         if self.unacked.is_empty() {
-            (self.timer, self.last_ack) = (now, now);
+            self.timer = now;
+            self.last_ack = now;
         }
         self.next += body.len() as u64;
         let sent = SentBody { end: self.next, body: body.clone(), sent: now, is_retransmit: false };
@@ -102,8 +103,10 @@ impl SendWindow {
             return None;
         }
         self.last_ack = now;
-        let (is_new, has_room) = (self.received < received, self.taken < taken);
-        (self.received, self.taken) = (self.received.max(received), self.taken.max(taken));
+        let is_new = self.received < received;
+        let has_room = self.taken < taken;
+        self.received = self.received.max(received);
+        self.taken = self.taken.max(taken);
         while let Some(first) = self.unacked.front()
             && first.end <= received
         {
@@ -113,7 +116,9 @@ impl SendWindow {
             self.unacked.pop_front();
         }
         if is_new {
-            (self.timer, self.timeouts, self.repeated_acks) = (now, 0, 0);
+            self.timer = now;
+            self.timeouts = 0;
+            self.repeated_acks = 0;
             return if received < self.recovery_end { self.resend_first(now) } else { None };
         }
         self.repeated_acks += u32::from(!has_room);
@@ -231,10 +236,12 @@ impl ReceiveWindow {
 
     /// Returns the ack to send.
     pub(super) fn ack(&mut self) -> Body {
-        (self.ack_at, self.acked) = (None, self.taken);
+        self.ack_at = None;
+        self.acked = self.taken;
         // The end counts as one byte.
         let end = |at| u64::from(self.end == Some(at));
-        let (received, taken) = (self.received, self.taken);
+        let received = self.received;
+        let taken = self.taken;
         Body::Ack { received: received + end(received), taken: taken + end(taken) }
     }
 }

@@ -124,7 +124,8 @@ impl Batch {
 
     /// Its entries in order, each with its topic.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (Bytes, Rumor)> {
-        let (kind, mut rest) = (self.kind(), body(&self.whole));
+        let kind = self.kind();
+        let mut rest = body(&self.whole);
         let BatchId { origin, epoch, first, .. } = self.id;
         (first..=self.last).map_while(move |number| {
             let id = RumorId { origin, epoch, number };
@@ -148,7 +149,9 @@ impl<'a> RawBatch<'a> {
     pub(crate) fn read(rest: &mut &'a [u8]) -> Result<Self, Malformed> {
         let start = *rest;
         let kind = Kind::read(rest.try_get_u8()?)?;
-        let (by, epoch, first) = (array(rest)?, rest.try_get_u64()?, rest.try_get_u64()?);
+        let by = array(rest)?;
+        let epoch = rest.try_get_u64()?;
+        let first = rest.try_get_u64()?;
         let len = usize::try_from(rest.try_get_u32()?).unwrap_or(usize::MAX);
         if len > MAX_RUMOR {
             return Err(Malformed::Long);

@@ -120,14 +120,14 @@ impl Profile {
         let longest = self.addresses.iter().map(Bytes::len).max().unwrap_or_default();
         let all: usize = self.addresses.iter().map(|address| 1 + address.len()).sum();
         match () {
-            () if MAX_NAME < self.name.len() => Err(ProfileError::Name(self.name.len())),
+            () if self.name.len() > MAX_NAME => Err(ProfileError::Name(self.name.len())),
             () if self.name.contains(char::is_control) => Err(ProfileError::Unprintable),
-            () if MAX_ADDRESSES < self.addresses.len() => {
+            () if self.addresses.len() > MAX_ADDRESSES => {
                 Err(ProfileError::Addresses(self.addresses.len()))
             }
-            () if MAX_ADDRESS < longest => Err(ProfileError::Address(longest)),
-            () if MAX_ADDRESSES_BYTES < all => Err(ProfileError::Places(all)),
-            () if MAX_METADATA < self.metadata.len() => {
+            () if longest > MAX_ADDRESS => Err(ProfileError::Address(longest)),
+            () if all > MAX_ADDRESSES_BYTES => Err(ProfileError::Places(all)),
+            () if self.metadata.len() > MAX_METADATA => {
                 Err(ProfileError::Metadata(self.metadata.len()))
             }
             () => Ok(()),
@@ -147,7 +147,7 @@ impl Profile {
         let name = short_slice(rest, MAX_NAME)?;
         let name = std::str::from_utf8(name).map_err(|_| Malformed::Unknown)?.into();
         let count = usize::from(rest.try_get_u8()?);
-        if MAX_ADDRESSES < count {
+        if count > MAX_ADDRESSES {
             return Err(Malformed::Long);
         }
         let mut address = || short_slice(rest, MAX_ADDRESS).map(Bytes::copy_from_slice);
@@ -162,7 +162,7 @@ impl<S: Signer> ClusterSigner<S> {
     /// Checks that the ticket fits into a record.
     pub(crate) fn check(&self) -> Result<(), ProfileError> {
         match self.ticket().len() {
-            len if MAX_TICKET < len => Err(ProfileError::Ticket(len)),
+            len if len > MAX_TICKET => Err(ProfileError::Ticket(len)),
             _ => Ok(()),
         }
     }
@@ -199,7 +199,8 @@ impl Record {
         profile: Profile,
         signer: &ClusterSigner<impl Signer>,
     ) -> Self {
-        let (node, ticket) = (signer.node(), signer.ticket());
+        let node = signer.node();
+        let ticket = signer.ticket();
         let RecordHeader { session, version, state, issued } = header;
         let mut buf = BytesMut::with_capacity(FIXED + 128);
         buf.put_u8(FORMAT);
@@ -216,7 +217,8 @@ impl Record {
         put_short(&mut buf, &ticket);
         let signature = signer.sign(Purpose::Record, &buf);
         buf.put_slice(&signature);
-        let (whole, Profile { name, addresses, metadata }) = (buf.freeze(), profile);
+        let whole = buf.freeze();
+        let Profile { name, addresses, metadata } = profile;
         let metadata = metadata_hash(&metadata);
         Self { node, session, version, state, issued, name, addresses, metadata, ticket, whole }
     }
@@ -237,7 +239,8 @@ impl Record {
             2 => RecordState::Leaving,
             _ => return Err(Malformed::Unknown),
         };
-        let (node, session) = (NodeId(array(&mut rest)?), rest.try_get_u64()?);
+        let node = NodeId(array(&mut rest)?);
+        let session = rest.try_get_u64()?;
         let version = Version { epoch: rest.try_get_u64()?, n: rest.try_get_u32()? };
         let issued = rest.try_get_u64()?;
         let (Profile { name, addresses, .. }, metadata) = Profile::read(&mut rest)?;

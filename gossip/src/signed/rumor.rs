@@ -185,9 +185,11 @@ impl RawRumor {
     /// Reads a rumor, after its kind, without verifying it.
     pub(crate) fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
         let start = *rest;
-        let (by, epoch, number) = (array(rest)?, rest.try_get_u64()?, rest.try_get_u64()?);
+        let by = array(rest)?;
+        let epoch = rest.try_get_u64()?;
+        let number = rest.try_get_u64()?;
         let len = usize::try_from(rest.try_get_u32()?).unwrap_or(usize::MAX);
-        if MAX_RUMOR < len {
+        if len > MAX_RUMOR {
             return Err(Malformed::Long);
         }
         slice(rest, len + SIGNATURE_LEN)?;

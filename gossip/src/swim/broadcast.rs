@@ -132,7 +132,7 @@ impl<S: Signer> Swim<S> {
         };
         match message {
             TreeMessage::Forward { token, bound, batch } => {
-                self.handle_forward(now, from, (token, bound), &batch)
+                self.handle_forward(now, from, token, bound, &batch)
             }
             TreeMessage::Ack { token } => self.tree.forwards.ack(from, token, now),
             TreeMessage::Request(ranges) => self.serve_batches(now, from, &ranges),

@@ -135,8 +135,8 @@ impl<S: Signer> Swim<S> {
     pub(super) fn gossip_forgotten(&mut self, to: NodeId) {
         if !self.forget_queue.is_empty() {
             let mut buf: BytesMut = encode_body(&Body::Forget);
-            let share = (self.room(), self.config.retransmits(self.size()));
-            self.forget_queue.fill_alone(&mut buf, share);
+            let limit = self.config.retransmits(self.size());
+            self.forget_queue.fill_alone(&mut buf, self.room(), limit);
             self.push(to, Via::Packet, buf.freeze());
         }
     }

@@ -60,7 +60,8 @@ impl<S: Signer> Swim<S> {
                 self.schedule_follow_up_exchange(now);
                 self.restart_epoch(version, now);
                 if is_conflict {
-                    let (name, node) = (self.own.name.clone(), self.node());
+                    let name = self.own.name.clone();
+                    let node = self.node();
                     self.report_key_conflict(&name, node);
                 }
             }
@@ -142,7 +143,8 @@ impl<S: Signer> Swim<S> {
         {
             debug!(%node, "contacting an unknown node, whose record seems old");
             self.challenged.insert(node, now);
-            let (session, addresses) = (record.session, record.addresses.clone());
+            let session = record.session;
+            let addresses = record.addresses.clone();
             self.emit(Output::Learn { node, session, addresses });
             self.request_state(node, Via::Stream);
         }
@@ -150,7 +152,7 @@ impl<S: Signer> Swim<S> {
 
     /// Forgets the nodes that did not authenticate themselves in time.
     pub(super) fn expire_challenges(&mut self, now: Time) {
-        let is_over = |since: &Time| CHALLENGE_TIMEOUT <= now.since(*since);
+        let is_over = |since: &Time| now.since(*since) >= CHALLENGE_TIMEOUT;
         let expired: Vec<NodeId> = self
             .challenged
             .iter()

@@ -119,15 +119,16 @@ impl Legacy {
         &mut self,
         member_queue: &mut BroadcastQueue<UpdateKey>,
         buf: &mut BytesMut,
-        share: (usize, u32),
+        room: usize,
+        limit: u32,
         first: Option<UpdateKey>,
     ) {
         let is_contended = !member_queue.is_empty() && !self.queue.is_empty();
         let (member_bytes, rumor_bytes) = if first.is_none() && self.surplus < 0 {
-            let (rumor_bytes, member_bytes) = self.queue.fill(member_queue, buf, share, None);
+            let (rumor_bytes, member_bytes) = self.queue.fill(member_queue, buf, room, limit, None);
             (member_bytes, rumor_bytes)
         } else {
-            member_queue.fill(&mut self.queue, buf, share, first)
+            member_queue.fill(&mut self.queue, buf, room, limit, first)
         };
         if is_contended {
             self.surplus = (self.surplus + rumor_bytes as i64 - member_bytes as i64)
@@ -288,7 +289,8 @@ impl<S: Signer> Swim<S> {
 
     /// Sends the requested rumors. Short ones share a page.
     pub(super) fn serve_rumors(&mut self, now: Time, from: NodeId, wanted: &[WantedNumbers]) {
-        let (mut page, is_member) = (encode_body(&Body::Rumors), self.table.get(from).is_some());
+        let mut page = encode_body(&Body::Rumors);
+        let is_member = self.table.get(from).is_some();
         for id in wanted.iter().flat_map(|want| self.requested_ids(*want)).collect::<Vec<_>>() {
             let kept = self.legacy.store.get(id).cloned();
             let signed = (is_member && kept.is_none()).then(|| self.sign_singly(id)).flatten();
@@ -316,7 +318,7 @@ impl<S: Signer> Swim<S> {
         {
             RumorPrecheck::Stale => return Err(RumorRejection::Stale),
             RumorPrecheck::Excessive => return Err(RumorRejection::Excessive),
-            RumorPrecheck::Wanted if MAX_OUTPUTS <= self.outputs.len() => {
+            RumorPrecheck::Wanted if self.outputs.len() >= MAX_OUTPUTS => {
                 return Err(RumorRejection::Unpolled);
             }
             RumorPrecheck::Wanted => (),

@@ -284,7 +284,7 @@ impl Body {
 
 fn read_fingerprints(rest: &mut &[u8]) -> Result<Vec<u64>, Malformed> {
     let count = usize::from(rest.try_get_u16()?);
-    if MAX_FINGERPRINTS < count {
+    if count > MAX_FINGERPRINTS {
         return Err(Malformed::Long);
     }
     let (fingerprints, []) = slice(rest, 8 * count)?.as_chunks() else {
@@ -307,7 +307,7 @@ impl Update {
         match rest.try_get_u8()? {
             RECORD_UPDATE => {
                 let len = usize::from(rest.try_get_u16()?);
-                if MAX_RECORD < len {
+                if len > MAX_RECORD {
                     return Err(Malformed::Long);
                 }
                 Record::read(slice(rest, len)?).map(Self::Record)

@@ -61,7 +61,8 @@ impl BroadcastQueue<UpdateKey> {
 
     /// Removes all accusations against a member.
     pub(crate) fn remove_accusations(&mut self, about: NodeId) {
-        let (first, last) = (NodeId([0; 32]), NodeId([255; 32]));
+        let first = NodeId([0; 32]);
+        let last = NodeId([255; 32]);
         let range =
             UpdateKey::Accusation { about, by: first }..=UpdateKey::Accusation { about, by: last };
         let keys: Vec<UpdateKey> = self.items.range(range).map(|(key, _)| *key).collect();
@@ -109,20 +110,22 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
         &mut self,
         others: &mut BroadcastQueue<O>,
         buf: &mut BytesMut,
-        (room, limit): (usize, u32),
+        room: usize,
+        limit: u32,
         first: Option<K>,
     ) -> (usize, usize) {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         let start = buf.len();
         let half = start + room.saturating_sub(start) / 2;
-        self.pick(buf, (half, usize::MAX), first, &mut ours);
+        self.pick(buf, half, usize::MAX, first, &mut ours);
         if ours.is_empty() {
-            self.pick(buf, (room, 1), first, &mut ours);
+            self.pick(buf, room, 1, first, &mut ours);
         }
         let others_start = buf.len();
-        others.pick(buf, (room, usize::MAX), None, &mut theirs);
+        others.pick(buf, room, usize::MAX, None, &mut theirs);
         let others_len = buf.len() - others_start;
-        self.pick(buf, (room, usize::MAX), None, &mut ours);
+        self.pick(buf, room, usize::MAX, None, &mut ours);
         ours.into_iter().for_each(|key| self.sent(key, limit));
         theirs.into_iter().for_each(|key| others.sent(key, limit));
         (buf.len() - start - others_len, others_len)
@@ -130,9 +133,9 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
 
     /// Appends updates to `buf` until it is `room` bytes long, and removes those that were sent
     /// `limit` times.
-    pub(crate) fn fill_alone(&mut self, buf: &mut BytesMut, (room, limit): (usize, u32)) {
+    pub(crate) fn fill_alone(&mut self, buf: &mut BytesMut, room: usize, limit: u32) {
         let mut picked = Vec::new();
-        self.pick(buf, (room, usize::MAX), None, &mut picked);
+        self.pick(buf, room, usize::MAX, None, &mut picked);
         picked.into_iter().for_each(|key| self.sent(key, limit));
     }
 
@@ -141,7 +144,8 @@ impl<K: Copy + Ord> BroadcastQueue<K> {
     fn pick(
         &self,
         buf: &mut BytesMut,
-        (room, max_picked): (usize, usize),
+        room: usize,
+        max_picked: usize,
         first: Option<K>,
         picked: &mut Vec<K>,
     ) {
@@ -215,7 +219,7 @@ mod tests {
     /// Fills a packet, and returns the first byte of each update in it.
     fn packet(queue: &mut BroadcastQueue<UpdateKey>, room: usize, limit: u32) -> Vec<u8> {
         let (mut buf, mut none) = (BytesMut::new(), BroadcastQueue::<UpdateKey>::new(1));
-        queue.fill(&mut none, &mut buf, (room, limit), None);
+        queue.fill(&mut none, &mut buf, room, limit, None);
         assert!(buf.len() <= room);
         buf.chunks(10).map(|update| update[0]).collect()
     }
@@ -261,7 +265,7 @@ mod tests {
     fn the_update_given_as_first_goes_first_and_once() {
         let (mut queue, mut buf) = (queue([1, 2, 3]), BytesMut::new());
         let first = Some(UpdateKey::Record(node(1)));
-        queue.fill(&mut BroadcastQueue::<UpdateKey>::new(1), &mut buf, (20, 9), first);
+        queue.fill(&mut BroadcastQueue::<UpdateKey>::new(1), &mut buf, 20, 9, first);
         assert_eq!((buf[0], buf[10], buf.len()), (1, 3, 20));
     }
 
@@ -275,8 +279,8 @@ mod tests {
             (0..20).for_each(|n| theirs.put(20 * packet + n, vec![2; other].into()));
             let mut buf = BytesMut::new();
             let got = match packet % 2 {
-                0 => ours.fill(&mut theirs, &mut buf, (room, 4), None),
-                _ => theirs.fill(&mut ours, &mut buf, (room, 4), None),
+                0 => ours.fill(&mut theirs, &mut buf, room, 4, None),
+                _ => theirs.fill(&mut ours, &mut buf, room, 4, None),
             };
             assert_eq!(got.0 + got.1, buf.len());
             assert!(buf.len() <= room);

@@ -124,9 +124,9 @@ impl<S: Signer> Swim<S> {
         let is_known = self.table.get(from).is_some() && self.table.get(target).is_some();
         let nack = self.config.probe_timeout.mul_f64(NACK_AT);
         let nack = self.config.lifeguard.probe.then_some(nack);
-        let times = (nack, self.config.probe_interval);
+        let end = self.config.probe_interval;
         let begun =
-            is_known.then(|| self.prober.begin_indirect((from, number), target, now, times));
+            is_known.then(|| self.prober.begin_indirect(from, number, target, now, nack, end));
         match begun.flatten() {
             Some(number) => self.ping(target, Via::Packet, number),
             None => {

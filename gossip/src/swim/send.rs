@@ -31,7 +31,8 @@ impl<S: Signer> Swim<S> {
     /// Sends a ping. A suspected target gets the suspicion as the first update (Lifeguard's buddy
     /// system).
     pub(super) fn ping(&mut self, to: NodeId, via: Via, number: u32) {
-        let (mut buf, mut first) = (encode_body(&Body::Ping { number, via }), None);
+        let mut buf = encode_body(&Body::Ping { number, via });
+        let mut first = None;
         if self.config.lifeguard.buddy && self.is_suspected(to) {
             first = self.member_queue.accusation_against(to);
             let accusation = match first {
@@ -70,7 +71,8 @@ impl<S: Signer> Swim<S> {
         }
         targets.extend(self.random_recently_failed(now, rng));
         for to in targets {
-            let (mut buf, empty) = (encode_body(&Body::Gossip), encode_body(&Body::Gossip).len());
+            let mut buf = encode_body(&Body::Gossip);
+            let empty = encode_body(&Body::Gossip).len();
             self.fill(&mut buf, None);
             if empty < buf.len() {
                 self.push(to, Via::Packet, buf.freeze());
@@ -140,7 +142,8 @@ impl<S: Signer> Swim<S> {
 
     /// Fills a message with queued updates, `first` before all others.
     fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
-        let share = (self.room(), self.config.retransmits(self.size()));
-        self.legacy.fill(&mut self.member_queue, buf, share, first);
+        let room = self.room();
+        let limit = self.config.retransmits(self.size());
+        self.legacy.fill(&mut self.member_queue, buf, room, limit, first);
     }
 }

@@ -34,7 +34,9 @@ impl<S: Signer> Swim<S> {
             self.sweeper.probe_answered();
         }
         if !probe.is_acked {
-            let (node, number, health) = (probe.target, probe.number, self.awareness.score());
+            let node = probe.target;
+            let number = probe.number;
+            let health = self.awareness.score();
             debug!(%node, number, helpers = asked, silent, health, "a probe got no ack");
             self.accuse(probe.target, now);
         }
@@ -65,8 +67,9 @@ impl<S: Signer> Swim<S> {
     pub(super) fn is_excessive(&mut self, by: NodeId, now: Time) -> bool {
         let limit = MAX_ACCUSATIONS + 2 * self.size();
         let (since, count) = self.accusation_counts.entry(by).or_insert((now, 0));
-        if MINUTE <= now.since(*since) {
-            (*since, *count) = (now, 0);
+        if now.since(*since) >= MINUTE {
+            *since = now;
+            *count = 0;
         }
         *count += 1;
         limit < *count

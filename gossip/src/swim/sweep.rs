@@ -40,7 +40,8 @@ impl<S: Signer> Swim<S> {
 
     fn maybe_sweep(&mut self, now: Time, rng: &mut impl Rng) {
         let is_allowed = self.config.lifeguard.haste && self.config.lifeguard.probe;
-        let (suspected, live) = (self.table.suspected_count(), self.table.live_count());
+        let suspected = self.table.suspected_count();
+        let live = self.table.live_count();
         // With one other member, there is no witness.
         if !is_allowed || live < 2 || !self.sweeper.is_due(suspected, live, now) {
             return;
@@ -67,7 +68,8 @@ impl<S: Signer> Swim<S> {
     /// Pings the silent members again, in the last round in all the ways of a probe, and some witnesses.
     fn repeat_sweep(&mut self, now: Time, rng: &mut impl Rng) {
         let Some(sweep) = &self.sweeper.current else { return };
-        let (silent, witnesses) = (sweep.silent(), sweep.witnesses());
+        let silent = sweep.silent();
+        let witnesses = sweep.witnesses();
         let uses_streams = sweep.is_last_round() && self.probes_over_streams(now);
         for (number, witness) in witnesses.sample(rng, MAX_WITNESSES) {
             self.ping(*witness, Via::Packet, *number);

@@ -67,7 +67,8 @@ impl<S: Signer> Swim<S> {
         let Some(late) = late.filter(|late| self.config.probe_timeout < *late) else { return };
         debug!(?late, "this node was paused; its current probe is void");
         if self.config.lifeguard.pause {
-            (self.prober.current, self.sweeper.current) = (None, None);
+            self.prober.current = None;
+            self.sweeper.current = None;
             self.table.postpone(late);
         }
         if self.config.lifeguard.pause && self.config.lifeguard.probe {
@@ -98,14 +99,16 @@ impl<S: Signer> Swim<S> {
     }
 
     fn probe_times(&self) -> (Duration, Duration) {
-        let (interval, timeout) = (self.config.probe_interval, self.config.probe_timeout);
+        let interval = self.config.probe_interval;
+        let timeout = self.config.probe_timeout;
         (self.awareness.stretch(interval), self.awareness.stretch(timeout))
     }
 
     /// Asks helpers to probe the target, and probes it again over a stream.
     fn escalate(&mut self, now: Time, rng: &mut impl Rng) {
         let Some(probe) = &self.prober.current else { return };
-        let (target, number) = (probe.target, probe.number);
+        let target = probe.target;
+        let number = probe.number;
         let helpers = self.prober.helpers(self.config.indirect_probes, target, rng);
         debug!(node = %target, number, helpers = helpers.len(), "no ack yet; asking helpers");
         for helper in &helpers {
@@ -258,7 +261,7 @@ impl<S: Signer> Swim<S> {
         let standing = |node| self.table.get(node).map(|member| member.standing);
         leave.remove_left(|node| standing(node) == Some(MemberStatus::Left), now, linger);
         // Without other live members, queued rumors go nowhere and need not be waited for.
-        let is_heard = self.config.gossip_interval.is_some() && 0 < self.table.live_count();
+        let is_heard = self.config.gossip_interval.is_some() && self.table.live_count() > 0;
         if is_heard && self.legacy.has_queued_from(self.own.node) {
             leave.extend_until(now + LEAVE_RETRY_INTERVAL);
         }

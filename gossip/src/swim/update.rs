@@ -88,8 +88,8 @@ impl<S: Signer> Swim<S> {
         now: Time,
         rng: &mut impl Rng,
     ) {
-        let (sender, forged) =
-            (ReceivedFrom { node, source: UpdateSource::State }, self.counters.forged);
+        let sender = ReceivedFrom { node, source: UpdateSource::State };
+        let forged = self.counters.forged;
         let mut updates = updates.into_iter().peekable();
         while let Some(update) = updates.next() {
             match (update, updates.peek()) {
@@ -130,7 +130,9 @@ impl<S: Signer> Swim<S> {
         let known = self.table.get(record.node);
         let is_renamed = known.is_some_and(|known| known.record.name != record.name);
         let is_conflict = known.is_some_and(|known| reports_conflict(&known.record, &record));
-        let (node, name, metadata) = (record.node, record.name.clone(), record.metadata);
+        let node = record.node;
+        let name = record.name.clone();
+        let metadata = record.metadata;
         self.member_queue.forget(node);
         if sender.source == UpdateSource::Gossip
             || self.signer.unix_seconds(now).abs_diff(record.issued) <= MAX_NEWS_AGE_SECONDS
@@ -140,7 +142,8 @@ impl<S: Signer> Swim<S> {
                 self.on_join_queued(node, record.version);
             }
         }
-        let (session, addresses) = (record.session, record.addresses.clone());
+        let session = record.session;
+        let addresses = record.addresses.clone();
         let is_alive = record.state == RecordState::Alive;
         let was_forgotten = self.table.requested_forget(&record).is_some();
         let (change, evicted) = self.table.admit(record, &grant, now);
@@ -347,7 +350,8 @@ impl<S: Signer> Swim<S> {
     ) -> bool {
         let is_about_self = accusation.about == self.node();
         self.owes_record |= is_about_self && accusation.version <= self.own.version;
-        let (node, by) = (accusation.about, accusation.by);
+        let node = accusation.about;
+        let by = accusation.by;
         if !self.wants(&accusation) {
             trace!(%node, %by, "dropped an accusation that changes nothing");
             self.counters.stale += 1;
@@ -422,7 +426,8 @@ impl<S: Signer> Swim<S> {
 
     /// Adds a suspicion. Returns whether it is the first one of this member.
     pub(super) fn suspect(&mut self, accusation: &Accusation, now: Time) -> bool {
-        let (node, by) = (accusation.about, accusation.by);
+        let node = accusation.about;
+        let by = accusation.by;
         let timing = Timing::new(&self.config, self.size());
         self.member_queue.put_accusation(node, by, encode_accusation(accusation));
         let is_first = self.table.suspect(accusation, now, timing);
@@ -436,7 +441,8 @@ impl<S: Signer> Swim<S> {
     }
 
     pub(super) fn fail(&mut self, accusation: Accusation, now: Time) {
-        let (node, by) = (accusation.about, accusation.by);
+        let node = accusation.about;
+        let by = accusation.by;
         self.member_queue.forget(node);
         self.member_queue.put_accusation(node, by, encode_accusation(&accusation));
         self.table.fail(accusation, now);
@@ -471,7 +477,8 @@ impl<S: Signer> Swim<S> {
         check: impl Fn(&Record) -> Result<(), Denied>,
     ) {
         let denied = self.table.iter().filter_map(|member| {
-            let (why, is_live) = (check(&member.record).err()?, member.standing.is_live());
+            let why = check(&member.record).err()?;
+            let is_live = member.standing.is_live();
             (is_live || why != Denied::Expired).then_some((member.record.node, why, is_live))
         });
         for (node, why, was_live) in denied.collect::<Vec<_>>() {

@@ -39,7 +39,8 @@ impl<T> FairQueue<T> {
     /// returns them. A single item may exceed the limit of bytes.
     pub(crate) fn push(&mut self, peer: NodeId, item: T, bytes: usize) -> Vec<T> {
         self.peers.entry(peer).or_default().push_back((item, bytes));
-        (self.len, self.bytes) = (self.len + 1, self.bytes + bytes);
+        self.len += 1;
+        self.bytes += bytes;
         let mut displaced = Vec::new();
         while self.len > self.max_len || (self.bytes > self.max_bytes && self.len > 1) {
             let is_count = self.len > self.max_len;
@@ -74,7 +75,8 @@ impl<T> FairQueue<T> {
         if items.is_empty() {
             self.peers.remove(&peer);
         }
-        (self.len, self.bytes) = (self.len - 1, self.bytes - bytes);
+        self.len -= 1;
+        self.bytes -= bytes;
         Some(item)
     }
 }

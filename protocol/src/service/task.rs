@@ -24,7 +24,8 @@ use crate::wire::Status;
 impl Service {
     /// Runs a job in a task of its own.
     pub(super) fn spawn(self: &Arc<Self>, job: Job) {
-        let (service, span) = (self.clone(), self.span(&job));
+        let service = self.clone();
+        let span = self.span(&job);
         let task = async move {
             let mut job = Some(job);
             let begin = |cx: &mut Context<'_>| service.begin(job.take()?, &mut Instant::now(), cx);

@@ -97,7 +97,8 @@ impl Congestion {
         let carried = (self.rates[0].max(self.rates[1]) * target.as_secs_f64()) as u64;
         self.window = carried.min(self.window.max(2 * in_flight)).clamp(MIN_WINDOW, MAX_WINDOW);
         if now - self.period > round_trip * ROUND_TRIPS_PER_PERIOD {
-            (self.rates, self.period) = ([0.0, self.rates[0]], now);
+            self.rates = [0.0, self.rates[0]];
+            self.period = now;
         }
         // So little cannot have caused the delay. Other traffic or a new route has.
         if round_trip > target && self.window == MIN_WINDOW && in_flight <= 2 * MIN_WINDOW {

@@ -75,7 +75,9 @@ impl Driver {
             drop(state);
             return self.fail(ErrorKind::Reset);
         }
-        let (reader, ack, is_over) = (state.reader.take(), state.recv.due_ack(), state.is_over());
+        let reader = state.reader.take();
+        let ack = state.recv.due_ack();
+        let is_over = state.is_over();
         drop(state);
         reader.into_iter().for_each(Waker::wake);
         if is_over {
@@ -86,17 +88,21 @@ impl Driver {
     }
 
     pub(crate) fn on_ack(&self, ack: Ack) {
-        let (mut state, now) = (self.state.lock(), Instant::now());
-        let (unacked, had_probed) = (state.send.unacked(), state.probes > 0);
+        let mut state = self.state.lock();
+        let now = Instant::now();
+        let unacked = state.send.unacked();
+        let had_probed = state.probes > 0;
         let (has_progress, sample) = state.send.on_ack(ack, now);
         state.last_heard = now;
         if has_progress {
-            (state.probe_since, state.probes) = (now, 0);
+            state.probe_since = now;
+            state.probes = 0;
         }
         let acked = unacked - state.send.unacked();
         let may_write = state.send.has_room() || state.send.is_done();
         let writer = state.writer.take_if(|_| may_write);
-        let (is_due, has_missing) = (had_probed || state.is_over(), state.send.has_missing());
+        let is_due = had_probed || state.is_over();
+        let has_missing = state.send.has_missing();
         drop(state);
         self.peer.on_acked(&self.link, acked, sample, now);
         writer.into_iter().for_each(Waker::wake);
@@ -141,7 +147,8 @@ impl Driver {
     /// Returns the last message of a stream that has ended: an ack if it was complete, or else a reset.
     pub(crate) fn last_message(&self) -> Message {
         let mut state = self.state.lock();
-        let (stream, ack) = (self.remote_id, state.recv.take_ack());
+        let stream = self.remote_id;
+        let ack = state.recv.take_ack();
         if state.send.is_done() && state.recv.is_complete() {
             Message::Ack { stream, ack }
         } else {
@@ -220,9 +227,11 @@ impl Driver {
         };
         self.link.wait_for_room().await?;
         let (piece, writer) = {
-            let (mut state, now) = (self.state.lock(), Instant::now());
+            let mut state = self.state.lock();
+            let now = Instant::now();
             if !state.send.awaits_ack() {
-                (state.probe_since, state.probes) = (now, 0);
+                state.probe_since = now;
+                state.probes = 0;
                 if now + state.send.probe_timeout() < state.wakes_at {
                     self.control.notify_one();
                 }
@@ -275,7 +284,8 @@ impl State {
         if now - self.last_heard >= SILENCE_TIMEOUT && self.probe_since > self.last_heard {
             return Err(ErrorKind::Timeout);
         }
-        (self.probe_since, self.probes) = (now, self.probes.saturating_add(1));
+        self.probe_since = now;
+        self.probes = self.probes.saturating_add(1);
         Ok(Some(self.send.probe()))
     }
 }

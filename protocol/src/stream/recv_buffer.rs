@@ -91,7 +91,8 @@ impl RecvBuffer {
         }
         self.read += bytes.len() as u64;
         if self.read + self.window >= self.limit + self.window / 4 {
-            (self.limit, self.is_ack_due) = (self.read + self.window, true);
+            self.limit = self.read + self.window;
+            self.is_ack_due = true;
         }
         bytes
     }
@@ -106,7 +107,8 @@ impl RecvBuffer {
             && reserve(self.window)
         {
             self.window *= 2;
-            (self.limit, self.is_ack_due) = (self.read + self.window, true);
+            self.limit = self.read + self.window;
+            self.is_ack_due = true;
         }
     }
 

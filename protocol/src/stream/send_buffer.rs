@@ -81,7 +81,8 @@ impl SendBuffer {
 
     /// Takes as many bytes as fit the window and one piece. Returns their number.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> usize {
-        let (len, max) = (bytes.len().min(self.room() as usize), DATA_HEAD + self.piece_len);
+        let len = bytes.len().min(self.room() as usize);
+        let max = DATA_HEAD + self.piece_len;
         if len == 0 {
             return 0;
         }
@@ -142,7 +143,9 @@ impl SendBuffer {
             self.missing = 0;
             return None;
         };
-        (piece.is_missing, piece.was_retransmitted, piece.sent_at) = (false, true, now);
+        piece.is_missing = false;
+        piece.was_retransmitted = true;
+        piece.sent_at = now;
         Some(piece.message.clone())
     }
 

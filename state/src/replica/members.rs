@@ -40,7 +40,8 @@ impl Replica {
         let is_shown = |info: &&MemberInfo| info.standing.is_live() || info.node == own.node;
         let live = before.iter().chain([own]).chain(after).filter(is_shown);
         let old = mem::take(&mut self.view);
-        let (mut members, mut changed) = (Vec::with_capacity(others.len() + 1), Vec::new());
+        let mut members = Vec::with_capacity(others.len() + 1);
+        let mut changed = Vec::new();
         for (node, old, info) in join(old.ids().zip(&old), live.map(|info| (info.node, info))) {
             // The features of a member that was just upgraded may have been those of its last conn.
             let is_upgraded =

@@ -142,7 +142,8 @@ impl Replica {
 
     /// Refuses what can be refused without the check of a signature.
     fn check_version(&mut self, head: &Head) -> Result<(), Refusal> {
-        let (relation, known) = (self.relation(head), self.store.get(head.node));
+        let relation = self.relation(head);
+        let known = self.store.get(head.node);
         if head.node == self.own || relation == Relation::Obsolete {
             return Err(Refusal::Unwanted);
         }

@@ -75,13 +75,17 @@ impl Replica {
 
     /// Sends the versions of the ranges that differ, from a random one on, as far as they fit.
     pub(super) fn on_ranges(&mut self, now: Duration, to: NodeId, theirs: &[u64; RANGES]) {
-        let (ours, mut counts) = (self.store.sums(), [0; RANGES]);
+        let ours = self.store.sums();
+        let mut counts = [0; RANGES];
         self.store.listed().for_each(|entry| counts[range_of(entry.head.node)] += 1);
-        let (first, mut ranges, mut room) = (self.rng.random_range(0..RANGES), 0_u64, MAX_VERSIONS);
+        let first = self.rng.random_range(0..RANGES);
+        let mut ranges = 0_u64;
+        let mut room = MAX_VERSIONS;
         for range in (first..RANGES).chain(0..first).filter(|range| ours[*range] != theirs[*range])
         {
             if counts[range] <= room || ranges == 0 {
-                (ranges, room) = (ranges | 1 << range, room.saturating_sub(counts[range]));
+                ranges |= 1 << range;
+                room = room.saturating_sub(counts[range]);
             }
         }
         if ranges == 0 {
@@ -238,7 +242,8 @@ impl Replica {
         let entries =
             nodes.filter_map(|node| self.store.get(node)).filter(|entry| entry.is_current);
         let mut held = entries.filter_map(|entry| Some((&entry.head, entry.state()?.encoded())));
-        let (mut states, mut bytes) = (Vec::new(), 0);
+        let mut states = Vec::new();
+        let mut bytes = 0;
         while states.len() < MAX_STATES
             && bytes < MAX_PAGE
             && let Some((head, state)) = held.next()

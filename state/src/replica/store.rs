@@ -110,7 +110,9 @@ impl Store {
         delta: Option<Bytes>,
         own: NodeId,
     ) -> Vec<NodeId> {
-        let (node, len, fingerprint) = (head.node, usize::from(head.len), head.fingerprint());
+        let node = head.node;
+        let len = usize::from(head.len);
+        let fingerprint = head.fingerprint();
         let quota = self.get(node).map(|entry| entry.quota).unwrap_or_default();
         self.remove(node);
         let entry = Entry {
@@ -202,7 +204,8 @@ impl Entry {
     /// Lets go of the state, and returns its length.
     fn release(&mut self, held: Held) -> usize {
         let len = self.len();
-        (self.held, self.delta) = (held, None);
+        self.held = held;
+        self.delta = None;
         len
     }
 }

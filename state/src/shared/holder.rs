@@ -146,7 +146,8 @@ impl<T: Merge> Holder<T> {
 
     /// Sends a change to the first member of a range that replies.
     async fn push(self: Arc<Self>, ring: Arc<Ring>, child: NodeId, bound: NodeId, change: Bytes) {
-        let (request, mut next) = ([&[CHANGE][..], &bound.0, &change].concat(), Some(child));
+        let request = [&[CHANGE][..], &bound.0, &change].concat();
+        let mut next = Some(child);
         while let Some(to) = next
             && self.request(to, &request, self.driver.timeout).await.is_none()
         {
@@ -158,9 +159,11 @@ impl<T: Merge> Holder<T> {
     /// and more rarely. Returns once the node has left.
     async fn repair(&self) -> Option<()> {
         self.first_sync().await?;
-        let (mut views, mut changes) = (self.driver.views(), self.value.subscribe());
+        let mut views = self.driver.views();
+        let mut changes = self.value.subscribe();
         let mut holders = self.holders(&views.current());
-        let (mut due, mut interval) = (Instant::now() + MIN_INTERVAL, MIN_INTERVAL);
+        let mut due = Instant::now() + MIN_INTERVAL;
+        let mut interval = MIN_INTERVAL;
         loop {
             tokio::select! {
                 biased;
@@ -170,7 +173,8 @@ impl<T: Merge> Holder<T> {
                         self.compare(to).await;
                     }
                     let max = MAX_INTERVAL + MAX_INTERVAL_PER_HOLDER * holders.len().min(2000) as u32;
-                    (due, interval) = (Instant::now() + interval, (interval * 4).min(max));
+                    due = Instant::now() + interval;
+                    interval = (interval * 4).min(max);
                     continue;
                 }
                 view = views.changed() => {
@@ -181,7 +185,8 @@ impl<T: Merge> Holder<T> {
                 }
                 _ = changes.changed() => (),
             }
-            (due, interval) = (due.min(Instant::now() + MIN_INTERVAL), MIN_INTERVAL);
+            due = due.min(Instant::now() + MIN_INTERVAL);
+            interval = MIN_INTERVAL;
         }
     }
 
@@ -206,8 +211,8 @@ impl<T: Merge> Holder<T> {
 
     /// Makes the value of this node and of another one equal. Returns whether the other one is synced.
     async fn compare(&self, to: NodeId) -> Option<bool> {
-        let (hash, timeout) =
-            (blake3::hash(&self.encoded(&[])?), self.driver.timeout * WHOLE_TIMEOUTS);
+        let hash = blake3::hash(&self.encoded(&[])?);
+        let timeout = self.driver.timeout * WHOLE_TIMEOUTS;
         let reply = self.request(to, &[&[COMPARE][..], hash.as_bytes()].concat(), timeout).await?;
         let (flags, theirs) = reply.split_first()?;
         if flags & DIFFERS != 0 {

@@ -101,7 +101,8 @@ impl WriteLoop<'_> {
             return (carrier(fitting, fitting, Pieces::NeedStream), room(info.caps.packet));
         }
         let sent_frames = link.sent_frames();
-        let (pacer, max_frame) = (sent_frames.pacer(), self.budget.max_frame());
+        let pacer = sent_frames.pacer();
+        let max_frame = self.budget.max_frame();
         let bytes = room(max_frame.min(pacer.max_frame()));
         let max_piece = room(max_frame).saturating_sub(PIECE_HEAD + MAX_ACK_BYTES);
         if !offer.features.contains(Features::PIECES) || max_piece == 0 {
@@ -148,7 +149,8 @@ impl WriteLoop<'_> {
 
     /// Adds messages to the next frame, except those that are too long for it and abandoned requests.
     fn add(&mut self, lane: Lane, taken: Vec<Queued>) {
-        let (peer, max_len) = (self.context.peer, self.max_message());
+        let peer = self.context.peer;
+        let max_len = self.max_message();
         let has_abandoned = lane == Lane::Bulk && peer.requests.has_abandoned();
         let mut rest: usize = taken.iter().map(Queued::len).sum();
         for queued in taken {
@@ -221,7 +223,8 @@ impl WriteLoop<'_> {
                     "dropped messages that are too long for datagrams: no stream leads to the peer"
                 );
                 peer.count_given_up(&peer.outbox.take_long(lane), Dropped::TooLarge);
-                (*deadline, below) = (None, u64::MAX);
+                *deadline = None;
+                below = u64::MAX;
                 link.wake();
             }
             let frames = peer.retransmits().take_longer(lane, self.max_frame, below);

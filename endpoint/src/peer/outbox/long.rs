@@ -101,7 +101,8 @@ impl Outbox {
     ) -> (Turn, GivenUp) {
         let mut queues = self.lock();
         let queue = &mut queues[queues_of(lane)[0]];
-        let (limits, given_up) = (self.limits, GivenUp::default());
+        let limits = self.limits;
+        let given_up = GivenUp::default();
         let mut scheduler = Scheduler { queue, carrier, limits, new_id: &new_id, given_up };
         let turn = scheduler.next_turn(now);
         let given_up = scheduler.given_up;
@@ -228,10 +229,13 @@ impl Scheduler<'_> {
             self.given_up.dropped.push(payload);
             return true;
         }
-        let (id, total) = ((self.new_id)(), PieceOf::total(&payload));
+        let id = (self.new_id)();
+        let total = PieceOf::total(&payload);
         let long = self.queue.long.get_or_insert_default();
         long.unsent += total;
-        let (sent, acked, has_left) = (0, 0, false);
+        let sent = 0;
+        let acked = 0;
+        let has_left = false;
         long.messages.push_back(LongMessage { payload, id, total, sent, acked, has_left });
         true
     }
@@ -263,14 +267,16 @@ impl LongMessages {
     /// Returns the next piece, of at most `room` bytes.
     fn cut(&mut self, carrier: &Carrier, room: usize, now: Instant) -> Option<Turn> {
         let message = self.messages.iter_mut().find(|it| it.sent < it.total && room > 0)?;
-        let (id, end) = (message.id, message.total.min(message.sent + room));
+        let id = message.id;
+        let end = message.total.min(message.sent + room);
         let range = message.sent..end;
         message.sent = end;
         message.has_left |= end == message.total;
         self.unsent -= range.len();
         let pause = self.last_piece.replace(now).map_or(Duration::ZERO, |last| now - last);
         self.busy += pause.min(MAX_COUNTED_PAUSE);
-        (self.carrier, self.is_shorts_turn) = (Some((carrier.session, carrier.conn)), true);
+        self.carrier = Some((carrier.session, carrier.conn));
+        self.is_shorts_turn = true;
         let piece = PieceOf { message: message.payload.clone(), id, range };
         Some(Turn::Piece(piece, SentPiece { conn: carrier.conn, id, end }))
     }

@@ -91,7 +91,8 @@ impl DeliveryWindow {
     ) -> Vec<NumberRange> {
         let is_mistaken = number.max(self.highest) < self.promised;
         if is_mistaken && retention <= now.since(self.promised_at) {
-            (self.promised, self.scanned) = (number, 0);
+            self.promised = number;
+            self.scanned = 0;
         }
         if self.highest == 0 {
             self.floor = number.saturating_sub(WIDTH).min(self.promised - 1);
@@ -116,7 +117,8 @@ impl DeliveryWindow {
     /// Promises the numbers from this one on, unless they are promised already.
     pub(crate) fn promise(&mut self, from: u64, now: Time) {
         self.promised = self.promised.min(from).max(self.floor.saturating_add(1));
-        (self.promised_at, self.scanned) = (now, 0);
+        self.promised_at = now;
+        self.scanned = 0;
         self.update_missing_since(now);
     }
 
@@ -177,7 +179,8 @@ impl DeliveryWindow {
 
     /// Moves the floor, and gives up the promised numbers that are missing below it.
     fn slide(&mut self, floor: u64) -> Vec<NumberRange> {
-        let (first, last) = (self.floor + 1, floor.min(self.floor.saturating_add(self.width())));
+        let first = self.floor + 1;
+        let last = floor.min(self.floor.saturating_add(self.width()));
         let mut gaps = Vec::new();
         for number in first..=last {
             if !self.take(number) && self.promised <= number {
@@ -236,7 +239,8 @@ impl DeliveryWindow {
     }
 
     fn take(&mut self, number: u64) -> bool {
-        let (was_there, (word, bit)) = (self.has(number), self.bit_position(number));
+        let was_there = self.has(number);
+        let (word, bit) = self.bit_position(number);
         self.settled.get_mut(word).into_iter().for_each(|word| *word &= !bit);
         was_there
     }

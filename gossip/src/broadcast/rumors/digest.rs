@@ -38,14 +38,14 @@ impl RumorState {
         });
         let own = self.own_entry().map(|entry| (self.own.last_broadcast, entry));
         let is_recent = move |(last_active, entry): &(Time, DigestEntry)| {
-            0 < entry.highest && now.since(*last_active) < self.config.kept
+            entry.highest > 0 && now.since(*last_active) < self.config.kept
         };
         own.into_iter().chain(others).filter(is_recent)
     }
 
     pub(crate) fn own_entry(&self) -> Option<DigestEntry> {
         let LocalOrigin { node, epoch, last, .. } = self.own;
-        (0 < last).then(|| DigestEntry { by: short_id(node), epoch, prefix: last, highest: last })
+        (last > 0).then(|| DigestEntry { by: short_id(node), epoch, prefix: last, highest: last })
     }
 
     /// Returns this node's entry for an origin, if the node that sent `theirs` may lack some of its
@@ -74,7 +74,8 @@ impl RumorState {
         current_epoch: u64,
         rng: &mut impl Rng,
     ) -> Vec<RumorId> {
-        let (epoch, highest) = (claimed.epoch, claimed.highest);
+        let epoch = claimed.epoch;
+        let highest = claimed.highest;
         let window = self.origins.get(&node).map(|origin| &origin.window);
         let (mut numbers, known) = match window {
             Some(window) if window.epoch == epoch => {
@@ -99,7 +100,8 @@ impl RumorState {
         let mut watermarks: BTreeMap<_, Watermark> =
             self.watermarks.received().map(|watermark| (watermark.by, *watermark)).collect();
         for (node, RemoteOrigin { window, .. }) in &self.origins {
-            let (by, epoch) = (short_id(*node), window.epoch);
+            let by = short_id(*node);
+            let epoch = window.epoch;
             watermarks.insert(by, Watermark { by, epoch, highest: window.highest_known() });
         }
         let own = self.own_entry().map(|DigestEntry { by, epoch, highest, .. }| Watermark {
@@ -118,7 +120,8 @@ impl RumorState {
         let nodes: Vec<NodeId> = self.origins.keys().copied().collect();
         for node in nodes {
             let Some(origin) = self.origins.get(&node) else { continue };
-            let (epoch, first) = (origin.window.epoch, origin.window.highest());
+            let epoch = origin.window.epoch;
+            let first = origin.window.highest();
             let promised = self.watermarks.promised(short_id(node), epoch, first);
             self.update_origin(node, |origin| {
                 origin.window.promise(promised, now);
@@ -145,7 +148,9 @@ pub(crate) fn choose_entries(
 }
 
 fn digest_entry(node: NodeId, window: &DeliveryWindow) -> DigestEntry {
-    let (epoch, prefix, highest) = (window.epoch, window.prefix(), window.highest());
+    let epoch = window.epoch;
+    let prefix = window.prefix();
+    let highest = window.highest();
     DigestEntry { by: short_id(node), epoch, prefix, highest }
 }
 
@@ -153,7 +158,7 @@ fn digest_entry(node: NodeId, window: &DeliveryWindow) -> DigestEntry {
 /// member has do not hold up the rest.
 fn missing_up_to(window: &DeliveryWindow, up_to: u64, rng: &mut impl Rng) -> Vec<u64> {
     let mut missing: Vec<u64> = window.missing().take_while(|number| *number <= up_to).collect();
-    if MAX_MISSING < missing.len() {
+    if missing.len() > MAX_MISSING {
         let start = rng.random_range(0..missing.len());
         missing.rotate_left(start);
         missing.truncate(MAX_MISSING);

@@ -106,7 +106,8 @@ impl Forwards {
 
     pub(crate) fn ack(&mut self, from: NodeId, token: u32, now: Time) {
         self.silent.remove(&from);
-        let (token, is_repeated) = (token & !REPEATED, token & REPEATED != 0);
+        let is_repeated = token & REPEATED != 0;
+        let token = token & !REPEATED;
         let Some(unacked) = self.unacked.get(&token).filter(|it| it.forward.to == from) else {
             return;
         };

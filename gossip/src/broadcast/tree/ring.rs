@@ -42,8 +42,13 @@ pub(crate) fn has_tree(record: &Record) -> bool {
 
 impl Ring {
     pub(crate) fn new(own: NodeId) -> Self {
-        let (members, older, children) = Default::default();
-        Self { own: position(own), digest: None, members, older, children }
+        Self {
+            own: position(own),
+            digest: None,
+            members: Vec::new(),
+            older: Vec::new(),
+            children: Vec::new(),
+        }
     }
 
     pub(crate) fn members(&self) -> &[NodeId] {
@@ -126,7 +131,8 @@ impl Ring {
             .flat_map(|step| [step, 2 * step, 3 * step])
             .take_while(|place| *place <= members.len());
         let children = places.map(child).collect();
-        (self.children, self.members) = (children, members);
+        self.children = children;
+        self.members = members;
     }
 }
 

@@ -36,8 +36,13 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl BatchStore {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        let (batches, oldest) = Default::default();
-        Self { batches, oldest, bytes: 0, max_bytes, displaced: 0 }
+        Self {
+            batches: BTreeMap::new(),
+            oldest: VecDeque::new(),
+            bytes: 0,
+            max_bytes,
+            displaced: 0,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -160,7 +160,8 @@ impl ListItem for WantedRange {
             1 => Sequence::Topics,
             _ => return Err(Malformed::Unknown),
         };
-        let (by, epoch) = (array(rest)?, rest.try_get_u64()?);
+        let by = array(rest)?;
+        let epoch = rest.try_get_u64()?;
         Ok(Self { sequence, by, epoch, from: rest.try_get_u64()?, to: rest.try_get_u64()? })
     }
 }

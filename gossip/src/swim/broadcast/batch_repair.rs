@@ -123,8 +123,8 @@ impl<S: Signer> Swim<S> {
         let Some(member) = self.table.get(origin) else { return Vec::new() };
         let current_epoch = member.record.version.epoch;
         match sequence {
-            Sequence::Rumors => self.rumors.missing_ranges(origin, (epoch, highest), current_epoch),
-            Sequence::Topics => self.tree.topics.missing(origin, (epoch, highest), current_epoch),
+            Sequence::Rumors => self.rumors.missing_ranges(origin, epoch, highest, current_epoch),
+            Sequence::Topics => self.tree.topics.missing(origin, epoch, highest, current_epoch),
         }
     }
 
@@ -145,7 +145,8 @@ impl<S: Signer> Swim<S> {
 
     /// Sends the requested batches, as far as the limit for this peer allows. Short ones share a message.
     pub(super) fn serve_batches(&mut self, now: Time, peer: NodeId, ranges: &[WantedRange]) {
-        let (mut page, mut len): (Vec<Bytes>, usize) = (Vec::new(), 0);
+        let mut page: Vec<Bytes> = Vec::new();
+        let mut len: usize = 0;
         for whole in ranges.iter().flat_map(|it| self.requested(now, peer, *it)).collect::<Vec<_>>()
         {
             if !page.is_empty() && len + whole.len() > self.config.rumors.max_batch() {

@@ -39,7 +39,8 @@ impl<S: Signer> Swim<S> {
         &mut self,
         now: Time,
         from: NodeId,
-        (token, bound): (u32, u64),
+        token: u32,
+        bound: u64,
         raw: &RawBatch<'_>,
     ) {
         match self.take_batch(now, from, raw) {
@@ -108,7 +109,8 @@ impl<S: Signer> Swim<S> {
             }
             let is_repeated = timeouts < MAX_TIMEOUTS && batch.whole.len() <= MAX_RETRANSMITTED;
             if is_repeated && self.tree.ring.contains(to) && self.is_alive(to) {
-                let (bound, batch) = (self.tree.ring.bound(after), batch.whole);
+                let bound = self.tree.ring.bound(after);
+                let batch = batch.whole;
                 self.send_tree(to, Via::Stream, &TreeMessage::Forward { token, bound, batch });
             }
         }
@@ -118,7 +120,8 @@ impl<S: Signer> Swim<S> {
     /// batch for themselves.
     fn delegate(&mut self, batch: &Batch, mut range: Range, mut skipped: usize, now: Time) {
         while let [to, rest @ ..] = self.tree.ring.within(range) {
-            let (to, is_last) = (*to, rest.is_empty());
+            let to = *to;
+            let is_last = rest.is_empty();
             let is_fit = self.is_alive(to) && !self.tree.forwards.is_silent(to);
             let is_forwarder = is_fit || is_last || skipped >= MAX_SKIPPED;
             range.after = self.tree.ring.distance(to);
@@ -130,7 +133,8 @@ impl<S: Signer> Swim<S> {
                 self.tree.counters.untracked += u64::from(token == 0);
             }
             self.tree.counters.forwarded += 1;
-            let (bound, batch) = (self.tree.ring.bound(reach), batch.whole.clone());
+            let bound = self.tree.ring.bound(reach);
+            let batch = batch.whole.clone();
             self.send_tree(to, Via::Stream, &TreeMessage::Forward { token, bound, batch });
             if is_forwarder {
                 return;

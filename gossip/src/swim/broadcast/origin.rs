@@ -39,7 +39,7 @@ impl<S: Signer> Swim<S> {
             self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
         } else {
             self.sign_pending(Sequence::Rumors, now);
-            self.send_singly((epoch, number), &payload, now);
+            self.send_singly(epoch, number, &payload, now);
         }
         Ok(RumorId { origin: self.node(), epoch, number })
     }
@@ -84,7 +84,7 @@ impl<S: Signer> Swim<S> {
         let Some(((epoch, first), entries)) = self.tree.pending(sequence).take(now) else { return };
         if sequence == Sequence::Rumors && (entries.len() == 1 || !self.is_tree_enough()) {
             for (number, entry) in (first..).zip(entries) {
-                self.send_singly((epoch, number), &entry.payload, now);
+                self.send_singly(epoch, number, &entry.payload, now);
             }
             return;
         }
@@ -98,7 +98,7 @@ impl<S: Signer> Swim<S> {
         self.start_on_tree(id, now);
     }
 
-    fn send_singly(&mut self, (epoch, number): (u64, u64), payload: &[u8], now: Time) {
+    fn send_singly(&mut self, epoch: u64, number: u64, payload: &[u8], now: Time) {
         let rumor = Rumor::sign(epoch, number, payload, &self.signer);
         let batch = Batch::single(&rumor);
         let id = batch.id;

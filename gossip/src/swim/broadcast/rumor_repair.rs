@@ -73,7 +73,8 @@ impl<S: Signer> Swim<S> {
         }
         let mut newer = Vec::new();
         for entry in entries {
-            let (own, origins) = (self.node(), self.origins(entry.by));
+            let own = self.node();
+            let origins = self.origins(entry.by);
             if short_id(own) == entry.by {
                 newer.push(self.rumors.entry_if_newer(own, entry, now))
             } else {
@@ -81,7 +82,8 @@ impl<S: Signer> Swim<S> {
             }
             for (origin, current_epoch) in origins {
                 if [own, from, origin].into_iter().all(|node| self.has_tree(node)) {
-                    let (sequence, DigestEntry { epoch, highest, .. }) = (Sequence::Rumors, *entry);
+                    let sequence = Sequence::Rumors;
+                    let DigestEntry { epoch, highest, .. } = *entry;
                     self.note_claim(Claim { peer: from, sequence, origin, epoch, highest }, now);
                 } else {
                     self.pull_claimed(now, from, origin, current_epoch, entry, rng);
@@ -102,7 +104,8 @@ impl<S: Signer> Swim<S> {
         newer: Option<Vec<DigestEntry>>,
         rng: &mut impl Rng,
     ) {
-        let (Some(mut newer), max_entries) = (newer, self.max_digest_entries()) else { return };
+        let Some(mut newer) = newer else { return };
+        let max_entries = self.max_digest_entries();
         if theirs.len() < max_entries {
             let is_unmentioned =
                 |entry: &DigestEntry| theirs.iter().all(|other| other.by != entry.by);

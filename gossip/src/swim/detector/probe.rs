@@ -196,7 +196,8 @@ impl Prober {
         rng: &mut impl Rng,
     ) -> Vec<NodeId> {
         let from = if count <= MAX_NEIGHBORS { self.order.neighbors() } else { self.order() };
-        let (mut order, mut chosen) = (Draw::new(from), Vec::new());
+        let mut order = Draw::new(from);
+        let mut chosen = Vec::new();
         while chosen.len() < count
             && let Some(node) = order.draw(rng)
         {
@@ -242,19 +243,22 @@ impl Prober {
     /// many.
     pub(crate) fn begin_indirect(
         &mut self,
-        (requester, number): (NodeId, u32),
+        requester: NodeId,
+        number: u32,
         target: NodeId,
         now: Time,
-        (nack_at, end): (Option<Duration>, Duration),
+        nack_at: Option<Duration>,
+        end: Duration,
     ) -> Option<u32> {
-        if MAX_INDIRECT <= self.indirect.len() {
+        if self.indirect.len() >= MAX_INDIRECT {
             // Without nacks, nothing shows which targets are silent.
             let is_nacked = |probe: &IndirectProbe| nack_at.is_some() && probe.nack_at.is_none();
             let (&nacked, _) = self.indirect.iter().find(|(_, probe)| is_nacked(probe))?;
             self.indirect.remove(&nacked);
         }
         let own = self.new_number();
-        let (nack_at, end) = (nack_at.map(|after| now + after), now + end);
+        let nack_at = nack_at.map(|after| now + after);
+        let end = now + end;
         self.indirect.insert(own, IndirectProbe { requester, target, number, nack_at, end });
         Some(own)
     }
@@ -285,7 +289,8 @@ impl Prober {
 impl Probe {
     /// Stores which helpers were asked.
     pub(crate) fn escalate(&mut self, helpers: Vec<NodeId>) {
-        (self.helpers, self.escalate_at) = (helpers, None);
+        self.helpers = helpers;
+        self.escalate_at = None;
     }
 
     /// How many helpers were asked, and how many of them sent no nack.
@@ -434,8 +439,9 @@ mod tests {
     #[test]
     fn ping_requests_get_a_nack_and_a_late_ack() {
         let (mut prober, _) = prober(3);
-        let times = (Some(Duration::from_millis(400)), Duration::from_millis(1000));
-        let own = prober.begin_indirect((node(0), 77), node(1), at(0), times).unwrap();
+        let nack = Some(Duration::from_millis(400));
+        let end = Duration::from_millis(1000);
+        let own = prober.begin_indirect(node(0), 77, node(1), at(0), nack, end).unwrap();
         assert_eq!(
             (prober.take_due_nack(at(399)), prober.next_indirect_due()),
             (None, Some(at(400)))
@@ -449,10 +455,10 @@ mod tests {
         let indirect = AckMatch::Indirect { requester: node(0), number: 77 };
         assert_eq!(prober.on_ack(node(1), own), indirect, "late, and still good");
         let begun =
-            (0..300).filter_map(|_| prober.begin_indirect((node(0), 7), node(1), at(0), times));
+            (0..300).filter_map(|_| prober.begin_indirect(node(0), 7, node(1), at(0), nack, end));
         assert_eq!(begun.count(), MAX_INDIRECT);
         prober.take_due_nack(at(400));
-        let mut begin = || prober.begin_indirect((node(2), 8), node(0), at(0), times).is_some();
+        let mut begin = || prober.begin_indirect(node(2), 8, node(0), at(0), nack, end).is_some();
         assert_eq!([begin(), begin()], [true, false], "the one that got a nack gives way");
         prober.take_due_nack(at(1000));
         assert_eq!(prober.next_indirect_due(), None);

@@ -47,7 +47,7 @@ impl Timing {
         let wanted = (config.suspicion_mult - 2.0).max(0.0) as usize;
         // The suspected member and its first accuser cannot confirm.
         let is_possible = wanted <= members.saturating_sub(2);
-        if config.lifeguard.suspicion && is_possible && 0 < wanted {
+        if config.lifeguard.suspicion && is_possible && wanted > 0 {
             Self {
                 min,
                 max: scaled(min, config.suspicion_max_mult.max(1.0)),
@@ -101,7 +101,8 @@ impl Suspicion {
 
     /// Shortens it to the minimum, because the suspicion of another node has ended.
     pub(crate) fn hasten(&mut self) {
-        (self.timing.max, self.is_hastened) = (self.timing.min, true);
+        self.timing.max = self.timing.min;
+        self.is_hastened = true;
     }
 
     pub(crate) fn deadline(&self) -> Time {

@@ -85,7 +85,8 @@ impl Sweeper {
 
     /// Ends the current sweep, and returns it. No other begins before `not_before`.
     pub(crate) fn end(&mut self, not_before: Time) -> Option<Sweep> {
-        (self.unanswered, self.not_before) = (0, not_before);
+        self.unanswered = 0;
+        self.not_before = not_before;
         self.current.take()
     }
 }
@@ -93,7 +94,8 @@ impl Sweeper {
 impl Sweep {
     /// Begins a sweep of these targets, by the numbers of their probes.
     pub(crate) fn new(silent: BTreeMap<u32, Target>, round_end: Time) -> Self {
-        let (size, witnesses) = (silent.len(), BTreeMap::new());
+        let size = silent.len();
+        let witnesses = BTreeMap::new();
         Self { silent, witnesses, size, rounds: 0, is_heard: false, round_end }
     }
 
@@ -115,7 +117,8 @@ impl Sweep {
     /// Ends a round. Another one would last until `next_end`.
     pub(crate) fn end_round(&mut self, next_end: Time) -> RoundOutcome {
         let is_heard = std::mem::take(&mut self.is_heard);
-        (self.rounds, self.round_end) = (self.rounds + 1, next_end);
+        self.rounds += 1;
+        self.round_end = next_end;
         if !is_heard || 2 * self.silent.len() <= self.size {
             RoundOutcome::Void
         } else if self.rounds < ROUNDS {

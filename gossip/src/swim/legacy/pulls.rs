@@ -65,7 +65,7 @@ impl Pulls {
             }
             return;
         }
-        if MAX_PULLS <= self.wanted.len() || self.is_at_limit(by) {
+        if self.wanted.len() >= MAX_PULLS || self.is_at_limit(by) {
             self.over_limit += 1;
             return;
         }
@@ -131,7 +131,7 @@ impl Pulls {
     }
 
     fn is_at_limit(&self, peer: NodeId) -> bool {
-        self.load.get(&peer).is_some_and(|load| MAX_PULLS_PER_PEER <= *load)
+        self.load.get(&peer).is_some_and(|load| *load >= MAX_PULLS_PER_PEER)
     }
 }
 

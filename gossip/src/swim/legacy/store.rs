@@ -26,7 +26,8 @@ const OVERHEAD: usize = 256;
 
 impl Store {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        let (rumors, oldest) = (BTreeMap::new(), VecDeque::new());
+        let rumors = BTreeMap::new();
+        let oldest = VecDeque::new();
         Self { rumors, oldest, bytes: 0, max_bytes, displaced: 0 }
     }
 
@@ -40,7 +41,8 @@ impl Store {
 
     /// Adds a rumor that is not in the store. Returns the rumors that were removed for it.
     pub(crate) fn put(&mut self, rumor: Rumor, now: Time) -> Vec<RumorId> {
-        let (id, mut removed) = (rumor.id(), Vec::new());
+        let id = rumor.id();
+        let mut removed = Vec::new();
         self.bytes += cost(&rumor);
         self.rumors.insert(id, rumor);
         self.oldest.push_back((now, id));

@@ -34,7 +34,8 @@ impl ListItem for WantedNumbers {
     }
 
     fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
-        let (by, epoch) = (array(rest)?, rest.try_get_u64()?);
+        let by = array(rest)?;
+        let epoch = rest.try_get_u64()?;
         Ok(Self { by, epoch, first: rest.try_get_u64()?, map: rest.try_get_u64()? })
     }
 }

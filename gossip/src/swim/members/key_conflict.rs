@@ -142,7 +142,8 @@ impl Resolution {
     ) -> Self {
         let member_for = process.member_since.map_or(Duration::ZERO, |since| now.since(since));
         let is_conflict = process.is_rival(own, other);
-        let (ours, theirs) = (Rank::new(member_for, own.session), Rank::of(other));
+        let ours = Rank::new(member_for, own.session);
+        let theirs = Rank::of(other);
         if is_conflict && other.version.n & CONFLICT != 0 && ours.yields_to(theirs) {
             return Self::Yield;
         }
@@ -172,7 +173,8 @@ impl Rank {
     /// The rank that a process had when it signed this answer.
     fn of(answer: &Record) -> Self {
         let n = answer.version.n;
-        let (exponent, step) = (n >> EXPONENT_SHIFT & MAX_EXPONENT, n >> STEP_SHIFT & STEP_MASK);
+        let exponent = n >> EXPONENT_SHIFT & MAX_EXPONENT;
+        let step = n >> STEP_SHIFT & STEP_MASK;
         Self { exponent, step, session: answer.session }
     }
 
@@ -187,12 +189,14 @@ impl Rank {
         if rival.step == 0 {
             return (self.exponent, self.session) < (rival.exponent, rival.session);
         }
-        let (ours, theirs) = (self.millis(), rival.millis());
+        let ours = self.millis();
+        let theirs = rival.millis();
         theirs > ours || (ours - theirs < TIE_MILLIS + ours / STEPS && rival.session > self.session)
     }
 
     fn millis(self) -> u64 {
-        let ((start, width), step) = (span(self.exponent), u64::from(self.step - 1).min(STEPS - 1));
+        let (start, width) = span(self.exponent);
+        let step = u64::from(self.step - 1).min(STEPS - 1);
         match self.exponent {
             MAX_EXPONENT => start << step,
             _ => start + width * step / STEPS,

@@ -69,7 +69,7 @@ impl Leave {
         let left = before - self.unconfirmed.len();
         self.report.asked -= left;
         self.report.live = self.report.live.saturating_sub(left);
-        if 0 < left && self.unconfirmed.is_empty() {
+        if left > 0 && self.unconfirmed.is_empty() {
             self.end = Some(now + linger);
         }
     }

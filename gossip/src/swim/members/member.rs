@@ -117,7 +117,8 @@ impl Member {
 
     /// Changes its status, and the fingerprint with it.
     pub(crate) fn set_status(&mut self, standing: MemberStatus, now: Time) {
-        (self.standing, self.since) = (standing, now);
+        self.standing = standing;
+        self.since = now;
         self.fingerprint = fingerprint(&self.record, standing);
     }
 }

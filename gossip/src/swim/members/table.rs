@@ -261,7 +261,8 @@ impl MemberTable {
         let evicted = self.make_room(record.node, now);
         let mut member = Member::new(record, grant, now);
         member.set_status(MemberStatus::Failed, now);
-        (member.failure, member.is_announced) = (Some(Box::new(failure)), false);
+        member.failure = Some(Box::new(failure));
+        member.is_announced = false;
         self.put(member);
         evicted
     }
@@ -300,7 +301,8 @@ impl MemberTable {
     pub(crate) fn fail(&mut self, accusation: Accusation, now: Time) {
         let Some(mut member) = self.take(accusation.about) else { return };
         member.set_status(MemberStatus::Failed, now);
-        (member.suspicion, member.failure) = (None, Some(Box::new(accusation)));
+        member.suspicion = None;
+        member.failure = Some(Box::new(accusation));
         self.put(member);
     }
 
@@ -348,7 +350,8 @@ impl MemberTable {
     /// Each joiner gets and verifies all records, so nodes that come and go would make joins ever more
     /// expensive. As many are kept as were ever live at once: a partition makes no more fail.
     pub(crate) fn trim_former(&mut self, now: Time) -> Vec<NodeId> {
-        let (kept, failed) = (self.peak_live_count.max(MIN_FORMER_KEPT), self.failed.len());
+        let kept = self.peak_live_count.max(MIN_FORMER_KEPT);
+        let failed = self.failed.len();
         let left = self.members.len() - self.live_count - failed;
         let mut surplus = Vec::new();
         for (status, count) in [(MemberStatus::Failed, failed), (MemberStatus::Left, left)] {
