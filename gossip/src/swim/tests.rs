@@ -1,4 +1,6 @@
-//! Tests of a single node: its outputs for given inputs.
+//! Tests of a single node: its outputs for given inputs. Tests of several nodes use [`network`].
+
+mod network;
 
 mod forget;
 mod former_members;
@@ -11,6 +13,7 @@ use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 
+use self::network::{ProcessState, SECOND, TestProcess, World};
 use super::*;
 use crate::{
     config::{Dissemination, Lifeguard},
@@ -45,6 +48,12 @@ fn accusation(kind: AccusationKind, about: u8, version: Version, by: u8) -> Byte
     encode_accusation(&Accusation::sign(kind, node(about), version, &signer(by)))
 }
 
+fn message(body: &Body, updates: &[Bytes]) -> Bytes {
+    let mut bytes = encode_body(body);
+    updates.iter().for_each(|update| bytes.extend_from_slice(update));
+    bytes.freeze()
+}
+
 const FIRST: Version = Version { epoch: 1, n: 1 };
 
 impl TestNode {
@@ -61,9 +70,7 @@ impl TestNode {
     }
 
     fn receive(&mut self, from: u8, body: &Body, updates: &[Bytes]) {
-        let mut bytes = encode_body(body);
-        updates.iter().for_each(|update| bytes.extend_from_slice(update));
-        let input = Input::Received { from: node(from), bytes: bytes.freeze() };
+        let input = Input::Received { from: node(from), bytes: message(body, updates) };
         self.swim.handle(self.now, input, &mut self.rng);
     }
 

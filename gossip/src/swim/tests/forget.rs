@@ -1,94 +1,39 @@
 //! Tests of forgetting members on request.
 
+use rumormill_endpoint::Features;
+
 use super::*;
 use crate::swim::members::forget::{ForgetError, Forgotten};
 
-/// Members without rumors and real conns, and the messages between them.
-struct Cluster {
-    nodes: Vec<TestNode>,
-    /// Nodes that neither send nor receive.
-    cut_off: Vec<u8>,
-    /// How many messages were sent to each node, whether or not they arrived.
-    sent: BTreeMap<u8, usize>,
-}
-
-const SECOND: Duration = Duration::from_secs(1);
-const BEGIN: Time = Time(Duration::from_secs(1_000_000));
-
-impl Cluster {
-    /// Creates members that know each other.
-    fn new(count: u8) -> Self {
-        let mut cluster = Self { nodes: Vec::new(), cut_off: Vec::new(), sent: BTreeMap::new() };
-        (0..count).for_each(|byte| cluster.start(byte, 1));
-        cluster.run(5 * SECOND);
-        cluster.check("all are members", |_, standing| standing == Some(MemberStatus::Alive));
-        cluster
-    }
-
-    /// Starts a node, in place of an earlier one with its key, and lets it contact node 0.
-    fn start(&mut self, byte: u8, epoch: u64) {
-        let now = self.nodes.first().map_or(BEGIN, |first| first.now);
-        let mut rng = StdRng::seed_from_u64(u64::from(byte) + 100 * epoch);
-        let profile = Profile { name: format!("n{byte}").into(), ..Profile::default() };
-        let start = Start { cluster: "test".into(), session: epoch, epoch, profile };
-        let swim = Swim::new(Config::lan(), TestSigner(node(byte)), start, now, &mut rng).unwrap();
-        let mut local = TestNode { swim, rng, now };
-        if byte != 0 {
-            local.swim.handle(now, Input::Contact(node(0)), &mut local.rng);
-        }
-        let index = usize::from(byte);
-        match self.nodes.get_mut(index) {
-            Some(former) => *former = local,
-            None => self.nodes.push(local),
-        }
-    }
-
-    fn run(&mut self, time: Duration) {
-        let step = Duration::from_millis(20);
-        for _ in 0..time.as_millis() / step.as_millis() {
-            self.nodes.iter_mut().for_each(|node| node.pass(step));
-            self.deliver();
-        }
-    }
-
-    fn deliver(&mut self) {
-        for from in 0..self.nodes.len() {
-            let is_cut = |byte: u8| self.cut_off.contains(&byte);
-            for output in self.nodes[from].outputs() {
-                let Output::Send { to, bytes, .. } = output else { continue };
-                let (from, to) = (from as u8, to.0[0]);
-                *self.sent.entry(to).or_default() += usize::from(!is_cut(from));
-                if is_cut(from) || is_cut(to) {
-                    continue;
-                }
-                let receiver = &mut self.nodes[usize::from(to)];
-                let input = Input::Received { from: node(from), bytes };
-                receiver.swim.handle(receiver.now, input, &mut receiver.rng);
-            }
+impl World {
+    /// Cuts off these nodes, and no others.
+    fn cut_off(&mut self, nodes: &[usize]) {
+        for (at, process) in self.processes.iter_mut().enumerate() {
+            process.is_cut_off = nodes.contains(&at);
         }
     }
 
     fn forget(&mut self, at: usize, byte: u8) -> Result<(), ForgetError> {
-        let local = &mut self.nodes[at];
-        local.swim.forget(local.now, node(byte))
+        self.call(at, |swim, now| swim.forget(now, node(byte)))
     }
 
     fn standing(&self, at: usize, byte: u8) -> Option<MemberStatus> {
-        self.nodes[at].swim.member(node(byte)).map(Member::status)
+        self.processes[at].swim.member(node(byte)).map(Member::status)
     }
 
-    /// Checks what each connected node thinks of each other node.
-    fn check(&self, what: &str, is_fine: impl Fn(u8, Option<MemberStatus>) -> bool) {
-        for at in (0..self.nodes.len()).filter(|at| !self.cut_off.contains(&(*at as u8))) {
-            for byte in (0..self.nodes.len() as u8).filter(|byte| usize::from(*byte) != at) {
+    /// Checks that each connected node knows all others but this one.
+    fn check_forgotten(&self, forgotten: u8) {
+        let count = self.processes.len();
+        for at in (0..count).filter(|at| !self.processes[*at].is_cut_off) {
+            for byte in (0..count as u8).filter(|byte| usize::from(*byte) != at) {
                 let standing = self.standing(at, byte);
-                assert!(is_fine(byte, standing), "{what}: {at} has {standing:?} for {byte}");
+                assert_eq!(
+                    standing.is_none(),
+                    byte == forgotten,
+                    "{at} has {standing:?} for {byte}"
+                );
             }
         }
-    }
-
-    fn check_forgotten(&self, forgotten: u8) {
-        self.check("it is forgotten", |byte, standing| (byte == forgotten) == standing.is_none());
     }
 }
 
@@ -99,80 +44,80 @@ fn a_forgotten_member_is_contacted_by_no_member_any_more() {
 }
 
 fn check_forget(status: MemberStatus) {
-    let mut cluster = Cluster::new(9);
+    let mut world = World::instant(9, Config::lan());
     if status == MemberStatus::Left {
-        let leaver = &mut cluster.nodes[8];
-        leaver.swim.handle(leaver.now, Input::Leave(SECOND), &mut leaver.rng);
-        cluster.run(5 * SECOND);
+        world.handle(8, Input::Leave(SECOND));
+        world.pass(5 * SECOND);
     }
-    cluster.cut_off = vec![8];
-    cluster.run(60 * SECOND);
-    assert_eq!(cluster.standing(3, 8), Some(status));
-    assert_eq!(cluster.forget(1, 8), Ok(()));
-    cluster.run(3 * SECOND);
-    cluster.check_forgotten(8);
+    world.cut_off(&[8]);
+    world.pass(60 * SECOND);
+    assert_eq!(world.standing(3, 8), Some(status));
+    assert_eq!(world.forget(1, 8), Ok(()));
+    world.pass(3 * SECOND);
+    world.check_forgotten(8);
 
-    cluster.sent.clear();
-    cluster.run(120 * SECOND);
-    cluster.check_forgotten(8);
-    assert_eq!(cluster.sent.get(&8), None, "nothing is sent to it");
-    assert!(cluster.nodes.iter().all(|node| node.swim.forget_queue.is_empty()));
-    assert_eq!(cluster.forget(1, 8), Ok(()), "again changes nothing");
-    cluster.run(3 * SECOND);
-    cluster.check_forgotten(8);
+    world.sent_to.clear();
+    world.pass(120 * SECOND);
+    world.check_forgotten(8);
+    assert_eq!(world.sent_to.get(&8), None, "nothing is sent to it");
+    assert!(world.processes.iter().all(|node| node.swim.forget_queue.is_empty()));
+    assert_eq!(world.forget(1, 8), Ok(()), "again changes nothing");
+    world.pass(3 * SECOND);
+    world.check_forgotten(8);
 }
 
 #[test]
 fn a_member_that_was_away_learns_who_was_forgotten() {
     for away_knows_it_alive in [false, true] {
-        let mut cluster = Cluster::new(6);
-        cluster.cut_off = if away_knows_it_alive { vec![4, 5] } else { vec![5] };
-        cluster.run(60 * SECOND);
-        cluster.cut_off = vec![4, 5];
-        cluster.run(60 * SECOND);
-        assert_eq!(cluster.forget(0, 5), Ok(()));
-        cluster.run(5 * SECOND);
-        assert!(cluster.standing(4, 5).is_some());
+        let mut world = World::instant(6, Config::lan());
+        world.cut_off(if away_knows_it_alive { &[4, 5] } else { &[5] });
+        world.pass(60 * SECOND);
+        world.cut_off(&[4, 5]);
+        world.pass(60 * SECOND);
+        assert_eq!(world.forget(0, 5), Ok(()));
+        world.pass(5 * SECOND);
+        assert!(world.standing(4, 5).is_some());
 
-        cluster.cut_off = vec![5];
-        cluster.run(120 * SECOND);
-        cluster.check_forgotten(5);
+        world.cut_off(&[5]);
+        world.pass(120 * SECOND);
+        world.check_forgotten(5);
     }
 }
 
 #[test]
 fn a_node_that_starts_again_or_was_unreachable_is_no_longer_forgotten() {
     for restarts in [true, false] {
-        let mut cluster = Cluster::new(6);
-        cluster.cut_off = vec![5];
-        cluster.run(60 * SECOND);
-        assert_eq!(cluster.forget(0, 5), Ok(()));
-        cluster.run(5 * SECOND);
-        cluster.check_forgotten(5);
+        let mut world = World::instant(6, Config::lan());
+        world.cut_off(&[5]);
+        world.pass(60 * SECOND);
+        assert_eq!(world.forget(0, 5), Ok(()));
+        world.pass(5 * SECOND);
+        world.check_forgotten(5);
 
-        cluster.cut_off.clear();
+        world.cut_off(&[]);
         if restarts {
-            cluster.start(5, 2);
+            world.join(5, 2, Features::NONE);
         }
-        cluster.run(60 * SECOND);
-        cluster.check("it is back", |_, standing| standing == Some(MemberStatus::Alive));
+        world.pass(60 * SECOND);
+        world.assert_agreement();
+        assert_eq!(world.running().count(), 6);
     }
 }
 
 #[test]
 fn a_node_that_is_forgotten_while_it_leaves_does_not_send_its_record_without_end() {
-    let mut cluster = Cluster::new(2);
-    let leaver = &mut cluster.nodes[1];
-    leaver.swim.handle(leaver.now, Input::Leave(SECOND), &mut leaver.rng);
-    let record = encode_record(leaver.swim.own());
-    cluster.deliver();
-    assert_eq!(cluster.forget(0, 1), Ok(()));
-    cluster.deliver();
+    let mut world = World::instant(2, Config::lan());
+    world.handle(1, Input::Leave(SECOND));
+    let record = world.processes[1].swim.own().clone();
+    world.deliver_all();
+    assert_eq!(world.forget(0, 1), Ok(()));
+    world.deliver_all();
 
-    cluster.sent.clear();
-    cluster.nodes[0].learn(1, &[record]);
-    (0..100).for_each(|_| cluster.deliver());
-    assert_eq!(cluster.sent, [(1, 1)].into(), "it is informed once, and does not reply");
+    world.sent_to.clear();
+    world.connect(0, 1);
+    world.replay(0, node(1), &[record]);
+    (0..100).for_each(|_| world.deliver_next());
+    assert_eq!(world.sent_to, [(1, 1)].into(), "it is informed once, and does not reply");
 }
 
 #[test]
