@@ -1,6 +1,5 @@
 //! A conn to an authenticated peer, from its handshake to its end.
 
-mod arrivals;
 pub(crate) mod attach;
 pub(crate) mod context;
 pub(crate) mod coop;
@@ -12,9 +11,7 @@ pub(crate) mod link;
 pub(crate) mod pacer;
 mod read_ahead;
 pub(crate) mod read_loop;
-mod repoll;
 pub(crate) mod sent_frames;
-mod spare_buffers;
 mod stall;
 pub(crate) mod write_loop;
 
@@ -35,11 +32,11 @@ use crate::{
     accept::limit::AcceptPermit,
     conn::{
         context::{CloseReason, ConnContext},
+        coop::repoll,
         headroom::Origin,
         input_limiter::InputLimiter,
         limit::Permit,
         link::Link,
-        repoll::repoll,
         sent_frames::{AckTimeouts, Unacked},
         write_loop::WriteLoop,
     },
@@ -60,7 +57,8 @@ pub(crate) async fn run_connection(
     lane: Lane,
     established: Established,
 ) {
-    let (node, remote) = (established.peer.node, link.remote());
+    let node = established.peer.node;
+    let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);
     repoll(pin!(run_established(endpoint, link, lane, established).instrument(span))).await;
 }
@@ -82,7 +80,9 @@ async fn run_established(
     };
     let role = ConnRole::of_conn(info.caps.delivery, lane);
     let counters = endpoint.counters.transports.counters(info.remote.scheme());
-    let (peer, session, info) = (&peer, &session, &info);
+    let peer = &peer;
+    let session = &session;
+    let info = &info;
     let context = ConnContext {
         endpoint,
         peer,
@@ -116,7 +116,7 @@ async fn run_established(
             CloseReason::LocallyClosed
         }
         never = context.hold_permit(permit, accept_permit.as_ref()) => match never {},
-        reason = context.run(write_loop, (reader, writer), input_limiter, arrived) => reason,
+        reason = context.run(write_loop, reader, writer, input_limiter, arrived) => reason,
         () = context.stalled(role) => CloseReason::Broken(ConnFailure::Silent),
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
@@ -197,7 +197,8 @@ impl ConnContext<'_> {
         let addr = link.route().unwrap_or(&info.remote);
         let is_successor = |other: &Arc<Link>| other.route() == Some(addr) && other.is_after(link);
         if !(link.is_replaced() && peer.with_conns(|conns| conns.links().any(is_successor))) {
-            let (mut rng, problem) = (endpoint.rng(), broken(why).into());
+            let mut rng = endpoint.rng();
+            let problem = broken(why).into();
             peer.with_routes(|routes| routes.on_failure(addr, problem, Instant::now(), &mut *rng));
         }
     }
@@ -218,7 +219,8 @@ impl ConnContext<'_> {
     async fn run(
         &self,
         mut write_loop: WriteLoop<'_>,
-        (mut reader, mut writer): (AnyReader, AnyWriter),
+        mut reader: AnyReader,
+        mut writer: AnyWriter,
         input_limiter: InputLimiter,
         arrived: Vec<Bytes>,
     ) -> CloseReason {

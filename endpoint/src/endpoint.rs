@@ -4,7 +4,6 @@ pub(crate) mod admit;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod inner;
-mod invited;
 mod members;
 pub(crate) mod peer_sender;
 mod peer_table;
@@ -25,7 +24,7 @@ use tokio::{
 
 use crate::{
     accept::accept_conns,
-    admission::{Admission, Denied, Ticket, recent_refusals::RecentRefusal},
+    admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
     config::Config,
     conn::run_connection,
     dial::{connector::run_connector, policy::DialDenied},
@@ -99,10 +98,12 @@ impl Endpoint {
     ) -> Result<(Self, Inboxes), Error> {
         check(&config)?;
         let config = config.with_room_for_max_message();
-        let (counters, limits) = (Arc::new(EndpointCounters::of(registry.schemes())), config.inbox);
+        let counters = Arc::new(EndpointCounters::of(registry.schemes()));
+        let limits = config.inbox;
         let inbox = |class| inbox::inbox(class, limits, counters.clone());
-        let (control, gossip, bulk) =
-            (inbox(Class::Control), inbox(Class::Gossip), inbox(Class::Bulk));
+        let control = inbox(Class::Control);
+        let gossip = inbox(Class::Gossip);
+        let bulk = inbox(Class::Bulk);
         let accepting = Arc::new(Semaphore::new(config.max_accepted));
         let senders = [control.0, gossip.0, bulk.0];
         let (dial_requests, requests) = mpsc::channel(max_dial_requests(&config));
@@ -191,7 +192,8 @@ impl Endpoint {
         node: NodeId,
         routes: Vec<Addr>,
     ) -> Result<Vec<(Addr, DialDenied)>, Error> {
-        let (mut allowed, mut refused) = (Vec::new(), Vec::new());
+        let mut allowed = Vec::new();
+        let mut refused = Vec::new();
         for addr in routes {
             match self.inner.may_dial(&addr) {
                 Ok(()) => allowed.push(addr),
@@ -272,8 +274,8 @@ impl Endpoint {
         if established.peer.routes().is_empty() {
             established.peer.set_routes(self.inner.routes(self.inner.reached_at(addr)));
         }
-        let (inner, link) =
-            (self.inner.clone(), established.link(Some(addr.clone().without_options())));
+        let inner = self.inner.clone();
+        let link = established.link(Some(addr.clone().without_options()));
         self.inner.try_spawn(async move {
             run_connection(&inner, &link, Lane::Urgent, established).await;
         })?;

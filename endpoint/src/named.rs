@@ -24,7 +24,7 @@ use crate::{
     stats::Dropped,
 };
 
-pub use crate::inbox::named_receiver::NamedReceiver;
+pub use crate::inbox::NamedReceiver;
 
 /// Sends the payloads of named protocols to one peer, in the queue of its bulk messages.
 #[derive(Clone)]
@@ -96,9 +96,11 @@ impl NamedSender {
             NamedKind::Request => NAMED_REQUEST,
             NamedKind::Reply(id) => id,
         };
-        let what = (Class::Bulk, bytes.len());
+        let len = bytes.len();
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes };
-        self.endpoint.queue(&self.peer, Lane::Bulk, what, |outbox| outbox.push(Lane::Bulk, payload))
+        self.endpoint.queue(&self.peer, Lane::Bulk, Class::Bulk, len, |outbox| {
+            outbox.push(Lane::Bulk, payload)
+        })
     }
 
     /// Queues a payload that is not worth waiting for. If the queue is full, it is counted as displaced.

@@ -2,10 +2,8 @@
 
 pub(crate) mod conns;
 mod features;
-pub(crate) mod member;
 pub(crate) mod outbox;
 pub(crate) mod pause;
-mod refused_replies;
 pub(crate) mod requests;
 pub(crate) mod retransmits;
 pub(crate) mod route;
@@ -37,14 +35,12 @@ use crate::{
     dial::retry::Retry,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
-    inbox::backlog::Backlog,
+    inbox::Backlog,
     peer::{
         conns::{ConnRole, Declined, PeerConns},
-        member::{Membership, Presence},
         outbox::{Outbox, QueueLimits},
         pause::Pause,
-        refused_replies::RefusedReplies,
-        requests::Requests,
+        requests::{RefusedReplies, Requests},
         retransmits::Retransmits,
         route::{Route, Routes},
         session::Session,
@@ -55,6 +51,18 @@ use crate::{
 };
 
 pub(crate) use requests::RequestOutcome;
+
+/// Whether a member takes part in its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Presence {
+    /// It is alive, or only suspected.
+    Live,
+    /// It is gone without having left.
+    Failed,
+    /// It has left.
+    Left,
+}
 
 /// A peer: its queues, sessions, routes and conns.
 #[derive(Debug)]
@@ -110,6 +118,18 @@ struct PeerState {
     is_forgotten: bool,
 }
 
+/// The last report about a peer that is a member.
+#[derive(Clone, Debug)]
+pub(crate) struct Membership {
+    pub(crate) presence: Presence,
+    /// Since when it has that presence.
+    pub(crate) since: Instant,
+    /// The session in its record.
+    pub(crate) session: u64,
+    /// The ticket in its record.
+    pub(crate) ticket: Bytes,
+}
+
 impl PeerState {
     fn known(&self, theirs: NodeSession) -> Option<Arc<Session>> {
         let known = [&self.session, &self.candidate].into_iter().flatten().chain(&self.former);
@@ -123,7 +143,7 @@ impl PeerState {
         let session = former.and_then(|index| self.former.remove(index)).unwrap_or(session);
         session.sealer.skip_to(counter_floor);
         self.former.extend(self.session.replace(session.clone()));
-        if MAX_FORMER < self.former.len() {
+        if self.former.len() > MAX_FORMER {
             self.former.pop_front();
         }
         self.candidate = None;
@@ -216,7 +236,8 @@ impl Peer {
         let links: Vec<Arc<Link>> = state.conns.links().cloned().collect();
         let is_refused = state.routes.is_refused();
         let lacks_streams = [ConnRole::UrgentStream, ConnRole::Bulk].into_iter().all(|role| {
-            let (routes, delivery) = (&state.routes, role.delivery());
+            let routes = &state.routes;
+            let delivery = role.delivery();
             state.conns.link(role).is_none() && routes.has(delivery) && !routes.may_work(delivery)
         });
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
@@ -469,7 +490,8 @@ impl Peer {
         if state.is_forgotten || !state.conns.carries(role.lane()) {
             return Vec::new();
         }
-        let (routes, delivery) = (&state.routes, role.delivery());
+        let routes = &state.routes;
+        let delivery = role.delivery();
         match state.conns.link(role).map(|link| (link.route(), link.scope())) {
             // Any direct route is better than a relayed conn, whichever side has dialled that.
             None | Some((_, Scope::Relayed)) => routes.better_than(None, delivery),
@@ -537,7 +559,7 @@ impl Peer {
 
     /// Whether no route was found in the last attempt.
     pub(crate) fn has_failed(&self) -> bool {
-        0 < self.failures.load(Relaxed) && !self.lock().routes.has_working()
+        self.failures.load(Relaxed) > 0 && !self.lock().routes.has_working()
     }
 
     pub(crate) fn count_failure(&self) {
@@ -553,6 +575,10 @@ impl Peer {
         self.requests.complete(id, reply)
     }
 
+    pub(crate) fn ticket_in_record(&self) -> Option<Bytes> {
+        self.lock().membership.as_ref().map(|membership| membership.ticket.clone())
+    }
+
     fn lock(&self) -> MutexGuard<'_, PeerState> {
         self.state.lock()
     }
@@ -564,6 +590,13 @@ pub(crate) struct ConnCountGuard<'a>(&'a Peer, &'a Arc<Link>);
 impl Drop for ConnCountGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().open.retain(|link| !Arc::ptr_eq(link, self.1));
+    }
+}
+
+impl Membership {
+    /// Returns since when the member has failed or left; `None` if it is live.
+    pub(crate) fn gone_since(&self) -> Option<Instant> {
+        (self.presence != Presence::Live).then_some(self.since)
     }
 }
 

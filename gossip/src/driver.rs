@@ -1,17 +1,12 @@
 //! Runs the membership state machine with an endpoint and a clock.
 
-mod admission;
 mod broadcast_request;
 #[cfg(feature = "stream")]
 mod event_stream;
-mod former_members;
 mod member_list;
 mod outputs;
-mod own_member;
 mod peers;
 mod reachability;
-mod relay;
-mod relay_use;
 mod rumor_channel;
 pub(crate) mod subscription;
 pub(crate) mod topic;
@@ -43,24 +38,23 @@ use tokio::{
 use tracing::{Instrument, debug_span};
 
 use crate::{
-    Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberStatus,
-    Profile, ProfileError, Signer, Start, Swim, Time, Version,
+    Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
+    Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
-        former_members::FormerMembers,
         member_list::MemberList,
+        peers::FormerMembers,
         reachability::Reachability,
-        relay::{Relay, RelayHandle},
         rumor_channel::{RumorChannel, RumorSender},
     },
+    relay::{Relay, RelayHandle},
 };
 
 #[cfg(feature = "stream")]
 pub use event_stream::EventStream;
 #[cfg(feature = "stream")]
 pub use event_stream::MissedEvents;
-#[doc(hidden)]
-pub use relay::recode_relay_message;
+
 pub use rumor_channel::{RumorEvent, RumorReceiver};
 
 /// The membership of a node in its cluster, over an endpoint.
@@ -83,32 +77,6 @@ pub struct Gossip {
     unsent: Arc<AtomicU64>,
     relay: RelayHandle,
     task: Mutex<Option<JoinHandle<()>>>,
-}
-
-/// A member, as this node sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberInfo {
-    /// Its id.
-    pub node: NodeId,
-    /// Its name; may be empty.
-    pub name: Box<str>,
-    /// The addresses that it advertises. Those that this version cannot parse are left out.
-    pub addresses: Vec<Addr>,
-    /// Its [`status`](Self::status).
-    pub standing: MemberStatus,
-    /// Its metadata; `None` until the first ones have arrived. After a change, these are the former
-    /// ones until [`Event::Described`] reports the new ones.
-    pub metadata: Option<Bytes>,
-    /// The version of its record.
-    pub version: Version,
-}
-
-impl MemberInfo {
-    /// Its status: whether it is alive, suspected, failed or has left.
-    #[must_use]
-    pub fn status(&self) -> MemberStatus {
-        self.standing
-    }
 }
 
 /// The process that continues with this node's key, after this one has ended for it.
@@ -140,7 +108,7 @@ enum Command {
     Broadcast(BroadcastRequest),
     Contact(NodeId),
     Forget(NodeId, oneshot::Sender<Result<(), ForgetError>>),
-    Recheck(admission::Recheck),
+    Recheck(Recheck),
     SetProfile(Profile),
     SetMetadata(Bytes),
     Leave(Duration, oneshot::Sender<LeaveReport>),
@@ -148,6 +116,14 @@ enum Command {
 
 /// Signs with the key of an endpoint.
 struct EndpointSigner(Arc<Endpoint>);
+
+/// How much of the admission of each member is checked.
+#[derive(Clone, Copy, Debug)]
+enum Recheck {
+    All,
+    /// All but the signatures, which were verified when the records arrived.
+    Tickets,
+}
 
 impl Signer for EndpointSigner {
     fn node(&self) -> NodeId {
@@ -208,13 +184,15 @@ impl Gossip {
             Swim::new(config, EndpointSigner(endpoint.clone()), start, now(&clock), &mut rng)?;
         let (commands, command_receiver) = mpsc::channel(MAX_COMMANDS);
         let member_list = MemberList::default();
-        let (members, brokers) = (member_list.members.subscribe(), member_list.brokers.subscribe());
+        let members = member_list.members.subscribe();
+        let brokers = member_list.brokers.subscribe();
         let status_times = member_list.status_times.subscribe();
-        let (events, unsent) = (broadcast::Sender::new(MAX_EVENTS), Arc::default());
-        let (rumor_channel, (counters_sender, counters)) =
-            (Arc::<RumorChannel>::default(), watch::channel(swim.counters()));
+        let events = broadcast::Sender::new(MAX_EVENTS);
+        let unsent = Arc::default();
+        let rumor_channel = Arc::<RumorChannel>::default();
+        let (counters_sender, counters) = watch::channel(swim.counters());
         let (key_conflict_sender, key_conflict) = watch::channel(None);
-        let (own_member_sender, own_member) = watch::channel(own_member::info(&swim));
+        let (own_member_sender, own_member) = watch::channel(member_list::own_info(&swim));
         let endpoint_events = endpoint.events();
         let relay = Relay::start(endpoint.clone(), members.clone());
         let relay_handle = relay.handle();
@@ -299,8 +277,8 @@ impl Gossip {
         members.iter().filter(|member| member.standing.is_live()).cloned().collect()
     }
 
-    /// The addresses that other live members announce for their brokers
-    /// ([`pack_broker`](crate::pack_broker)), by id. Whether they may be dialled is not checked.
+    /// The addresses that other live members announce for their brokers, by id. Whether they may be
+    /// dialled is not checked.
     pub fn brokers(&self) -> watch::Receiver<Vec<(NodeId, Addr)>> {
         self.brokers.clone()
     }
@@ -406,7 +384,7 @@ impl Gossip {
     /// Dropping the future changes nothing.
     pub async fn set_metadata(&self, metadata: impl Into<Bytes>) -> Result<(), ProfileError> {
         let metadata = metadata.into();
-        if MAX_METADATA < metadata.len() {
+        if metadata.len() > MAX_METADATA {
             return Err(ProfileError::Metadata(metadata.len()));
         }
         drop(self.commands.send(Command::SetMetadata(metadata)).await);
@@ -422,6 +400,29 @@ impl Gossip {
         let (reply, report) = oneshot::channel();
         self.commands.send(Command::Leave(timeout, reply)).await.ok()?;
         report.await.ok()
+    }
+
+    /// Sets whether this member relays conns between other members that cannot dial each other. It
+    /// does by default. Its own conns may be relayed by others in any case.
+    pub fn set_relaying(&self, is_relaying: bool) {
+        self.relay.set_enabled(is_relaying);
+    }
+
+    /// Returns what this member has relayed for others.
+    pub fn relay_counters(&self) -> RelayCounters {
+        self.relay.counters()
+    }
+
+    /// Removes the members that the endpoint does not admit any more, with their rumors. Call it after
+    /// [`set_admission`](rumormill_endpoint::Endpoint::set_admission). Cancel-safe.
+    pub async fn recheck_admission(&self) {
+        drop(self.commands.send(Command::Recheck(Recheck::All)).await);
+    }
+
+    /// Like [`recheck_admission`](Self::recheck_admission), but verifies no signature. It suffices when
+    /// tickets were revoked or time has passed. Cancel-safe.
+    pub async fn recheck_tickets(&self) {
+        drop(self.commands.send(Command::Recheck(Recheck::Tickets)).await);
     }
 }
 
@@ -533,7 +534,7 @@ impl Driver {
     /// Tells the state machine if the system clock was set, or the machine has slept.
     fn check_clock(&mut self, now: Time) {
         let offset = clock_offset(&self.clock);
-        if MAX_CLOCK_DRIFT < offset.abs_diff(self.clock_offset) {
+        if offset.abs_diff(self.clock_offset) > MAX_CLOCK_DRIFT {
             let seconds = offset.saturating_sub(self.clock_offset);
             tracing::info!(seconds, "the system clock was set, or the machine has slept");
             self.clock_offset = offset;
@@ -571,6 +572,14 @@ impl Driver {
     fn next_wake(&self) -> Instant {
         let wait = self.swim.deadline().map(|due| due.since(now(&self.clock)));
         Instant::now() + wait.unwrap_or(MAX_WAKE_INTERVAL).min(MAX_WAKE_INTERVAL)
+    }
+
+    fn recheck(&mut self, recheck: Recheck) {
+        let endpoint = &self.endpoint;
+        self.swim.remove_denied(now(&self.clock), |record| match recheck {
+            Recheck::All => endpoint.admits(record.node, &record.ticket).map(drop),
+            Recheck::Tickets => endpoint.still_admits(record.node, &record.ticket),
+        });
     }
 }
 

@@ -1,18 +1,26 @@
 //! The membership state machine: inputs go in, outputs come out.
 
-mod admission;
-mod broadcast;
+pub(crate) mod output;
+
+pub(crate) mod detector;
+pub(crate) mod members;
+pub(crate) mod message;
+mod push_pull;
+mod queue;
+
+mod receive;
+mod send;
+mod timers;
+
 mod exchange;
 mod forget;
 mod identity;
-mod receive;
-mod rumor_repair;
-mod send;
 mod suspect;
 mod sweep;
-mod timers;
-mod tree;
 mod update;
+
+mod broadcast;
+mod legacy;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -24,24 +32,30 @@ use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast_queue::{BroadcastQueue, UpdateKey},
+    broadcast::{rumors::RumorState, tree::Tree},
     config::Config,
     counters::Counters,
-    detector::{awareness::Awareness, contacts::Contacts, probe::Prober, sweep::Sweeper},
-    members::{
-        forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
-        metadata::MetadataStore, table::MemberTable,
-    },
-    message::encode_record,
-    output::{Event, Input, Output, Via},
-    push_pull::page_limit::PageLimit,
-    rumors::RumorState,
     signed::{
         record::{Profile, ProfileError, Record, RecordHeader, RecordState, Version},
         signer::{ClusterSigner, Signer},
     },
+    swim::{
+        detector::{
+            neighbors::Contacts,
+            probe::{Awareness, Prober},
+            sweep::Sweeper,
+        },
+        legacy::Legacy,
+        members::{
+            forget::Forgotten, key_conflict::Process, leave::Leave, member::Member,
+            metadata::MetadataStore, table::MemberTable,
+        },
+        message::encode_record,
+        output::{Event, Input, Output, Via},
+        push_pull::PageLimit,
+        queue::{BroadcastQueue, UpdateKey},
+    },
     time::Time,
-    tree::Tree,
 };
 
 /// The membership of one node, as a state machine without a clock, sockets or randomness of its
@@ -66,8 +80,7 @@ pub struct Swim<S> {
     forget_queue: BroadcastQueue<NodeId>,
     rumors: RumorState,
     tree: Tree,
-    /// How many more bytes rumors got than member updates, in packets that had no room for both.
-    rumor_surplus: i64,
+    legacy: Legacy,
     leave: Option<Leave>,
     timers: Timers,
     exchanges: exchange::Exchanges,
@@ -140,7 +153,8 @@ impl<S: Signer> Swim<S> {
         let signer = ClusterSigner::new(signer, &start.cluster);
         signer.check()?;
         let version = Version { epoch: start.epoch, n: 1 };
-        let (session, issued) = (start.session, signer.unix_seconds(now));
+        let session = start.session;
+        let issued = signer.unix_seconds(now);
         let header = RecordHeader { session, version, state: RecordState::Alive, issued };
         let own = Record::sign(header, start.profile.clone(), &signer);
         let mut swim = Self {
@@ -151,14 +165,9 @@ impl<S: Signer> Swim<S> {
             prober: Prober::new(own.node),
             sweeper: Sweeper::default(),
             awareness: Awareness::default(),
-            rumors: RumorState::new(
-                &config.rumors,
-                (own.node, start.epoch),
-                config.members_max,
-                now,
-            ),
+            rumors: RumorState::new(&config.rumors, own.node, start.epoch, config.members_max, now),
             tree: Tree::new(&config, own.node, start.epoch, now),
-            rumor_surplus: 0,
+            legacy: Legacy::new(&config.rumors),
             leave: None,
             exchanges: exchange::Exchanges::default(),
             contacts: Contacts::default(),
@@ -222,12 +231,12 @@ impl<S: Signer> Swim<S> {
             probe,
             self.sweeper.current.as_ref().map(|sweep| sweep.round_end),
             gossip.map(|_| self.timers.gossip),
-            self.timers.exchange.filter(|_| 0 < self.table.live_count()),
+            self.timers.exchange.filter(|_| self.table.live_count() > 0),
             self.timers.heal.filter(|_| self.has_absent()),
             self.timers.follow_up_exchange,
             Some(self.timers.re_sign),
             Some(self.timers.expire),
-            self.prober.next_relay(),
+            self.prober.next_indirect_due(),
             self.table.next_due(),
             self.metadata.next_due(),
             self.rumors_due(),
@@ -290,10 +299,12 @@ impl<S: Signer> Swim<S> {
 
     /// What was refused or dropped, by reason.
     pub fn counters(&self) -> Counters {
-        let Self { member_queue, forget_queue, rumors, .. } = self;
-        let spread_dropped = member_queue.dropped + forget_queue.dropped;
-        let rumors_displaced = self.tree.store.displaced;
-        rumors.count(Counters { spread_dropped, rumors_displaced, ..self.counters })
+        self.legacy.count(Counters {
+            spread_dropped: self.member_queue.dropped + self.forget_queue.dropped,
+            rumors_displaced: self.tree.store.displaced,
+            rumors_lost: self.rumors.lost,
+            ..self.counters
+        })
     }
 
     /// Returns the record of the process that continues with this node's key, if this one has ended
@@ -306,7 +317,8 @@ impl<S: Signer> Swim<S> {
     /// date on this node's record, and after a long sleep the other members have forgotten it.
     pub fn clock_changed(&mut self, now: Time) {
         // An ack from before the sleep does not come any more.
-        (self.prober.current, self.sweeper.current) = (None, None);
+        self.prober.current = None;
+        self.sweeper.current = None;
         if !self.is_over && self.own.state == RecordState::Alive {
             self.reissue(RecordState::Alive, now);
         }
@@ -329,9 +341,8 @@ impl<S: Signer> Swim<S> {
     }
 
     fn has_updates(&self) -> bool {
-        let Self { member_queue, rumors, forget_queue, .. } = self;
-        let has_news =
-            !member_queue.is_empty() || !rumors.queue.is_empty() || !forget_queue.is_empty();
+        let Self { member_queue, legacy, forget_queue, .. } = self;
+        let has_news = !member_queue.is_empty() || legacy.has_queued() || !forget_queue.is_empty();
         has_news && !self.prober.order().is_empty()
     }
 
@@ -364,9 +375,10 @@ impl<S: Signer> Swim<S> {
     }
 
     fn reissue_as(&mut self, version: Version, state: RecordState, now: Time) {
-        let (session, issued) = (self.own.session, self.signer.unix_seconds(now));
-        let (header, profile) =
-            (RecordHeader { session, version, state, issued }, self.profile.clone());
+        let session = self.own.session;
+        let issued = self.signer.unix_seconds(now);
+        let header = RecordHeader { session, version, state, issued };
+        let profile = self.profile.clone();
         self.own = Record::sign(header, profile, &self.signer);
         self.queue_own_record();
     }

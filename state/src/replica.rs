@@ -3,13 +3,12 @@
 //! A member signs a *head*: its version and the hash of its whole state. A change is pushed over the tree
 //! of `ring.rs` as the head and an unsigned delta, and a receiver takes the result only if it has the
 //! hash. A key that is missing from the state is deleted, so there are no tombstones. Repair compares
-//! sums of heads with a neighbour, and pulls whole states.
+//! sums of heads with a child, and pulls whole states.
 
 mod members;
 mod push;
 mod repair;
 
-mod quota;
 mod store;
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
@@ -17,18 +16,39 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, Rate, RateUsage};
 
-use self::{quota::Quota, repair::Repair, store::Store};
 use crate::{
     edit::Edit,
     error::StateError,
     member_state::MemberState,
+    replica::{repair::Repair, store::Store},
     ring::Ring,
-    stats::Stats,
     view::View,
     wire::{Head, Message, Version},
 };
+
+/// What a node holds of the state of members, and what it has refused or dropped.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stats {
+    /// The bytes of all states that the node holds.
+    pub bytes: usize,
+    /// Live members whose state the node does not hold, because all states together would exceed 64 MiB.
+    pub skipped: usize,
+    /// Versions of its own state that the node has signed.
+    pub signed: u64,
+    /// Versions of other members that it has accepted.
+    pub accepted: u64,
+    /// Versions with a wrong signature, or with contents that their member has not signed.
+    pub forged: u64,
+    /// Messages that could not be decoded.
+    pub malformed: u64,
+    /// Pushed versions that were dropped because their member signs too many. Repair brings the latest.
+    pub over_quota: u64,
+    /// Messages and versions of unknown members that found no room. Repair brings them later.
+    pub overflowed: u64,
+}
 
 /// The state machine. Its times count from any fixed moment.
 pub(crate) struct Replica {
@@ -39,7 +59,7 @@ pub(crate) struct Replica {
     /// The present state of this node, which may be ahead of what it has signed.
     local: MemberState,
     has_unsigned: bool,
-    signing_quota: Quota,
+    signing_quota: RateUsage<Duration>,
     /// Whether the program reads states, so that members are asked for those that are missing.
     is_wanted: bool,
     view: View,
@@ -86,7 +106,7 @@ impl Replica {
             rng,
             local: MemberState::default(),
             has_unsigned: false,
-            signing_quota: Quota::default(),
+            signing_quota: RateUsage::default(),
             is_wanted: false,
             view: View::default(),
             has_view_changed: false,
@@ -143,7 +163,8 @@ impl Replica {
     pub(crate) fn update(&mut self, edit: &Edit) -> Result<(), StateError> {
         let state = edit.apply(&self.local)?;
         if state != self.local {
-            (self.local, self.has_unsigned) = (state.clone(), true);
+            self.local = state.clone();
+            self.has_unsigned = true;
             self.show(self.own, Some(state));
         }
         Ok(())
@@ -160,8 +181,9 @@ impl Replica {
     /// When [`wake`](Self::wake) has something to do.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let calls = (!self.calls.is_empty()).then_some(Duration::ZERO);
+        // The wait from the start of the clock is the time at which the quota allows it.
         let signing =
-            self.has_unsigned.then(|| self.signing_quota.next(SIGNING_INTERVAL, SIGNING_BURST));
+            self.has_unsigned.then(|| self.signing_quota.wait(1, SIGNING_RATE, Duration::ZERO));
         [calls, signing, self.round_due(), self.asks_due(), self.store.next_expiry()]
             .into_iter()
             .flatten()
@@ -220,7 +242,7 @@ impl Replica {
     /// Signs the state of this node and pushes it, if it has changed and the quota allows.
     fn sign_if_due(&mut self, now: Duration) {
         let Some(epoch) = self.view.get(self.own).map(|member| member.epoch()) else { return };
-        if !self.has_unsigned || !self.signing_quota.take(now, SIGNING_INTERVAL, SIGNING_BURST) {
+        if !self.has_unsigned || !self.signing_quota.try_take(1, SIGNING_RATE, now) {
             return;
         }
         self.has_unsigned = false;
@@ -256,8 +278,9 @@ impl Replica {
 /// The bytes of all states. Beyond it the largest are not held, which [`Stats::skipped`] shows.
 const MAX_TOTAL: usize = 64 << 20;
 /// A node signs ten versions a second, and as many at once. Changes in between are merged.
-const SIGNING_INTERVAL: Duration = Duration::from_millis(100);
-const SIGNING_BURST: u32 = 10;
+const SIGNING_RATE: Rate = Rate::per_second(10, 10);
+/// It accepts twice as many of each other member.
+const ACCEPTED_RATE: Rate = Rate::per_second(20, 20);
 
 #[cfg(test)]
 mod tests;

@@ -1,15 +1,23 @@
 //! The read loop of a conn: opens the frames of its peer, and delivers their messages.
 
-use std::{pin::pin, time::Duration};
+use std::{
+    future::{Future, poll_fn},
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    task::{Context, Wake, Waker},
+    time::Duration,
+};
 
 use bytes::{Bytes, BytesMut};
-use rumormill_transport_api::{AnyReader, Error as TransportError, Reader};
+use rumormill_transport_api::{AnyReader, Error as TransportError, Reader, sync::Mutex};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     ack::{Ack, AckUrgency},
     conn::{
-        arrivals::Arrivals,
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
         input_limiter::InputLimiter,
@@ -26,6 +34,23 @@ use crate::{
     },
 };
 
+/// Tells from the wake-ups of a reader that bytes arrive, although no frame is complete.
+///
+/// A peer that knows no pieces sends a long message in one frame, and closes the conn if it gets no ack
+/// for a few seconds. A transport shows only whole frames, but it wakes its reader for each part.
+#[derive(Default)]
+struct Arrivals {
+    waker: Arc<CountingWaker>,
+    /// When the first of the counted wake-ups was noticed.
+    since: Option<Instant>,
+}
+
+#[derive(Default)]
+struct CountingWaker {
+    count: AtomicU32,
+    task: Mutex<Option<Waker>>,
+}
+
 impl ConnContext<'_> {
     /// Receives frames until the conn ends, is silent for too long, or its peer misbehaves.
     pub(crate) async fn read(
@@ -34,8 +59,10 @@ impl ConnContext<'_> {
         mut input_limiter: InputLimiter,
         mut arrived: Vec<Bytes>,
     ) -> CloseReason {
-        let (mut budget, cost) = (CoopBudget::default(), self.frame_cost());
-        let (mut ended, mut memory) = (None, BytesMut::new());
+        let mut budget = CoopBudget::default();
+        let cost = self.frame_cost();
+        let mut ended = None;
+        let mut memory = BytesMut::new();
         let mut sequence = self.sequence.clone();
         let sends_whole = !self.is_lossy() && !self.offer.features.contains(Features::PIECES);
         let mut arrivals = sends_whole.then(Arrivals::default);
@@ -45,7 +72,7 @@ impl ConnContext<'_> {
             self.counters.moved(Direction::In, arrived.len(), bytes);
             budget.observe(self.peer.outbox.taken(Lane::Urgent), Instant::now());
             budget.consume(bytes).await;
-            if 1 < arrived.len() && !self.is_authenticated_by_transport() {
+            if arrived.len() > 1 && !self.is_authenticated_by_transport() {
                 memory.reserve(bytes.min(MAX_MEMORY));
             }
             for whole in arrived.drain(..) {
@@ -133,7 +160,8 @@ impl ConnContext<'_> {
         memory: &mut BytesMut,
     ) -> Result<(), Rejected> {
         if let Some(head) = EncryptedHead::parse(&whole).map_err(|_| Rejected::Malformed)? {
-            let (number, len) = ((head.lane, head.counter), whole.len());
+            let number = (head.lane, head.counter);
+            let len = whole.len();
             let opened =
                 self.open_encrypted(head, sequence.as_mut().map(Sequence::advance), whole, memory);
             if opened.is_ok() {
@@ -166,7 +194,9 @@ impl ConnContext<'_> {
         whole: Bytes,
         memory: &mut BytesMut,
     ) -> Result<OpenedFrame, Rejected> {
-        let (lane, counter, opener) = (head.lane, head.counter, &self.session.opener);
+        let lane = head.lane;
+        let counter = head.counter;
+        let opener = &self.session.opener;
         let key = self.session.keys.find(head.key).ok_or(Rejected::Elsewhere)?;
         // In a sequence, even a frame that is not needed any more has to be the genuine one.
         if !self.is_sequenced() {
@@ -199,7 +229,7 @@ impl ConnContext<'_> {
     ) -> Result<(), Rejected> {
         let is_retransmit =
             matches!(opened, Err(Rejected::Replayed)) && self.is_retransmit(lane, counter);
-        let ack = |urgency| self.queue_ack((lane, counter), len, urgency);
+        let ack = |urgency| self.queue_ack(lane, counter, len, urgency);
         match &opened {
             Ok(frame) => {
                 tracing::trace!(?lane, counter, payloads = frame.count, "received a frame");
@@ -236,7 +266,7 @@ impl ConnContext<'_> {
         self.is_lossy() && self.link.is_young() && !self.link.pending_acks().has(lane, counter)
     }
 
-    fn queue_ack(&self, (lane, counter): (Lane, u64), len: usize, urgency: AckUrgency) {
+    fn queue_ack(&self, lane: Lane, counter: u64, len: usize, urgency: AckUrgency) {
         if self.link.pending_acks().on_received(lane, counter, len, urgency, Instant::now()) {
             self.link.wake();
         }
@@ -342,7 +372,53 @@ impl From<OpenError> for Rejected {
     }
 }
 
+impl Arrivals {
+    /// Runs `recv`, and calls `on_progress` about once a second while it is woken without a result.
+    /// Cancel-safe if `recv` is.
+    async fn watch<T>(&mut self, recv: impl Future<Output = T>, on_progress: impl Fn()) -> T {
+        let mut recv = pin!(recv);
+        let waker = Waker::from(self.waker.clone());
+        let received = poll_fn(|context| {
+            let earlier = self.waker.task.lock().replace(context.waker().clone());
+            drop(earlier);
+            let poll = recv.as_mut().poll(&mut Context::from_waker(&waker));
+            if poll.is_pending() && self.has_progress() {
+                self.reset();
+                on_progress();
+            }
+            poll
+        });
+        let received = received.await;
+        self.reset();
+        received
+    }
+
+    fn has_progress(&mut self) -> bool {
+        let count = self.waker.count.load(Relaxed);
+        count > 0
+            && self.since.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_INTERVAL
+            && count >= MIN_WAKE_UPS
+    }
+
+    fn reset(&mut self) {
+        self.waker.count.store(0, Relaxed);
+        self.since = None;
+    }
+}
+
+impl Wake for CountingWaker {
+    fn wake(self: Arc<Self>) {
+        self.count.fetch_add(1, Relaxed);
+        let task = self.task.lock().take();
+        task.into_iter().for_each(Waker::wake);
+    }
+}
+
 /// The most memory that is allocated at once for opened frames.
 const MAX_MEMORY: usize = 64 << 10;
 /// How much longer the read loop waits than the write loop before it closes an idle conn.
 const IDLE_GRACE_PERIOD: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Fewer may be pings of the transport, which must not keep an idle conn open.
+const MIN_WAKE_UPS: u32 = 8;

@@ -12,10 +12,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::{
     ack::Ack,
-    conn::{
-        pacer::{Flight, Pacer},
-        spare_buffers::SpareBuffers,
-    },
+    conn::pacer::{Flight, Pacer},
     frame::{Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain},
     handshake::message,
     peer::outbox::long::SentPiece,
@@ -128,6 +125,13 @@ pub(crate) enum NextAction {
     Silent,
 }
 
+/// Empty buffers, and their capacity in all. Beyond [`MAX_SPARE_BYTES`], further ones are freed.
+///
+/// An ack frees many long frames at once. Allocators then return their memory to the system, and the
+/// page faults of the next frames cost more than their encryption.
+#[derive(Debug, Default)]
+pub(crate) struct SpareBuffers(Vec<Vec<u8>>, usize);
+
 impl AckTimeouts {
     /// Returns after what time a frame without an ack is taken for lost.
     pub(crate) fn silence(&self) -> Duration {
@@ -206,7 +210,9 @@ impl SentFrame {
         payloads.push_encoded(&[&self.body(bytes)?]);
         let position = sequence.map(Sequence::advance);
         let frame = key.seal_payloads((self.lane, self.counter), position, payloads)?;
-        (self.bytes, self.key, self.position) = (Some(frame.clone()), Some(key.clone()), position);
+        self.bytes = Some(frame.clone());
+        self.key = Some(key.clone());
+        self.position = position;
         Some(frame)
     }
 
@@ -221,14 +227,17 @@ impl SentFrame {
 
     /// Sets the number of its messages in each class, and whether the peer has to ack the frame.
     pub(crate) fn with(mut self, messages: [u32; 3], is_ack_eliciting: bool) -> Self {
-        (self.messages, self.is_ack_eliciting) = (messages, is_ack_eliciting);
+        self.messages = messages;
+        self.is_ack_eliciting = is_ack_eliciting;
         self
     }
 
     /// Returns the frame as it is sent now over another conn.
     pub(crate) fn again(self, now: Instant) -> Self {
-        let (is_unopened, is_reported_missing) = (false, false);
-        let (sent, last_sent) = (now, now);
+        let is_unopened = false;
+        let is_reported_missing = false;
+        let sent = now;
+        let last_sent = now;
         Self {
             is_ack_eliciting: true,
             sent,
@@ -279,11 +288,11 @@ impl SentFrames {
         }
         self.frames.push_back(frame);
         // A frame that is not kept any more counts as arrived.
-        if MAX_FRAMES < self.frames.len() {
+        if self.frames.len() > MAX_FRAMES {
             self.pop_first();
         }
         let mut whole = self.frames.iter_mut();
-        while MAX_BYTES < self.bytes
+        while self.bytes > MAX_BYTES
             && let Some(oldest) = whole.next()
         {
             self.bytes -= oldest.len();
@@ -347,7 +356,9 @@ impl SentFrames {
             self.measure_round_trip(latest, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
-        let (mut carried, mut lost, mut pieces) = ([0; 3], Vec::new(), Vec::new());
+        let mut carried = [0; 3];
+        let mut lost = Vec::new();
+        let mut pieces = Vec::new();
         for _ in 0..self.frames.len() {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
@@ -369,7 +380,8 @@ impl SentFrames {
                 self.frames.push_back(frame);
             }
         }
-        (self.last_ack, self.probed) = (Some(now), None);
+        self.last_ack = Some(now);
+        self.probed = None;
         lost.extend(self.take_lost(timeouts, now));
         AckOutcome { carried, lost, pieces }
     }
@@ -451,7 +463,8 @@ impl SentFrames {
         for frame in self.frames.iter_mut().filter(|frame| frame.lane != Lane::Urgent) {
             let Some(bytes) = &frame.bytes else { continue };
             if frame.last_sent + interval <= now && frames.len() < MAX_RETRANSMITS {
-                (frame.last_sent, frame.is_retransmit) = (now, true);
+                frame.last_sent = now;
+                frame.is_retransmit = true;
                 frames.push(bytes.clone());
             }
             let oldest =
@@ -484,7 +497,8 @@ impl SentFrames {
 
     /// Notes that a probe was sent.
     pub(crate) fn on_probe_sent(&mut self, now: Instant) {
-        (self.probed, self.is_probe_requested) = (Some(now), false);
+        self.probed = Some(now);
+        self.is_probe_requested = false;
     }
 
     /// Has a probe be the next action.
@@ -534,7 +548,9 @@ impl SentFrames {
     /// Removes all frames of a conn for which no more acks can arrive. Returns those that were
     /// reported missing; the others count as arrived.
     pub(crate) fn take_missing(&mut self) -> Vec<SentFrame> {
-        (self.bytes, self.fresh, self.retransmit_from) = (0, 0, None);
+        self.bytes = 0;
+        self.fresh = 0;
+        self.retransmit_from = None;
         std::mem::take(&mut self.frames)
             .into_iter()
             .filter(|frame| frame.is_reported_missing)
@@ -544,8 +560,11 @@ impl SentFrames {
     /// Removes all frames of a conn that has ended. Where an ack may get lost or was not requested,
     /// old frames count as arrived, unless the peer has reported them missing.
     pub(crate) fn take_unacked(&mut self, timeouts: &AckTimeouts, now: Instant) -> Unacked {
-        (self.bytes, self.fresh, self.retransmit_from) = (0, 0, None);
-        let (mut retransmits, mut lost) = (VecDeque::new(), Vec::new());
+        self.bytes = 0;
+        self.fresh = 0;
+        self.retransmit_from = None;
+        let mut retransmits = VecDeque::new();
+        let mut lost = Vec::new();
         for frame in std::mem::take(&mut self.frames) {
             let is_open = frame.is_ack_eliciting && self.largest_acked < frame.number;
             let is_recent = now - frame.sent <= timeouts.silence;
@@ -575,6 +594,38 @@ impl SentFrame {
     }
 }
 
+impl SpareBuffers {
+    /// Keeps the buffer of a frame, if it is long and nothing else refers to it.
+    pub(crate) fn keep(&mut self, frame: Bytes) {
+        if frame.len() < MIN_SPARE_LEN {
+            return;
+        }
+        let Ok(mut frame) = frame.try_into_mut() else { return };
+        frame.clear();
+        let buffer = Vec::from(frame);
+        if self.1 + buffer.capacity() <= MAX_SPARE_BYTES {
+            self.1 += buffer.capacity();
+            self.0.push(buffer);
+        }
+    }
+
+    /// Returns an empty buffer for a frame of about `len` bytes, perhaps without capacity. A short frame
+    /// gets no long buffer, since only its length counts for the limit of unacked frames.
+    pub(crate) fn take(&mut self, len: usize) -> Vec<u8> {
+        let fits = |buffer: &Vec<u8>| (len..=2 * len).contains(&buffer.capacity());
+        let Some(index) = self.0.iter().rposition(fits) else {
+            // The lengths have changed, so the oldest buffer makes room.
+            if len >= MIN_SPARE_LEN && self.1 > MAX_SPARE_BYTES / 2 {
+                self.1 -= self.0.remove(0).capacity();
+            }
+            return Vec::new();
+        };
+        let buffer = self.0.remove(index);
+        self.1 -= buffer.capacity();
+        buffer
+    }
+}
+
 fn add(messages: &mut [u32; 3], frame: &SentFrame) {
     messages.iter_mut().zip(frame.messages).for_each(|(sum, more)| *sum += more);
 }
@@ -593,6 +644,9 @@ const MAX_ROUND_TRIP_AGE: Duration = Duration::from_secs(60);
 const MAX_RETRANSMITS: usize = 64;
 /// The speed at which a burst of datagrams is expected to leave.
 const MIN_DATAGRAM_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
+
+const MIN_SPARE_LEN: usize = 32 << 10;
+const MAX_SPARE_BYTES: usize = 2 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -773,5 +827,17 @@ mod tests {
             .map(|frame| frame.is_unopened)
             .collect();
         assert_eq!(unopened, [false, true, false], "the last may have been opened before");
+    }
+
+    #[test]
+    fn only_a_bounded_number_of_long_buffers_is_used_again() {
+        let (mut spare, len) = (SpareBuffers::default(), MAX_SPARE_BYTES / 4);
+        let shared = Bytes::from(vec![1; len]);
+        spare.keep(shared.clone());
+        assert_eq!(spare.take(len).capacity(), 0);
+        (0..9).for_each(|_| spare.keep(vec![1; len].into()));
+        assert_eq!(spare.take(64).capacity(), 0);
+        let taken = [(); 5].map(|()| spare.take(len)).map(|it| (it.len(), it.capacity() / len));
+        assert_eq!(taken, [(0, 1), (0, 1), (0, 1), (0, 1), (0, 0)]);
     }
 }

@@ -8,13 +8,14 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-use super::{
-    health::{Health, health},
-    idle::{IdleEntry, IdleId},
-    inner::{IdleConn, PoolInner},
-    stats::Ended,
+use crate::{
+    conn::limit::Permit,
+    pool::{
+        idle::{IdleEntry, IdleId},
+        inner::{Health, IdleConn, PoolInner, health},
+        stats::Ended,
+    },
 };
-use crate::conn::limit::Permit;
 
 /// Checks and closes idle conns until the pool is closed.
 pub(super) async fn run_reaper(pool: Arc<PoolInner>) {
@@ -68,7 +69,9 @@ fn check_conn(pool: &PoolInner, id: IdleId) {
 
 /// Removes the idle conns that have expired, or are too many.
 fn expired(pool: &PoolInner) -> Vec<IdleEntry<IdleConn>> {
-    let (now, mut idle_conns, mut expired) = (Instant::now(), pool.idle_conns(), Vec::new());
+    let now = Instant::now();
+    let mut idle_conns = pool.idle_conns();
+    let mut expired = Vec::new();
     while idle_conns.oldest().is_some_and(|since| pool.limits.idle_for <= now - since) {
         expired.extend(idle_conns.pop_oldest(Ended::Expired));
     }

@@ -9,13 +9,17 @@ use tracing::{trace, warn};
 
 use crate::{
     Event, Member, MemberStatus, Output, Via,
-    driver::{Driver, KeyConflict, RumorEvent, member_list::unpack_all},
-    tree::wire::is_tree_message,
+    broadcast::tree::wire::is_tree_message,
+    driver::{
+        Driver, KeyConflict, RumorEvent,
+        member_list::{unpack_all, update_own},
+    },
 };
 
 impl Driver {
     pub(super) fn handle_outputs(&mut self) {
-        let (mut changed, mut events) = (BTreeSet::new(), Vec::new());
+        let mut changed = BTreeSet::new();
+        let mut events = Vec::new();
         while let Some(output) = self.swim.poll() {
             match output {
                 Output::Send { to, via, bytes } => self.send(to, via, bytes),
@@ -50,9 +54,10 @@ impl Driver {
         }
         self.deliver_topics();
         self.member_list.update(&self.swim, &changed);
-        super::own_member::update(&self.own_member_sender, &self.swim);
+        update_own(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {
-            let (addresses, session) = (unpack_all(&record.addresses), record.session);
+            let addresses = unpack_all(&record.addresses);
+            let session = record.session;
             self.key_conflict_sender.send_replace(Some(KeyConflict { addresses, session }));
         }
         // After the members, so that a receiver of an event finds its member there. An error would

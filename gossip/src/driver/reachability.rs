@@ -13,9 +13,11 @@ use tracing::warn;
 
 use crate::{
     Member, MemberStatus, Time, Via,
-    detector::neighbors::MAX_NEIGHBORS,
-    driver::{Driver, now, relay_use::RelayUse},
-    message::{Body, encode_body},
+    driver::{Driver, now},
+    swim::{
+        detector::neighbors::MAX_NEIGHBORS,
+        message::{Body, encode_body},
+    },
 };
 
 /// What was reported about members that are not reached.
@@ -55,6 +57,18 @@ enum Change {
     Found,
 }
 
+/// Since when this node takes part in relayed conns, as an end or as their relay.
+///
+/// A member can only relay to those that it has a conn with, and in a large cluster these are its
+/// neighbors. Where not all members reach each other, the few that could relay would seldom have both
+/// conns. So the nodes that take part in relayed conns probe all members, at the cost of handshakes.
+#[derive(Debug, Default)]
+struct RelayUse {
+    /// The first and the last time at which it did.
+    span: Option<(Time, Time)>,
+    relayed_bytes: u64,
+}
+
 /// How often the routes to live members are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -65,6 +79,12 @@ const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lines about one subject.
 const MAX_LINES: Rate = Rate::new(1, Duration::from_secs(60), 16);
 
+/// How long relays have to be in use. A shorter use bridges a slow dial.
+const MIN_USE: Duration = Duration::from_secs(30);
+
+/// After how long a pause the use has ended.
+const USE_TIMEOUT: Duration = Duration::from_secs(90);
+
 impl Driver {
     /// Warns of the addresses of a member that this node does not dial, once of each.
     pub(super) fn report_excluded(&mut self, node: NodeId, excluded: &[(Addr, DialDenied)]) {
@@ -72,7 +92,8 @@ impl Driver {
         let new = self.reachability.exclude(node, addrs);
         for (addr, why) in excluded.iter().filter(|(addr, _)| new.contains(addr)) {
             if let Some(dropped) = self.reachability.excluded_lines.admit(Instant::now()) {
-                let (setting, unreported) = (setting(why), non_zero(dropped));
+                let setting = setting(why);
+                let unreported = non_zero(dropped);
                 warn!(
                     %node, %addr, setting, %why, unreported,
                     "an address of a member is not dialled"
@@ -98,7 +119,8 @@ impl Driver {
         if self.swim.live() == 0 && self.reachability.unreached.is_empty() {
             return;
         }
-        let (troubled, mut is_relayed) = (self.endpoint.troubled_peers(), false);
+        let troubled = self.endpoint.troubled_peers();
+        let mut is_relayed = false;
         let mut found: Vec<_> = self.reachability.unreached.keys().copied().collect();
         found.retain(|(node, _)| troubled.binary_search_by_key(node, |peer| peer.node).is_err());
         found.retain(|(node, _)| self.endpoint.peer_status(*node).is_some());
@@ -227,7 +249,7 @@ impl Reachability {
         // A suspected member may have failed; that is no matter of routes.
         let is_due = status == Some(MemberStatus::Alive)
             && !known.is_told
-            && UNREACHED_TIMEOUT <= now.since(known.since);
+            && now.since(known.since) >= UNREACHED_TIMEOUT;
         known.is_told |= is_due;
         is_due.then_some(Change::Lost)
     }
@@ -258,9 +280,22 @@ impl Default for Reachability {
     }
 }
 
+impl RelayUse {
+    /// Notes whether a member is reached through a relay, and the bytes that this node has relayed so
+    /// far. Returns whether the use lasts.
+    fn update(&mut self, is_relayed: bool, relayed_bytes: u64, now: Time) -> bool {
+        let has_relayed = std::mem::replace(&mut self.relayed_bytes, relayed_bytes) < relayed_bytes;
+        if is_relayed || has_relayed {
+            self.span.get_or_insert((now, now)).1 = now;
+        }
+        self.span.take_if(|(_, last)| now.since(*last) >= USE_TIMEOUT);
+        self.span.is_some_and(|(first, last)| last.since(first) >= MIN_USE)
+    }
+}
+
 /// Returns the number of reports that were left out, if there were any.
 fn non_zero(dropped: u64) -> Option<u64> {
-    (0 < dropped).then_some(dropped)
+    (dropped > 0).then_some(dropped)
 }
 
 /// The configuration key that would allow an address.
@@ -330,5 +365,14 @@ mod tests {
         assert_eq!(state.exclude(NODE, addrs(&[1, 2, 3])), addrs(&[3]));
         assert_eq!(state.exclude(NODE, addrs(&[])), []);
         assert!(state.excluded.is_empty());
+    }
+
+    #[test]
+    fn only_a_use_that_lasts_counts() {
+        let mut usage = RelayUse::default();
+        let steps = [(0, 9), (5, 9), (100, 9), (105, 20), (140, 30), (225, 30), (230, 30)];
+        let lasts =
+            steps.map(|(at, bytes)| usage.update(false, bytes, Time(Duration::from_secs(at))));
+        assert_eq!(lasts, [false, false, false, false, true, true, false]);
     }
 }

@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{
+    NodeId,
+    cursor::{array, slice},
+};
 
 use crate::{
-    encoding::malformed::Malformed,
+    encoding::Malformed,
     signed::{
         accusation::{ShortId, short_id},
         signer::{ClusterSigner, Signer},
     },
 };
-use rumormill_transport_api::cursor::{array, slice};
 
 /// A message from one member to all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +111,9 @@ pub(super) const FORMAT: u8 = 1;
 pub(crate) const RUMOR_UPDATE: u8 = 3;
 pub(crate) const ANNOUNCEMENT_UPDATE: u8 = 4;
 
+/// Bytes of a message with rumors, at most; any single rumor fits.
+pub const MAX_RUMORS_MESSAGE: usize = 2 + RUMOR_OVERHEAD + MAX_RUMOR;
+
 impl Rumor {
     pub(crate) fn sign(
         epoch: u64,
@@ -180,9 +185,11 @@ impl RawRumor {
     /// Reads a rumor, after its kind, without verifying it.
     pub(crate) fn read(rest: &mut &[u8]) -> Result<Self, Malformed> {
         let start = *rest;
-        let (by, epoch, number) = (array(rest)?, rest.try_get_u64()?, rest.try_get_u64()?);
+        let by = array(rest)?;
+        let epoch = rest.try_get_u64()?;
+        let number = rest.try_get_u64()?;
         let len = usize::try_from(rest.try_get_u32()?).unwrap_or(usize::MAX);
-        if MAX_RUMOR < len {
+        if len > MAX_RUMOR {
             return Err(Malformed::Long);
         }
         slice(rest, len + SIGNATURE_LEN)?;
@@ -235,7 +242,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::{
-        encoding::malformed::{end, tests::for_each_corruption},
+        encoding::{end, tests::for_each_corruption},
         signed::signer::TestSigner,
     };
 

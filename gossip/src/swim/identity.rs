@@ -7,15 +7,16 @@ use rumormill_transport_api::{NodeId, excerpt};
 use tracing::debug;
 
 use crate::{
-    members::{key_conflict::Resolution, table::Freshness},
-    message::{Body, Update, encode_record},
-    output::{Event, Output, Via},
     signed::{
         record::{Record, RecordState, Version},
-        rumor::Rumor,
         signer::{Grant, Signer},
     },
-    swim::Swim,
+    swim::{
+        Swim,
+        members::{key_conflict::Resolution, table::Freshness},
+        message::{Body, Update, encode_record},
+        output::{Event, Output, Via},
+    },
     time::Time,
 };
 
@@ -59,7 +60,8 @@ impl<S: Signer> Swim<S> {
                 self.schedule_follow_up_exchange(now);
                 self.restart_epoch(version, now);
                 if is_conflict {
-                    let (name, node) = (self.own.name.clone(), self.node());
+                    let name = self.own.name.clone();
+                    let node = self.node();
                     self.report_key_conflict(&name, node);
                 }
             }
@@ -74,10 +76,7 @@ impl<S: Signer> Swim<S> {
         // Until now no member can have received a rumor of this start, so they are all sent again.
         let is_unheard = self.process.member_since.is_none_or(|since| since == now);
         self.restart_topics(version.epoch, is_unheard, now);
-        for (number, bytes) in self.rumors.restart(version.epoch, is_unheard) {
-            let rumor = Rumor::sign(version.epoch, number, &bytes, &self.signer);
-            self.keep_rumor(rumor, now);
-        }
+        self.restart_rumors(version.epoch, is_unheard, now);
     }
 
     /// Reports that two processes run with the key of `node`, as a conflict of the node with itself.
@@ -144,7 +143,8 @@ impl<S: Signer> Swim<S> {
         {
             debug!(%node, "contacting an unknown node, whose record seems old");
             self.challenged.insert(node, now);
-            let (session, addresses) = (record.session, record.addresses.clone());
+            let session = record.session;
+            let addresses = record.addresses.clone();
             self.emit(Output::Learn { node, session, addresses });
             self.request_state(node, Via::Stream);
         }
@@ -152,7 +152,7 @@ impl<S: Signer> Swim<S> {
 
     /// Forgets the nodes that did not authenticate themselves in time.
     pub(super) fn expire_challenges(&mut self, now: Time) {
-        let is_over = |since: &Time| CHALLENGE_TIMEOUT <= now.since(*since);
+        let is_over = |since: &Time| now.since(*since) >= CHALLENGE_TIMEOUT;
         let expired: Vec<NodeId> = self
             .challenged
             .iter()

@@ -6,13 +6,15 @@ use rumormill_transport_api::NodeId;
 use tracing::trace;
 
 use crate::{
-    broadcast_queue::UpdateKey,
-    detector::{contacts::FEW_MEMBERS, neighbors::MAX_NEIGHBORS},
-    message::{Body, encode_accusation, encode_body, encode_record},
-    output::{Output, Via},
-    push_pull::{self, LocalState},
     signed::{accusation::AccusationKind, signer::Signer},
-    swim::Swim,
+    swim::{
+        Swim,
+        detector::neighbors::{FEW_MEMBERS, MAX_NEIGHBORS},
+        message::{Body, encode_accusation, encode_body, encode_record},
+        output::{Output, Via},
+        push_pull::{self, LocalState},
+        queue::UpdateKey,
+    },
     time::Time,
 };
 
@@ -20,10 +22,6 @@ use crate::{
 const SEAL_OVERHEAD: usize = 51 + 13 + 64;
 /// The smallest packet size that is used, whatever is configured.
 const MIN_PACKET: usize = 960;
-/// The largest difference between the bytes of rumors and of member updates that is made up for: a
-/// few packets.
-const MAX_RUMOR_SURPLUS: i64 = 4096;
-
 impl<S: Signer> Swim<S> {
     /// Sends a message, and fills the rest of the packet with updates.
     pub(super) fn send(&mut self, to: NodeId, via: Via, body: &Body) {
@@ -33,7 +31,8 @@ impl<S: Signer> Swim<S> {
     /// Sends a ping. A suspected target gets the suspicion as the first update (Lifeguard's buddy
     /// system).
     pub(super) fn ping(&mut self, to: NodeId, via: Via, number: u32) {
-        let (mut buf, mut first) = (encode_body(&Body::Ping { number, via }), None);
+        let mut buf = encode_body(&Body::Ping { number, via });
+        let mut first = None;
         if self.config.lifeguard.buddy && self.is_suspected(to) {
             first = self.member_queue.accusation_against(to);
             let accusation = match first {
@@ -59,26 +58,6 @@ impl<S: Signer> Swim<S> {
         self.push(to, via, buf.freeze());
     }
 
-    /// Fills a message with queued updates, `first` before all others.
-    ///
-    /// The kind that got fewer bytes so far, member updates or rumors, goes before the other one.
-    /// So each gets half of the room, however long single updates are.
-    fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
-        let share = (self.room(), self.config.retransmits(self.size()));
-        let Self { member_queue, rumors, rumor_surplus, .. } = self;
-        let is_contended = !member_queue.is_empty() && !rumors.queue.is_empty();
-        let (member_bytes, rumor_bytes) = if first.is_none() && *rumor_surplus < 0 {
-            let (rumor_bytes, member_bytes) = rumors.queue.fill(member_queue, buf, share, None);
-            (member_bytes, rumor_bytes)
-        } else {
-            member_queue.fill(&mut rumors.queue, buf, share, first)
-        };
-        if is_contended {
-            *rumor_surplus = (*rumor_surplus + rumor_bytes as i64 - member_bytes as i64)
-                .clamp(-MAX_RUMOR_SURPLUS, MAX_RUMOR_SURPLUS);
-        }
-    }
-
     pub(super) fn room(&self) -> usize {
         self.config.packet.max(MIN_PACKET) - SEAL_OVERHEAD
     }
@@ -92,7 +71,8 @@ impl<S: Signer> Swim<S> {
         }
         targets.extend(self.random_recently_failed(now, rng));
         for to in targets {
-            let (mut buf, empty) = (encode_body(&Body::Gossip), encode_body(&Body::Gossip).len());
+            let mut buf = encode_body(&Body::Gossip);
+            let empty = encode_body(&Body::Gossip).len();
             self.fill(&mut buf, None);
             if empty < buf.len() {
                 self.push(to, Via::Packet, buf.freeze());
@@ -158,5 +138,12 @@ impl<S: Signer> Swim<S> {
 
     pub(super) fn digest(&self) -> u64 {
         push_pull::digest(self.local_state())
+    }
+
+    /// Fills a message with queued updates, `first` before all others.
+    fn fill(&mut self, buf: &mut BytesMut, first: Option<UpdateKey>) {
+        let room = self.room();
+        let limit = self.config.retransmits(self.size());
+        self.legacy.fill(&mut self.member_queue, buf, room, limit, first);
     }
 }

@@ -1,4 +1,6 @@
-//! Tests of a single node: its outputs for given inputs.
+//! Tests of a single node: its outputs for given inputs. Tests of several nodes use [`network`].
+
+mod network;
 
 mod forget;
 mod former_members;
@@ -11,16 +13,19 @@ use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 
+use self::network::{ProcessState, SECOND, TestProcess, World};
 use super::*;
 use crate::{
     config::{Dissemination, Lifeguard},
-    members::member::MemberStatus,
-    message::{Body, Message, Update, encode_accusation, encode_body},
     signed::{
         accusation::{Accusation, AccusationKind},
         record::tests::{header, record},
         rumor::tests::rumor,
         signer::{Grant, TestSigner},
+    },
+    swim::{
+        members::member::MemberStatus,
+        message::{Body, Message, Update, encode_accusation, encode_body},
     },
 };
 
@@ -43,6 +48,12 @@ fn accusation(kind: AccusationKind, about: u8, version: Version, by: u8) -> Byte
     encode_accusation(&Accusation::sign(kind, node(about), version, &signer(by)))
 }
 
+fn message(body: &Body, updates: &[Bytes]) -> Bytes {
+    let mut bytes = encode_body(body);
+    updates.iter().for_each(|update| bytes.extend_from_slice(update));
+    bytes.freeze()
+}
+
 const FIRST: Version = Version { epoch: 1, n: 1 };
 
 impl TestNode {
@@ -59,9 +70,7 @@ impl TestNode {
     }
 
     fn receive(&mut self, from: u8, body: &Body, updates: &[Bytes]) {
-        let mut bytes = encode_body(body);
-        updates.iter().for_each(|update| bytes.extend_from_slice(update));
-        let input = Input::Received { from: node(from), bytes: bytes.freeze() };
+        let input = Input::Received { from: node(from), bytes: message(body, updates) };
         self.swim.handle(self.now, input, &mut self.rng);
     }
 
@@ -228,7 +237,7 @@ fn a_live_member_that_was_declared_failed_learns_of_it_when_it_probes() {
 }
 
 #[test]
-fn a_ping_request_is_relayed_and_its_ack_passed_on() {
+fn a_ping_request_causes_a_ping_and_its_ack_is_passed_on() {
     let mut local = TestNode::new(3, probes());
     local.receive(1, &Body::PingRequest { number: 70, target: node(2) }, &[]);
     let sent = local.sent();

@@ -1,6 +1,6 @@
 //! Brings what pushes have missed.
 //!
-//! A round sends a neighbour the sum of all heads. If that differs, the two compare the sums of 64 ranges,
+//! A round sends a child the sum of all heads. If that differs, the two compare the sums of 64 ranges,
 //! and then the versions in the ranges that differ. Rounds follow a change after a second, and then become
 //! rare. A node that holds no state and misses none starts no round. It is brought up to date by the
 //! member before it in the ring, which starts a round whenever it has a new successor.
@@ -60,10 +60,10 @@ impl Replica {
     pub(super) fn start_round(&mut self) {
         let successor = self.successor();
         let is_new = std::mem::replace(&mut self.repair.successor, successor) != successor;
-        // Neighbours only, since this node has conns to them already.
-        let neighbours = self.ring.children(self.own);
-        let neighbour = if is_new { neighbours.first() } else { neighbours.choose(&mut self.rng) };
-        if let Some((to, _)) = neighbour {
+        // Children only, since this node has conns to them already.
+        let children = self.ring.children(self.own);
+        let child = if is_new { children.first() } else { children.choose(&mut self.rng) };
+        if let Some((to, _)) = child {
             self.send_sum(*to);
         }
     }
@@ -75,13 +75,17 @@ impl Replica {
 
     /// Sends the versions of the ranges that differ, from a random one on, as far as they fit.
     pub(super) fn on_ranges(&mut self, now: Duration, to: NodeId, theirs: &[u64; RANGES]) {
-        let (ours, mut counts) = (self.store.sums(), [0; RANGES]);
+        let ours = self.store.sums();
+        let mut counts = [0; RANGES];
         self.store.listed().for_each(|entry| counts[range_of(entry.head.node)] += 1);
-        let (first, mut ranges, mut room) = (self.rng.random_range(0..RANGES), 0_u64, MAX_VERSIONS);
+        let first = self.rng.random_range(0..RANGES);
+        let mut ranges = 0_u64;
+        let mut room = MAX_VERSIONS;
         for range in (first..RANGES).chain(0..first).filter(|range| ours[*range] != theirs[*range])
         {
             if counts[range] <= room || ranges == 0 {
-                (ranges, room) = (ranges | 1 << range, room.saturating_sub(counts[range]));
+                ranges |= 1 << range;
+                room = room.saturating_sub(counts[range]);
             }
         }
         if ranges == 0 {
@@ -144,7 +148,7 @@ impl Replica {
         if has_news && has_more && !self.repair.is_round_open {
             self.send_sum(call.to);
         } else if has_news && call.step != Step::Ask {
-            // Other neighbours probably lack the same.
+            // Other children probably lack the same.
             self.repair.next_round = self.repair.next_round.min(now + INTERVAL_AFTER_NEWS);
         }
     }
@@ -238,7 +242,8 @@ impl Replica {
         let entries =
             nodes.filter_map(|node| self.store.get(node)).filter(|entry| entry.is_current);
         let mut held = entries.filter_map(|entry| Some((&entry.head, entry.state()?.encoded())));
-        let (mut states, mut bytes) = (Vec::new(), 0);
+        let mut states = Vec::new();
+        let mut bytes = 0;
         while states.len() < MAX_STATES
             && bytes < MAX_PAGE
             && let Some((head, state)) = held.next()

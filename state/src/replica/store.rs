@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, RateUsage};
 use tracing::warn;
 
-use super::quota::Quota;
 use crate::{
     member_state::MemberState,
     wire::{Head, RANGES, range_of},
@@ -31,7 +30,7 @@ pub(super) struct Entry {
     pub(super) is_current: bool,
     /// The widest bound up to which this version was passed on, and how often that was done.
     pub(super) forwarded: Option<(NodeId, u8)>,
-    pub(super) quota: Quota,
+    pub(super) quota: RateUsage<Duration>,
     expiry: Option<Duration>,
     fingerprint: u64,
 }
@@ -111,7 +110,9 @@ impl Store {
         delta: Option<Bytes>,
         own: NodeId,
     ) -> Vec<NodeId> {
-        let (node, len, fingerprint) = (head.node, usize::from(head.len), head.fingerprint());
+        let node = head.node;
+        let len = usize::from(head.len);
+        let fingerprint = head.fingerprint();
         let quota = self.get(node).map(|entry| entry.quota).unwrap_or_default();
         self.remove(node);
         let entry = Entry {
@@ -203,7 +204,8 @@ impl Entry {
     /// Lets go of the state, and returns its length.
     fn release(&mut self, held: Held) -> usize {
         let len = self.len();
-        (self.held, self.delta) = (held, None);
+        self.held = held;
+        self.delta = None;
         len
     }
 }

@@ -1,0 +1,393 @@
+//! The state of rumors: which were received, and which are missing.
+//!
+//! Rumors travel over the [tree](crate::broadcast::tree), and by gossip while a member
+//! lacks that. Repair brings the rest: while a node keeps rumors, it regularly sends a digest of
+//! them to a random member, which requests exactly what it lacks.
+//!
+//! # What each message can change
+//!
+//! - **A signed rumor** alone moves a delivery window. By its number, the origin itself states that
+//!   all lower ones exist, so they may be given up.
+//! - **Digests and announcements** are not signed by the origin. They only make a node request
+//!   rumors from their sender: those missing below the highest number received, the next 63, and
+//!   the highest number that the sender claims. If the sender has none of them, a bounded number of
+//!   requests was in vain. No window changes, so there is no gap. The requests to one peer at a
+//!   time are bounded, so a false one does not keep others from being asked.
+//! - **A watermark** says after which number a joiner expects rumors. If it is too low, the joiner
+//!   reports a gap for older rumors. If it is too high, the joiner reports no gaps until it has
+//!   received rumors below it for longer than rumors are kept. In neither case does it suppress a
+//!   rumor.
+
+pub(crate) mod delivery_window;
+pub(crate) mod digest;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use rumormill_transport_api::{NodeId, Rate, RateUsage};
+
+use crate::{
+    broadcast::{
+        quota::{Quota, QuotaUsage},
+        rumors::delivery_window::{DeliveryWindow, NumberRange, extend},
+        watermarks::Watermarks,
+    },
+    config::Dissemination,
+    signed::{
+        accusation::short_id,
+        batch::{Batch, BatchId},
+        rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
+    },
+    time::Time,
+};
+
+/// The state of all rumors of a node.
+#[derive(Debug)]
+pub(crate) struct RumorState {
+    config: Dissemination,
+    own: LocalOrigin,
+    /// The quota of every other origin: twice what it may broadcast, since rumors arrive in bursts.
+    quota: Quota,
+    /// When a batch was kept last, unless it has expired.
+    last_batch: Option<Time>,
+    origins: BTreeMap<NodeId, RemoteOrigin>,
+    origins_max: usize,
+    /// When missing rumors of each origin are given up.
+    due: BTreeSet<(Time, NodeId)>,
+
+    pub(crate) watermarks: Watermarks,
+
+    /// The bytes that were served to each node, and to all.
+    served: BTreeMap<NodeId, RateUsage<Time>>,
+    served_all: RateUsage<Time>,
+    /// The number of rumors that were given up.
+    pub(crate) lost: u64,
+}
+
+/// This node as an origin.
+#[derive(Debug)]
+struct LocalOrigin {
+    node: NodeId,
+    epoch: u64,
+    /// The number of its last rumor.
+    last: u64,
+    last_broadcast: Time,
+    usage: QuotaUsage,
+    quota: Quota,
+}
+
+/// Another node, of which a rumor was received.
+#[derive(Debug)]
+struct RemoteOrigin {
+    window: DeliveryWindow,
+    usage: QuotaUsage,
+    /// Whether it is no longer a member. Its window is kept while there is room, so that its old
+    /// rumors are not delivered again if it returns.
+    is_gone: bool,
+}
+
+/// What to do with a rumor, decided before its signature is verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RumorPrecheck {
+    /// Its origin has exceeded its quota. The rumor may be accepted later.
+    Excessive,
+    /// It was received or given up before, or is from an earlier start of its origin.
+    Stale,
+    Wanted,
+}
+
+/// Bytes that are served in a second, to one node and to all.
+const MAX_SERVED_TO_ONE: u64 = 4 << 20;
+const MAX_SERVED_TO_ALL: u64 = 32 << 20;
+
+impl RumorState {
+    pub(crate) fn new(
+        config: &Dissemination,
+        node: NodeId,
+        epoch: u64,
+        origins_max: usize,
+        now: Time,
+    ) -> Self {
+        Self {
+            own: LocalOrigin {
+                node,
+                epoch,
+                last: 0,
+                last_broadcast: now,
+                usage: QuotaUsage::default(),
+                quota: Quota::new(config, 1),
+            },
+            quota: Quota::new(config, 2),
+            last_batch: None,
+            origins: BTreeMap::new(),
+            origins_max,
+            due: BTreeSet::new(),
+
+            watermarks: Watermarks::new(origins_max),
+
+            served: BTreeMap::new(),
+            served_all: RateUsage::default(),
+            lost: 0,
+            config: config.clone(),
+        }
+    }
+
+    /// Takes the epoch and number of this node's next rumor, if its quota allows it, or `lowered` in place
+    /// of that.
+    pub(crate) fn reserve_number(
+        &mut self,
+        len: usize,
+        lowered: Option<Quota>,
+        now: Time,
+    ) -> Result<(u64, u64), BroadcastError> {
+        let most = self.config.longest.min(MAX_RUMOR);
+        if most < len {
+            return Err(BroadcastError::TooLong { len, most });
+        }
+        let quota = lowered.unwrap_or(self.own.quota);
+        self.own.usage.reserve(len, quota, now)?;
+        self.own.last += 1;
+        self.own.last_broadcast = now;
+        Ok((self.own.epoch, self.own.last))
+    }
+
+    /// Starts another epoch of this node. If no member can have received its rumors, they keep their
+    /// numbers, and their earlier epoch and last number are returned.
+    pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Option<(u64, u64)> {
+        let earlier = std::mem::replace(&mut self.own.epoch, epoch);
+        if !is_unheard {
+            self.own.last = 0;
+        }
+        is_unheard.then_some((earlier, self.own.last))
+    }
+
+    /// Checks a single rumor with a payload of `len` bytes. `current_epoch` is the epoch of its origin's
+    /// record.
+    pub(crate) fn precheck(
+        &self,
+        id: RumorId,
+        len: usize,
+        current_epoch: u64,
+        quota: Quota,
+        now: Time,
+    ) -> RumorPrecheck {
+        let origin = self.origins.get(&id.origin);
+        let is_stale = match origin.map(|origin| &origin.window) {
+            Some(window) if window.epoch == id.epoch => window.is_settled(id.number),
+            Some(window) => id.epoch < current_epoch.max(window.epoch) || id.number == 0,
+            None => id.epoch < current_epoch || id.number == 0,
+        };
+        let usage = origin.map_or_else(QuotaUsage::default, |origin| origin.usage);
+        match () {
+            () if is_stale => RumorPrecheck::Stale,
+            () if usage.wait(len, quota, now) != Duration::ZERO => RumorPrecheck::Excessive,
+            () => RumorPrecheck::Wanted,
+        }
+    }
+
+    /// Accepts a single rumor that is wanted and verified. Returns the gaps that it reveals.
+    pub(crate) fn accept(&mut self, rumor: &Rumor, quota: Quota, now: Time) -> Vec<Gap> {
+        let id = rumor.id();
+
+        let mut gaps = self.ensure_window(id, now);
+        let kept = self.config.kept;
+        gaps.extend(self.update_origin(id.origin, |origin| {
+            origin.is_gone = false;
+            origin.usage.take(rumor.bytes.len(), quota, now);
+            origin.window.mark_delivered(id.number, now, kept)
+        }));
+        gaps
+    }
+
+    /// Makes sure that the origin's window is for the epoch of this rumor. An earlier window is
+    /// closed.
+    fn ensure_window(&mut self, id: RumorId, now: Time) -> Vec<Gap> {
+        let earlier = self.origins.get(&id.origin).map(|origin| origin.window.epoch);
+        if earlier == Some(id.epoch) {
+            return Vec::new();
+        }
+        let gaps = self.update_origin(id.origin, |origin| origin.window.close());
+        let promised = match earlier {
+            Some(_) => 1,
+            None => self.watermarks.promised(short_id(id.origin), id.epoch, id.number),
+        };
+        self.make_room(id.origin);
+        let window = DeliveryWindow::new(id.epoch, promised, now);
+        let usage = self.origins.get(&id.origin).map(|origin| origin.usage).unwrap_or_default();
+        self.origins.insert(id.origin, RemoteOrigin { window, usage, is_gone: false });
+        gaps
+    }
+
+    /// If the table of origins is full, removes the former member that has been silent longest.
+    fn make_room(&mut self, newcomer: NodeId) {
+        if self.origins.len() < self.origins_max || self.origins.contains_key(&newcomer) {
+            return;
+        }
+        let former = self.origins.iter().filter(|(_, origin)| origin.is_gone);
+        let oldest =
+            former.min_by_key(|(_, origin)| origin.window.last_received()).map(|(node, _)| *node);
+        oldest.iter().for_each(|node| _ = self.origins.remove(node));
+    }
+
+    /// Changes the state of an origin, and updates when its missing rumors are given up.
+    fn update_origin(
+        &mut self,
+        node: NodeId,
+        change: impl FnOnce(&mut RemoteOrigin) -> Vec<NumberRange>,
+    ) -> Vec<Gap> {
+        let Some(origin) = self.origins.get_mut(&node) else { return Vec::new() };
+        let kept = self.config.kept;
+        origin.window.due(kept).iter().for_each(|due| _ = self.due.remove(&(*due, node)));
+        let ranges = change(origin);
+        self.due.extend(origin.window.due(kept).map(|due| (due, node)));
+        let epoch = origin.window.epoch;
+        for (from, to) in &ranges {
+            self.lost = self.lost.saturating_add((to - from).saturating_add(1));
+        }
+        ranges.into_iter().map(|(from, to)| Gap { origin: node, epoch, from, to }).collect()
+    }
+
+    /// Whether batches of rumors are kept, or rumors are missing, so that repair is needed.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.due.is_empty() || self.last_batch.is_some()
+    }
+
+    /// When missing rumors are given up next.
+    pub(crate) fn next_due(&self) -> Option<Time> {
+        self.due.first().map(|(due, _)| *due)
+    }
+
+    /// Gives up the rumors that no member can still have, and returns them as gaps.
+    pub(crate) fn give_up(&mut self, now: Time) -> Vec<Gap> {
+        let kept = self.config.kept;
+        let mut gaps = Vec::new();
+        let is_due = |(due, _): &(Time, NodeId)| *due <= now;
+        while let Some((_, node)) = self.due.first().copied().filter(is_due) {
+            gaps.extend(self.update_origin(node, |origin| origin.window.expire(now, kept)));
+        }
+        gaps
+    }
+
+    /// Forgets what is too old to matter.
+    pub(crate) fn expire(&mut self, now: Time) {
+        self.last_batch.take_if(|at| now.since(*at) >= self.config.kept);
+        self.served.retain(|_, usage| !usage.is_idle(now));
+    }
+
+    /// Handles that an origin is no longer a member. Returns the gaps of its missing rumors.
+    pub(crate) fn forget(&mut self, node: NodeId) -> Vec<Gap> {
+        self.served.remove(&node);
+        self.update_origin(node, |origin| {
+            origin.is_gone = true;
+            origin.window.close()
+        })
+    }
+
+    /// Whether this node has neither received nor broadcast a rumor.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.origins.is_empty() && self.own.last == 0
+    }
+
+    /// Whether a node may be served this many bytes now. If so, they are counted.
+    pub(crate) fn may_serve(&mut self, node: NodeId, bytes: usize, now: Time) -> bool {
+        let each = Rate::per_second(MAX_SERVED_TO_ONE, MAX_SERVED_TO_ONE);
+        let all = Rate::per_second(MAX_SERVED_TO_ALL, MAX_SERVED_TO_ALL);
+        let bytes = bytes as u64;
+        let usage = self.served.entry(node).or_default();
+        let wait = usage.wait(bytes, each, now).max(self.served_all.wait(bytes, all, now));
+        if wait == Duration::ZERO {
+            usage.take(bytes, each, now);
+            self.served_all.take(bytes, all, now);
+        }
+        wait == Duration::ZERO
+    }
+
+    /// Checks a batch up to the number `last`. `current_epoch` is that of its origin's record.
+    pub(crate) fn precheck_batch(
+        &self,
+        id: BatchId,
+        last: u64,
+        current_epoch: u64,
+        now: Time,
+    ) -> RumorPrecheck {
+        let origin = self.origins.get(&id.origin);
+        let is_stale = match origin.map(|origin| &origin.window) {
+            Some(window) if window.epoch == id.epoch => {
+                (id.first..=last).all(|number| window.is_settled(number))
+            }
+            Some(window) => id.epoch < current_epoch.max(window.epoch),
+            None => id.epoch < current_epoch,
+        };
+        if is_stale {
+            RumorPrecheck::Stale
+        } else if origin.is_some_and(|origin| origin.usage.is_exceeded(self.quota, now)) {
+            RumorPrecheck::Excessive
+        } else {
+            RumorPrecheck::Wanted
+        }
+    }
+
+    /// Accepts a batch that is wanted and verified. Returns its new rumors, and the gaps that it reveals.
+    pub(crate) fn accept_batch(&mut self, batch: &Batch, now: Time) -> (Vec<Rumor>, Vec<Gap>) {
+        let BatchId { origin, epoch, first, .. } = batch.id;
+        let mut gaps = self.ensure_window(RumorId { origin, epoch, number: first }, now);
+        let kept = self.config.kept;
+        let quota = self.quota;
+        let mut rumors = Vec::new();
+        gaps.extend(self.update_origin(origin, |origin| {
+            origin.is_gone = false;
+            origin.usage.take_batch(batch, quota, now);
+            origin.window.allow_widening();
+            let mut lost = Vec::new();
+            for (_, rumor) in batch.entries() {
+                if !origin.window.is_settled(rumor.number) {
+                    lost.extend(origin.window.mark_delivered(rumor.number, now, kept));
+                    rumors.push(rumor);
+                }
+            }
+            lost
+        }));
+
+        (rumors, gaps)
+    }
+
+    /// Notes that a batch of rumors is kept, so that repair goes on.
+    pub(crate) fn note_kept_batch(&mut self, now: Time) {
+        self.last_batch = Some(now);
+    }
+
+    /// Whether the rumor before an accepted batch is promised and missing.
+    pub(crate) fn is_early(&self, id: BatchId) -> bool {
+        self.origins.get(&id.origin).is_some_and(|origin| origin.window.is_missing(id.first - 1))
+    }
+
+    /// The promised numbers up to `highest` that are missing.
+    pub(crate) fn missing_ranges(
+        &self,
+        node: NodeId,
+        epoch: u64,
+        highest: u64,
+        current_epoch: u64,
+    ) -> Vec<NumberRange> {
+        let mut ranges = Vec::new();
+        let next = match self.origins.get(&node).map(|origin| &origin.window) {
+            Some(window) if window.epoch == epoch => {
+                let missing = window.missing().take_while(|number| *number <= highest);
+                missing.for_each(|number| extend(&mut ranges, (number, number)));
+                window.highest_known().saturating_add(1)
+            }
+            Some(window) if epoch >= current_epoch.max(window.epoch) => 1,
+            None if epoch >= current_epoch && !self.watermarks.is_requesting() => {
+                self.watermarks.promised(short_id(node), epoch, highest)
+            }
+            _ => return ranges,
+        };
+        ranges.extend((next <= highest).then_some((next, highest)));
+        ranges
+    }
+}
+
+#[cfg(test)]
+mod tests;

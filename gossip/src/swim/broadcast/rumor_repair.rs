@@ -1,0 +1,204 @@
+//! Repair of rumors: comparing digests, and the watermarks of a joiner.
+
+use rand::Rng;
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    broadcast::{
+        tree::Claim,
+        wire::{DigestEntry, ListItem, Watermark},
+    },
+    signed::{accusation::short_id, batch::Sequence, signer::Signer},
+    swim::{
+        EXPIRE_EVERY, Swim,
+        broadcast::DIGEST_COST,
+        message::{Body, encode_body},
+        output::Via,
+        timers::next_tick,
+    },
+    time::Time,
+};
+
+impl<S: Signer> Swim<S> {
+    /// When the next task about rumors is due; `None` if there was no recent rumor.
+    pub(in crate::swim) fn rumors_due(&self) -> Option<Time> {
+        let has_peers = !self.prober.order().is_empty();
+        let is_repairing = self.config.rumors.repair_interval.is_some() && self.needs_repair();
+        let due = [
+            (has_peers && is_repairing).then_some(self.timers.repair),
+            self.rumors.next_due(),
+            self.legacy.next_due(),
+            self.rumors.watermarks.next_due().filter(|_| has_peers),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    pub(in crate::swim) fn on_rumor_timer(&mut self, now: Time, rng: &mut impl Rng) {
+        let gaps = self.rumors.give_up(now);
+        self.report_gaps(gaps);
+        self.request_rumors(now);
+        self.request_watermarks(now, rng);
+        let Some(interval) = self.config.rumors.repair_interval else { return };
+        if now < self.timers.repair || !self.needs_repair() {
+            return;
+        }
+        self.timers.repair = next_tick(self.timers.repair, interval, now);
+        self.expire_rumors(now);
+        if !self.needs_repair() {
+            return;
+        }
+        let entries = self.rumors.digest(self.max_digest_entries(), now, rng);
+        for to in self.prober.random_members(1, self.node(), rng) {
+            self.send(to, Via::Packet, &Body::RumorDigest(entries.clone()));
+        }
+    }
+
+    /// The number of digest entries that fit into a packet.
+    pub(super) fn max_digest_entries(&self) -> usize {
+        (self.room().saturating_sub(4) / DigestEntry::LEN).clamp(1, DigestEntry::MAX_COUNT)
+    }
+
+    /// Requests the rumors that the sender of a digest has and this node lacks. Returns the entries
+    /// in which this node is ahead; `None` if the digest was not looked at.
+    pub(in crate::swim) fn compare_rumor_digest(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        entries: &[DigestEntry],
+        rng: &mut impl Rng,
+    ) -> Option<Vec<DigestEntry>> {
+        if self.table.get(from).is_none() || !self.rumors.may_serve(from, DIGEST_COST, now) {
+            self.counters.rumors_unserved += 1;
+            return None;
+        }
+        let mut newer = Vec::new();
+        for entry in entries {
+            let own = self.node();
+            let origins = self.origins(entry.by);
+            if short_id(own) == entry.by {
+                newer.push(self.rumors.entry_if_newer(own, entry, now))
+            } else {
+                self.counters.rumors_unknown += u64::from(origins.is_empty())
+            }
+            for (origin, current_epoch) in origins {
+                if [own, from, origin].into_iter().all(|node| self.has_tree(node)) {
+                    let sequence = Sequence::Rumors;
+                    let DigestEntry { epoch, highest, .. } = *entry;
+                    self.note_claim(Claim { peer: from, sequence, origin, epoch, highest }, now);
+                } else {
+                    self.pull_claimed(now, from, origin, current_epoch, entry, rng);
+                }
+                newer.push(self.rumors.entry_if_newer(origin, entry, now));
+            }
+        }
+        Some(newer.into_iter().flatten().collect())
+    }
+
+    /// Replies to a digest with what its sender may lack, including origins that it did not mention
+    /// although it had room for them.
+    pub(in crate::swim) fn reply_rumor_digest(
+        &mut self,
+        now: Time,
+        to: NodeId,
+        theirs: &[DigestEntry],
+        newer: Option<Vec<DigestEntry>>,
+        rng: &mut impl Rng,
+    ) {
+        let Some(mut newer) = newer else { return };
+        let max_entries = self.max_digest_entries();
+        if theirs.len() < max_entries {
+            let is_unmentioned =
+                |entry: &DigestEntry| theirs.iter().all(|other| other.by != entry.by);
+            newer.extend(
+                self.rumors.digest(max_entries, now, rng).into_iter().filter(is_unmentioned),
+            );
+        }
+        newer.truncate(max_entries);
+        if !newer.is_empty() {
+            self.send(to, Via::Packet, &Body::RumorDigestReply(newer));
+        }
+    }
+
+    /// Exchanges watermarks with a node that was reached: a new node requests them, and any other
+    /// node sends its own.
+    pub(in crate::swim) fn exchange_watermarks(&mut self, node: NodeId, now: Time) {
+        let has_no_members = self.table.iter().next().is_none();
+        if has_no_members && self.has_tree(self.node()) {
+            self.tree.topics.watermarks.begin(now);
+        }
+        if has_no_members && self.rumors.is_fresh() {
+            self.rumors.watermarks.begin(now);
+        }
+        match (self.rumors.watermarks.is_requesting(), has_no_members) {
+            (true, _) => {
+                self.push(node, Via::Stream, encode_body(&Body::WatermarksRequest).freeze())
+            }
+            (false, false) => self.send_watermarks(now, node),
+            (false, true) => (),
+        }
+    }
+
+    fn request_watermarks(&mut self, now: Time, rng: &mut impl Rng) {
+        if self.prober.order().is_empty() || !self.rumors.watermarks.is_due(now) {
+            return;
+        }
+        if self.rumors.watermarks.is_exhausted() {
+            self.rumors.finish_watermarks(now);
+            return;
+        }
+        for to in self.prober.random_members(1, self.node(), rng) {
+            self.push(to, Via::Stream, encode_body(&Body::WatermarksRequest).freeze());
+        }
+    }
+
+    /// Sends this node's watermarks, unless it is still waiting for those of others.
+    pub(in crate::swim) fn send_watermarks(&mut self, now: Time, to: NodeId) {
+        if self.rumors.watermarks.is_requesting() || !self.may_serve(to, now) {
+            return;
+        }
+        let mut watermarks = self.rumors.all_watermarks();
+        self.drop_forgotten_watermarks(&mut watermarks, now);
+        let mut pages: Vec<&[Watermark]> = watermarks.chunks(Watermark::MAX_COUNT).collect();
+        if pages.is_empty() {
+            pages.push(&[]);
+        }
+        let counts = (0..pages.len()).rev().map(|count| u16::try_from(count).unwrap_or(u16::MAX));
+        let page = |(watermarks, pages_left): (&[Watermark], u16)| {
+            encode_body(&Body::Watermarks { watermarks: watermarks.to_vec(), pages_left }).freeze()
+        };
+        let pages = pages.into_iter().zip(counts).map(page).collect();
+        self.serve(to, pages);
+    }
+
+    /// Those of forgotten members would pass from joiner to joiner for good, and displace those of live
+    /// ones. A new node may not know all members yet.
+    pub(super) fn drop_forgotten_watermarks(&self, watermarks: &mut Vec<Watermark>, now: Time) {
+        if self.process.member_since.is_some_and(|since| now.since(since) >= EXPIRE_EVERY) {
+            let own = short_id(self.node());
+            watermarks.retain(|it| it.by == own || self.table.matching(it.by).next().is_some());
+        }
+    }
+
+    /// Stores the watermarks of another node, if this one has requested them or is new and was
+    /// contacted first.
+    pub(in crate::swim) fn handle_watermarks(
+        &mut self,
+        now: Time,
+        watermarks: Vec<Watermark>,
+        pages_left: u16,
+    ) {
+        let is_new_node = self.table.iter().next().is_none() && self.rumors.is_fresh();
+        if !self.rumors.watermarks.is_requesting() && !is_new_node {
+            self.counters.rumors_stale += 1;
+            return;
+        }
+        if is_new_node && self.has_tree(self.node()) {
+            self.tree.topics.watermarks.begin(now);
+        }
+        self.rumors.watermarks.begin(now);
+        watermarks.into_iter().for_each(|watermark| self.rumors.watermarks.insert(watermark));
+        if pages_left == 0 {
+            self.rumors.finish_watermarks(now);
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Failure detection: probes and suspicions, with the extensions of Lifeguard.
+
+pub(crate) mod neighbors;
+pub(crate) mod probe;
+pub(crate) mod suspicion;
+pub(crate) mod sweep;
