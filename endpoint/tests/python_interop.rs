@@ -55,7 +55,7 @@ fn script(name: &str) -> Command {
 fn output(name: &str, lines: &str) -> Option<Vec<String>> {
     let mut python = match script(name).spawn() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            rumormill_skip::skip("there is no python3");
+            rumormill_testkit::skip("there is no python3");
             return None;
         }
         python => python.expect("python3 starts"),
@@ -159,7 +159,7 @@ fn agree_on_a_key(cipher: &str) {
     let mut command = script("session.py");
     let mut python = match command.args(["test", &seed, "11", cipher]).spawn() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            rumormill_skip::skip("there is no python3");
+            rumormill_testkit::skip("there is no python3");
             return;
         }
         python => python.expect("python3 starts"),

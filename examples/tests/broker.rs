@@ -93,7 +93,7 @@ mod python {
     fn has_python() -> bool {
         let is_installed = Command::new("python3").arg("--version").output().is_ok();
         if !is_installed {
-            rumormill_skip::skip("there is no python3");
+            rumormill_testkit::skip("there is no python3");
         }
         is_installed
     }

@@ -125,7 +125,7 @@ fn a_key_that_others_can_read_is_refused() {
 #[test]
 fn a_key_that_another_user_owns_is_refused() {
     if !rustix::process::geteuid().is_root() {
-        rumormill_skip::skip("only root can give a file away");
+        rumormill_testkit::skip("only root can give a file away");
         return;
     }
     let (dir, key) = (dir(), SecretKey::generate());
@@ -194,7 +194,7 @@ fn keys_of_openssl_are_read_and_ours_are_read_by_it() {
     let path = dir.path().join("openssl.key");
     let openssl = |args: &[&str]| Command::new("openssl").args(args).arg(&path).output();
     let Ok(made) = openssl(&["genpkey", "-algorithm", "ed25519", "-out"]) else {
-        rumormill_skip::skip("there is no openssl");
+        rumormill_testkit::skip("there is no openssl");
         return;
     };
     assert!(made.status.success(), "{made:?}");

@@ -132,7 +132,7 @@ fn in_namespaces(test: &str, run: fn()) {
         Ok(output) => text(&output),
         Err(error) => error.to_string(),
     };
-    rumormill_skip::skip(format!("no network namespace can be made: {reason}"));
+    rumormill_testkit::skip(format!("no network namespace can be made: {reason}"));
 }
 
 fn text(output: &Output) -> String {

@@ -188,7 +188,7 @@ impl Proxy {
         match command.stdin(Stdio::null()).spawn() {
             Ok(child) => Some(Self(child)),
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                rumormill_skip::skip(format_args!(
+                rumormill_testkit::skip(format_args!(
                     "{} is not installed",
                     command.get_program().display()
                 ));

@@ -32,7 +32,7 @@ impl OpenSsl {
         let mut child = match command.kill_on_drop(true).spawn() {
             Ok(child) => child,
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                rumormill_skip::skip("openssl is not installed");
+                rumormill_testkit::skip("openssl is not installed");
                 return None;
             }
             Err(error) => panic!("starting openssl: {error}"),

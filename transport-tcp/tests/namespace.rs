@@ -28,8 +28,8 @@ fn dials_in_a_namespace() {
             assert!(output.contains("1 passed"), "the test did not run: {output}");
         }
         Ok(done) if done.status.code() == Some(FAILED) => panic!("{done:#?}"),
-        Ok(done) => rumormill_skip::skip(String::from_utf8_lossy(&done.stderr)),
-        Err(error) => rumormill_skip::skip(format!("`unshare` does not run: {error}")),
+        Ok(done) => rumormill_testkit::skip(String::from_utf8_lossy(&done.stderr)),
+        Err(error) => rumormill_testkit::skip(format!("`unshare` does not run: {error}")),
     }
 }
 

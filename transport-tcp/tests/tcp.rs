@@ -72,7 +72,7 @@ async fn the_families_do_not_take_each_others_ports() {
     // Another program may have the port in the other family, but not ten ports in a row.
     for _ in 0..10 {
         let Ok(v6) = Tcp::default().listen(&addr("tcp://[::]:0")).await else {
-            return rumormill_skip::skip("there is no IPv6");
+            return rumormill_testkit::skip("there is no IPv6");
         };
         let port = v6.addr().rest().trim_start_matches("[::]:").to_string();
         match Tcp::default().listen(&addr(&format!("tcp://0.0.0.0:{port}"))).await {

@@ -231,7 +231,7 @@ async fn names_and_wildcards_can_be_dialled() {
 async fn ipv6_works_where_there_is_any() {
     let udp = Udp::default();
     let Ok(mut listener) = udp.listen(&addr("udp://[::1]:0")).await else {
-        return rumormill_skip::skip("there is no IPv6");
+        return rumormill_testkit::skip("there is no IPv6");
     };
     let (dialled, accepted) = connect(&udp, &mut listener).await;
     assert_eq!(dialled.info.local, accepted.info.remote);
@@ -244,7 +244,7 @@ async fn ipv6_works_where_there_is_any() {
 async fn both_families_can_share_a_port() {
     let udp = Udp::default();
     let Ok(v6) = udp.listen(&addr("udp://[::]:0")).await else {
-        return rumormill_skip::skip("there is no IPv6");
+        return rumormill_testkit::skip("there is no IPv6");
     };
     let port = socket_addr(v6.addr()).port();
     let v4 = udp.listen(&addr(&format!("udp://0.0.0.0:{port}"))).await;

@@ -15,7 +15,7 @@ use tokio::{net::UdpSocket, task::JoinSet};
 async fn a_thousand_peers_of_one_socket_are_served_and_a_further_one_evicts_a_conn() {
     let (udp, counters) = counted(Settings { peers: PEERS, ..Settings::default() });
     if descriptors() < PEERS as u64 + 100 {
-        rumormill_skip::skip(format!("this system does not allow {PEERS} sockets"));
+        rumormill_testkit::skip(format!("this system does not allow {PEERS} sockets"));
         return;
     }
     let listener = udp.listen(&addr("udp://127.0.0.1:0")).await.unwrap();

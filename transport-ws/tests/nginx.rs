@@ -35,7 +35,7 @@ fn nginx(directory: &Path, port: u16, upstream: &str, tls: &str) -> Option<Child
     match command.stdin(Stdio::null()).kill_on_drop(true).spawn() {
         Ok(child) => Some(child),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            rumormill_skip::skip("nginx is not installed");
+            rumormill_testkit::skip("nginx is not installed");
             None
         }
         Err(error) => panic!("starting nginx: {error}"),

@@ -39,7 +39,7 @@ pub fn violations(file: &File) -> Vec<Finding> {
 
 /// Returns a finding for each line by which a test decides alone whether it may be skipped.
 pub fn own_skips(file: &File) -> Vec<Finding> {
-    let remedy = "call rumormill_skip::skip, which fails the test with CI=true";
+    let remedy = "call rumormill_testkit::skip, which fails the test with CI=true";
     let lines = (1..).zip(file.text.lines());
     let skips = lines.filter(|(_, line)| SKIPS.iter().any(|skip| line.contains(skip)));
     skips.map(|(number, line)| Finding::new(&file.path, number, line.trim(), remedy)).collect()

@@ -125,7 +125,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("compat", &[]),
-    ("skip", &[]),
+    ("testkit", &[]),
     ("tidy", &[]),
 ];
 /// The only packages that may link transports. Others take an `AnyTransport` and branch on `Caps`.
@@ -142,7 +142,7 @@ const BELOW_TRANSPORTS: &[&str] = &[
     "web-listener",
 ];
 /// What the tests of a transport may need besides. Tests of several transports are in `rumormill`.
-const TESTS_OF_TRANSPORTS: &[&str] = &["registry", "skip", "transport-conformance"];
+const TESTS_OF_TRANSPORTS: &[&str] = &["registry", "testkit", "transport-conformance"];
 
 /// Members that need a newer Rust than the workspace, and declare it. No default feature needs them.
 const NEWER_RUST: &[&str] = &["transport-dtls"];

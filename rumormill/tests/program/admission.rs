@@ -114,7 +114,7 @@ fn the_four_commands_work_between_network_namespaces_without_root() {
         Ok(done) if done.stdout.starts_with(b"the network is up") => {
             assert!(done.status.success(), "{done:#?}")
         }
-        other => rumormill_skip::skip(format!("there are no network namespaces: {other:?}")),
+        other => rumormill_testkit::skip(format!("there are no network namespaces: {other:?}")),
     }
 }
 

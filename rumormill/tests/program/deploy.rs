@@ -21,7 +21,7 @@ fn tool(command: &mut Command) -> Option<(bool, String)> {
             Some((output.status.success(), String::from_utf8_lossy(&text).into_owned()))
         }
         Err(error) => {
-            rumormill_skip::skip(format!("{:?} cannot be run: {error}", command.get_program()));
+            rumormill_testkit::skip(format!("{:?} cannot be run: {error}", command.get_program()));
             None
         }
     }
@@ -185,7 +185,7 @@ fn the_manifest_is_yaml_whose_parts_fit_together() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/kubernetes.yaml");
     let has_yaml = tool(Command::new("python3").args(["-c", "import yaml"]));
     if has_yaml.is_none_or(|(has_it, _)| !has_it) {
-        rumormill_skip::skip("there is no python3 with yaml");
+        rumormill_testkit::skip("there is no python3 with yaml");
         return;
     }
     let parsed = tool(Command::new("python3").args(["-c", script, path]));

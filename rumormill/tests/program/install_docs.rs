@@ -212,7 +212,7 @@ fn formatters_accept_the_pages() {
 fn output(command: &mut Command) -> Option<Output> {
     match command.output() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            rumormill_skip::skip(format!("{:?} is not installed", command.get_program()));
+            rumormill_testkit::skip(format!("{:?} is not installed", command.get_program()));
             None
         }
         output => Some(output.expect("the program can be started")),

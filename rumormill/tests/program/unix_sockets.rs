@@ -60,7 +60,7 @@ fn a_length_header_of_4_gib_does_not_affect_other_clients() {
 #[test]
 fn the_python_client_of_the_docs_gets_its_echo() {
     if Command::new("python3").arg("--version").output().is_err() {
-        return rumormill_skip::skip("there is no python3");
+        return rumormill_testkit::skip("there is no python3");
     }
     let page = include_str!("../../../docs/reference/wire.md");
     let program = page.split("```python\n").nth(1).and_then(|rest| rest.split("```").next());

@@ -155,7 +155,7 @@ fn the_lock_of_another_user_is_respected() {
     let lock = path.with_extension("lock");
     File::create(&lock).unwrap();
     if chown(&lock, Some(1), None).is_err() {
-        return rumormill_skip::skip("only root can give a file away");
+        return rumormill_testkit::skip("only root can give a file away");
     }
     let error = create_error(&path).to_string();
     assert!(error.contains("of user 1, who may listen there"), "{error}");

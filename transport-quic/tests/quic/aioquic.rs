@@ -23,7 +23,7 @@ fn has_aioquic() -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_python_client_exchanges_messages() {
     if !has_aioquic() {
-        return rumormill_skip::skip("python3 has no aioquic");
+        return rumormill_testkit::skip("python3 has no aioquic");
     }
     let dir = tempfile::tempdir().unwrap();
     let key = SecretKey::generate();

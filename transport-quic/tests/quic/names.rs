@@ -36,7 +36,7 @@ async fn a_listener_on_all_interfaces_is_dialled_at_the_loopback() {
 #[tokio::test]
 async fn the_families_do_not_take_each_others_ports() {
     let Ok(mut v6) = quic().listen(&addr("quic://[::1]:0")).await else {
-        return rumormill_skip::skip("there is no IPv6");
+        return rumormill_testkit::skip("there is no IPv6");
     };
     let dialer = quic();
     crate::quic::harness::connect(&dialer, &mut v6).await;

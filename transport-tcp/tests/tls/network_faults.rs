@@ -192,8 +192,8 @@ fn a_path_that_loses_packets_loses_nothing() {
                 String::from_utf8_lossy(&output.stderr)
             )
         }
-        Ok(output) => rumormill_skip::skip(String::from_utf8_lossy(&output.stderr)),
-        Err(error) => rumormill_skip::skip(format!("`unshare` does not run: {error}")),
+        Ok(output) => rumormill_testkit::skip(String::from_utf8_lossy(&output.stderr)),
+        Err(error) => rumormill_testkit::skip(format!("`unshare` does not run: {error}")),
     }
 }
 

@@ -21,7 +21,7 @@ async fn create_key(directory: &Path) -> bool {
         Ok(output) if output.status.success() => true,
         Ok(output) => panic!("{}", String::from_utf8_lossy(&output.stderr)),
         Err(error) => {
-            rumormill_skip::skip(format!("`openssl` does not run: {error}"));
+            rumormill_testkit::skip(format!("`openssl` does not run: {error}"));
             false
         }
     }

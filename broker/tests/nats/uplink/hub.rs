@@ -70,7 +70,7 @@ impl Hub {
     /// Adds settings at the top level, and to the block `leafnodes`.
     pub(super) async fn with(top: &str, of_leaves: &str) -> Option<Self> {
         if program().is_none() {
-            rumormill_skip::skip("there is no nats-server");
+            rumormill_testkit::skip("there is no nats-server");
             return None;
         }
         let (ports, folder) =

@@ -129,7 +129,7 @@ async fn promtool_accepts_the_page() {
         .stderr(Stdio::piped())
         .spawn();
     let Ok(mut promtool) = promtool else {
-        rumormill_skip::skip("promtool is not installed");
+        rumormill_testkit::skip("promtool is not installed");
         return;
     };
     promtool.stdin.take().unwrap().write_all(page().await.as_bytes()).unwrap();

@@ -234,7 +234,7 @@ fn a_wrong_port_of_the_uplink_is_logged_once_and_shown() {
 fn clients_are_told_of_the_brokers_at_the_same_hub() {
     let runs = |program: &&str| Command::new(program).arg("-v").output().is_ok();
     let Some(program) = ["nats-server", "/usr/sbin/nats-server"].into_iter().find(runs) else {
-        return rumormill_skip::skip("there is no nats-server");
+        return rumormill_testkit::skip("there is no nats-server");
     };
     let (folder, mut command) = (Folder::new(), Command::new(program));
     let config = "listen: \"127.0.0.1:-1\"\nleafnodes { listen: \"127.0.0.1:-1\" }\n";

@@ -67,7 +67,7 @@ fn check_with_promtool(page: &str) {
     let mut command = Command::new("promtool");
     command.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
     let Ok(mut promtool) = command.spawn() else {
-        return rumormill_skip::skip("promtool is not installed");
+        return rumormill_testkit::skip("promtool is not installed");
     };
     promtool.stdin.take().expect("a pipe").write_all(page.as_bytes()).expect("it reads");
     let checked = promtool.wait_with_output().expect("it ends");

@@ -95,7 +95,7 @@ fn the_reload_command_prints_the_result() {
 fn a_socket_opened_by_systemd_is_used_for_admin() {
     let activate = "/usr/bin/systemd-socket-activate";
     if !std::path::Path::new(activate).exists() {
-        rumormill_skip::skip(format!("there is no {activate}"));
+        rumormill_testkit::skip(format!("there is no {activate}"));
         return;
     }
     let folder = folder();
