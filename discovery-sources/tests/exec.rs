@@ -29,29 +29,20 @@ async fn failures_name_their_cause() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn the_children_of_a_program_end_when_the_node_stops_waiting() {
-    use std::{fs, time::Duration};
+    use std::fs;
 
-    use tokio::time::{interval, timeout};
-
-    async fn wait_for<T>(mut value: impl FnMut() -> Option<T>) -> T {
-        let mut ticks = interval(Duration::from_millis(10));
-        loop {
-            ticks.tick().await;
-            if let Some(value) = value() {
-                return value;
-            }
-        }
-    }
+    use rumormill_testkit::until;
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("pid");
     let script = format!("sleep 100 %26 echo $! >{}; wait", file.display());
     let source = format!("exec://sh?timeout=1m&args=-c '{script}'");
-    let pid = tokio::select! {
+    let pid = || fs::read_to_string(&file).unwrap_or_default();
+    tokio::select! {
         answer = ask(&source) => panic!("{answer:?}"),
-        pid = wait_for(|| fs::read_to_string(&file).ok().filter(|pid| pid.ends_with('\n'))) => pid,
-    };
-    let stat = format!("/proc/{}/stat", pid.trim());
+        () = until(|| pid().ends_with('\n')) => {}
+    }
+    let stat = format!("/proc/{}/stat", pid().trim());
     let is_running = || fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
-    timeout(Duration::from_secs(30), wait_for(|| (!is_running()).then_some(()))).await.unwrap();
+    until(|| !is_running()).await;
 }

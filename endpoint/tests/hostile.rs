@@ -15,6 +15,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inboxes, Rejected, Snapshot};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_testkit::Wait;
 use rumormill_transport_api::{Addr, Context};
 use rumormill_transport_mem::Network;
 
@@ -105,13 +106,7 @@ async fn timeout<T>(future: impl Future<Output = T>) -> Option<T> {
     tokio::time::timeout(Duration::from_secs(10), future).await.ok()
 }
 
-/// Waits until `holds` returns true.
+/// Waits until `holds` returns true, and shows a snapshot if it never does.
 async fn until(holds: impl Fn() -> bool, snapshot: impl Fn() -> Snapshot) {
-    let condition = async {
-        let mut tick = tokio::time::interval(Duration::from_millis(1));
-        while !holds() {
-            tick.tick().await;
-        }
-    };
-    assert!(timeout(condition).await.is_some(), "{:?}", snapshot());
+    assert!(Wait::within(Duration::from_secs(10)).holds(holds).await, "{:?}", snapshot());
 }

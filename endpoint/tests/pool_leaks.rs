@@ -7,12 +7,10 @@ use std::{env, fs, path::PathBuf, process, sync::Arc, time::Duration};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::pool::{Idempotency, Limits, Pool};
 use rumormill_registry::Registry;
+use rumormill_testkit::until;
 use rumormill_transport_api::{Addr, Limits as Serving, Server, Target, serve};
 use rumormill_transport_conformance::run_alone;
-use tokio::{
-    runtime::Handle,
-    time::{Instant, sleep_until, timeout},
-};
+use tokio::{runtime::Handle, time::timeout};
 
 const CHECKOUTS: usize = 10_000;
 const PEERS: usize = 10;
@@ -134,14 +132,6 @@ fn tasks() -> usize {
     Handle::current().metrics().num_alive_tasks()
 }
 
-async fn until(expected: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + 20 * SECOND;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "waited in vain for {expected}");
-        sleep_until(Instant::now() + Duration::from_millis(5)).await;
-    }
-}
-
 #[test]
 fn a_pool_does_not_grow_under_churn_and_leaks_nothing() {
     let test = "::a_pool_does_not_grow_under_churn_and_leaks_nothing";
@@ -172,9 +162,6 @@ async fn check() {
             drop(pool)
         }
         drop(peers);
-        until("all descriptors and tasks to be gone", || {
-            descriptors() <= at_first && tasks() <= tasks_at_first
-        })
-        .await;
+        until(|| descriptors() <= at_first && tasks() <= tasks_at_first).await;
     }
 }

@@ -18,6 +18,7 @@ use rumormill::{
     tickets::{Invitation, StateDir},
     transport::Context,
 };
+use rumormill_testkit::Wait;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -112,13 +113,7 @@ async fn pause(seconds: u64) {
     sleep_until(Instant::now() + Duration::from_secs(seconds)).await;
 }
 
-async fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(300);
-    while !holds() {
-        assert!(Instant::now() < deadline, "not so: {what}");
-        sleep_until(Instant::now() + Duration::from_millis(50)).await;
-    }
-}
+const WAIT: Wait = Wait::within(Duration::from_secs(300)).every(Duration::from_millis(50));
 
 /// Waits until these nodes are ready, and are each other's only live members.
 async fn converged(nodes: &[&Node]) {
@@ -128,7 +123,7 @@ async fn converged(nodes: &[&Node]) {
             |other: &&Node| other.id() == node.id() || live.iter().any(|it| it.node == other.id());
         node.is_ready() && live.len() + 1 == nodes.len() && nodes.iter().all(is_seen)
     };
-    wait_until("the nodes see each other", || nodes.iter().all(sees_all)).await;
+    WAIT.until(|| nodes.iter().all(sees_all)).await;
 }
 
 fn lists(node: &Node, member: &Node) -> bool {
@@ -167,8 +162,8 @@ async fn a_removal_reaches_a_member_that_was_away_and_survives_a_restart() {
     converged(&[&b, &away]).await;
     let is_denied =
         |node: &Node| node.endpoint().admits(out.id(), &out.endpoint().ticket()).is_err();
-    wait_until("the member that was away knows", || is_denied(&away)).await;
-    wait_until("the removed node is not ready", || !out.is_ready()).await;
+    WAIT.until(|| is_denied(&away)).await;
+    WAIT.until(|| !out.is_ready()).await;
 
     b.crash().await;
     away.crash().await;
@@ -186,10 +181,7 @@ async fn a_removed_node_is_not_heard_through_a_member_that_does_not_know() {
     assert!(stale.protocols().stop_serving("rumormill/revocations/1"));
     pause(1).await;
     out.state().set("key", "before").unwrap();
-    wait_until("its state has arrived", || {
-        a.state().of(out.id()).is_some_and(|it| it.get("key").is_some())
-    })
-    .await;
+    WAIT.until(|| a.state().of(out.id()).is_some_and(|it| it.get("key").is_some())).await;
     a.remove(out.id()).await.unwrap();
     out.state().set("key", "after").unwrap();
     assert!(is_heard(&out, &stale).await && is_heard(&stale, &a).await);
@@ -203,7 +195,7 @@ async fn a_node_with_another_secret_is_refused() {
     let start =
         async |host| machines.start(host, machines.builder(host, Secret::generate().into())).await;
     let (a, b) = (start("a").await, start("b").await);
-    wait_until("it was refused", || b.join_attempts().iter().any(|it| it.outcome.is_err())).await;
+    WAIT.until(|| b.join_attempts().iter().any(|it| it.outcome.is_err())).await;
     assert!(a.members().is_empty() && !b.is_ready());
 }
 

@@ -9,7 +9,8 @@ use rumormill::{
     state::{MAX_STATE, MemberChanges, Removal, StateError},
     testing::{Cluster, Link},
 };
-use tokio::time::{Instant, sleep_until, timeout};
+use rumormill_testkit::Wait;
+use tokio::time::{Instant, sleep_until};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -23,7 +24,10 @@ async fn a_view_has_the_own_node_and_changes_say_why() {
     let b = cluster.start_with("b", |node| node.tag("role", "db")).await.unwrap();
     next(&mut changes, |it| matches!(it, MemberChange::Added(member) if member.id() == b.id()))
         .await;
-    assert_eq!(soon(a.state().wait_for(|view| view.ready().len() == 2)).await.unwrap().len(), 2);
+    assert_eq!(
+        WAIT.soon(a.state().wait_for(|view| view.ready().len() == 2)).await.unwrap().len(),
+        2
+    );
     b.state().set_tag("role", "web").unwrap();
     next(&mut changes, |change| change.member().tag("role") == Some("web")).await;
 
@@ -39,7 +43,7 @@ async fn a_view_has_the_own_node_and_changes_say_why() {
     assert_eq!(removal(&mut changes).await, Removal::Left);
 
     cluster.leave("a").await;
-    soon(async { while changes.next().await.is_some() {} }).await;
+    WAIT.soon(async { while changes.next().await.is_some() {} }).await;
     assert_eq!(a.state().set("key", "value"), Err(StateError::Closed));
 }
 
@@ -50,7 +54,7 @@ async fn a_synced_joiner_selects_by_the_tags_of_all() {
     let plain = cluster.start("plain").await.unwrap();
     cluster.converged().await;
     let joiner = cluster.start("joiner").await.unwrap();
-    soon(joiner.synced()).await;
+    WAIT.soon(joiner.synced()).await;
     assert_eq!(names(&joiner.select(&"role=db".parse().unwrap())), ["n0", "n1"]);
     assert_eq!(names(&joiner.select(&"!role".parse().unwrap())), ["joiner", "plain"]);
 
@@ -67,7 +71,7 @@ async fn a_slow_reader_of_keys_gets_the_present_values() {
     pause(MINUTE).await;
     let mut keys = nodes[0].state().watch_keys("shard/");
     let mut next = async || {
-        let change = soon(keys.next()).await.unwrap();
+        let change = WAIT.soon(keys.next()).await.unwrap();
         (change.node, change.key.into_string(), change.value)
     };
     let change =
@@ -108,7 +112,7 @@ async fn the_largest_state_crosses_a_network_of_lossy_datagrams() {
     let joiner = cluster.start_with("joiner", datagrams).await.unwrap();
     let has_it = |view: &View| view.get(nodes[0].id())?.state()?.get("key").map(|it| it == value);
     for node in nodes.iter().chain([&joiner]) {
-        soon(node.state().wait_for(|view| has_it(view) == Some(true))).await.unwrap();
+        WAIT.soon(node.state().wait_for(|view| has_it(view) == Some(true))).await.unwrap();
     }
 }
 
@@ -131,18 +135,18 @@ async fn owners_agree_and_follow_readiness() {
     let placement = Placement::new("test").partitions(64);
     let mut owners: Vec<_> = nodes.iter().map(|node| node.owners(placement.clone())).collect();
     assert_eq!(owners[2].current().owner("key"), None);
-    assert_eq!(soon(owners[2].changed()).await.unwrap().gained().count(), 0);
+    assert_eq!(WAIT.soon(owners[2].changed()).await.unwrap().gained().count(), 0);
     assert!(!late.is_ready());
 
     late.state().set_readiness(Readiness::Ready).unwrap();
-    let gained: Vec<_> = soon(owners[2].changed()).await.unwrap().gained().collect();
+    let gained: Vec<_> = WAIT.soon(owners[2].changed()).await.unwrap().gained().collect();
     pause(MINUTE).await;
     let all: Vec<_> = owners.iter().map(rumormill::Owners::current).collect();
     assert!(late.is_ready() && all.iter().all(|one| one.fingerprint() == all[0].fingerprint()));
     assert_eq!(all.iter().map(|one| one.my_partitions().count()).sum::<usize>(), 64);
 
     late.state().set_readiness(Readiness::Draining).unwrap();
-    let change = soon(owners[2].changed()).await.unwrap();
+    let change = WAIT.soon(owners[2].changed()).await.unwrap();
     assert!(!gained.is_empty() && change.lost().eq(gained) && !late.is_ready());
 }
 
@@ -152,12 +156,12 @@ async fn a_restart_is_a_change_of_owners_and_a_minority_owns_nothing() {
     let nodes = start(&mut cluster, 3, |node| node).await;
     let mut owners =
         nodes[0].owners(Placement::new("test").partitions(1).replicas(3).min_members(2));
-    assert_eq!(soon(owners.changed()).await.unwrap().new.owners("key").len(), 3);
+    assert_eq!(WAIT.soon(owners.changed()).await.unwrap().new.owners("key").len(), 3);
 
     cluster.start("n2").await.unwrap();
-    assert!(soon(owners.changed()).await.unwrap().new_owners(0).eq([nodes[2].id()]));
+    assert!(WAIT.soon(owners.changed()).await.unwrap().new_owners(0).eq([nodes[2].id()]));
     cluster.partition(&["n0"]);
-    soon(owners.wait_for(|owners| owners.owner("key").is_none())).await.unwrap();
+    WAIT.soon(owners.wait_for(|owners| owners.owner("key").is_none())).await.unwrap();
 }
 
 #[cfg(feature = "typed")]
@@ -179,7 +183,7 @@ mod shared {
 
     async fn have(values: &[Shared<Set>], len: usize) {
         for value in values {
-            soon(value.subscribe().wait_for(|set| set.0.len() == len)).await.unwrap();
+            WAIT.soon(value.subscribe().wait_for(|set| set.0.len() == len)).await.unwrap();
         }
     }
 
@@ -204,7 +208,7 @@ mod shared {
         have(&values, 1002).await;
 
         let joiner = hold(&cluster.start("joiner").await.unwrap());
-        soon(joiner.synced()).await;
+        WAIT.soon(joiner.synced()).await;
         assert_eq!(joiner.read(|set| set.0.len()), 1002);
     }
 
@@ -215,7 +219,7 @@ mod shared {
         let value = hold("set/1").unwrap();
         assert!(matches!(hold("set/1"), Err(SharedError::Duplicate { .. })));
         assert!(matches!(hold("a set"), Err(SharedError::InvalidName { .. })));
-        soon(value.synced()).await;
+        WAIT.soon(value.synced()).await;
         drop(value);
         assert!(node.state().local().is_empty() && hold("set/1").is_ok());
     }
@@ -237,7 +241,7 @@ async fn start(
 /// Skips changes up to the first one for which `is_it` holds.
 async fn next(changes: &mut MemberChanges, is_it: impl Fn(&MemberChange) -> bool) -> MemberChange {
     loop {
-        let change = soon(changes.next()).await.unwrap();
+        let change = WAIT.soon(changes.next()).await.unwrap();
         if is_it(&change) {
             return change;
         }
@@ -246,7 +250,7 @@ async fn next(changes: &mut MemberChanges, is_it: impl Fn(&MemberChange) -> bool
 
 async fn removal(changes: &mut MemberChanges) -> Removal {
     loop {
-        if let MemberChange::Removed { reason, .. } = soon(changes.next()).await.unwrap() {
+        if let MemberChange::Removed { reason, .. } = WAIT.soon(changes.next()).await.unwrap() {
             return reason;
         }
     }
@@ -256,11 +260,7 @@ fn names(view: &View) -> Vec<&str> {
     view.iter().map(|member| member.name()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-#[track_caller]
-fn soon<T>(future: impl Future<Output = T>) -> impl Future<Output = T> {
-    let caller = std::panic::Location::caller();
-    async move { timeout(3 * MINUTE, future).await.unwrap_or_else(|_| panic!("{caller} timed out")) }
-}
+const WAIT: Wait = Wait::within(Duration::from_secs(180));
 
 async fn pause(duration: Duration) {
     sleep_until(Instant::now() + duration).await;

@@ -1,9 +1,10 @@
 //! Peers whose names an authority has certified.
 
 use rcgen::{PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Error, Expect, Listener, PeerIdentity, Target, Transport};
 
-use crate::support::{accept, listen, node, pki::Authority, recv, send, soon};
+use crate::support::{accept, listen, node, pki::Authority, recv, send};
 
 #[tokio::test]
 async fn peers_prove_names_on_both_curves() {

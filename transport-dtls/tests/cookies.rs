@@ -1,12 +1,12 @@
 //! Floods of ClientHellos from many addresses.
 
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Listener, Target, Transport};
 use tokio::{net::UdpSocket, time::Duration, time::timeout};
 
 use crate::support::{
     accept, counted_node, listen, node,
     relay::{Relay, To},
-    soon,
 };
 
 /// Returns the first two datagrams of a dialer: without a cookie, and with one. The cookie is for the

@@ -2,12 +2,13 @@
 
 use std::{collections::HashSet, sync::mpsc};
 
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Batch, Error, Listener, Reader, Target, Transport, Writer};
 
 use crate::support::{
     accept, listen, node, recv,
     relay::{Relay, To},
-    send, soon,
+    send,
 };
 
 /// Returns a rule by which datagrams are lost and repeated in each direction. More and more of them arrive

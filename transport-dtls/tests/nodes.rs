@@ -1,10 +1,13 @@
 //! Conns between two nodes.
 
+use std::time::Duration;
+
+use rumormill_testkit::{Wait, soon};
 use rumormill_transport_api::{
     Batch, Error, Expect, Listener, PeerIdentity, Target, Transport, Writer,
 };
 
-use crate::support::{accept, listen, node, recv, send, soon};
+use crate::support::{accept, listen, node, recv, send};
 
 #[tokio::test]
 async fn nodes_prove_themselves_to_each_other_in_both_versions() {
@@ -45,7 +48,8 @@ async fn another_node_is_not_dialled() {
 async fn a_silent_address_is_unreachable() {
     let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let addr = format!("dtls://{}", silent.local_addr().unwrap());
-    let error = soon(node().1.dial(&Target::new(addr.parse().unwrap()))).await.map(drop);
+    let wait = Wait::within(Duration::from_secs(30));
+    let error = wait.soon(node().1.dial(&Target::new(addr.parse().unwrap()))).await.map(drop);
     let error = error.unwrap_err();
     assert!(matches!(error, Error::Unreachable { .. }) && error.is_retryable(), "{error:?}");
 }

@@ -3,6 +3,7 @@
 use std::{io::ErrorKind, path::Path, process::Stdio, time::Duration};
 
 use rcgen::PKCS_ECDSA_P256_SHA256;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Error, Listener, PeerIdentity, Target, Transport};
 use rumormill_transport_dtls::{Dtls, DtlsConn};
 use tokio::{
@@ -11,7 +12,7 @@ use tokio::{
     time::interval,
 };
 
-use crate::support::{accept, listen, pki::Authority, recv, send, soon};
+use crate::support::{accept, listen, pki::Authority, recv, send};
 
 /// A running `openssl`.
 struct OpenSsl {

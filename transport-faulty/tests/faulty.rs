@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Addr, AnyTransport, Batch, Caps, Conn, Delivery, Error, FrameReader, FrameWriter, Framing,
     Info, Listener, Reader, Result, Target, Transport, Writer,
@@ -294,10 +295,6 @@ async fn receive_all(reader: &mut impl Reader) -> Vec<u32> {
     let mut got = Vec::new();
     while soon(reader.recv(&mut got)).await.is_ok() {}
     numbers(&got)
-}
-
-async fn soon<O>(future: impl Future<Output = O>) -> O {
-    timeout(ms(60_000), future).await.expect("it does not wait for ever")
 }
 
 fn batch(range: Range<u32>) -> Batch {

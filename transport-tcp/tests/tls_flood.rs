@@ -9,6 +9,7 @@ use rumormill_identity::{
     SecretKey,
     tls::{Sessions, Tls as Identity},
 };
+use rumormill_testkit::until;
 use rumormill_transport_api::{
     Addr, AnyTransport, Batch, Context, Counters, Limits, Reader, Target, Transport, Writer, serve,
 };
@@ -61,15 +62,6 @@ async fn echo(to: &Addr) {
     timeout(Duration::from_secs(60), echoing).await.expect("an echo in time");
 }
 
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let holds = async {
-        while !condition() {
-            tokio::task::yield_now().await;
-        }
-    };
-    timeout(Duration::from_secs(60), holds).await.unwrap_or_else(|_| panic!("{what}"));
-}
-
 fn descriptors() -> usize {
     std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
 }
@@ -103,12 +95,12 @@ async fn flood() {
         }
     }
     echo(&addr).await;
-    until("the table to keep 1,024", || count as u64 <= counters.conns_evicted.get() + 1024).await;
+    until(|| count as u64 <= counters.conns_evicted.get() + 1024).await;
     drop(flood);
     let ended = || counters.conns_evicted.get() + counters.conns_vanished.get();
-    until("all handshakes to end", || ended() == count as u64).await;
+    until(|| ended() == count as u64).await;
     let served = server.stop(Duration::from_secs(20)).await;
     assert_eq!(served.accepted, count as u64 / 500 + 1, "{served:?}");
     let alive = || Handle::current().metrics().num_alive_tasks();
-    until("descriptors and tasks to be gone", || descriptors() <= open && alive() <= tasks).await;
+    until(|| descriptors() <= open && alive() <= tasks).await;
 }

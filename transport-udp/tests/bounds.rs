@@ -4,9 +4,10 @@ use std::{future::ready, time::Duration};
 
 use crate::support::{
     accept, accept_raw_peer, addr, batch, counted, dial_from, is_busy, is_cut, listen, poll_once,
-    raw_peer, recv, recv_to_end, send, send_raw, soon, until,
+    raw_peer, recv, recv_to_end, send, send_raw,
 };
 use bytes::Bytes;
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{Addr, Error, Limits, Listener, Reader, Writer, serve};
 use rumormill_transport_udp::{Settings, UdpReader};
 use tokio::{net::UdpSocket, time::timeout};

@@ -2,9 +2,10 @@
 
 use crate::support::{
     accept, accept_raw_peer, addr, batch, connect, counted, dial, dial_from, is_busy, listen,
-    poll_once, raw_peer, recv, send, send_raw, socket_addr, soon, until,
+    poll_once, raw_peer, recv, send, send_raw, socket_addr,
 };
 use bytes::Bytes;
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{
     Batch, Caps, Context, Error, Expect, Listener, Options, Reader, Target, Transport, Writer,
     with_causes,

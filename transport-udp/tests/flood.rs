@@ -8,9 +8,8 @@ use std::{
     net::{Ipv4Addr, SocketAddr, UdpSocket},
 };
 
-use crate::support::{
-    addr, counted, dial_from, listen, raw_peer, recv, send_raw, socket_addr, until,
-};
+use crate::support::{addr, counted, dial_from, listen, raw_peer, recv, send_raw, socket_addr};
+use rumormill_testkit::{Wait, until};
 use rumormill_transport_api::Listener;
 use rumormill_transport_conformance::run_alone;
 use rumormill_transport_udp::Settings;
@@ -35,7 +34,7 @@ async fn flood() {
         // Datagrams that the kernel drops are not counted, so its queue must not fill up.
         let evicted = (number as usize + 1).saturating_sub(BACKLOG) as u64;
         if number % 64 == 0 {
-            until(|| counters.conns_evicted.get() == evicted).await;
+            Wait::DEFAULT.without_pause().until(|| counters.conns_evicted.get() == evicted).await;
         }
         if number == SOURCES / 4 {
             before = resident();

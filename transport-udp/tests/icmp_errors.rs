@@ -6,8 +6,9 @@ use std::io;
 
 use crate::support::{
     UdpConn, accept_raw_peer, addr, batch, counted, dial, dial_from, listen, raw_peer, recv, send,
-    send_raw, soon, until,
+    send_raw,
 };
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{Addr, Batch, Error, Listener, Reader, Writer};
 use rumormill_transport_udp::{Settings, Udp, UdpReader};
 use tokio::net::UdpSocket;

@@ -4,9 +4,10 @@ use std::net::UdpSocket;
 
 use crate::support::{
     accept_raw_peer, addr, batch, connect, counted, is_cut, listen, poll_once, raw_peer, recv,
-    send, send_raw, socket_addr, soon, until,
+    send, send_raw, socket_addr,
 };
 use bytes::Bytes;
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{Addr, Batch, Error, Listener, Reader, Transport, Writer};
 use rumormill_transport_udp::{Settings, Udp};
 use tokio::runtime::{Handle, Runtime};

@@ -9,8 +9,9 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use crate::support::{UdpConn, addr, counted, dial, is_cut, poll_once, recv, send, soon, until};
+use crate::support::{UdpConn, addr, counted, dial, is_cut, poll_once, recv, send};
 use bytes::Bytes;
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{Addr, Batch, Conn, Listener, Reader, Transport, Writer};
 use rumormill_transport_udp::{Settings, Udp, UdpListener};
 use tokio::{runtime::Runtime, task::JoinSet};

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::support::{UdpConn, addr, counted, raw_peer, send_raw, soon, until};
+use crate::support::{UdpConn, addr, counted, raw_peer, send_raw};
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{
     Addr, Batch, Conn, Counters, Listener, Reader, Result, Transport, Writer,
 };

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use crate::support::{accept, addr, batch, recv, soon};
+use crate::support::{accept, addr, batch, recv};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Listener, Transport, Writer};
 use rumormill_transport_udp::{Settings, Udp};
 use tokio::net::UdpSocket;

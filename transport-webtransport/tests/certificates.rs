@@ -13,11 +13,11 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::support::{listen, soon};
+use crate::support::{WAIT, listen};
 
 async fn dial(addr: &str) -> Result<(), Error> {
     let target = addr.parse::<Addr>().expect("an address").into();
-    soon(WebTransport::default().dial(&target)).await.map(drop)
+    WAIT.soon(WebTransport::default().dial(&target)).await.map(drop)
 }
 
 #[tokio::test]
@@ -26,15 +26,15 @@ async fn a_listener_is_known_by_the_hashes_in_its_address() {
     let addr = listener.addr().to_string();
     let bare = addr.split('?').next().unwrap().to_owned();
     let target = listener.addr().clone().into();
-    let dialled = soon(WebTransport::default().dial(&target)).await.unwrap();
+    let dialled = WAIT.soon(WebTransport::default().dial(&target)).await.unwrap();
     assert!(dialled.info.caps.secure);
-    assert_eq!(soon(listener.accept()).await.unwrap().info.proof, None);
+    assert_eq!(WAIT.soon(listener.accept()).await.unwrap().info.proof, None);
 
     let error = dial(&format!("{bare}?cert_hash={}", "00".repeat(32))).await.unwrap_err();
     assert!(matches!(error, Error::Unproven { .. }), "{error:?}");
     assert!(error.to_string().contains("dial its current address"), "{error}");
     // Nodes verify each other above the transport.
-    let conn = soon(WebTransport::default().dial(&bare.parse::<Addr>().unwrap().into())).await;
+    let conn = WAIT.soon(WebTransport::default().dial(&bare.parse::<Addr>().unwrap().into())).await;
     assert!(!conn.unwrap().info.caps.secure);
 }
 
@@ -56,7 +56,7 @@ async fn a_listener_with_the_certificate_but_not_its_key_is_refused() {
     let config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).unwrap()));
     let listener = Endpoint::server(config, ([127, 0, 0, 1], 0).into()).unwrap();
     let addr = format!("wt://{}?cert_hash={hash}", listener.local_addr().unwrap());
-    let handshake = soon(async { listener.accept().await.unwrap().await.map(drop) });
+    let handshake = WAIT.soon(async { listener.accept().await.unwrap().await.map(drop) });
     let (dialled, accepted) = tokio::join!(dial(&addr), handshake);
     assert!(dialled.is_err() && accepted.is_err(), "{dialled:?}, {accepted:?}");
 }
@@ -65,7 +65,7 @@ async fn a_listener_with_the_certificate_but_not_its_key_is_refused() {
 async fn an_identity_cannot_be_expected() {
     let addr = listen("").await.addr().clone();
     let target = Target { expect: Expect::Name("localhost".into()), ..Target::new(addr) };
-    let dialled = soon(WebTransport::default().dial(&target)).await;
+    let dialled = WAIT.soon(WebTransport::default().dial(&target)).await;
     assert!(matches!(dialled, Err(Error::Unsupported { .. })));
 }
 

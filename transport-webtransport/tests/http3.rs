@@ -8,7 +8,7 @@ use rumormill_transport_webtransport::{WebTransport, WtListener};
 use tokio::{net::UdpSocket, time::timeout};
 use web_transport_proto::{ConnectError, ConnectRequest};
 
-use crate::support::{HEADER, RawClient, get, listen, recv, soon};
+use crate::support::{HEADER, RawClient, WAIT, get, listen, recv};
 
 /// Accepts conns until the test ends, and closes them.
 fn serve(mut listener: WtListener) -> Addr {
@@ -20,7 +20,7 @@ fn serve(mut listener: WtListener) -> Addr {
 /// Returns the status with which a request is refused.
 async fn refusal(client: &RawClient, addr: &Addr, request: &ConnectRequest) -> u16 {
     let connection = client.connect(addr).await.expect("a connection");
-    let (response, _streams) = soon(client.request(&connection, request)).await;
+    let (response, _streams) = WAIT.soon(client.request(&connection, request)).await;
     match response {
         Err(ConnectError::WrongStatus(Some(status))) => status.as_u16(),
         other => panic!("{other:?}"),
@@ -41,7 +41,7 @@ async fn requests_that_open_no_session_get_a_status() {
     assert_eq!(refusal(&client, &addr, &with_origin("https://attacker.example")).await, 403);
     let connection = client.connect(&addr).await.unwrap();
     let request = with_origin("https://a.example");
-    assert!(soon(client.request(&connection, &request)).await.0.is_ok());
+    assert!(WAIT.soon(client.request(&connection, &request)).await.0.is_ok());
 }
 
 /// Sends these bytes as a request, and returns the beginning of the response.
@@ -50,7 +50,7 @@ async fn respond(client: &RawClient, connection: &Connection, request: &[u8]) ->
     let (mut send, mut recv) = connection.open_bi().await.expect("a stream");
     send.write_all(request).await.expect("sending");
     send.finish().expect("an open stream");
-    soon(recv.read_to_end(1000)).await.expect("a response")
+    WAIT.soon(recv.read_to_end(1000)).await.expect("a response")
 }
 
 #[tokio::test]
@@ -78,13 +78,14 @@ async fn silent_and_slow_clients_delay_nobody_and_are_dropped() {
     let client = RawClient::new();
     let mut stalled = Vec::new();
     for step in 0..60 {
-        let connection = soon(client.connect(&addr)).await.unwrap();
+        let connection = WAIT.soon(client.connect(&addr)).await.unwrap();
         if 0 < step % 3 {
             client.send_settings(&connection).await;
         }
         if step % 3 == 2 {
             // Half of the header of a stream.
-            let (response, request) = soon(client.request(&connection, &get(&addr, "/"))).await;
+            let (response, request) =
+                WAIT.soon(client.request(&connection, &get(&addr, "/"))).await;
             response.unwrap();
             let (mut send, recv) = connection.open_bi().await.unwrap();
             send.write_all(&HEADER[..1]).await.unwrap();
@@ -92,9 +93,9 @@ async fn silent_and_slow_clients_delay_nobody_and_are_dropped() {
         }
         stalled.push(connection);
     }
-    soon(WebTransport::default().dial(&addr.into())).await.unwrap();
+    WAIT.soon(WebTransport::default().dial(&addr.into())).await.unwrap();
     for connection in stalled {
-        soon(connection.closed()).await;
+        WAIT.soon(connection.closed()).await;
     }
 }
 
@@ -108,7 +109,7 @@ async fn many_pending_handshakes_make_clients_validate_their_address() {
         let (client, addr) = (client.clone(), addr.clone());
         tokio::spawn(async move { client.connect(&addr).await });
     }
-    soon(async {
+    WAIT.soon(async {
         let mut packet = [0; 2048];
         loop {
             let (len, from) = relay.recv_from(&mut packet).await.unwrap();
@@ -129,12 +130,12 @@ async fn a_client_has_one_stream_and_ends_its_session() {
     let addr = listener.addr().clone();
     let client = RawClient::new();
     let connection = client.connect(&addr).await.unwrap();
-    let (response, mut request) = soon(client.request(&connection, &get(&addr, "/"))).await;
+    let (response, mut request) = WAIT.soon(client.request(&connection, &get(&addr, "/"))).await;
     response.unwrap();
     let (mut send, _recv) = connection.open_bi().await.unwrap();
     send.write_all(HEADER).await.unwrap();
     send.write_all(b"\0\0\0\x02hi").await.unwrap();
-    let mut conn = soon(listener.accept()).await.unwrap();
+    let mut conn = WAIT.soon(listener.accept()).await.unwrap();
     assert_eq!(recv(&mut conn.reader).await.unwrap(), ["hi"]);
     let another = timeout(Duration::from_millis(50), connection.open_bi()).await;
     assert!(another.is_err(), "a second stream was opened");
@@ -146,9 +147,9 @@ async fn a_client_has_one_stream_and_ends_its_session() {
 async fn a_frame_beyond_the_limit_ends_the_conn() {
     let mut listener = listen("?max_message=1KiB").await;
     let addr = listener.addr().clone();
-    let mut dialled = soon(WebTransport::default().dial(&addr.into())).await.unwrap();
-    let mut accepted = soon(listener.accept()).await.unwrap();
-    soon(dialled.writer.send(&mut [vec![0; 1025]].into_iter().collect())).await.unwrap();
+    let mut dialled = WAIT.soon(WebTransport::default().dial(&addr.into())).await.unwrap();
+    let mut accepted = WAIT.soon(listener.accept()).await.unwrap();
+    WAIT.soon(dialled.writer.send(&mut [vec![0; 1025]].into_iter().collect())).await.unwrap();
     let error = recv(&mut accepted.reader).await.unwrap_err();
     assert!(matches!(error, Error::TooLarge { len: 1025, max: 1024 }), "{error:?}");
 }
@@ -158,7 +159,7 @@ async fn a_dialer_is_told_why_it_was_refused() {
     let addr = serve(listen("?path=/chat").await).to_string();
     let dial = async |addr: String| {
         let target = addr.parse::<Addr>().unwrap().into();
-        soon(WebTransport::default().dial(&target)).await.map(drop).unwrap_err().to_string()
+        WAIT.soon(WebTransport::default().dial(&target)).await.map(drop).unwrap_err().to_string()
     };
     let error = dial(addr.replace("/chat", "/")).await;
     assert!(error.contains("set the option 'path'"), "{error}");
@@ -173,9 +174,9 @@ async fn a_datagram_of_another_session_is_counted_and_skipped() {
     let client = RawClient::new();
     let connection = client.connect(&addr).await.unwrap();
     let request = get(&addr, "/?datagrams=true");
-    let (response, _request) = soon(client.request(&connection, &request)).await;
+    let (response, _request) = WAIT.soon(client.request(&connection, &request)).await;
     response.unwrap();
-    let mut conn = soon(listener.accept()).await.unwrap();
+    let mut conn = WAIT.soon(listener.accept()).await.unwrap();
     let mut into = Vec::new();
     let sending = async {
         loop {
@@ -187,6 +188,6 @@ async fn a_datagram_of_another_session_is_counted_and_skipped() {
             }
         }
     };
-    soon(sending).await;
+    WAIT.soon(sending).await;
     assert!(into.iter().all(|message| message == "ours"), "{into:?}");
 }

@@ -10,6 +10,7 @@ use std::{
 
 use quinn::{ClientConfig, Connection, Endpoint, RecvStream, SendStream};
 use rumormill_identity::tls::provider;
+use rumormill_testkit::Wait;
 use rumormill_transport_api::{Addr, Error, Reader, Transport, bytes::Bytes};
 use rumormill_transport_webtransport::{WebTransport, WtListener};
 use rustls::{
@@ -17,13 +18,11 @@ use rustls::{
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
-use tokio::{io::Join, time::timeout};
+use tokio::io::Join;
 use web_transport_proto::{ConnectError, ConnectRequest, ConnectResponse, Settings};
 
-/// Awaits a future, and panics if it takes very long.
-pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
-    timeout(Duration::from_secs(20), future).await.expect("less than 20 s")
-}
+/// Shorter than the idle timeout, which would end a connection even if its close were lost.
+pub(crate) const WAIT: Wait = Wait::within(Duration::from_secs(25));
 
 /// Listens on the loopback interface, with these options.
 pub(crate) async fn listen(options: &str) -> WtListener {
@@ -33,7 +32,7 @@ pub(crate) async fn listen(options: &str) -> WtListener {
 
 pub(crate) async fn recv(reader: &mut impl Reader) -> Result<Vec<Bytes>, Error> {
     let mut into = Vec::new();
-    soon(reader.recv(&mut into)).await.map(|()| into)
+    WAIT.soon(reader.recv(&mut into)).await.map(|()| into)
 }
 
 /// A client that accepts any certificate.

@@ -1,5 +1,6 @@
 //! How a listener answers requests that open no conn, and what a dialer makes of other servers.
 
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Error, Listener, Target, Transport};
 use rumormill_transport_ws::Ws;
 use tokio::{
@@ -8,7 +9,7 @@ use tokio::{
     select,
 };
 
-use crate::support::{echo, listen, soon};
+use crate::support::{echo, listen};
 
 /// Sends a request to a listener, and returns all that it answers until it closes the stream.
 async fn answer_to(options: &str, request: &[u8]) -> String {

@@ -2,6 +2,7 @@
 
 use std::{io::ErrorKind, path::Path, process::Stdio, time::Duration};
 
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Addr, Conn, Error, Listener, Transport, Writer, bytes::Bytes};
 use rumormill_transport_ws::Ws;
 use tokio::{
@@ -10,7 +11,7 @@ use tokio::{
     time::interval,
 };
 
-use crate::support::{accept, echo, listen, recv, send, soon};
+use crate::support::{accept, echo, listen, recv, send};
 
 /// Starts nginx as this user, with a configuration and files of its own. Returns `None` where it is
 /// not installed.

@@ -1,6 +1,7 @@
 //! Conns with another implementation of WebSocket.
 
 use futures_util::{SinkExt, StreamExt};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Conn, Error, Listener, Writer, bytes::Bytes};
 use rumormill_transport_ws::{WsConn, WsListener};
 use tokio::net::TcpStream;
@@ -20,7 +21,7 @@ use tokio_tungstenite::{
     },
 };
 
-use crate::support::{accept, listen, recv, send, soon};
+use crate::support::{accept, listen, recv, send};
 
 type Client = WebSocketStream<MaybeTlsStream<TcpStream>>;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Addr, Error, Listener, Target, Transport, Writer, with_causes};
 use rumormill_transport_ws::Ws;
 use tokio::{
@@ -10,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::{accept, listen, recv, send, soon};
+use crate::support::{accept, listen, recv, send};
 
 async fn read_head(stream: &mut TcpStream) -> String {
     let mut head = String::new();

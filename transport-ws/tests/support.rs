@@ -1,17 +1,10 @@
 //! What several tests need.
 
-use std::time::Duration;
-
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Batch, Conn, Error, Listener, Reader, Transport, Writer, bytes::Bytes,
 };
 use rumormill_transport_ws::{Ws, WsConn, WsListener};
-use tokio::time::timeout;
-
-/// Awaits a future, and panics if it takes very long.
-pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
-    timeout(Duration::from_secs(20), future).await.expect("less than 20 s")
-}
 
 /// Listens on the loopback interface, with these options.
 pub(crate) async fn listen(options: &str) -> WsListener {

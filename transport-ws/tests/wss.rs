@@ -4,6 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use rcgen::{CertificateParams, KeyPair};
 use rumormill_identity::SecretKey;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Addr, AddrUse, Error, Expect, Listener, NodeId, PeerIdentity, Target, Transport, Writer,
 };
@@ -17,7 +18,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::{
     nginx,
-    support::{recv, send, soon},
+    support::{recv, send},
 };
 
 fn node() -> (NodeId, Wss) {

@@ -8,15 +8,16 @@ use rumormill_broker::{
     wire::{AckKind, ClientFrame},
 };
 use rumormill_endpoint::QueueLimits;
+use rumormill_testkit::soon;
 
 use crate::client::{
     publishing::ack_first_message,
-    scripted_broker::{ScriptedBroker, delivery, message, topic, within},
+    scripted_broker::{ScriptedBroker, delivery, message, topic},
     test_broker::{TRANSPORTS, TestBroker, name},
 };
 
 async fn messages(subscription: &mut Subscription) -> DeliveryBatch {
-    match within(subscription.next_batch()).await {
+    match soon(subscription.next_batch()).await {
         Some(SubscriptionBatch::Messages(messages)) => messages,
         other => panic!("no messages: {other:?}"),
     }
@@ -58,8 +59,8 @@ async fn batches_keep_the_order_of_their_messages() {
                     next += 1;
                 }
             }
-            within(publishing).await.unwrap();
-            let report = within(client.close(Duration::from_secs(30))).await;
+            soon(publishing).await.unwrap();
+            let report = soon(client.close(Duration::from_secs(30))).await;
             assert_eq!((report.unsent, report.uncertain), (0, 0), "{scheme}");
         }
     }
@@ -94,7 +95,7 @@ async fn a_batch_is_accepted_as_far_as_there_is_room() {
     // A message counts with 4 bytes more.
     assert_eq!(publisher.publish_batch(&mut some), Err(PublishError::Full));
     assert_eq!((some.len(), client.stats().waiting), (3, 1));
-    within(publisher.publish_batch_when_room(&mut some)).await.unwrap();
+    soon(publisher.publish_batch_when_room(&mut some)).await.unwrap();
     assert!(some.is_empty());
     let mut received = Vec::new();
     while received.len() < 4 {

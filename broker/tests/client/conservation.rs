@@ -7,12 +7,10 @@ use rumormill_broker::{
     AckPolicy, Client, ClientConfig, Config, CutReason, Delivery, Limits, Message, OverflowPolicy,
     PublishAckFuture, Routing, Subscription, SubscriptionEvent, TopicConfig, TopicStats,
 };
+use rumormill_testkit::soon;
 use tokio::time::{Instant, sleep_until};
 
-use crate::client::{
-    scripted_broker::within,
-    test_broker::{TestBroker, name},
-};
+use crate::client::test_broker::{TestBroker, name};
 
 /// A broker with a small topic `t`, and clients that act at random.
 struct Model {
@@ -165,7 +163,7 @@ impl Model {
     async fn check_receipts(self, seed: u64) {
         let mut receipts = Vec::new();
         for (number, receipt) in self.sent.into_iter().enumerate() {
-            match within(receipt).await {
+            match soon(receipt).await {
                 Ok(receipt) => receipts.push((number, u64::from(receipt.subscribers))),
                 Err(error) => assert!(!self.done.contains(&number), "seed {seed}: {error}"),
             }

@@ -10,13 +10,14 @@ use rumormill_broker::{
     wire::{EndReason, GapReason, RefusedWhy},
 };
 use rumormill_endpoint::QueueLimits;
+use rumormill_testkit::soon;
 use tokio::{
     runtime::{Builder, Runtime},
     task::JoinSet,
 };
 
 use crate::client::{
-    scripted_broker::{message, within},
+    scripted_broker::message,
     test_broker::{TRANSPORTS, TestBroker, name, topics},
 };
 
@@ -33,7 +34,7 @@ async fn published_messages_arrive_over_each_transport() {
         for number in 0..1000 {
             publisher.publish_when_room(format!("{number}")).await.unwrap();
         }
-        let report = within(client.close(Duration::from_secs(30))).await;
+        let report = soon(client.close(Duration::from_secs(30))).await;
         assert_eq!((report.unsent, report.uncertain), (0, 0), "{scheme}");
         for subscription in &mut subscriptions {
             for number in 0..1000 {
@@ -59,10 +60,10 @@ fn conns_in_event_loops_go_on_while_the_brokers_runtime_stands_still() {
         let subscribed = client.subscribe(name("fan"), SubscribeOptions::default()).await;
         (client, subscribed.unwrap())
     });
-    let (client, mut subscription) = own.block_on(within(connecting)).unwrap();
+    let (client, mut subscription) = own.block_on(soon(connecting)).unwrap();
     clients.block_on(async {
         let publisher = client.publisher(name("fan"));
-        let receipt = within(publisher.publish_acknowledged("one")).await;
+        let receipt = soon(publisher.publish_acknowledged("one")).await;
         assert_eq!(receipt, Ok(Receipt { seq: 1, subscribers: 1 }));
         assert_eq!(message(&mut subscription).await.payload, "one");
     });
@@ -75,11 +76,11 @@ async fn acknowledged_messages_have_numbers() {
         let mut subscription = server.subscribe("fan").await;
         let client = server.client().await;
         let publisher = client.publisher(name("fan"));
-        let receipt = within(publisher.publish_acknowledged("one")).await;
+        let receipt = soon(publisher.publish_acknowledged("one")).await;
         assert_eq!(receipt, Ok(Receipt { seq: 1, subscribers: 1 }));
         let submitted: Vec<_> = (0..500).map(|_| publisher.submit("more").unwrap()).collect();
         for (index, submitted) in submitted.into_iter().enumerate() {
-            assert_eq!(within(submitted).await.unwrap().seq, 2 + index as u64);
+            assert_eq!(soon(submitted).await.unwrap().seq, 2 + index as u64);
         }
         for seq in 1..=501 {
             assert_eq!(message(&mut subscription).await.seq, seq);
@@ -116,7 +117,7 @@ async fn messages_of_all_lengths_arrive() {
             );
         }
     }
-    within(publishing).await.unwrap();
+    soon(publishing).await.unwrap();
     let error = client.publisher(name("block")).publish(vec![0; (1 << 20) + 1]);
     assert!(matches!(error, Err(PublishError::TooLarge { .. })), "{error:?}");
 }
@@ -136,7 +137,7 @@ async fn refusals_are_typed_and_touch_nothing_else() {
         submitted.push((number % 3 == 1, publisher.submit(text).unwrap()));
     }
     for (is_long, submitted) in submitted {
-        let outcome = within(submitted).await;
+        let outcome = soon(submitted).await;
         if is_long {
             assert_eq!(outcome, Err(PublishError::Refused(RefusedWhy::TooLarge)))
         } else {
@@ -146,9 +147,9 @@ async fn refusals_are_typed_and_touch_nothing_else() {
     for seq in 1..=200 {
         assert_eq!(message(&mut subscription).await.seq, seq);
     }
-    let unknown = within(client.publisher(name("unknown")).publish_acknowledged("m")).await;
+    let unknown = soon(client.publisher(name("unknown")).publish_acknowledged("m")).await;
     assert_eq!(unknown, Err(PublishError::Refused(RefusedWhy::UnknownTopic)));
-    let unknown = within(client.subscribe(name("unknown"), SubscribeOptions::default())).await;
+    let unknown = soon(client.subscribe(name("unknown"), SubscribeOptions::default())).await;
     let expected = SubscribeError::Refused(RefusedWhy::UnknownTopic);
     assert_eq!(unknown.expect_err("there is none"), expected);
     let stats = client.stats();
@@ -168,7 +169,7 @@ async fn a_topic_that_blocks_loses_nothing_and_the_buffer_fills() {
     let client = server.client_with(ClientConfig { buffer, ..ClientConfig::default() }).await;
     let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
     let reader = server.client().await;
-    let mut subscription = within(reader.subscribe(name("block"), options)).await.unwrap();
+    let mut subscription = soon(reader.subscribe(name("block"), options)).await.unwrap();
     let publisher = client.publisher(name("block"));
     let publishing = tokio::spawn(async move {
         for number in 0..2000_u32 {
@@ -178,7 +179,7 @@ async fn a_topic_that_blocks_loses_nothing_and_the_buffer_fills() {
     for number in 0..2000 {
         assert_eq!(message(&mut subscription).await.payload, format!("{number:05000}"));
     }
-    within(publishing).await.unwrap();
+    soon(publishing).await.unwrap();
 }
 
 #[tokio::test]
@@ -187,15 +188,15 @@ async fn a_client_reconnects_to_a_restarted_broker() {
         let mut server = TestBroker::new(scheme).await;
         let client = server.client().await;
         let mut subscription =
-            within(client.subscribe(name("fan"), SubscribeOptions::default())).await.unwrap();
+            soon(client.subscribe(name("fan"), SubscribeOptions::default())).await.unwrap();
         let publisher = client.publisher(name("fan"));
-        within(publisher.publish_acknowledged("before")).await.unwrap();
+        soon(publisher.publish_acknowledged("before")).await.unwrap();
         assert_eq!(message(&mut subscription).await.payload, "before");
         server.restart().await;
-        let gap = within(subscription.next()).await;
+        let gap = soon(subscription.next()).await;
         let Some(SubscriptionEvent::Gap(gap)) = gap else { panic!("{scheme}: {gap:?}") };
         assert_eq!((gap.reason, gap.missing()), (GapReason::Restarted, None));
-        within(publisher.publish_acknowledged("after")).await.unwrap();
+        soon(publisher.publish_acknowledged("after")).await.unwrap();
         assert_eq!(message(&mut subscription).await.payload, "after");
         assert_eq!(client.stats().reconnects, 1);
     }
@@ -206,11 +207,11 @@ async fn a_removed_topic_ends_its_subscriptions() {
     let server = TestBroker::new("tcp").await;
     let client = server.client().await;
     let mut subscription =
-        within(client.subscribe(name("fan"), SubscribeOptions::default())).await.unwrap();
+        soon(client.subscribe(name("fan"), SubscribeOptions::default())).await.unwrap();
     let mut config = server.broker.config();
     config.topics.remove("fan");
     let _ = server.broker.reload(config).unwrap();
-    assert_eq!(within(subscription.next()).await, None);
+    assert_eq!(soon(subscription.next()).await, None);
     assert_eq!(subscription.ended(), Some(Ended::Broker(EndReason::Removed)));
     assert!(client.stats().is_connected);
 }
@@ -233,9 +234,9 @@ async fn a_queue_shares_and_redelivers() {
         let options = SubscribeOptions { settle: AckPolicy::Manual, window: None };
         // A consumer that acks nothing and then disconnects.
         let bad = server.client().await;
-        let mut taken = within(bad.subscribe(name("queue"), options)).await.unwrap();
+        let mut taken = soon(bad.subscribe(name("queue"), options)).await.unwrap();
         for number in 0..100 {
-            within(publisher.submit_when_room(format!("{number}"))).await.unwrap().await.unwrap();
+            soon(publisher.submit_when_room(format!("{number}"))).await.unwrap().await.unwrap();
         }
         for _ in 0..50 {
             message(&mut taken).await;
@@ -246,7 +247,7 @@ async fn a_queue_shares_and_redelivers() {
         for _ in 0..2 {
             consumers.spawn(take_all(server.subscribe("queue").await, Arc::clone(&all)));
         }
-        within(async {
+        soon(async {
             while all.lock().unwrap().len() < 100 {
                 tokio::task::yield_now().await;
             }
@@ -261,9 +262,9 @@ async fn a_nacked_message_is_redelivered() {
     let server = TestBroker::new("mem").await;
     let client = server.client().await;
     let options = SubscribeOptions { settle: AckPolicy::Manual, window: None };
-    let mut subscription = within(client.subscribe(name("queue"), options)).await.unwrap();
+    let mut subscription = soon(client.subscribe(name("queue"), options)).await.unwrap();
     let publisher = client.publisher(name("queue"));
-    within(publisher.publish_acknowledged("again")).await.unwrap();
+    soon(publisher.publish_acknowledged("again")).await.unwrap();
     for redelivered in 0..3 {
         let delivery = message(&mut subscription).await;
         assert_eq!((delivery.redelivered, delivery.seq), (redelivered, 1));
@@ -271,9 +272,9 @@ async fn a_nacked_message_is_redelivered() {
     }
     let delivery = message(&mut subscription).await;
     subscription.ack(&delivery);
-    within(subscription.unsubscribe()).await;
+    soon(subscription.unsubscribe()).await;
     let queued = || server.broker.stats().topics[&name("queue")].queued.messages;
-    within(async {
+    soon(async {
         while queued() != 0 {
             tokio::task::yield_now().await;
         }
@@ -295,7 +296,7 @@ async fn acknowledged_messages_survive_subscribers_that_are_killed() {
     let client = server.client().await;
     let seqs = publish_acknowledged(client.publisher(name("fan")), MESSAGES).await;
     assert!(seqs.iter().copied().eq(1..=MESSAGES), "in order, and each once");
-    while let Some(covered) = within(staying.join_next()).await {
+    while let Some(covered) = soon(staying.join_next()).await {
         covered.unwrap();
     }
     killing.abort();
@@ -311,11 +312,11 @@ async fn publish_acknowledged(publisher: Publisher, messages: u64) -> Vec<u64> {
         under_way.push_back(submitted.expect("it is taken"));
         if 5000 < under_way.len() {
             let submitted = under_way.pop_front().expect("there are some");
-            seqs.push(within(submitted).await.expect("it arrives").seq);
+            seqs.push(soon(submitted).await.expect("it arrives").seq);
         }
     }
     for submitted in under_way {
-        seqs.push(within(submitted).await.expect("it arrives").seq);
+        seqs.push(soon(submitted).await.expect("it arrives").seq);
     }
     seqs
 }
@@ -324,7 +325,7 @@ async fn publish_acknowledged(publisher: Publisher, messages: u64) -> Vec<u64> {
 async fn covered(mut subscription: Subscription, messages: u64) {
     let mut next = 1;
     while next <= messages {
-        match within(subscription.next()).await {
+        match soon(subscription.next()).await {
             Some(SubscriptionEvent::Message(delivery)) => {
                 assert_eq!(delivery.seq, next);
                 assert_eq!(*delivery.payload, (next - 1).to_be_bytes());

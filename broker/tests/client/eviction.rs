@@ -5,10 +5,11 @@ use std::time::Duration;
 use rumormill_broker::{
     ClientError, Config, Limits, RequestError, Retention, StartAt, TopicConfig,
 };
+use rumormill_testkit::until;
 use tokio::time::advance;
 
 use crate::client::{
-    scripted_broker::{message, wait_until},
+    scripted_broker::message,
     test_broker::{TestBroker, name},
 };
 
@@ -40,7 +41,7 @@ async fn long_histories_give_way_first_and_jobs_never() -> Result<(), ClientErro
     drop(log);
     let mut price = client.subscribe_to("kept.price").start(StartAt::Last).await?;
     assert_eq!(message(&mut price).await.payload, "7");
-    wait_until(|| server.broker.stats().topics["kept.>"].subscribers == 1).await;
+    until(|| server.broker.stats().topics["kept.>"].subscribers == 1).await;
 
     // Jobs may take all of the memory.
     for _ in 0..100 {
@@ -77,7 +78,7 @@ async fn a_request_has_no_responders_only_if_it_is_gone() -> Result<(), ClientEr
     assert!(matches!(failed, Err(ClientError::Request(RequestError::NoResponders))));
     for (topic, entry) in [("jobs", "jobs"), ("kept.a", "kept.>")] {
         let request = tokio::spawn(client.request(topic, "?").into_future());
-        wait_until(|| server.broker.stats().topics[entry].published.messages == 1).await;
+        until(|| server.broker.stats().topics[entry].published.messages == 1).await;
         let mut requests = worker.subscribe_to(topic).start(StartAt::Last).await?;
         let reply_to = message(&mut requests).await.reply_to().expect("a request");
         worker.publish_to(reply_to, "!").await?;

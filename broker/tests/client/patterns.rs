@@ -8,12 +8,10 @@ use rumormill_broker::{
     UndeliveredState,
     wire::{EndReason, GapReason, RefusedWhy},
 };
+use rumormill_testkit::{soon, until};
 use tokio::{sync::mpsc, task::JoinSet};
 
-use crate::client::{
-    scripted_broker::{wait_until, within},
-    test_broker::{TRANSPORTS, TestBroker, name},
-};
+use crate::client::test_broker::{TRANSPORTS, TestBroker, name};
 
 fn config<'a>(topics: impl IntoIterator<Item = (&'a str, TopicConfig)>) -> Config {
     let topics = topics.into_iter().map(|(topic, config)| (name(topic), config));
@@ -26,21 +24,21 @@ async fn broker(scheme: &str, topics: &[&str]) -> TestBroker {
 }
 
 async fn publish(client: &Client, topic: &str, message: &str) -> Result<Receipt, PublishError> {
-    within(client.publisher(name(topic)).publish_acknowledged(message)).await
+    soon(client.publisher(name(topic)).publish_acknowledged(message)).await
 }
 
 async fn subscribe(client: &Client, topic: &str) -> Result<Subscription, SubscribeError> {
-    within(client.subscribe(name(topic), SubscribeOptions::default())).await
+    soon(client.subscribe(name(topic), SubscribeOptions::default())).await
 }
 
 async fn join(client: &Client, topic: &str, group: &str) -> Subscription {
     let options = SubscribeOptions::default();
-    within(client.subscribe_group(name(topic), name(group), options)).await.expect("a member")
+    soon(client.subscribe_group(name(topic), name(group), options)).await.expect("a member")
 }
 
 /// Returns the next message with its topic and number.
 async fn next(subscription: &mut Subscription) -> (String, u64, String) {
-    match within(subscription.next()).await {
+    match soon(subscription.next()).await {
         Some(SubscriptionEvent::Message(message)) => {
             let text = String::from_utf8_lossy(&message.payload).into_owned();
             (subscription.last_topic().to_string(), message.seq, text)
@@ -75,7 +73,7 @@ async fn a_pattern_covers_current_and_later_topics_in_their_order() {
             assert_eq!(next(&mut new).await, *wanted);
         }
         assert_eq!((next(&mut plain).await, next(&mut plain).await), (a, d));
-        within(all.unsubscribe()).await;
+        soon(all.unsubscribe()).await;
         let receipt = publish(&other, "orders.eu.new", "e").await.expect("accepted");
         assert_eq!((receipt.seq, receipt.subscribers), (3, 2));
         assert_eq!(next(&mut new).await, item("orders.eu.new", 3, "e"));
@@ -115,7 +113,7 @@ async fn unused_topics_end_and_their_memory_is_free_again() {
     for index in 0..5_000 {
         let receipt = client.publisher(name(&format!("reply.{index}"))).submit("x");
         if index % 500 == 0 {
-            within(receipt.expect("room")).await.expect("accepted");
+            soon(receipt.expect("room")).await.expect("accepted");
         }
     }
     publish(&client, "kept", "y").await.expect("it is still there");
@@ -151,17 +149,17 @@ async fn a_slow_subscriber_gets_a_gap_that_names_its_topic() {
     let server = TestBroker::with("mem", config([("a.>", small)])).await;
     let (client, other) = (server.client().await, server.client().await);
     let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
-    let mut all = within(client.subscribe(name("a.>"), options)).await.expect("covered");
+    let mut all = soon(client.subscribe(name("a.>"), options)).await.expect("covered");
     publish(&other, "a.b", "0").await.expect("accepted");
     // The first message is in flight, and uses the window. It was taken out of the queue.
-    wait_until(|| server.broker.stats().topics[&name("a.>")].queued.messages == 0).await;
+    until(|| server.broker.stats().topics[&name("a.>")].queued.messages == 0).await;
     for index in 1..=5 {
         publish(&other, "a.b", &index.to_string()).await.expect("accepted");
     }
     publish(&other, "a.c", "6").await.expect("accepted");
     assert_eq!(next(&mut all).await, ("a.b".into(), 1, "0".into()));
     let gap = Gap { from: 2, to: 4, reason: GapReason::Dropped };
-    assert_eq!(within(all.next()).await, Some(SubscriptionEvent::Gap(gap)));
+    assert_eq!(soon(all.next()).await, Some(SubscriptionEvent::Gap(gap)));
     assert_eq!(all.last_topic().as_str(), "a.b");
     let mut rest = [next(&mut all).await, next(&mut all).await, next(&mut all).await];
     rest.sort();
@@ -188,11 +186,11 @@ async fn each_group_gets_every_message_once() {
     let publisher = server.client().await;
     for index in 0..COUNT {
         let publisher = publisher.publisher(name(&format!("jobs.{}", index % 7)));
-        within(publisher.publish_when_room(index.to_string())).await.expect("accepted");
+        soon(publisher.publish_when_room(index.to_string())).await.expect("accepted");
     }
     let mut messages = BTreeMap::new();
     for _ in 0..2 * COUNT {
-        let message = within(received.recv()).await.expect("the readers live");
+        let message = soon(received.recv()).await.expect("the readers live");
         *messages.entry(message).or_insert(0) += 1;
     }
     assert_eq!(messages.len(), 2 * COUNT);
@@ -204,7 +202,7 @@ async fn messages_of_a_member_that_leaves_go_to_the_others() {
     let (slow, fast) = (server.client().await, server.client().await);
     let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
     let slow = slow.subscribe_group(name("jobs"), name("g"), options);
-    let slow = within(slow).await.expect("a member");
+    let slow = soon(slow).await.expect("a member");
     let other = server.client().await;
     for index in 0..10 {
         publish(&other, "jobs", &index.to_string()).await.expect("accepted");
@@ -242,7 +240,7 @@ async fn members_with_a_message_each(server: &TestBroker) -> [Subscription; 2] {
         let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
         let client = server.client().await;
         let member = client.subscribe_group(name("jobs"), name("g"), options);
-        members.push(within(member).await.expect("a member"));
+        members.push(soon(member).await.expect("a member"));
     }
     let client = server.client().await;
     let mut numbers = Vec::new();
@@ -264,8 +262,8 @@ async fn an_ack_covers_no_messages_of_other_members() {
     let [_first, mut second] = members_with_a_message_each(&server).await;
     // This acks the second message.
     assert_eq!(second.try_next(), None);
-    wait_until(|| server.broker.stats().topics[&name("jobs")].confirmed == 1).await;
-    let report = within(server.broker.stop(Duration::from_millis(100))).await;
+    until(|| server.broker.stats().topics[&name("jobs")].confirmed == 1).await;
+    let report = soon(server.broker.stop(Duration::from_millis(100))).await;
     let left: Vec<_> =
         report.left.iter().map(|it| (it.left.from, it.left.to, it.left.state)).collect();
     assert_eq!(left, [(1, 1, UndeliveredState::Unconfirmed)]);
@@ -277,9 +275,8 @@ async fn a_stop_does_not_wait_for_members_that_have_left() {
     let [mut first, second] = members_with_a_message_each(&server).await;
     assert_eq!(first.try_next(), None);
     drop(second);
-    wait_until(|| server.broker.conns().iter().map(|conn| conn.subscriptions).sum::<usize>() == 1)
-        .await;
-    let report = within(server.broker.stop(Duration::from_secs(3_600))).await;
+    until(|| server.broker.conns().iter().map(|conn| conn.subscriptions).sum::<usize>() == 1).await;
+    let report = soon(server.broker.stop(Duration::from_secs(3_600))).await;
     assert_eq!(report.left, []);
 }
 
@@ -294,7 +291,7 @@ async fn a_lost_conn_shows_as_a_gap_of_all_topics() {
     let mut all = subscribe(&client, "a.>").await.expect("covered");
     server.restart().await;
     let gap = Gap { from: 0, to: 0, reason: GapReason::Restarted };
-    assert_eq!(within(all.next()).await, Some(SubscriptionEvent::Gap(gap)));
+    assert_eq!(soon(all.next()).await, Some(SubscriptionEvent::Gap(gap)));
     assert_eq!(all.last_topic().as_str(), "a.>");
     publish(&server.client().await, "a.b", "back").await.expect("accepted");
     assert_eq!(next(&mut all).await, ("a.b".into(), 1, "back".into()));
@@ -316,7 +313,7 @@ async fn a_reload_moves_topics_between_entries() {
     assert_eq!(next(&mut one).await, ("a.b".into(), 1, "x".into()));
     let only_b = config([("b", TopicConfig::default())]);
     server.broker.reload(only_b).expect("a valid change");
-    assert_eq!((within(all.next()).await, within(one.next()).await), (None, None));
+    assert_eq!((soon(all.next()).await, soon(one.next()).await), (None, None));
     assert_eq!(all.ended(), Some(EndReason::Removed.into()));
     assert_eq!(one.ended(), Some(EndReason::Removed.into()));
 }
@@ -328,7 +325,7 @@ async fn a_blocking_topic_waits_for_a_subscription_to_a_pattern() {
     let server = TestBroker::with("mem", config([("a.>", block)])).await;
     let (client, other) = (server.client().await, server.client().await);
     let options = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
-    let mut all = within(client.subscribe(name("a.>"), options)).await.expect("covered");
+    let mut all = soon(client.subscribe(name("a.>"), options)).await.expect("covered");
     let publisher = other.publisher(name("a.b"));
     let receipts: Vec<_> =
         (0..20).map(|index| publisher.submit(index.to_string()).expect("room")).collect();
@@ -336,6 +333,6 @@ async fn a_blocking_topic_waits_for_a_subscription_to_a_pattern() {
         assert_eq!(next(&mut all).await, ("a.b".into(), index + 1, index.to_string()));
     }
     for receipt in receipts {
-        within(receipt).await.expect("accepted");
+        soon(receipt).await.expect("accepted");
     }
 }

@@ -8,9 +8,10 @@ use rumormill_broker::{
     wire::{EndReason, RefusedWhy},
 };
 use rumormill_identity::SecretKey;
+use rumormill_testkit::{soon, until};
 
 use crate::client::{
-    scripted_broker::{message, wait_until, within},
+    scripted_broker::message,
     test_broker::{TestBroker, name},
 };
 
@@ -163,7 +164,7 @@ async fn a_pattern_gets_the_topics_that_are_open_at_the_time() {
         assert_eq!(next_topic(&mut all).await, "a.open");
     }
     server.broker.reload(config([("a.secret", read_by(&[]))])).expect("a valid change");
-    assert_eq!(within(all.next()).await, None);
+    assert_eq!(soon(all.next()).await, None);
     assert_eq!(all.ended(), Some(EndReason::NotAllowed.into()));
 }
 
@@ -179,7 +180,7 @@ async fn in_a_group_a_closed_topic_goes_to_the_members_that_it_admits() {
         assert_eq!(next_topic(&mut own).await, "secret");
     }
     drop(own);
-    wait_until(|| server.broker.stats().topics["secret"].subscribers == 0).await;
+    until(|| server.broker.stats().topics["secret"].subscribers == 0).await;
     assert_eq!(publish(&stranger, &["secret", "news"]).await, [0, 1]);
     assert_eq!(next_topic(&mut others).await, "news");
 }
@@ -235,6 +236,6 @@ async fn a_reload_applies_the_permissions_for_groups_together_with_the_topics() 
     assert_eq!(publish(&client, &["a.new", "b"]).await, [0, 1]);
     assert_eq!(next_topic(&mut member).await, "b");
     reload(&[]).expect("a valid change");
-    assert_eq!(within(member.next()).await, None);
+    assert_eq!(soon(member.next()).await, None);
     assert_eq!(member.ended(), Some(EndReason::NotAllowed.into()));
 }

@@ -8,10 +8,11 @@ use rumormill_broker::{
     wire::{BrokerFrame, ClientFrame, LENGTH_PREFIX_LEN, RefusedWhy},
 };
 use rumormill_endpoint::QueueLimits;
+use rumormill_testkit::{soon, until};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::client::{
-    scripted_broker::{ScriptedBroker, ScriptedConn, topic, wait_until, within},
+    scripted_broker::{ScriptedBroker, ScriptedConn, topic},
     subscriptions::with_window,
 };
 
@@ -27,7 +28,7 @@ pub(crate) async fn ack_first_message(client: &Client, peer: &mut ScriptedConn, 
     client.publisher(topic()).publish(vec![0; len]).expect("there is room");
     let (receipt, _) = peer.recv_publish().await;
     peer.send_receipt(receipt.expect("the first of its length asks"), 1).await;
-    wait_until(|| client.stats().acknowledged == 1).await;
+    until(|| client.stats().acknowledged == 1).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,13 +53,13 @@ async fn the_rest_of_a_block_is_refused() {
     for (index, submitted) in submitted.into_iter().enumerate() {
         let refused = PublishError::Refused(why);
         let expected = if index < 3 { PublishError::Uncertain } else { refused };
-        assert_eq!(within(submitted).await, Err(expected), "{index}");
+        assert_eq!(soon(submitted).await, Err(expected), "{index}");
     }
     (0..5).for_each(|_| publisher.publish("m").unwrap());
     let (receipt, messages) = peer.recv_publish().await;
     assert_eq!((receipt, messages.len()), (None, 5));
     peer.send(&refused(None, 4)).await;
-    wait_until(|| client.stats().refused[&why] == 6).await;
+    until(|| client.stats().refused[&why] == 6).await;
     let stats = client.stats();
     assert_eq!((stats.uncertain, stats.in_flight, stats.sent, stats.published), (3, 1, 0, 11));
 }
@@ -92,7 +93,7 @@ async fn a_pong_confirms_messages_sent_before_its_ping() {
     client.publisher(topic()).publish("n").unwrap();
     peer.recv_publish().await;
     peer.send(&BrokerFrame::Pong { token }).await;
-    wait_until(|| client.stats().sent == 1).await;
+    until(|| client.stats().sent == 1).await;
     assert_eq!(client.stats().in_flight, 1, "what was sent behind the Ping");
 }
 
@@ -106,8 +107,8 @@ async fn a_receipt_may_be_the_last_number_there_is() {
     let (receipt, messages) = peer.recv_publish().await;
     assert_eq!(messages.len(), 2);
     peer.send_receipt(receipt.unwrap(), u64::MAX).await;
-    assert_eq!(within(first).await.unwrap().seq, u64::MAX);
-    assert_eq!(within(second).await.unwrap().seq, u64::MAX);
+    assert_eq!(soon(first).await.unwrap().seq, u64::MAX);
+    assert_eq!(soon(second).await.unwrap().seq, u64::MAX);
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,7 +120,7 @@ async fn messages_published_together_are_sent_in_one_block() {
     let (receipt, messages) = peer.recv_publish().await;
     assert_eq!(messages, ["first"], "nobody knows yet whether the topic takes messages so long");
     peer.send_receipt(receipt.expect("the first of its length asks"), 1).await;
-    wait_until(|| client.stats().acknowledged == 1).await;
+    until(|| client.stats().acknowledged == 1).await;
     for number in 0..100 {
         publisher.publish(format!("{number}")).unwrap();
     }
@@ -138,7 +139,7 @@ async fn messages_published_within_the_linger_time_are_sent_in_one_block() {
     publisher.publish("first").unwrap();
     let (receipt, _) = peer.recv_publish().await;
     peer.send_receipt(receipt.expect("the first of its length asks"), 1).await;
-    wait_until(|| client.stats().acknowledged == 1).await;
+    until(|| client.stats().acknowledged == 1).await;
     let began = Instant::now();
     publisher.publish("one").unwrap();
     sleep_until(began + linger / 2).await;
@@ -192,7 +193,7 @@ async fn a_full_buffer_refuses_messages_until_there_is_room() {
     let buffer = QueueLimits { messages: 3, bytes: 100 };
     let (client, peer) = server.client(ClientConfig { buffer, ..ClientConfig::default() }).await;
     peer.cut();
-    wait_until(|| !client.stats().is_connected).await;
+    until(|| !client.stats().is_connected).await;
     let publisher = client.publisher(topic());
     let max = 100 - LENGTH_PREFIX_LEN;
     assert_eq!(
@@ -210,7 +211,7 @@ async fn a_full_buffer_refuses_messages_until_there_is_room() {
     });
     let mut peer = server.welcomed().await;
     assert_eq!(peer.recv_publish().await.1, [vec![0; 90]]);
-    within(waiting).await.unwrap().unwrap();
+    soon(waiting).await.unwrap().unwrap();
     assert_eq!(peer.recv_publish().await.1, [""]);
     assert_eq!(peer.recv_publish().await.1, ["late"]);
     assert_eq!(client.stats().reconnects, 1);
@@ -230,7 +231,7 @@ async fn a_receipt_acknowledges_all_messages_of_its_block() {
     }
     for (index, submitted) in submitted.into_iter().enumerate() {
         let seq = 1 + index as u64;
-        assert_eq!(within(submitted).await, Ok(Receipt { seq, subscribers: 1 }));
+        assert_eq!(soon(submitted).await, Ok(Receipt { seq, subscribers: 1 }));
     }
     let acknowledged = tokio::spawn({
         let publisher = publisher.clone();
@@ -238,7 +239,7 @@ async fn a_receipt_acknowledges_all_messages_of_its_block() {
     });
     let (receipt, _) = peer.recv_publish().await;
     peer.send_receipt(receipt.unwrap(), 51).await;
-    assert_eq!(within(acknowledged).await.unwrap().unwrap().seq, 51);
+    assert_eq!(soon(acknowledged).await.unwrap().unwrap().seq, 51);
     assert_eq!(client.stats().acknowledged, 51);
 }
 
@@ -250,13 +251,13 @@ async fn sent_messages_of_a_lost_conn_are_uncertain_and_unsent_ones_stay() {
     let sent = publisher.submit("sent").unwrap();
     peer.recv_publish().await;
     peer.cut();
-    assert_eq!(within(sent).await, Err(PublishError::Uncertain));
+    assert_eq!(soon(sent).await, Err(PublishError::Uncertain));
     let waits = publisher.submit("waits").unwrap();
     let mut peer = server.welcomed().await;
     let (receipt, messages) = peer.recv_publish().await;
     assert_eq!(messages, ["waits"]);
     peer.send_receipt(receipt.unwrap(), 9).await;
-    assert_eq!(within(waits).await.unwrap().seq, 9);
+    assert_eq!(soon(waits).await.unwrap().seq, 9);
     let stats = client.stats();
     assert_eq!((stats.uncertain, stats.acknowledged, stats.published), (1, 1, 2));
 }
@@ -272,7 +273,7 @@ async fn a_message_without_a_receipt_becomes_uncertain() {
         }
     };
     tokio::select! {
-        outcome = within(submitted) => assert_eq!(outcome, Err(PublishError::Uncertain)),
+        outcome = soon(submitted) => assert_eq!(outcome, Err(PublishError::Uncertain)),
         () = answering => (),
     }
 }
@@ -293,9 +294,9 @@ async fn refusals_reach_the_publisher() {
     };
     peer.send(&refused).await;
     let expected = PublishError::Refused(RefusedWhy::UnknownTopic);
-    assert_eq!(within(submitted).await, Err(expected));
+    assert_eq!(soon(submitted).await, Err(expected));
     assert_eq!(publisher.publish("again"), Err(expected), "for a moment");
-    let event = within(events.recv()).await.unwrap();
+    let event = soon(events.recv()).await.unwrap();
     assert!(matches!(event, ClientEvent::Refused { messages: 1, .. }), "{event:?}");
     tokio::time::advance(Duration::from_secs(2)).await;
     publisher.publish("it may be there by now").unwrap();
@@ -310,7 +311,7 @@ async fn a_message_longer_than_any_before_is_sent_alone() {
     publisher.publish("ok").unwrap();
     let (receipt, _) = peer.recv_publish().await;
     peer.send_receipt(receipt.unwrap(), 1).await;
-    wait_until(|| client.stats().acknowledged == 1).await;
+    until(|| client.stats().acknowledged == 1).await;
     for message in ["a", "b", "much too long", "c", "d"] {
         publisher.publish(message).unwrap();
     }
@@ -320,7 +321,7 @@ async fn a_message_longer_than_any_before_is_sent_alone() {
     assert_eq!(peer.recv_publish().await.1, ["c", "d"]);
     let (why, text) = (RefusedWhy::TooLarge, "".into());
     peer.send(&BrokerFrame::Refused { why, topic: "t", receipt, messages: 1, text }).await;
-    wait_until(|| !client.stats().refused.is_empty()).await;
+    until(|| !client.stats().refused.is_empty()).await;
     let stats = client.stats();
     assert_eq!((stats.in_flight, stats.sent, stats.acknowledged), (4, 0, 1));
 }
@@ -342,7 +343,7 @@ async fn close_sends_what_waits_and_reports_what_it_knows() {
         peer.send_receipt(last.expect("what is sent while closing asks"), 2).await;
         assert!(peer.recv_to_end().await.is_empty());
     };
-    let (report, ()) = tokio::join!(within(closing), answering);
+    let (report, ()) = tokio::join!(soon(closing), answering);
     assert_eq!((report.unsent, report.uncertain), (0, 0));
     assert!(submitted.await.is_ok());
     assert_eq!(client.stats().acknowledged, 2);
@@ -362,7 +363,7 @@ async fn close_keeps_its_deadline() {
     let (client, peer) = server.client(ClientConfig::default()).await;
     let publisher = client.publisher(topic());
     peer.cut();
-    wait_until(|| !client.stats().is_connected).await;
+    until(|| !client.stats().is_connected).await;
     let unsent = publisher.submit("unsent").unwrap();
     // No listener accepts conns any more.
     drop(server);
@@ -383,7 +384,7 @@ async fn dropping_a_client_resolves_its_pending_messages() {
     drop(client);
     assert!(timeout(QUIET_TIME, peer.recv_any()).await.is_err(), "a publisher keeps it");
     drop(publisher);
-    assert_eq!(within(submitted).await, Err(PublishError::Uncertain));
+    assert_eq!(soon(submitted).await, Err(PublishError::Uncertain));
     assert!(peer.recv_to_end().await.is_empty());
 }
 
@@ -400,7 +401,7 @@ async fn pings_keep_a_conn_open_and_a_silent_broker_is_noticed() {
     }
     assert!(client.stats().is_connected);
     let mut events = client.events();
-    let event = within(events.recv()).await.unwrap();
+    let event = soon(events.recv()).await.unwrap();
     let ClientEvent::Disconnected { why } = event else { panic!("{event:?}") };
     assert_eq!(why.to_string(), "the broker sent nothing for 30s");
 }
@@ -419,7 +420,7 @@ async fn a_broker_that_closes_first_has_everything() {
         peer.send(&BrokerFrame::Pong { token }).await;
         peer.cut();
     };
-    let (report, ()) = tokio::join!(within(closing), answering);
+    let (report, ()) = tokio::join!(soon(closing), answering);
     assert_eq!(report, ClientReport::default());
     match events.recv().await {
         Ok(ClientEvent::Disconnected { why }) => {

@@ -6,11 +6,10 @@ use rumormill_broker::{
     AckPolicy, Client, ClientConfig, Routing, SubscribeOptions, Subscription,
     wire::{AckKind, BrokerFrame, ClientFrame, EndReason},
 };
+use rumormill_testkit::soon;
 use tokio::time::timeout;
 
-use crate::client::scripted_broker::{
-    ScriptedBroker, ScriptedConn, delivery, message, topic, within,
-};
+use crate::client::scripted_broker::{ScriptedBroker, ScriptedConn, delivery, message, topic};
 
 async fn consumer(
     server: &mut ScriptedBroker,
@@ -58,7 +57,7 @@ async fn a_message_is_settled_when_the_next_is_asked_for() {
     let frame = peer.recv().await;
     assert_eq!(ClientFrame::decode(&frame), Ok(ClientFrame::Unsubscribe { topic: "t" }));
     peer.send(&BrokerFrame::Ended { topic: "t", reason: EndReason::Unsubscribed }).await;
-    within(leaving).await.unwrap();
+    soon(leaving).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,5 +131,5 @@ async fn a_small_window_is_settled_at_once() {
         expect_settle(&mut peer, (AckKind::Done, &[(seq, 1)])).await;
     }
     peer.deliver(100, &["m"]).await;
-    within(taking).await.unwrap();
+    soon(taking).await.unwrap();
 }

@@ -10,12 +10,10 @@ use rumormill_broker::{
     Client, Config, OverflowPolicy, SubscribeError, SubscribeOptions, Subscription,
     SubscriptionEvent, TopicConfig, TopicName,
 };
+use rumormill_testkit::soon;
 use tokio::time::advance;
 
-use crate::client::{
-    scripted_broker::within,
-    test_broker::{TestBroker, name},
-};
+use crate::client::test_broker::{TestBroker, name};
 
 /// A topic, and the number of a message.
 type Message = (TopicName, u64);
@@ -84,7 +82,7 @@ impl RandomTest {
     async fn publish(&mut self) {
         let topic = self.random_name(&["a", "b"]);
         let client = self.clients.choose(&mut self.rng).expect("clients");
-        let receipt = within(client.publisher(topic.clone()).publish_acknowledged("m")).await;
+        let receipt = soon(client.publisher(topic.clone()).publish_acknowledged("m")).await;
         let receipt = receipt.expect("accepted");
         let last = self.published.entry(topic.clone()).or_default();
         *last += 1;
@@ -107,9 +105,9 @@ impl RandomTest {
         let client = self.clients.choose(&mut self.rng).expect("clients");
         let subscribed = match &group {
             Some(group) => {
-                within(client.subscribe_group(pattern.clone(), group.clone(), options)).await
+                soon(client.subscribe_group(pattern.clone(), group.clone(), options)).await
             }
-            None => within(client.subscribe(pattern.clone(), options)).await,
+            None => soon(client.subscribe(pattern.clone(), options)).await,
         };
         let member = match subscribed {
             Ok(member) => member,
@@ -148,7 +146,7 @@ impl RandomTest {
         let index = self.rng.random_range(0..self.audiences.len());
         let audience = self.audiences.swap_remove(index);
         for member in audience.members {
-            within(member.unsubscribe()).await;
+            soon(member.unsubscribe()).await;
         }
     }
 

@@ -6,9 +6,10 @@ use rumormill_broker::{
     Client, Config, Delivery, Message, OverflowPolicy, PublishError, RequestError, Requester,
     Subscription, TopicConfig, wire::RefusedWhy,
 };
+use rumormill_testkit::soon;
 
 use crate::client::{
-    scripted_broker::{message, within},
+    scripted_broker::message,
     test_broker::{TRANSPORTS, TestBroker, name},
 };
 
@@ -21,7 +22,7 @@ async fn broker(scheme: &str, policy: OverflowPolicy) -> TestBroker {
 
 async fn subscribe(client: &Client, pattern: &str) -> Subscription {
     let subscribed = client.subscribe_to(pattern);
-    within(subscribed).await.expect("covered")
+    soon(subscribed).await.expect("covered")
 }
 
 fn with_headers(topic: &str, payload: &'static str) -> Message {
@@ -45,7 +46,7 @@ async fn headers_arrive_by_name_and_by_pattern() {
             for count in 0..10 {
                 let sent = if count % 2 == 0 { with_headers("a", "x") } else { plain.clone() };
                 let receipt = other.publish(&sent).expect("room");
-                let receipt = within(receipt).await.expect("accepted");
+                let receipt = soon(receipt).await.expect("accepted");
                 assert_eq!((receipt.seq, receipt.subscribers), (count + 1, 2));
                 let (at_all, at_one) = (message(&mut all).await, message(&mut one).await);
                 assert_eq!((at_all.seq, at_one.seq), (count + 1, count + 1));
@@ -67,9 +68,9 @@ async fn headers_count_for_the_longest_message() {
     let server = broker("mem", OverflowPolicy::DropOldest).await;
     let client = server.client().await;
     let long = with_headers("a", "x").with_header("Long", &"y".repeat(90)).expect("a header");
-    let refused = within(client.publish(&long).expect("room")).await;
+    let refused = soon(client.publish(&long).expect("room")).await;
     assert_eq!(refused, Err(PublishError::Refused(RefusedWhy::TooLarge)));
-    within(client.publish(&with_headers("a", "x")).expect("room")).await.expect("short enough");
+    soon(client.publish(&with_headers("a", "x")).expect("room")).await.expect("short enough");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,19 +84,19 @@ async fn a_request_gets_the_replies_of_all_responders() {
                 let request = message(&mut requests).await;
                 let reply_to = request.reply_to().expect("a request");
                 let reply = Message::new(reply_to, answer).with_header("Answer", answer);
-                within(client.publish(&reply.expect("a header")).expect("room"))
+                soon(client.publish(&reply.expect("a header")).expect("room"))
                     .await
                     .expect("there");
             }
         });
     }
     let client = server.client().await;
-    let mut requester = within(client.requester()).await.expect("covered");
+    let mut requester = soon(client.requester()).await.expect("covered");
     for _ in 0..5 {
         let request = Message::new(name("time.now"), "?");
         let first = requester.request(request, Duration::from_secs(30));
-        let first = within(first).await.expect("a reply");
-        let second = within(requester.next_reply(Duration::from_secs(30))).await.expect("another");
+        let first = soon(first).await.expect("a reply");
+        let second = soon(requester.next_reply(Duration::from_secs(30))).await.expect("another");
         let mut answers = [&first, &second].map(|reply| reply.payload.to_vec());
         answers.sort();
         assert_eq!(answers, [b"one", b"two"]);
@@ -107,17 +108,17 @@ async fn a_request_gets_the_replies_of_all_responders() {
 async fn a_request_over_a_new_conn_has_missed_nothing() {
     let mut server = broker("tcp", OverflowPolicy::DropOldest).await;
     let client = server.client().await;
-    let mut requester = within(client.requester()).await.expect("covered");
+    let mut requester = soon(client.requester()).await.expect("covered");
     server.restart().await;
     let responder = server.client().await;
     let mut requests = subscribe(&responder, "time.*").await;
     tokio::spawn(async move {
         let request = message(&mut requests).await;
         let reply = Message::new(request.reply_to().expect("a request").clone(), "noon");
-        within(responder.publish(&reply).expect("room")).await.expect("there");
+        soon(responder.publish(&reply).expect("room")).await.expect("there");
     });
     let request = Message::new(name("time.now"), "?");
-    let reply = within(requester.request(request, Duration::from_secs(30))).await;
+    let reply = soon(requester.request(request, Duration::from_secs(30))).await;
     assert_eq!(reply.map(|reply| reply.payload), Ok("noon".into()));
 }
 
@@ -125,13 +126,13 @@ async fn a_request_over_a_new_conn_has_missed_nothing() {
 async fn a_request_without_responders_fails_at_once() {
     let server = broker("mem", OverflowPolicy::DropOldest).await;
     let client = server.client().await;
-    let mut requester: Requester = within(client.requester()).await.expect("covered");
+    let mut requester: Requester = soon(client.requester()).await.expect("covered");
     for long in [Duration::from_secs(3_600), Duration::MAX] {
-        let failed = within(requester.request(Message::new(name("time"), "?"), long)).await;
+        let failed = soon(requester.request(Message::new(name("time"), "?"), long)).await;
         assert_eq!(failed, Err(RequestError::NoResponders));
     }
     let _silent = subscribe(&client, "time").await;
     let second = Duration::from_secs(1);
-    let failed = within(requester.request(Message::new(name("time"), "?"), second)).await;
+    let failed = soon(requester.request(Message::new(name("time"), "?"), second)).await;
     assert_eq!(failed, Err(RequestError::Timeout(second)));
 }

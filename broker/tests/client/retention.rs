@@ -4,15 +4,16 @@ use rumormill_broker::{
     Client, Gap, Retention, SubscribeError, SubscribeOptions, Subscription, SubscriptionEvent,
     wire::{GapReason, RefusedWhy, StartAt},
 };
+use rumormill_testkit::soon;
 
 use crate::client::{
-    scripted_broker::{message, within},
+    scripted_broker::message,
     test_broker::{TRANSPORTS, TestBroker, name},
 };
 
 async fn from(client: &Client, start: StartAt) -> Subscription {
     let subscribed = client.subscribe_from(name("fan"), start, SubscribeOptions::default());
-    within(subscribed).await.expect("a topic")
+    soon(subscribed).await.expect("a topic")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,18 +26,18 @@ async fn later_subscribers_get_the_messages_that_are_kept() {
         let client = server.client().await;
         let publisher = client.publisher(name("fan"));
         for count in 1..=5 {
-            within(publisher.publish_acknowledged(count.to_string())).await.expect("accepted");
+            soon(publisher.publish_acknowledged(count.to_string())).await.expect("accepted");
         }
         let mut last = from(&server.client().await, StartAt::Last).await;
         assert_eq!(message(&mut last).await.seq, 5);
         let mut all = from(&server.client().await, StartAt::Message(1)).await;
         let gap = Gap { from: 1, to: 2, reason: GapReason::Away };
-        assert_eq!(within(all.next()).await, Some(SubscriptionEvent::Gap(gap)));
+        assert_eq!(soon(all.next()).await, Some(SubscriptionEvent::Gap(gap)));
         for seq in 3..=5 {
             assert_eq!(message(&mut all).await.seq, seq);
         }
         let mut new = server.subscribe("fan").await;
-        within(publisher.publish_acknowledged("6")).await.expect("accepted");
+        soon(publisher.publish_acknowledged("6")).await.expect("accepted");
         for subscription in [&mut last, &mut all, &mut new] {
             assert_eq!(message(subscription).await.seq, 6);
         }

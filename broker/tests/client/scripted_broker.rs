@@ -1,6 +1,6 @@
 //! A broker whose frames a test decides.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_broker::{
@@ -8,11 +8,11 @@ use rumormill_broker::{
     wire::{Block, BrokerFrame, ClientFrame, Deliver, NONCE, Publish, Subscribed, Welcome},
 };
 use rumormill_registry::Registry;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Addr, AnyListener, AnyReader, AnyWriter, Batch, Context, Listener, Reader, Writer,
 };
 use rumormill_transport_mem::{FACTORY, Network};
-use tokio::time::{Instant, sleep_until, timeout};
 
 /// The listener of a scripted broker.
 pub(crate) struct ScriptedBroker {
@@ -40,7 +40,7 @@ impl ScriptedBroker {
     }
 
     pub(crate) async fn accept(&mut self) -> ScriptedConn {
-        let conn = within(self.listener.accept()).await.expect("a conn");
+        let conn = soon(self.listener.accept()).await.expect("a conn");
         ScriptedConn { reader: conn.reader, writer: conn.writer, received: VecDeque::new() }
     }
 
@@ -48,7 +48,7 @@ impl ScriptedBroker {
     pub(crate) async fn client(&mut self, config: ClientConfig) -> (Client, ScriptedConn) {
         let registry = Arc::clone(&self.registry);
         let connecting = Client::connect(registry, [self.addr.clone()], config);
-        let (client, peer) = tokio::join!(within(connecting), self.welcomed());
+        let (client, peer) = tokio::join!(soon(connecting), self.welcomed());
         (client.expect("it is welcome"), peer)
     }
 
@@ -86,7 +86,7 @@ impl ScriptedConn {
     pub(crate) async fn recv_any(&mut self) -> Bytes {
         let mut frames = Vec::new();
         while self.received.is_empty() {
-            within(self.reader.recv(&mut frames)).await.expect("a frame");
+            soon(self.reader.recv(&mut frames)).await.expect("a frame");
             self.received.extend(frames.drain(..));
         }
         self.received.pop_front().expect("one was heard")
@@ -96,7 +96,7 @@ impl ScriptedConn {
     pub(crate) async fn recv_to_end(&mut self) -> Vec<Bytes> {
         let (mut frames, mut all) = (Vec::new(), Vec::new());
         loop {
-            let received = within(self.reader.recv(&mut frames)).await;
+            let received = soon(self.reader.recv(&mut frames)).await;
             self.received.extend(frames.drain(..));
             while let Some(frame) = self.received.pop_front() {
                 match ClientFrame::decode(&frame) {
@@ -123,7 +123,7 @@ impl ScriptedConn {
     /// Returns whether the frames were sent.
     pub(crate) async fn try_send_all(&mut self, frames: &[Bytes]) -> bool {
         let mut batch = Batch::from_iter(frames.iter().cloned());
-        within(self.writer.send(&mut batch)).await.is_ok()
+        soon(self.writer.send(&mut batch)).await.is_ok()
     }
 
     /// Receives a Publish. Returns its receipt and its messages.
@@ -185,22 +185,8 @@ pub(crate) fn topic() -> TopicName {
     "t".parse().expect("a name")
 }
 
-/// Waits for at most a minute of virtual time.
-pub(crate) async fn within<T>(work: impl IntoFuture<Output = T>) -> T {
-    timeout(Duration::from_secs(60), work).await.expect("it comes")
-}
-
-pub(crate) async fn wait_until(condition: impl Fn() -> bool) {
-    within(async {
-        while !condition() {
-            sleep_until(Instant::now() + Duration::from_millis(1)).await;
-        }
-    })
-    .await;
-}
-
 pub(crate) async fn message(subscription: &mut Subscription) -> Delivery {
-    match within(subscription.next()).await {
+    match soon(subscription.next()).await {
         Some(SubscriptionEvent::Message(delivery)) => delivery,
         other => panic!("no message: {other:?}"),
     }

@@ -7,11 +7,10 @@ use rumormill_broker::{
     SubscriptionEvent,
     wire::{AckKind, BrokerFrame, ClientFrame, EndReason, GapReason, RefusedWhy},
 };
+use rumormill_testkit::{soon, until};
 use tokio::time::{Instant, timeout};
 
-use crate::client::scripted_broker::{
-    ScriptedBroker, ScriptedConn, delivery, message, topic, wait_until, within,
-};
+use crate::client::scripted_broker::{ScriptedBroker, ScriptedConn, delivery, message, topic};
 
 async fn subscribed(
     server: &mut ScriptedBroker,
@@ -26,7 +25,7 @@ async fn subscribed(
 }
 
 async fn gap(subscription: &mut Subscription) -> Gap {
-    match within(subscription.next()).await {
+    match soon(subscription.next()).await {
         Some(SubscriptionEvent::Gap(gap)) => gap,
         other => panic!("no gap: {other:?}"),
     }
@@ -122,7 +121,7 @@ async fn queue_messages_beyond_the_window_are_dropped_as_stale() {
     let long = "x".repeat(600 << 10);
     let frames: Vec<_> = (10..20).map(|seq| delivery(seq, 0, &[&long])).collect();
     peer.send_all(&frames).await;
-    wait_until(|| client.stats().received == 10).await;
+    until(|| client.stats().received == 10).await;
     for seq in 18..20 {
         assert_eq!(message(&mut subscription).await.seq, seq);
     }
@@ -155,7 +154,7 @@ async fn unacked_messages_shrink_the_window_of_the_next_conn() {
     let frame = peer.recv().await;
     assert_eq!(ClientFrame::decode(&frame), Ok(ClientFrame::Seen { topic: "t", through: 13 }));
     assert_eq!(since.elapsed(), Duration::ZERO);
-    let _subscription = within(asking).await.unwrap();
+    let _subscription = soon(asking).await.unwrap();
     peer.cut();
     assert_eq!(window(&mut server, 14).await.1, 1000);
 }
@@ -213,7 +212,7 @@ async fn a_topic_that_ends_during_an_unsubscribe_can_be_subscribed_to_again() {
         peer.send(&BrokerFrame::Refused { why, topic: "t", receipt: None, messages: 0, text })
             .await;
         let since = Instant::now();
-        within(leaving).await.unwrap();
+        soon(leaving).await.unwrap();
         assert!(since.elapsed() < Duration::from_secs(1), "it need not wait in vain");
         let subscribing = client.subscribe(topic(), SubscribeOptions::default());
         let (again, _) = tokio::join!(subscribing, peer.accept_subscribe(Routing::Fanout, 6, 1));

@@ -11,13 +11,12 @@ use rumormill_broker::{
     },
 };
 use rumormill_identity::{PublicKey, Purpose, SecretKey};
+use rumormill_testkit::{soon, until};
 use tokio::time::timeout;
 
 use crate::client::{
     publishing::ack_first_message,
-    scripted_broker::{
-        ScriptedBroker, ScriptedConn, delivery, message, topic, wait_until, welcome, within,
-    },
+    scripted_broker::{ScriptedBroker, ScriptedConn, delivery, message, topic, welcome},
 };
 
 async fn subscribed(
@@ -73,7 +72,7 @@ async fn blocks_within(
 }
 
 async fn gap(subscription: &mut rumormill_broker::Subscription) -> Gap {
-    match within(subscription.next()).await {
+    match soon(subscription.next()).await {
         Some(SubscriptionEvent::Gap(gap)) => gap,
         other => panic!("no gap: {other:?}"),
     }
@@ -177,7 +176,7 @@ async fn ends_have_reasons() {
         peer.send(&BrokerFrame::Ended { topic: "t", reason }).await;
         assert_eq!(message(&mut subscription).await.seq, 10);
         assert_eq!(subscription.ended(), None);
-        assert_eq!(within(subscription.next()).await, None);
+        assert_eq!(soon(subscription.next()).await, None);
         assert_eq!(subscription.ended(), Some(Ended::Broker(reason)));
         drop(subscription);
         let subscribing = client.subscribe(topic(), SubscribeOptions::default());
@@ -194,9 +193,9 @@ async fn a_closed_client_ends_its_subscriptions() {
     let closing = tokio::spawn(async move { client.close(Duration::from_secs(5)).await });
     peer.recv_to_end().await;
     peer.cut();
-    assert_eq!(within(closing).await.unwrap().unsent, 0);
+    assert_eq!(soon(closing).await.unwrap().unsent, 0);
     assert_eq!(message(&mut subscription).await.seq, 10);
-    assert_eq!(within(subscription.next()).await, None);
+    assert_eq!(soon(subscription.next()).await, None);
     assert_eq!(subscription.ended(), Some(Ended::Closed));
 }
 
@@ -253,7 +252,7 @@ async fn a_new_subscription_gets_no_messages_of_the_old_one() {
     while !matches!(ClientFrame::decode(&peer.recv().await), Ok(ClientFrame::Unsubscribe { .. })) {}
     assert!(!leaving.is_finished());
     peer.send(&BrokerFrame::Ended { topic: "t", reason: EndReason::Unsubscribed }).await;
-    within(leaving).await.unwrap();
+    soon(leaving).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -264,7 +263,7 @@ async fn a_broker_that_floods_is_cut_off() {
     let long = "x".repeat(1 << 20);
     let frames: Vec<_> = (10..20).map(|seq| delivery(seq, 0, &[&long])).collect();
     peer.try_send_all(&frames).await;
-    let event = within(events.recv()).await.unwrap();
+    let event = soon(events.recv()).await.unwrap();
     let ClientEvent::Disconnected { why } = event else { panic!("{event:?}") };
     assert_eq!(why.to_string(), "the broker sent more than the window of a subscription");
     let frame = server.welcomed().await.accept_subscribe(Routing::Fanout, 5, 20).await;
@@ -281,16 +280,16 @@ async fn nonsense_ends_the_conn() {
     let (client, mut peer) = server.client(ClientConfig::default()).await;
     let mut events = client.events();
     peer.send_all(&["nonsense".into()]).await;
-    let event = within(events.recv()).await.unwrap();
+    let event = soon(events.recv()).await.unwrap();
     let ClientEvent::Disconnected { why } = event else { panic!("{event:?}") };
     assert_eq!(
         why.to_string(),
         "the broker breaks the protocol: the kind of a frame cannot be 110"
     );
     let mut peer = server.welcomed().await;
-    wait_until(|| client.stats().is_connected).await;
+    until(|| client.stats().is_connected).await;
     peer.send(&BrokerFrame::Welcome(welcome())).await;
-    let event = within(async {
+    let event = soon(async {
         loop {
             if let ClientEvent::Disconnected { why } = events.recv().await.unwrap() {
                 return why;
@@ -333,7 +332,7 @@ async fn both_sides_prove_who_they_are() {
             assert!(key.verifies(Purpose::Broker, &digest(Side::Client), &signature));
             peer
         };
-        let (client, _peer) = tokio::join!(within(connecting), handshake);
+        let (client, _peer) = tokio::join!(soon(connecting), handshake);
         match (client, expect_broker == Some(other.node())) {
             (Ok(client), false) => assert!(client.stats().is_connected),
             (Err(ConnectError::Nobody(failed)), true) => {
@@ -397,7 +396,7 @@ async fn blocks_are_parted_for_a_broker_that_takes_less() {
     ack_first_message(&client, &mut peer, 100).await;
     let publisher = client.publisher(topic());
     peer.cut();
-    wait_until(|| !client.stats().is_connected).await;
+    until(|| !client.stats().is_connected).await;
     let submitted: Vec<_> = (0..1000).map(|_| publisher.submit([0; 100]).unwrap()).collect();
     let long = publisher.submit([0; WINDOW]).unwrap();
     publisher.publish("last").unwrap();
@@ -405,9 +404,9 @@ async fn blocks_are_parted_for_a_broker_that_takes_less() {
     let blocks = blocks_within(&mut peer, WINDOW, 1001, 0).await;
     assert!(blocks.len() < 20, "{blocks:?}");
     for (index, submitted) in submitted.into_iter().enumerate() {
-        assert_eq!(within(submitted).await.unwrap().seq, 1000 + index as u64);
+        assert_eq!(soon(submitted).await.unwrap().seq, 1000 + index as u64);
     }
-    assert_eq!(within(long).await, Err(PublishError::Refused(RefusedWhy::TooLarge)));
+    assert_eq!(soon(long).await, Err(PublishError::Refused(RefusedWhy::TooLarge)));
     let stats = client.stats();
     assert_eq!((stats.refused[&RefusedWhy::TooLarge], stats.waiting), (1, 0));
 }

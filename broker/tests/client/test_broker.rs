@@ -7,11 +7,10 @@ use rumormill_broker::{
     TopicName,
 };
 use rumormill_registry::Registry;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Addr, Context};
 use rumormill_transport_mem::Network;
 use tempfile::TempDir;
-
-use crate::client::scripted_broker::within;
 
 /// A broker with the topics `fan`, `queue` and `block`.
 pub(crate) struct TestBroker {
@@ -54,7 +53,7 @@ impl TestBroker {
         };
         let addr: Addr = addr.parse().expect("an address");
         let broker = Broker::start(Arc::clone(&registry), None, config).expect("it can be used");
-        let addr = within(broker.listen(&addr)).await.expect("it can be bound");
+        let addr = soon(broker.listen(&addr)).await.expect("it can be bound");
         Self { registry, broker, addr, _folder: folder }
     }
 
@@ -64,7 +63,7 @@ impl TestBroker {
         let _ = self.broker.stop(Duration::from_secs(1)).await;
         let registry = Arc::clone(&self.registry);
         self.broker = Broker::start(registry, None, config).expect("it could be used before");
-        within(self.broker.listen(&self.addr)).await.expect("it was bound before");
+        soon(self.broker.listen(&self.addr)).await.expect("it was bound before");
     }
 
     pub(crate) async fn client(&self) -> Client {
@@ -73,13 +72,13 @@ impl TestBroker {
 
     pub(crate) async fn client_with(&self, config: ClientConfig) -> Client {
         let registry = Arc::clone(&self.registry);
-        within(Client::connect(registry, [self.addr.clone()], config)).await.expect("a broker")
+        soon(Client::connect(registry, [self.addr.clone()], config)).await.expect("a broker")
     }
 
     pub(crate) async fn subscribe(&self, topic: &str) -> Subscription {
         let client = self.client().await;
         let subscribed = client.subscribe_to(topic);
-        within(subscribed).await.expect("it is there")
+        soon(subscribed).await.expect("it is there")
     }
 }
 

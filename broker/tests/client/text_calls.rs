@@ -6,10 +6,11 @@ use rumormill_broker::{
     AckPolicy, Client, ClientError, Config, PublishBatch, RequestError, Retention, StartAt,
     TopicConfig, connect,
 };
+use rumormill_testkit::soon;
 use tokio::task::JoinSet;
 
 use crate::client::{
-    scripted_broker::{message, within},
+    scripted_broker::message,
     test_broker::{TestBroker, name},
 };
 
@@ -23,7 +24,7 @@ async fn broker(scheme: &str) -> TestBroker {
 
 /// Replies to each request with its payload.
 async fn start_echo(client: Client, topic: &str) {
-    let mut requests = within(client.subscribe_to(topic)).await.expect("covered");
+    let mut requests = soon(client.subscribe_to(topic)).await.expect("covered");
     tokio::spawn(async move {
         loop {
             let request = message(&mut requests).await;

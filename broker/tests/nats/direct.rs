@@ -5,12 +5,10 @@ use std::time::Duration;
 use rumormill_broker::{
     CutReason, Limits, Retention, SubscribeOptions, TopicConfig, Traffic, wire::StartAt,
 };
+use rumormill_testkit::{soon, until};
 
 use super::raw_client::{RawClient, any_topic, config, request, start};
-use crate::client::{
-    scripted_broker::{message, wait_until, within},
-    test_broker::name,
-};
+use crate::client::{scripted_broker::message, test_broker::name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn they_are_counted_and_have_numbers_if_their_topic_is_there() {
@@ -42,7 +40,7 @@ async fn they_are_kept_for_later_subscribers() {
         let client = test.client().await;
         let subscribed =
             client.subscribe_from(name("a"), StartAt::Last, SubscribeOptions::default());
-        let mut ours = within(subscribed).await.expect("covered");
+        let mut ours = soon(subscribed).await.expect("covered");
         assert_eq!(message(&mut ours).await.payload, "kept");
     }
 }
@@ -72,7 +70,7 @@ async fn a_slow_consumer_is_cut_and_what_it_has_missed_is_counted() {
         assert!(stats().memory_used < 2 << 20);
     }
     let received = slow.rest().await.matches("x\r\n").count() as u64;
-    wait_until(|| stats().memory_used == 0).await;
+    until(|| stats().memory_used == 0).await;
     let topic = &stats().topics[&name(">")];
     let missed = topic.delivered.messages - received;
     // Those of the last write count, although some of them have arrived.

@@ -3,13 +3,11 @@
 use std::fmt::Write;
 
 use rumormill_broker::{CutReason, Limits, OverflowPolicy, Routing, TopicConfig, TopicStats};
+use rumormill_testkit::{soon, until};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::raw_client::{CONNECT, RawClient, any_topic, config, publish, start};
-use crate::client::{
-    scripted_broker::{wait_until, within},
-    test_broker::name,
-};
+use crate::client::test_broker::name;
 
 const TOO_MANY: &str = "-ERR 'maximum subscriptions exceeded'\r\n";
 
@@ -27,11 +25,11 @@ async fn a_slow_consumer_is_cut_and_the_others_get_everything() {
     // An error would keep most clients from connecting again.
     let got = slow.rest().await;
     assert!(!got.contains("-ERR"));
-    wait_until(|| test.broker.stats().memory_used == 0).await;
+    until(|| test.broker.stats().memory_used == 0).await;
     let missed = |stats: &TopicStats| {
         stats.delivered.messages - stats.published.messages - got.matches("x\r\n").count() as u64
     };
-    wait_until(|| {
+    until(|| {
         let stats = &test.broker.stats().topics[&name(">")];
         // A quarter of the memory has waited for it.
         15 <= missed(stats) && stats.dropped.ended == missed(stats)
@@ -77,7 +75,7 @@ async fn a_million_subscriptions_are_refused_beyond_the_limit() {
     assert_eq!(other.exchange(&publish("b", "x")).await, "MSG b 1 1\r\nx\r\n");
     let mut lines = BufReader::new(reader).lines();
     for _ in limits.max_subscriptions..SUBSCRIPTIONS {
-        let line = within(lines.next_line()).await.expect("the conn is open");
+        let line = soon(lines.next_line()).await.expect("the conn is open");
         assert_eq!(line.as_deref(), Some(TOO_MANY.trim_end()));
     }
     let _writer = flood.await.expect("no panic").expect("all is read");
@@ -106,7 +104,7 @@ async fn subscriptions_count_for_the_memory_by_their_levels() {
     let refused = greedy.exchange(&ops).await.matches(TOO_MANY).count();
     assert!((50..90).contains(&refused), "{refused}");
     drop(greedy);
-    wait_until(|| test.broker.stats().conns == 0).await;
+    until(|| test.broker.stats().conns == 0).await;
     assert_eq!(
         RawClient::with(&addr, "").await.exchange(&ops).await.matches(TOO_MANY).count(),
         refused
@@ -144,7 +142,7 @@ async fn a_client_that_answers_no_pings_is_cut() {
     let mut client = RawClient::open(&addr).await;
     client.send(CONNECT).await;
     assert_eq!(client.rest().await, "PING\r\nPING\r\n-ERR 'Stale Connection'\r\n");
-    wait_until(|| test.broker.stats().cut.contains_key(&CutReason::Idle)).await;
+    until(|| test.broker.stats().cut.contains_key(&CutReason::Idle)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,9 +153,9 @@ async fn a_publisher_that_leaves_while_a_queue_blocks_is_removed() {
     let mut client = RawClient::open(&addr).await;
     client.send(&format!("{CONNECT}{}", publish("a", "x").repeat(2))).await;
     let stats = || test.broker.stats().topics.into_values().next().expect("the queue");
-    wait_until(|| stats().parked.messages == 1).await;
+    until(|| stats().parked.messages == 1).await;
     drop(client);
-    wait_until(|| test.broker.stats().conns == 0).await;
+    until(|| test.broker.stats().conns == 0).await;
     assert_eq!((stats().queued.messages, stats().dropped.abandoned), (1, 1));
 }
 

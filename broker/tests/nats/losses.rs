@@ -1,9 +1,9 @@
 //! Messages of NATS clients are not lost by the way, and those that end are counted.
 
 use rumormill_broker::{Limits, TopicConfig, wire::RefusedWhy};
+use rumormill_testkit::until;
 
 use super::raw_client::{RawClient, any_topic, config, publish, request, start};
-use crate::client::scripted_broker::wait_until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_is_too_long_takes_no_earlier_ones_along() {
@@ -55,18 +55,18 @@ async fn a_message_that_has_arrived_in_part_counts_for_the_memory() {
     for count in 1..=2 {
         let mut client = RawClient::with(&addr, "").await;
         client.send(start).await;
-        wait_until(|| used() == count * PART).await;
+        until(|| used() == count * PART).await;
         holders.push(client);
     }
     // Such parts have half of the memory at most. The conn goes on after the message that is refused.
     let mut third = RawClient::with(&addr, "SUB * 1\r\n").await;
     third.send(start).await;
-    wait_until(|| test.broker.discarded().without_topic.get(&RefusedWhy::Memory) == Some(&1)).await;
+    until(|| test.broker.discarded().without_topic.get(&RefusedWhy::Memory) == Some(&1)).await;
     assert_eq!(third.exchange(&format!("{rest}PUB a 0\r\n\r\n")).await, "MSG a 1 0\r\n\r\n");
     holders[0].send(rest).await;
     assert_eq!(third.message().await.2.len(), 1 << 20);
     drop(holders);
-    wait_until(|| used() == 0).await;
+    until(|| used() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,5 +74,5 @@ async fn messages_of_a_conn_that_is_being_closed_are_counted() {
     let (test, addr) = start(any_topic(Limits::default()), "").await;
     let mut client = RawClient::with(&addr, "").await;
     client.send(&format!("CONNECT [\r\n{}", publish("a", "late").repeat(3))).await;
-    wait_until(|| test.broker.discarded().while_closing == 3).await;
+    until(|| test.broker.discarded().while_closing == 3).await;
 }

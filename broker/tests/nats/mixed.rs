@@ -6,12 +6,10 @@ use rumormill_broker::{
     Limits, Message, OverflowPolicy, RequestError, Routing, SubscribeOptions, SubscriptionEvent,
     TopicConfig,
 };
+use rumormill_testkit::{soon, until};
 
 use super::raw_client::{RawClient, any_topic, config, publish, request, start};
-use crate::client::{
-    scripted_broker::{message, wait_until, within},
-    test_broker::name,
-};
+use crate::client::{scripted_broker::message, test_broker::name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn headers_and_the_topic_for_replies_pass_both_ways() {
@@ -27,7 +25,7 @@ async fn headers_and_the_topic_for_replies_pass_both_ways() {
     let down = Message::new(name("down"), "ho").with_reply_to(name("back"));
     let client = test.client().await;
     for message in [down.clone().with_header("Trace", "8").expect("a header"), down] {
-        let receipt = within(client.publish(&message).expect("room")).await.expect("accepted");
+        let receipt = soon(client.publish(&message).expect("room")).await.expect("accepted");
         assert_eq!(receipt.subscribers, 1);
     }
     let wanted =
@@ -59,7 +57,7 @@ async fn a_group_has_members_of_both_protocols() {
     let (test, addr) = start(any_topic(Limits::default()), "").await;
     let client = test.client().await;
     let joined = client.subscribe_group(name("jobs"), name("workers"), SubscribeOptions::default());
-    let mut ours = within(joined).await.expect("covered");
+    let mut ours = soon(joined).await.expect("covered");
     let mut nats = RawClient::with(&addr, "SUB jobs workers 1\r\n").await;
     let (mut publisher, mut counts) = (RawClient::with(&addr, "").await, [0, 0]);
     for number in 0..MESSAGES {
@@ -114,9 +112,9 @@ async fn a_group_with_one_of_our_clients_is_not_joined_to_others_of_its_name() {
     let (test, addr) = start(any_topic(Limits::default()), "").await;
     let client = test.client().await;
     let joined = client.subscribe_group(name("a.*"), name("q"), SubscribeOptions::default());
-    let mut ours = within(joined).await.expect("covered");
+    let mut ours = soon(joined).await.expect("covered");
     // The receipt comes after the client has become a member.
-    within(client.publish(&Message::new(name("b"), "")).expect("room")).await.expect("accepted");
+    soon(client.publish(&Message::new(name("b"), "")).expect("room")).await.expect("accepted");
     let mut nats = RawClient::with(&addr, "SUB a.b q 1\r\nSUB a.> q 2\r\n").await;
     let got = nats.exchange(&request("a.b", "x").repeat(20)).await;
     assert_eq!(got.matches("MSG a.b ").count(), 20);
@@ -162,7 +160,7 @@ async fn a_queue_gives_a_nats_client_no_more_than_it_wants() {
     nats.send(&format!("UNSUB 1 4\r\n{tasks}")).await;
     assert_eq!(nats.message().await.2, "a");
     let stats = || test.broker.stats().topics[&name("tasks")].clone();
-    wait_until(|| stats().subscribers == 0).await;
+    until(|| stats().subscribers == 0).await;
     assert_eq!((stats().confirmed, stats().queued.messages), (4, 2));
     let mut ours = test.subscribe("tasks").await;
     assert_eq!(message(&mut ours).await.payload, "b");

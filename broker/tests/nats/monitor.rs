@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use rumormill_broker::Limits;
+use rumormill_testkit::until;
 use rumormill_transport_api::Addr;
 use serde_json::{Value, json};
 
 use super::raw_client::{RawClient, any_topic, http, listen, publish, request, start};
-use crate::client::scripted_broker::wait_until;
 
 async fn get(addr: &Addr, target: &str) -> Value {
     let (status, body) = http(addr, &format!("GET {target} HTTP/1.1\r\nHost: a")).await;
@@ -49,7 +49,7 @@ async fn the_routes_count_what_clients_have_done() {
     }
 
     drop(publisher);
-    wait_until(|| test.broker.stats().conns == 1).await;
+    until(|| test.broker.stats().conns == 1).await;
     let varz = get(&monitor, "/varz").await;
     assert_eq!(fields(&varz, TRAFFIC), json!([7, 26, 7, 26, 1]));
     assert_eq!(

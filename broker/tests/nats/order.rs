@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_broker::{Limits, OverflowPolicy, SubscribeOptions, TopicConfig};
+use rumormill_testkit::{soon, until};
 use tokio::task::JoinSet;
 
 use super::raw_client::{RawClient, any_topic, config, publish, request, start};
-use crate::client::{
-    scripted_broker::{message, wait_until, within},
-    test_broker::name,
-};
+use crate::client::{scripted_broker::message, test_broker::name};
 
 /// Returns messages with a publisher and rising numbers, in runs to random subjects. Some are requests.
 fn numbered(publisher: u64, count: usize, subjects: u32) -> String {
@@ -50,7 +48,7 @@ async fn the_order_holds_while_topics_begin_and_end() {
         assert_eq!(next.insert(publisher, number + 1).unwrap_or(0), number);
     }
     assert_eq!(publishers.join_all().await, [""; 3]);
-    wait_until(|| test.broker.stats().memory_used == 0).await;
+    until(|| test.broker.stats().memory_used == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,13 +105,13 @@ async fn a_publisher_waits_for_a_topic_that_blocks() {
     let (test, addr) = start(config([(">", blocking)]), "").await;
     let one_by_one = SubscribeOptions { window: Some(1), ..SubscribeOptions::default() };
     let client = test.client().await;
-    let mut slow = within(client.subscribe(name("a.0"), one_by_one)).await.expect("covered");
+    let mut slow = soon(client.subscribe(name("a.0"), one_by_one)).await.expect("covered");
     let mut subscriber = RawClient::with(&addr, "SUB a.* 1\r\n").await;
     let mut publisher = RawClient::open(&addr).await;
     let messages = numbered(0, MESSAGES, 2);
     publisher.send("CONNECT {\"verbose\":false,\"echo\":false}\r\nSUB a.* 1\r\n").await;
     publisher.send(&messages).await;
-    wait_until(|| test.broker.stats().topics[&name(">")].parked.messages != 0).await;
+    until(|| test.broker.stats().topics[&name(">")].parked.messages != 0).await;
     for _ in 0..messages.matches("PUB a.0 ").count() {
         message(&mut slow).await;
     }

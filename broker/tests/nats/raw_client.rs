@@ -1,16 +1,14 @@
 //! A NATS client that sends any text, and a broker for it.
 
 use rumormill_broker::{Config, Limits, TopicConfig};
+use rumormill_testkit::soon;
 use rumormill_transport_api::Addr;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
 };
 
-use crate::client::{
-    scripted_broker::within,
-    test_broker::{TestBroker, name},
-};
+use crate::client::test_broker::{TestBroker, name};
 
 pub(crate) struct RawClient {
     pub(crate) stream: BufReader<TcpStream>,
@@ -66,13 +64,13 @@ impl RawClient {
     }
 
     pub(crate) async fn send(&mut self, text: &str) {
-        within(self.stream.write_all(text.as_bytes())).await.expect("the conn is open");
+        soon(self.stream.write_all(text.as_bytes())).await.expect("the conn is open");
     }
 
     /// Returns the next line with its end. It is empty if the conn is closed.
     pub(crate) async fn line(&mut self) -> String {
         let mut line = String::new();
-        within(self.stream.read_line(&mut line)).await.unwrap_or_default();
+        soon(self.stream.read_line(&mut line)).await.unwrap_or_default();
         line
     }
 
@@ -105,7 +103,7 @@ impl RawClient {
         let words: Vec<_> = line.split_whitespace().collect();
         let ["MSG", subject, sid, .., len] = *words else { panic!("no message: {line:?}") };
         let mut payload = vec![0; len.parse::<usize>().expect("a length") + 2];
-        within(self.stream.read_exact(&mut payload)).await.expect("the payload");
+        soon(self.stream.read_exact(&mut payload)).await.expect("the payload");
         let payload = String::from_utf8(payload).expect("text");
         (subject.into(), sid.into(), payload.trim_end().into())
     }
@@ -113,7 +111,7 @@ impl RawClient {
     /// Returns all that comes until the conn is closed.
     pub(crate) async fn rest(mut self) -> String {
         let mut rest = Vec::new();
-        within(self.stream.read_to_end(&mut rest)).await.unwrap_or_default();
+        soon(self.stream.read_to_end(&mut rest)).await.unwrap_or_default();
         String::from_utf8_lossy(&rest).into()
     }
 }

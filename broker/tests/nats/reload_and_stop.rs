@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use rumormill_broker::{Access, Limits, Routing, TopicConfig};
+use rumormill_testkit::soon;
 
 use super::raw_client::{RawClient, any_topic, config, publish, start};
-use crate::client::{scripted_broker::within, test_broker::name};
+use crate::client::test_broker::name;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_ends_the_subscriptions_that_have_lost_their_access() {
@@ -53,7 +54,7 @@ async fn a_lame_duck_serves_its_clients_until_they_have_left() {
         assert_eq!(client.exchange(&publish("a", "x")).await, "MSG a 1 1\r\nx\r\n");
         drop(client);
     };
-    let (report, ()) = tokio::join!(within(test.broker.stop(Duration::from_secs(3_600))), drain);
+    let (report, ()) = tokio::join!(soon(test.broker.stop(Duration::from_secs(3_600))), drain);
     assert_eq!((report.left, report.aborted), (vec![], 0));
 }
 
@@ -64,7 +65,7 @@ async fn messages_that_were_not_written_are_in_the_report() {
     let stuck = RawClient::with(&addr, "SUB a 1\r\n").await;
     let publisher = test.client().await.publisher(name("a"));
     for _ in 0..MESSAGES {
-        within(publisher.publish_acknowledged(vec![b'x'; 512 << 10])).await.expect("room");
+        soon(publisher.publish_acknowledged(vec![b'x'; 512 << 10])).await.expect("room");
     }
     let report = test.broker.stop(Duration::from_millis(200)).await;
     let [left] = &*report.left else { panic!("{report:?}") };

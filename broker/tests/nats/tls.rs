@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rcgen::{CertifiedKey, KeyPair};
 use rumormill_broker::{Config, Limits, Principal};
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::Addr;
 use tempfile::TempDir;
 use tokio::{
@@ -23,10 +24,7 @@ use super::{
     accounts::{only_for, write_as},
     raw_client::{RawClient, any_topic, listen, start},
 };
-use crate::client::{
-    scripted_broker::{wait_until, within},
-    test_broker::TestBroker,
-};
+use crate::client::test_broker::TestBroker;
 
 /// It is its own authority.
 type Certificate = CertifiedKey<KeyPair>;
@@ -83,9 +81,9 @@ impl TlsBroker {
         };
         let name = "localhost".try_into().expect("a name");
         let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
-        let Ok(mut tls) = within(connecting).await else { return String::new() };
+        let Ok(mut tls) = soon(connecting).await else { return String::new() };
         drop(tls.write_all(text.as_bytes()).await);
-        within(BufReader::new(tls).lines().next_line()).await.ok().flatten().unwrap_or_default()
+        soon(BufReader::new(tls).lines().next_line()).await.ok().flatten().unwrap_or_default()
     }
 }
 
@@ -161,10 +159,10 @@ async fn a_health_check_is_no_refused_client() {
         let broker = TlsBroker::start(any_topic(Limits::default()), &[], options).await;
         drop(dial(&broker.addr).await);
         let resetting = dial(&broker.addr).await;
-        wait_until(|| broker.test.broker.stats().accepted == 2).await;
+        until(|| broker.test.broker.stats().accepted == 2).await;
         resetting.set_zero_linger().expect("a socket");
         drop(resetting);
-        wait_until(|| broker.test.broker.stats().conns == 0).await;
+        until(|| broker.test.broker.stats().conns == 0).await;
         let stats = broker.test.broker.stats();
         assert_eq!((stats.closed, stats.cut.len()), (2, 0), "{options} {:?}", stats.cut);
     }

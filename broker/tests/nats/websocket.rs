@@ -2,6 +2,7 @@
 
 use futures_util::{SinkExt, StreamExt};
 use rumormill_broker::{CutReason, Limits};
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::Addr;
 use tokio::net::TcpStream;
 use tokio_tungstenite::{
@@ -10,7 +11,6 @@ use tokio_tungstenite::{
 };
 
 use super::raw_client::{CONNECT, RawClient, any_topic, http, listen, publish, start};
-use crate::client::scripted_broker::{wait_until, within};
 
 type Socket = WebSocketStream<TcpStream>;
 
@@ -19,11 +19,11 @@ async fn open(addr: &Addr, origin: Option<&str>) -> Result<Socket, Error> {
     if let Some(origin) = origin {
         request.headers_mut().insert("Origin", origin.parse().expect("a header"));
     }
-    Ok(within(client_async(request, TcpStream::connect(addr.rest()).await?)).await?.0)
+    Ok(soon(client_async(request, TcpStream::connect(addr.rest()).await?)).await?.0)
 }
 
 async fn next(socket: &mut Socket) -> Message {
-    within(socket.next()).await.expect("a frame").expect("a valid one")
+    soon(socket.next()).await.expect("a frame").expect("a valid one")
 }
 
 /// Sends operations and a `PING`. Returns all that comes before the `PONG`.
@@ -56,7 +56,7 @@ async fn clients_over_websocket_and_tcp_get_each_others_messages() {
     assert_eq!(next(&mut socket).await, Message::Pong("there?".into()));
     socket.close(None).await.expect("the conn is open");
     assert!(next(&mut socket).await.is_close());
-    wait_until(|| test.broker.stats().closed == 1).await;
+    until(|| test.broker.stats().closed == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +76,7 @@ async fn only_listed_pages_may_connect() {
     assert!(open(&addr, Some("https://app.example")).await.is_ok());
     let refused = open(&addr, Some("https://other.example")).await;
     assert!(matches!(refused, Err(Error::Http(response)) if response.status() == 403));
-    wait_until(|| test.broker.stats().cut.get(&CutReason::Unproven) == Some(&1)).await;
+    until(|| test.broker.stats().cut.get(&CutReason::Unproven) == Some(&1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,7 +85,7 @@ async fn other_requests_get_a_status() {
     let addr = listen(&test, "nats+ws", "").await;
     assert_eq!(http(&addr, "GET / HTTP/1.1").await.0, 426);
     // That was a health check.
-    wait_until(|| test.broker.stats().closed == 1).await;
+    until(|| test.broker.stats().closed == 1).await;
     assert_eq!(http(&addr, "CONNECT {}").await.0, 400);
     assert_eq!(http(&addr, &format!("GET / HTTP/1.1\r\na: {}", "b".repeat(20_000))).await.0, 431);
 }

@@ -7,10 +7,11 @@ use rumormill_broker::{
     Broker, Config, CutReason, OverflowPolicy, Routing, TopicConfig,
     wire::{AckKind, BrokerFrame, ClientFrame, Subscribe},
 };
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{Batch, Writer, bytes::Bytes};
 use tokio::{task::JoinSet, time::timeout};
 
-use super::raw_client::{RawClient, TestBroker, publish, wait_until, with, within};
+use super::raw_client::{RawClient, TestBroker, publish, with};
 
 const NAMES: [&str; 5] = ["fanout", "block", "disconnect", "queue", "gone"];
 
@@ -103,12 +104,12 @@ async fn chaos(scheme: &str, seed: u64) {
                 .expect("a good config");
         }
     }
-    within(clients.join_all()).await;
+    soon(clients.join_all()).await;
     nothing_is_left(&server.broker).await;
 }
 
 async fn nothing_is_left(broker: &Broker) {
-    wait_until("all are gone", || broker.stats().conns == 0).await;
+    until(|| broker.stats().conns == 0).await;
     let stats = broker.stats();
     assert_eq!(stats.cut.get(&CutReason::Panicked), None);
     assert!(stats.topics.values().all(|topic| topic.subscribers == 0));

@@ -9,7 +9,7 @@ use rumormill_transport_api::bytes::Bytes;
 
 use super::{
     faulty_transport::{FAILURES, FATAL, FAULTY_MEM},
-    raw_client::{TestBroker, publish, subscribe, topics, wait_until, within},
+    raw_client::{TestBroker, WAIT, publish, subscribe, topics},
 };
 
 /// Returns one frame of each kind that a client may send after the handshake.
@@ -91,12 +91,12 @@ async fn bytes_that_are_no_frames_disturb_no_other_client() {
         stream.write_all(bytes).await.expect("sent");
         stream.shutdown().await.expect("ended");
         let mut reply = Vec::new();
-        let _ = within(stream.read_to_end(&mut reply)).await;
+        let _ = WAIT.soon(stream.read_to_end(&mut reply)).await;
     }
     let mut publisher = server.peer().await;
     publisher.publish("t", None, &["m"]).await;
     assert_eq!(subscriber.recv_messages(1).await, [(1, "m".into())]);
-    wait_until("they are gone", || server.broker.stats().conns == 2).await;
+    WAIT.until(|| server.broker.stats().conns == 2).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,7 +153,7 @@ async fn a_panic_in_a_task_of_a_conn_costs_no_more_than_the_conn() {
     peer.subscribe("t").await;
     peer.send_frames([Bytes::from_static(FATAL)]).await;
     peer.expect_end().await;
-    wait_until("its place is free", || server.broker.stats().conns == 1).await;
+    WAIT.until(|| server.broker.stats().conns == 1).await;
     let stats = server.broker.stats();
     assert_eq!((stats.cut[&CutReason::Panicked], stats.topics["t"].subscribers), (1, 1));
     other.publish("t", None, &["m"]).await;

@@ -9,9 +9,7 @@ use rumormill_broker::{
 use rumormill_transport_api::{Batch, Reader, Writer};
 use tokio::time::Instant;
 
-use super::raw_client::{
-    RawClient, TestBroker, publish, subscribe, topics, wait_until, with, within,
-};
+use super::raw_client::{RawClient, TestBroker, WAIT, publish, subscribe, topics, with};
 
 #[tokio::test(start_paused = true)]
 async fn subscriptions_of_a_conn_are_bounded() {
@@ -92,7 +90,7 @@ async fn conns_beyond_max_conns_are_refused() {
     third.expect_end().await;
     first.ping().await;
     drop(second);
-    wait_until("its place is free", || server.broker.stats().conns == 1).await;
+    WAIT.until(|| server.broker.stats().conns == 1).await;
     server.peer().await.ping().await;
     assert_eq!(server.broker.stats().refused, 1);
 }
@@ -104,7 +102,7 @@ async fn silent_conns_give_way_to_clients() {
     let server = TestBroker::new(config).await;
     let mut established = server.peer().await;
     let _silent = (server.dial().await, server.dial().await);
-    wait_until("all are accepted", || server.broker.stats().conns == 3).await;
+    WAIT.until(|| server.broker.stats().conns == 3).await;
     assert_eq!(server.dial().await.recv_refusal().await, RefusedWhy::TooManyConns);
     tokio::time::advance(Duration::from_secs(1)).await;
     let mut clients = (server.peer().await, server.peer().await);
@@ -112,7 +110,7 @@ async fn silent_conns_give_way_to_clients() {
     for client in [&mut established, &mut clients.0, &mut clients.1] {
         client.ping().await;
     }
-    wait_until("both are counted", || server.broker.stats().cut[&CutReason::Handshake] == 2).await;
+    WAIT.until(|| server.broker.stats().cut[&CutReason::Handshake] == 2).await;
     assert_eq!(server.broker.stats().conns, 3);
 }
 
@@ -200,7 +198,7 @@ async fn a_client_that_never_reads_is_closed_even_if_it_pings() {
         tokio::time::advance(Duration::from_secs(5)).await;
         // The conn may be closed.
         let mut ping = Batch::from_iter([ClientFrame::Ping { token: 1 }.encode()]);
-        drop(within(stalled.writer.send(&mut ping)).await);
+        drop(WAIT.soon(stalled.writer.send(&mut ping)).await);
     }
     assert_eq!(server.broker.stats().cut[&CutReason::Stuck], 1);
 }
@@ -229,11 +227,11 @@ async fn a_client_that_reads_no_replies_is_not_read_either() {
     // When it reads its replies, the broker goes on. Nothing was lost.
     let mut pongs = Vec::new();
     while pongs.len() < 100_000 {
-        within(reader.recv(&mut pongs)).await.expect("answers");
+        WAIT.soon(reader.recv(&mut pongs)).await.expect("answers");
     }
     let wanted = (0..).map(|token| BrokerFrame::Pong { token }.encode());
     assert!(pongs.into_iter().zip(wanted).all(|(pong, wanted)| pong == wanted));
-    within(asking).await.expect("no panic");
+    WAIT.soon(asking).await.expect("no panic");
 }
 
 #[tokio::test(start_paused = true)]
@@ -292,7 +290,7 @@ async fn a_subscriber_that_blocks_publishers_is_disconnected() {
         .await;
     stalled.expect_end().await;
     drop(stalled);
-    wait_until("it is gone", || server.broker.stats().conns == 1).await;
+    WAIT.until(|| server.broker.stats().conns == 1).await;
     assert_eq!(server.broker.stats().cut[&CutReason::Lagging], 1);
 }
 
@@ -420,7 +418,7 @@ async fn memory_for_messages_is_bounded_and_given_back() {
     }
     assert_eq!((taken, refused), (20, 20));
     drop(lagging);
-    wait_until("it is given back", || server.broker.stats().memory_used == 0).await;
+    WAIT.until(|| server.broker.stats().memory_used == 0).await;
     publisher.publish("t", Some(40), &[&long]).await;
     publisher.recv_receipt().await;
 }
@@ -436,10 +434,10 @@ async fn parked_messages_are_delivered_after_their_publisher_closed() {
     for _ in 0..20 {
         publisher.publish("t", None, &["m"]).await;
     }
-    within(publisher.writer.close()).await.expect("closed");
+    WAIT.soon(publisher.writer.close()).await.expect("closed");
     assert!(slow.recv_messages(20).await.iter().map(|(seq, _)| *seq).eq(1..=20));
     while publisher.next_frame().await.is_some() {}
     drop(publisher);
-    wait_until("it is gone", || server.broker.stats().conns == 1).await;
+    WAIT.until(|| server.broker.stats().conns == 1).await;
     assert_eq!(server.broker.stats().closed, 1);
 }

@@ -1,8 +1,9 @@
 //! Tests that all subscribers get the messages of a topic in the same order.
 
 use rumormill_broker::{OverflowPolicy, TopicConfig};
+use rumormill_testkit::{Wait, soon};
 
-use super::raw_client::{TestBroker, with, within};
+use super::raw_client::{TestBroker, with};
 
 const PUBLISHERS: usize = 4;
 const EACH: usize = 300;
@@ -33,10 +34,10 @@ async fn all_see_the_same(scheme: &str) {
     let mut changed = config;
     for (at, max_messages) in [20, 7, 100].into_iter().enumerate() {
         let published = (at * EACH) as u64;
-        super::raw_client::wait_until("they publish", || {
-            published < server.broker.stats().topics["t"].published.messages
-        })
-        .await;
+        Wait::DEFAULT
+            .without_pause()
+            .until(|| published < server.broker.stats().topics["t"].published.messages)
+            .await;
         changed.topics.get_mut("t").expect("it is there").max_messages = max_messages;
         // Add or remove another topic.
         match changed.topics.len() {
@@ -48,10 +49,10 @@ async fn all_see_the_same(scheme: &str) {
         assert_eq!(changes.added.len() + changes.removed.len(), 1);
     }
     let mut all = Vec::new();
-    while let Some(seen) = within(readers.join_next()).await {
+    while let Some(seen) = soon(readers.join_next()).await {
         all.push(seen.expect("no panic"));
     }
-    within(writers.join_all()).await;
+    soon(writers.join_all()).await;
     let first = all.first().expect("eight");
     assert!(first.iter().map(|(seq, _)| *seq).eq(1..=(PUBLISHERS * EACH) as u64));
     assert!(all.iter().all(|seen| seen == first), "everybody sees the same order");

@@ -8,15 +8,15 @@ use rumormill_broker::{
 };
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_testkit::Wait;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyReader, AnyWriter, Batch, Conn, Listener, Reader, Target, Writer,
     bytes::Bytes,
 };
 use tempfile::TempDir;
-use tokio::time::{Instant, timeout};
 
-/// The timeout of every wait.
-pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// In virtual time, a condition has to hold before any timer of the broker fires.
+pub(crate) const WAIT: Wait = Wait::within(Duration::from_secs(20)).without_pause();
 
 /// A broker, its address, and the registry to reach it.
 pub(crate) struct TestBroker {
@@ -59,7 +59,7 @@ impl TestBroker {
     /// Returns a conn before the handshake.
     pub(crate) async fn dial(&self) -> RawClient {
         let target = Target::new(self.addr.clone());
-        let conn = within(self.registry.dial(&target)).await.expect("a conn");
+        let conn = WAIT.soon(self.registry.dial(&target)).await.expect("a conn");
         RawClient { reader: conn.reader, writer: conn.writer, received: VecDeque::new() }
     }
 
@@ -117,14 +117,14 @@ impl RawClient {
 
     pub(crate) async fn send_frames(&mut self, frames: impl IntoIterator<Item = Bytes>) {
         let mut batch = Batch::from_iter(frames);
-        within(self.writer.send(&mut batch)).await.expect("the broker takes it");
+        WAIT.soon(self.writer.send(&mut batch)).await.expect("the broker takes it");
     }
 
     /// Returns the next frame, or `None` at the end.
     pub(crate) async fn next_frame(&mut self) -> Option<Bytes> {
         while self.received.is_empty() {
             let mut more = Vec::new();
-            let received = within(self.reader.recv(&mut more)).await;
+            let received = WAIT.soon(self.reader.recv(&mut more)).await;
             self.received.extend(more);
             if received.is_err() && self.received.is_empty() {
                 return None;
@@ -221,18 +221,4 @@ pub(crate) fn publish<'a>(
 
 pub(crate) fn subscribe(topic: &str) -> ClientFrame<'_> {
     ClientFrame::Subscribe(Subscribe { topic, window: 1 << 20, resume: None })
-}
-
-/// Waits for a future with a timeout.
-pub(crate) async fn within<F: Future>(future: F) -> F::Output {
-    timeout(TEST_TIMEOUT, future).await.expect("in time")
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what}");
-        tokio::task::yield_now().await;
-    }
 }

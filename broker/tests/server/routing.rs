@@ -7,7 +7,7 @@ use rumormill_broker::{
     wire::{AckKind, BrokerFrame, ClientFrame, Hello},
 };
 
-use super::raw_client::{RawClient, TestBroker, block, topics, wait_until, with, within};
+use super::raw_client::{RawClient, TestBroker, WAIT, block, topics, with};
 
 async fn every_subscriber_gets_every_message(scheme: &str) {
     let server = TestBroker::on(scheme, topics(&["t", "u"])).await;
@@ -26,12 +26,12 @@ async fn every_subscriber_gets_every_message(scheme: &str) {
     publisher.publish("u", None, &["c"]).await;
     assert_eq!(one.recv_messages(1).await, [(1, "c".into())]);
     drop(other);
-    wait_until("it is gone", || server.broker.stats().topics["t"].subscribers == 1).await;
+    WAIT.until(|| server.broker.stats().topics["t"].subscribers == 1).await;
     let stats = server.broker.stats();
     assert_eq!((stats.topics["t"].published.messages, stats.conns), (100, 2));
     assert!(0 < stats.routing.count());
     drop((publisher, one));
-    wait_until("nothing is held", || server.broker.stats().memory_used == 0).await;
+    WAIT.until(|| server.broker.stats().memory_used == 0).await;
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn messages_beyond_max_deliveries_reach_the_dead_letter_topic() {
     consumer.send(ClientFrame::Settle { topic: "queue", verdict: AckKind::GiveBack, runs }).await;
     assert_eq!(take(&mut consumer).await, (1, 1));
     // The message is not acked, and virtual time runs on.
-    assert_eq!(within(watcher.recv_messages(1)).await, [(1, "bad".into())]);
+    assert_eq!(WAIT.soon(watcher.recv_messages(1)).await, [(1, "bad".into())]);
     assert_eq!(server.broker.stats().topics["queue"].dead_lettered, 1);
 }
 

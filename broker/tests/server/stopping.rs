@@ -9,9 +9,7 @@ use rumormill_broker::{
 use rumormill_transport_api::{Batch, Writer};
 use tokio::{runtime::Handle, task::JoinSet, time::Instant};
 
-use super::raw_client::{
-    RawClient, TestBroker, publish, subscribe, topics, wait_until, with, within,
-};
+use super::raw_client::{RawClient, TestBroker, WAIT, publish, subscribe, topics, with};
 
 const DEADLINE: Duration = Duration::from_secs(8);
 
@@ -27,7 +25,7 @@ async fn a_stop_ends_all_subscriptions_and_conns() {
     peer.expect_end().await;
     publisher.expect_end().await;
     drop((peer, publisher));
-    assert_eq!(within(stopped).await.expect("no panic"), StopReport::default());
+    assert_eq!(WAIT.soon(stopped).await.expect("no panic"), StopReport::default());
     assert!(since.elapsed() < Duration::from_secs(1));
     let anywhere = "mem://x:0".parse().expect("an address");
     assert!(matches!(server.broker.listen(&anywhere).await, Err(ListenError::Stopped)));
@@ -58,7 +56,7 @@ async fn a_stop_delivers_what_is_queued_and_takes_no_more() {
     let ended = BrokerFrame::Ended { topic: "t", reason: EndReason::Stopping };
     subscriber.recv(|frame| assert_eq!(frame, ended)).await;
     drop((subscriber, publisher));
-    assert_eq!(within(stopped).await.expect("no panic"), StopReport::default());
+    assert_eq!(WAIT.soon(stopped).await.expect("no panic"), StopReport::default());
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,13 +90,13 @@ async fn a_handshake_during_a_stop_is_refused() {
     let (mut late, mut stalled) = (server.dial().await, server.peer().await);
     stalled.subscribe("t").await;
     stalled.publish("t", None, &["m"]).await;
-    wait_until("it is queued", || server.broker.stats().topics["t"].published.messages == 1).await;
+    WAIT.until(|| server.broker.stats().topics["t"].published.messages == 1).await;
     let broker = server.broker.clone();
     let stopped = tokio::spawn(async move { broker.stop(DEADLINE).await });
     assert_eq!(late.recv_refusal().await, RefusedWhy::Stopping);
     late.expect_end().await;
     drop((late, stalled));
-    within(stopped).await.expect("no panic");
+    WAIT.soon(stopped).await.expect("no panic");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,7 +117,7 @@ async fn a_broker_that_is_dropped_leaves_no_task() {
         while other.next_frame().await.is_some() {}
         drop(silent);
     }
-    wait_until("all are gone", || Handle::current().metrics().num_alive_tasks() <= before).await;
+    WAIT.until(|| Handle::current().metrics().num_alive_tasks() <= before).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +126,7 @@ async fn a_cancelled_stop_can_be_resumed() {
     let mut peer = server.peer().await;
     peer.subscribe("t").await;
     peer.publish("t", None, &["m"]).await;
-    wait_until("it is queued", || server.broker.stats().topics["t"].published.messages == 1).await;
+    WAIT.until(|| server.broker.stats().topics["t"].published.messages == 1).await;
     let brief = tokio::time::timeout(Duration::from_millis(1), server.broker.stop(DEADLINE));
     assert!(brief.await.is_err());
     assert_eq!(peer.recv_messages(1).await, [(1, "m".into())]);
@@ -136,7 +134,7 @@ async fn a_cancelled_stop_can_be_resumed() {
     let stopped = tokio::spawn(async move { broker.stop(DEADLINE).await });
     peer.recv(|frame| assert!(matches!(frame, BrokerFrame::Ended { .. }), "{frame:?}")).await;
     drop(peer);
-    assert_eq!(within(stopped).await.expect("no panic"), StopReport::default());
+    assert_eq!(WAIT.soon(stopped).await.expect("no panic"), StopReport::default());
 }
 
 /// Reads until the end. Returns the numbers of the messages. Acks them if `confirms` is true.
@@ -152,7 +150,7 @@ async fn read_to_end(mut peer: RawClient, acks: bool) -> BTreeSet<u64> {
                         ClientFrame::Seen { topic: "t", through: after - 1 }.encode()
                     ]);
                 // The broker may have closed the conn.
-                drop(within(peer.writer.send(&mut seen)).await);
+                drop(WAIT.soon(peer.writer.send(&mut seen)).await);
             }
         }
     }
@@ -164,7 +162,7 @@ async fn publish_to_end(mut peer: RawClient) -> BTreeSet<u64> {
     let mut acknowledged = BTreeSet::new();
     for receipt in 0.. {
         let mut publish = Batch::from_iter([publish("t", Some(receipt), &["a", "b"]).encode()]);
-        if within(peer.writer.send(&mut publish)).await.is_err() {
+        if WAIT.soon(peer.writer.send(&mut publish)).await.is_err() {
             break;
         }
         let Some(frame) = peer.next_frame().await else { break };
@@ -194,12 +192,12 @@ async fn acknowledged_messages_are_delivered_or_reported(scheme: &str) {
         publishers.spawn(publish_to_end(server.peer().await));
     }
     let published = || server.broker.stats().topics["t"].published.messages;
-    wait_until("they publish", || 1_000 < published()).await;
+    WAIT.until(|| 1_000 < published()).await;
     let report = server.broker.stop(Duration::from_secs(1)).await;
     let acknowledged: BTreeSet<_> =
-        within(publishers.join_all()).await.into_iter().flatten().collect();
+        WAIT.soon(publishers.join_all()).await.into_iter().flatten().collect();
     let (good, mut bad) =
-        (within(good).await.expect("no panic"), within(bad).await.expect("no panic"));
+        (WAIT.soon(good).await.expect("no panic"), WAIT.soon(bad).await.expect("no panic"));
     assert!(1_000 < acknowledged.len() && good.is_superset(&acknowledged));
     assert!(!bad.is_superset(&acknowledged));
     for it in report.left {
@@ -227,5 +225,5 @@ async fn messages_of_a_conn_that_is_being_closed_are_counted() {
     let _stopped = tokio::spawn(async move { broker.stop(DEADLINE).await });
     publisher.expect_end().await;
     publisher.publish("t", None, &["late", "later"]).await;
-    wait_until("they are counted", || server.broker.discarded().while_closing == 2).await;
+    WAIT.until(|| server.broker.discarded().while_closing == 2).await;
 }

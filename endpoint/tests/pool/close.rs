@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rumormill_endpoint::pool::{Ended, Error, Idempotency, Limits};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Error as TransportError, Expect, NodeId, Reader, Target};
 use tokio::{
     runtime::Handle,
@@ -10,8 +11,7 @@ use tokio::{
 };
 
 use crate::pool::fixture::{
-    Fixture, SECOND, accept, check_balance, close, pause, send_request, target, target_of,
-    wait_until, with_timeout,
+    Fixture, SECOND, WAIT, accept, check_balance, close, pause, send_request, target, target_of,
 };
 
 #[tokio::test(start_paused = true)]
@@ -104,7 +104,7 @@ async fn close_waits_for_conns_in_use_and_closes_idle_ones_cleanly() {
             pause(SECOND).await;
             drop((in_use, in_use_conn));
         },
-        async { with_timeout("the end", idle_conn.reader.recv(&mut Vec::new())).await },
+        async { soon(idle_conn.reader.recv(&mut Vec::new())).await },
     );
     assert_eq!((remaining, start.elapsed()), (0, SECOND));
     assert!(matches!(end, Err(TransportError::Closed)), "{end:?}");
@@ -136,12 +136,12 @@ async fn a_closed_or_dropped_pool_leaves_no_task_and_no_idle_conn() {
         } else {
             drop(clone)
         }
-        wait_until("its task to end", || alive_tasks() == before).await;
-        assert!(with_timeout("the end", idle_conn.reader.recv(&mut Vec::new())).await.is_err());
+        WAIT.until(|| alive_tasks() == before).await;
+        assert!(soon(idle_conn.reader.recv(&mut Vec::new())).await.is_err());
         let silent = timeout(SECOND, in_use_conn.reader.recv(&mut Vec::new())).await;
         assert!(silent.is_err(), "what is leased goes on");
         drop(in_use);
-        assert!(with_timeout("the end", in_use_conn.reader.recv(&mut Vec::new())).await.is_err());
+        assert!(soon(in_use_conn.reader.recv(&mut Vec::new())).await.is_err());
     }
 }
 
@@ -156,6 +156,6 @@ async fn a_cancelled_close_still_closes_the_pool() {
     let reply = pool.request(&peer, "?", Idempotency::Idempotent, SECOND).await;
     assert!(matches!(reply, Err(Error::Closed)));
     drop(pooled);
-    wait_until("its task to end", || alive_tasks() < before).await;
+    WAIT.until(|| alive_tasks() < before).await;
     close(pool).await;
 }

@@ -15,8 +15,8 @@ use rumormill_transport_mem::Link;
 use tokio::task::coop;
 
 use crate::pool::fixture::{
-    Fixture, SECOND, accept, check_balance, close, pause, send, send_reply, send_request, target,
-    wait_until,
+    Fixture, SECOND, WAIT, accept, check_balance, close, pause, send, send_reply, send_request,
+    target,
 };
 
 fn millis(ms: u64) -> Duration {
@@ -260,7 +260,7 @@ async fn the_end_of_a_socket_is_detected_before_it_is_reused() {
             pooled.give_back();
         }
         assert_eq!(pool.snapshot().ended(Ended::Unhealthy), 19, "{addr}");
-        wait_until("the last to be dropped", || pool.snapshot().idle == 0).await;
+        WAIT.until(|| pool.snapshot().idle == 0).await;
         check_balance(&pool);
         close(pool).await;
     }

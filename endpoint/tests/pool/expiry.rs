@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use rumormill_endpoint::pool::{Ended, Limits};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Batch, Error as TransportError, Reader, Writer};
 use tokio::time::timeout;
 
 use crate::pool::fixture::{
-    Fixture, SECOND, accept, close, pause, send_request, target, target_of, with_timeout,
+    Fixture, SECOND, accept, close, pause, send_request, target, target_of,
 };
 
 #[tokio::test(start_paused = true)]
@@ -20,7 +21,7 @@ async fn an_idle_conn_is_closed_cleanly_after_its_timeout() {
     drop(pooled);
     pause(89 * SECOND).await;
     assert_eq!(pool.snapshot().idle, 1, "the time begins when it becomes idle");
-    let end = with_timeout("the end", conn.reader.recv(&mut Vec::new())).await.unwrap_err();
+    let end = soon(conn.reader.recv(&mut Vec::new())).await.unwrap_err();
     assert!(matches!(end, TransportError::Closed), "a farewell, not a cut: {end}");
     let snapshot = pool.snapshot();
     assert_eq!((snapshot.idle, snapshot.ended(Ended::Expired), snapshot.targets), (0, 1, 0));

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use rumormill_endpoint::pool::{Error, Idempotency, Limits, Pool};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_testkit::{Wait, soon};
 use rumormill_transport_api::{
     AnyConn, AnyListener, Batch, Context, Limits as Serving, Listener, Reader, Server, Target,
     Writer, serve,
 };
 use rumormill_transport_mem::Network;
-use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::pool::metered::{self, Meter};
 
@@ -87,12 +87,12 @@ pub(crate) async fn pause(time: Duration) {
 
 /// Accepts the next conn.
 pub(crate) async fn accept(listener: &mut AnyListener) -> AnyConn {
-    with_timeout("a dial", listener.accept()).await.expect("a conn")
+    soon(listener.accept()).await.expect("a conn")
 }
 
 pub(crate) async fn recv_one(conn: &mut AnyConn) -> Bytes {
     let mut arrived = Vec::new();
-    with_timeout("a message", conn.reader.recv(&mut arrived)).await.expect("a message");
+    soon(conn.reader.recv(&mut arrived)).await.expect("a message");
     assert_eq!(arrived.len(), 1, "{arrived:?}");
     arrived.remove(0)
 }
@@ -123,16 +123,4 @@ pub(crate) async fn close(pool: Pool) {
     assert_eq!((snapshot.idle, snapshot.waiting, snapshot.targets), (0, 0, 0), "{snapshot:?}");
 }
 
-/// Awaits `future`, with a timeout.
-pub(crate) async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
-    timeout(60 * SECOND, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
-}
-
-/// Waits for `condition`, with a timeout.
-pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + 20 * SECOND;
-    while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        sleep_until(Instant::now() + Duration::from_millis(2)).await;
-    }
-}
+pub(crate) const WAIT: Wait = Wait::within(Duration::from_secs(20)).every(Duration::from_millis(2));

@@ -11,8 +11,8 @@ use rumormill_transport_mem::Link;
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::pool::fixture::{
-    Fixture, SECOND, accept, check_balance, close, pause, send_reply, send_request, target,
-    target_of, wait_until,
+    Fixture, SECOND, WAIT, accept, check_balance, close, pause, send_reply, send_request, target,
+    target_of,
 };
 
 const SHORT_DELAY: Duration = Duration::from_millis(10);
@@ -34,7 +34,7 @@ async fn check_order(limits: Limits) {
         });
     }
     let start = Instant::now();
-    wait_until("all but eight to wait", || pool.snapshot().waiting == 992).await;
+    WAIT.until(|| pool.snapshot().waiting == 992).await;
     while let Some(ended) = users.join_next().await {
         ended.expect("no panic");
     }

@@ -8,7 +8,7 @@ use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
 
 use crate::routes::{
-    node::{Arrival, CLASSES, Node, close_and_check, config, millis, pause, until},
+    node::{Arrival, CLASSES, Node, WAIT, close_and_check, config, millis, pause},
     sizes::two_in,
 };
 
@@ -211,7 +211,7 @@ async fn a_message_beyond_the_limit_of_its_receiver_is_not_sent() {
         a.send_long(&b, Class::Bulk, "longest", max);
         assert_eq!(b.expect_message(&a, "longest").await.len, max);
         let dropped = || a.endpoint.snapshot().class(Class::Bulk).dropped(Dropped::TooLarge);
-        until("a count", || dropped() == 1).await;
+        WAIT.until(|| dropped() == 1).await;
         assert_eq!(b.find_message(&a, "too long"), None);
         let refused = a.endpoint.send(b.id(), Class::Bulk, vec![0; MB]);
         assert_eq!(refused, Err(SendError::TooLarge { len: MB, max }), "the limit is known now");

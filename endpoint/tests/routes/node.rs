@@ -8,6 +8,7 @@ use std::{
 
 use rumormill_endpoint::{Admission, Class, Clock, Config, Endpoint, Inbox, Snapshot};
 use rumormill_identity::SecretKey;
+use rumormill_testkit::Wait;
 use rumormill_transport_api::{Addr, NodeId};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::Network;
@@ -58,14 +59,7 @@ pub(crate) fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Waits for `condition`, with a timeout.
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + LONG;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what} never came");
-        pause(millis(1)).await;
-    }
-}
+pub(crate) const WAIT: Wait = Wait::within(LONG);
 
 impl Node {
     /// Starts a node that has these transports, and listens on each of them.
@@ -141,7 +135,8 @@ impl Node {
 
     /// Waits for a message of `from`.
     pub(crate) async fn expect_message(&self, from: &Self, label: &str) -> Arrival {
-        until(label, || self.find_message(from, label).is_some()).await;
+        let has_come = WAIT.holds(|| self.find_message(from, label).is_some()).await;
+        assert!(has_come, "{label} never came");
         self.find_message(from, label).expect("it came")
     }
 

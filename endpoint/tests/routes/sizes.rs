@@ -8,7 +8,7 @@ use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
 
-use crate::routes::node::{CLASSES, Node, close_and_check, millis, pause, until};
+use crate::routes::node::{CLASSES, Node, WAIT, close_and_check, millis, pause};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -86,7 +86,7 @@ async fn a_message_that_only_a_failed_route_carries_is_counted() {
     for class in CLASSES {
         assert_eq!(b.expect_message(&a, &format!("fits {class:?}")).await.scheme, "udp");
         let dropped = || a.endpoint.snapshot().class(class).dropped(Dropped::TooLarge);
-        until("a count", || dropped() == 1).await;
+        WAIT.until(|| dropped() == 1).await;
     }
     for node in [&a, &b] {
         node.set_traffic("tcp", Traffic::Open);

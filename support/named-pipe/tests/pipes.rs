@@ -11,14 +11,11 @@ use std::{
         atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     thread,
-    time::Duration,
 };
 
 use rumormill_named_pipe::{Error, PipeListener, PipeName, PipeStream, connect};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
-};
+use rumormill_testkit::soon;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test]
 async fn both_directions_end_separately() {
@@ -200,10 +197,6 @@ fn name() -> PipeName {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let name = format!("rumormill-test-{}-{}", process::id(), NEXT.fetch_add(1, Relaxed));
     name.parse().unwrap()
-}
-
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(Duration::from_secs(20), future).await.expect("within 20 seconds")
 }
 
 const WRITE_TO: &str = "RUMORMILL_TEST_WRITE_TO";

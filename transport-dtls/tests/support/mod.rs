@@ -3,14 +3,14 @@
 pub(crate) mod pki;
 pub(crate) mod relay;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use rumormill_identity::SecretKey;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Batch, Context, Counters, Error, Listener, NodeId, Reader, Transport, Writer, bytes::Bytes,
 };
 use rumormill_transport_dtls::{Dtls, DtlsConn, DtlsListener, Settings};
-use tokio::time::timeout;
 
 /// Returns a node and its transport.
 pub(crate) fn node() -> (NodeId, Dtls) {
@@ -24,11 +24,6 @@ pub(crate) fn counted_node() -> (NodeId, Dtls, Arc<Counters>) {
     let context = Context { credentials: Some(key.credentials().into()), ..Context::default() };
     let counters = context.counters.clone();
     (key.node(), Dtls::new(Settings::default(), &context).expect("a transport"), counters)
-}
-
-/// Awaits a future, and panics if it takes very long.
-pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
-    timeout(Duration::from_secs(30), future).await.expect("less than 30 s")
 }
 
 pub(crate) async fn listen(dtls: &Dtls) -> DtlsListener {

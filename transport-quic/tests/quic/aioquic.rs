@@ -10,7 +10,7 @@ use rumormill_transport_api::{Error, PeerIdentity};
 use rumormill_transport_quic::{Quic, Settings};
 
 use crate::{
-    quic::harness::{accept, listen, recv, recv_to_end, send, soon},
+    quic::harness::{WAIT, accept, listen, recv, recv_to_end, send},
     support::context,
 };
 
@@ -53,10 +53,10 @@ async fn a_python_client_exchanges_messages() {
     send(&mut conn.writer, received.into_iter().rev()).await;
     let (rest, end) = recv_to_end(&mut conn.reader).await;
     assert!(rest.is_empty() && matches!(end, Error::Closed), "{end:?}");
-    soon("closing", rumormill_transport_api::Writer::close(&mut conn.writer)).await.unwrap();
+    WAIT.soon(rumormill_transport_api::Writer::close(&mut conn.writer)).await.unwrap();
     drop(conn);
     let ended = tokio::task::spawn_blocking(move || client.wait_with_output());
-    let output = soon("the client to end", ended).await.unwrap().unwrap();
+    let output = WAIT.soon(ended).await.unwrap().unwrap();
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && out.trim() == "all came back", "{out}\n{err}");

@@ -6,9 +6,7 @@ use rumormill_transport_api::{Error, Listener, Transport};
 use rumormill_transport_quic::{Quic, Settings};
 
 use crate::{
-    quic::harness::{
-        connect, dial, echo, echo_server, error, listen, short_wait, soon, try_dial, until,
-    },
+    quic::harness::{WAIT, connect, dial, echo, echo_server, error, listen, short_wait, try_dial},
     support::{RawDialer, context, quic},
 };
 
@@ -32,7 +30,7 @@ async fn connections_beyond_the_limit_are_refused_until_there_is_room() {
                 short_wait().await;
             }
         };
-        soon("room for a third", room).await;
+        WAIT.soon(room).await;
     }
 }
 
@@ -55,7 +53,7 @@ async fn simultaneous_dials_beyond_the_limit_are_busy() {
             Ok::<_, Error>(conn)
         });
     }
-    let dials = soon("the dials", dials.join_all()).await;
+    let dials = WAIT.soon(dials.join_all()).await;
     let served = dials.iter().filter(|dial| dial.is_ok()).count();
     let busy = dials.iter().filter(|dial| matches!(dial, Err(Error::Busy { .. }))).count();
     assert_eq!((served, busy), (3, 9), "{dials:?}");
@@ -70,7 +68,7 @@ async fn a_connection_without_conns_is_closed() {
     let mut dialer = RawDialer::default();
     dialer.keep_alive = Some(Duration::from_millis(100));
     let connection = dialer.connect(server.addr().clone()).await.unwrap();
-    soon("the connection to end", connection.closed()).await;
+    WAIT.soon(connection.closed()).await;
     let mut conn = dial(&quic(), server.addr()).await;
     echo(&mut conn, "there is a place").await;
 }
@@ -132,5 +130,5 @@ async fn packets_that_are_not_quic_are_ignored() {
         }
     }
     assert_eq!(context.counters.conns_refused.get(), 0);
-    until("no handshake to be left", || context.counters.conns_evicted.get() == 0).await;
+    WAIT.until(|| context.counters.conns_evicted.get() == 0).await;
 }

@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use crate::{
     quic::harness::{
-        accept, addr, connect, dial, listen, listen_at_own_port, recv, recv_to_end, send,
-        short_wait, soon, try_dial,
+        WAIT, accept, addr, connect, dial, listen, listen_at_own_port, recv, recv_to_end, send,
+        short_wait, try_dial,
     },
     support::quic,
 };
@@ -34,7 +34,7 @@ async fn messages_sent_before_a_close_arrive() {
             for some in sent.chunks(700) {
                 send(&mut conn.writer, some.iter().cloned()).await;
             }
-            soon("closing", conn.writer.close()).await.expect("closing");
+            WAIT.soon(conn.writer.close()).await.expect("closing");
             drop(conn);
         };
         tokio::join!(sending, receiving);
@@ -49,7 +49,7 @@ async fn a_conn_can_be_accepted_after_its_connection_has_ended() {
     for _ in 0..5 {
         let mut conn = dial(&dialer, listener.addr()).await;
         send(&mut conn.writer, ["the", "rumor"]).await;
-        soon("closing", conn.writer.close()).await.expect("closing");
+        WAIT.soon(conn.writer.close()).await.expect("closing");
     }
     drop(dialer);
     for _ in 0..5 {
@@ -58,7 +58,7 @@ async fn a_conn_can_be_accepted_after_its_connection_has_ended() {
         assert_eq!(arrived, ["the", "rumor"]);
         assert!(matches!(end, Error::Closed), "{end:?}");
         // The peer has left, and no data is pending.
-        soon("closing", accepted.writer.close()).await.expect("closing");
+        WAIT.soon(accepted.writer.close()).await.expect("closing");
     }
 }
 
@@ -79,7 +79,7 @@ async fn a_dropped_half_is_noticed_by_the_other_end() {
             short_wait().await;
         }
     };
-    let error = soon("noticing", stopped).await;
+    let error = WAIT.soon(stopped).await;
     assert!(matches!(error, Error::Cut { .. }), "{error:?}");
 }
 
@@ -109,7 +109,7 @@ async fn a_dropped_listener_refuses_new_conns_and_keeps_accepted_ones() {
     let (_, end) = recv_to_end(&mut dialled.reader).await;
     assert!(matches!(end, Error::Cut { .. }), "{end:?}");
     let free = async { while listen_later(&server, &to).await.is_err() {} };
-    soon("the address to be free", free).await;
+    WAIT.soon(free).await;
 }
 
 /// Listens at `at` again after a short wait.
@@ -125,7 +125,7 @@ async fn connections_without_conns_end_with_their_listener() {
     let listener = listen(&server, "").await;
     let connection = dialer.connect(listener.addr().clone()).await.unwrap();
     drop(listener);
-    soon("the connection to end", connection.closed()).await;
+    WAIT.soon(connection.closed()).await;
 }
 
 /// A writer that waits for its reader does not block the other conns of the connection.
@@ -167,7 +167,7 @@ fn a_transport_outlives_its_runtime() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         for (_, listener) in &mut old {
-            let finished = soon("accepting", listener.accept()).await;
+            let finished = WAIT.soon(listener.accept()).await;
             assert!(matches!(finished, Err(Error::Finished)), "{finished:?}");
         }
     });
@@ -195,7 +195,7 @@ fn a_restarted_node_resets_old_connections_at_once() {
                 }
             }
         };
-        let mut new_listener = soon("starting anew", new_listener).await;
+        let mut new_listener = WAIT.soon(new_listener).await;
         send(&mut dialled.writer, ["are you there?"]).await;
         let reading = recv_to_end(&mut dialled.reader);
         let (_, end) = timeout(Duration::from_secs(20), reading).await.expect("at once");

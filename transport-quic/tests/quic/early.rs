@@ -20,8 +20,7 @@ use rumormill_transport_quic::{Quic, QuicConn, QuicListener, Settings};
 use crate::{
     quic::{
         harness::{
-            connect, dial, echo, error, listen, listen_at_own_port, recv, send, short_wait, soon,
-            until,
+            WAIT, connect, dial, echo, error, listen, listen_at_own_port, recv, send, short_wait,
         },
         proxy::{NetworkConditions, Proxy},
     },
@@ -77,7 +76,7 @@ fn early(to: &Addr) -> Target {
 }
 
 async fn try_request(dialer: &Quic, to: &Target, request: &'static str) -> Result<QuicConn> {
-    soon("dialling", dialer.dial_with_request(to, Idempotent::new(request))).await
+    WAIT.soon(dialer.dial_with_request(to, Idempotent::new(request))).await
 }
 
 /// Sends a request with the dial, and waits for the reply.
@@ -89,11 +88,9 @@ async fn request(dialer: &Quic, to: &Target, request: &'static str) -> QuicConn 
 
 /// Gives `dialer` a session with the listener at `to`.
 async fn begin_session(dialer: &Quic, to: &Target) {
-    let mut conn = soon("dialling", dialer.dial(to)).await.expect("a conn");
+    let mut conn = WAIT.soon(dialer.dial(to)).await.expect("a conn");
     echo(&mut conn, "first").await;
-    soon("closing", rumormill_transport_api::Writer::close(&mut conn.writer))
-        .await
-        .expect("an end");
+    WAIT.soon(rumormill_transport_api::Writer::close(&mut conn.writer)).await.expect("an end");
 }
 
 /// The reply arrives although the listener gets nothing but the first packets. Later it gets them
@@ -116,7 +113,7 @@ async fn a_request_is_answered_in_one_round_trip_and_its_replay_is_not() {
 
     drop(conn);
     let vanished = || server_context.counters.conns_vanished.get();
-    until("the unfinished handshake to end", || vanished() == 1).await;
+    WAIT.until(|| vanished() == 1).await;
     let (first_flight, attacker) =
         (proxy.recorded_flight(), tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let replayed = async {
@@ -127,7 +124,7 @@ async fn a_request_is_answered_in_one_round_trip_and_its_replay_is_not() {
             short_wait().await;
         }
     };
-    soon("the replayed handshake to end", replayed).await;
+    WAIT.soon(replayed).await;
     assert_eq!(recorder.arrivals("lookup"), [true]);
 }
 
@@ -160,7 +157,7 @@ async fn only_requests_to_listeners_with_the_option_are_early() {
     }
     request(&dialer, &early(without.server.addr()), "lookup").await;
     assert_eq!(without.arrivals("lookup"), [false]);
-    let mut conn = soon("dialling", dialer.dial(&early(with.server.addr()))).await.unwrap();
+    let mut conn = WAIT.soon(dialer.dial(&early(with.server.addr()))).await.unwrap();
     echo(&mut conn, "sent by a usual dial").await;
     drop(conn);
     let usual = Target::new(with.server.addr().clone());
@@ -184,11 +181,11 @@ async fn a_request_that_a_restarted_listener_rejects_is_sent_again() {
             Err(_) => short_wait().await,
         }
     };
-    listener = soon("listening", listening(transport(&server_context))).await;
+    listener = WAIT.soon(listening(transport(&server_context))).await;
     let recorder = Recorder::new(listener);
     begin_session(&dialer, &to).await;
     drop(recorder);
-    let restarted = Recorder::new(soon("restarting", listening(transport(&server_context))).await);
+    let restarted = Recorder::new(WAIT.soon(listening(transport(&server_context))).await);
     request(&dialer, &to, "lookup").await;
     assert_eq!(restarted.arrivals("lookup"), [false]);
 }
@@ -226,10 +223,10 @@ async fn a_dialer_gets_credit_for_16_kib_before_its_handshake() {
     let endpoint = Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap();
     let connect = || endpoint.connect_with(config.clone(), remote, &name).unwrap();
     // The ticket of the session arrives before the echo of an empty message.
-    let first = soon("dialling", connect()).await.unwrap();
-    let (mut send, mut recv) = soon("a stream", first.open_bi()).await.unwrap();
+    let first = WAIT.soon(connect()).await.unwrap();
+    let (mut send, mut recv) = WAIT.soon(first.open_bi()).await.unwrap();
     send.write_all(&[0; 4]).await.unwrap();
-    soon("an echo", recv.read_exact(&mut [0; 4])).await.unwrap();
+    WAIT.soon(recv.read_exact(&mut [0; 4])).await.unwrap();
 
     let (second, _) = connect().into_0rtt().unwrap();
     let (mut send, _recv) = second.open_bi().await.unwrap();
@@ -274,7 +271,7 @@ async fn long_requests_wait_for_the_handshake() {
     let recorder = Recorder::new(listener);
     begin_session(&dialer, &to).await;
     let long = Idempotent::new(vec![7; 20 << 10]);
-    let mut conn = soon("dialling", dialer.dial_with_request(&to, long)).await.unwrap();
+    let mut conn = WAIT.soon(dialer.dial_with_request(&to, long)).await.unwrap();
     assert_eq!(recv(&mut conn.reader, 1).await[0].len(), 20 << 10);
     drop(conn);
     let short: Addr = format!("{}?max_message=10", recorder.server.addr()).parse().unwrap();

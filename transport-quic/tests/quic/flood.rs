@@ -9,7 +9,7 @@ use rumormill_transport_quic::{Quic, Settings};
 use tokio::net::UdpSocket;
 
 use crate::{
-    quic::harness::{HEAVY, addr, dial, echo, echo_server, soon, until},
+    quic::harness::{HEAVY, WAIT, addr, dial, echo, echo_server},
     support::{context, quic},
 };
 
@@ -30,7 +30,7 @@ async fn first_packets(count: usize) -> Vec<Vec<u8>> {
         // section 17.2). An attempt that is dropped too early sends a close in place of its hello.
         let mut packet = [0; 2048];
         loop {
-            let len = soon("a packet", sink.recv(&mut packet)).await.expect("a packet");
+            let len = WAIT.soon(sink.recv(&mut packet)).await.expect("a packet");
             if seen.insert(packet[6..14].to_vec()) {
                 break packets.push(packet[..len].to_vec());
             }
@@ -72,7 +72,7 @@ async fn half_open_handshakes_do_not_block_honest_dialers() {
     }
     // The handshakes that started without address validation fail, and nothing else is counted.
     let vanished = || context.counters.conns_vanished.get();
-    until("the half-open ones to be given up", || 64 <= vanished()).await;
+    WAIT.until(|| 64 <= vanished()).await;
     assert!(vanished() <= 5_000 && context.counters.conns_evicted.get() == 0);
     assert_eq!(context.counters.conns_refused.get(), 0);
 }
@@ -84,7 +84,7 @@ async fn dialers_beyond_the_pending_handshakes_have_to_validate_their_address() 
     for packet in first_packets(5).await {
         let (dialer, mut reply) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), [0; 2048]);
         dialer.send_to(&packet, server.addr().rest()).await.unwrap();
-        soon("a reply", dialer.recv(&mut reply)).await.unwrap();
+        WAIT.soon(dialer.recv(&mut reply)).await.unwrap();
         // A long header of the type Retry (RFC 9000, section 17.2.5).
         are_retries.push(reply[0] & 0xb0 == 0xb0);
         dialers.push(dialer);
@@ -101,7 +101,7 @@ async fn a_stalled_handshake_ends_at_its_deadline() {
     send_all(&packets, server.addr()).await;
     let counters = &context.counters;
     let ended = [&counters.conns_vanished, &counters.conns_refused, &counters.conns_evicted];
-    until("all to be counted", || ended.iter().map(|count| count.get()).sum::<u64>() == 3).await;
+    WAIT.until(|| ended.iter().map(|count| count.get()).sum::<u64>() == 3).await;
     echo(&mut dial(&quic(), server.addr()).await, "served").await;
 }
 

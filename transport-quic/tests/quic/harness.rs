@@ -8,11 +8,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_testkit::Wait;
 use rumormill_transport_api::{
     Addr, Batch, Error, Limits, Listener, Reader, Result, Server, Target, Transport, Writer, serve,
 };
 use rumormill_transport_quic::{Quic, QuicConn, QuicListener, QuicReader, QuicWriter};
-use tokio::{sync::Mutex, time::timeout};
+use tokio::sync::Mutex;
 
 /// The address at which the tests listen.
 pub(crate) const LISTEN_ADDR: &str = "quic://127.0.0.1:0";
@@ -20,23 +21,8 @@ pub(crate) const LISTEN_ADDR: &str = "quic://127.0.0.1:0";
 /// Held by tests that use the whole machine, so that only one of them runs at a time.
 pub(crate) static HEAVY: Mutex<()> = Mutex::const_new(());
 
-/// Awaits `future` with a timeout.
-pub(crate) async fn soon<T>(doing: &str, future: impl Future<Output = T>) -> T {
-    match timeout(Duration::from_secs(30), future).await {
-        Ok(value) => value,
-        Err(_) => panic!("{doing} took too long"),
-    }
-}
-
-/// Waits until `condition` holds.
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let holds = async {
-        while !condition() {
-            short_wait().await;
-        }
-    };
-    soon(what, holds).await;
-}
+/// No longer than the idle timeout, which would end a connection even if its close were lost.
+pub(crate) const WAIT: Wait = Wait::within(Duration::from_secs(30)).every(Duration::from_millis(5));
 
 /// Waits for a short time between two checks of a condition.
 pub(crate) async fn short_wait() {
@@ -72,7 +58,7 @@ pub(crate) async fn echo_server(quic: &Quic, options: &str) -> Server {
 }
 
 pub(crate) async fn try_dial(quic: &Quic, to: &Addr) -> Result<QuicConn> {
-    soon("dialling", quic.dial(&Target::new(to.clone()))).await
+    WAIT.soon(quic.dial(&Target::new(to.clone()))).await
 }
 
 pub(crate) async fn dial(quic: &Quic, to: &Addr) -> QuicConn {
@@ -80,7 +66,7 @@ pub(crate) async fn dial(quic: &Quic, to: &Addr) -> QuicConn {
 }
 
 pub(crate) async fn accept(listener: &mut QuicListener) -> QuicConn {
-    soon("accepting", listener.accept()).await.expect("accepting")
+    WAIT.soon(listener.accept()).await.expect("accepting")
 }
 
 /// Opens a conn and sends `hello` over it. Returns both ends.
@@ -97,14 +83,14 @@ pub(crate) async fn send<M: Into<Bytes>>(
     messages: impl IntoIterator<Item = M>,
 ) {
     let mut batch: Batch = messages.into_iter().collect();
-    soon("sending", writer.send(&mut batch)).await.expect("sending");
+    WAIT.soon(writer.send(&mut batch)).await.expect("sending");
 }
 
 /// Returns the next `count` messages.
 pub(crate) async fn recv(reader: &mut QuicReader, count: usize) -> Vec<Bytes> {
     let mut arrived = Vec::new();
     while arrived.len() < count {
-        soon("receiving", reader.recv(&mut arrived)).await.expect("receiving");
+        WAIT.soon(reader.recv(&mut arrived)).await.expect("receiving");
     }
     arrived
 }
@@ -113,7 +99,7 @@ pub(crate) async fn recv(reader: &mut QuicReader, count: usize) -> Vec<Bytes> {
 pub(crate) async fn recv_to_end(reader: &mut QuicReader) -> (Vec<Bytes>, Error) {
     let mut arrived = Vec::new();
     loop {
-        if let Err(end) = soon("waiting for the end", reader.recv(&mut arrived)).await {
+        if let Err(end) = WAIT.soon(reader.recv(&mut arrived)).await {
             return (arrived, end);
         }
     }

@@ -7,11 +7,13 @@ use rumormill_transport_api::{Error, Listener, Writer};
 use rumormill_transport_quic::{Quic, Settings};
 
 use crate::{
-    quic::harness::{
-        accept, addr, dial, echo, echo_server, error, listen, recv, recv_to_end, send, soon,
-        try_dial,
+    quic::{
+        harness::{
+            WAIT, accept, addr, dial, echo, echo_server, error, listen, recv, recv_to_end, send,
+            try_dial,
+        },
+        proxy::{NetworkConditions, Proxy},
     },
-    quic::proxy::{NetworkConditions, Proxy},
     support::{context, quic},
 };
 
@@ -30,7 +32,7 @@ async fn a_conn_goes_on_when_the_address_of_its_dialer_changes() {
     }
     // New conns use the connection at its new address.
     echo(&mut dial(&dialer, &proxy.addr).await, "beside").await;
-    soon("closing", conn.writer.close()).await.expect("closing");
+    WAIT.soon(conn.writer.close()).await.expect("closing");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,7 +51,7 @@ async fn everything_arrives_in_order_over_a_lossy_path() {
         for chunk in sent.chunks(50) {
             send(&mut dialled.writer, chunk.iter().cloned()).await;
         }
-        soon("closing", dialled.writer.close()).await.expect("closing");
+        WAIT.soon(dialled.writer.close()).await.expect("closing");
     };
     let receiving = async {
         let mut accepted = accept(&mut listener).await;
@@ -84,6 +86,6 @@ async fn a_peer_that_vanishes_is_a_cut() {
     drop(proxy);
     let (_, end) = recv_to_end(&mut conn.reader).await;
     assert!(matches!(end, Error::Cut { .. }), "{end:?}");
-    let closed = soon("closing", conn.writer.close()).await;
+    let closed = WAIT.soon(conn.writer.close()).await;
     assert!(matches!(closed, Err(Error::Cut { .. })), "{closed:?}");
 }

@@ -24,8 +24,8 @@ use rustls::server::{ServerSessionMemoryCache, StoresServerSessions};
 
 use crate::{
     quic::harness::{
-        accept, addr, connect, dial, echo, echo_server, error, listen, recv, send, short_wait,
-        soon, try_dial, until,
+        WAIT, accept, addr, connect, dial, echo, echo_server, error, listen, recv, send,
+        short_wait, try_dial,
     },
     support::{RawDialer, context, quic},
 };
@@ -55,13 +55,13 @@ async fn another_node_is_unproven_and_no_conn_is_accepted() {
     let server_context = context();
     let mut listener = listen(&transport(&server_context), "").await;
     let target = expecting(listener.addr(), Expect::Node(NodeId([7; 32])));
-    let unproven = error(soon("dialling", quic().dial(&target)).await);
+    let unproven = error(WAIT.soon(quic().dial(&target)).await);
     let node = server_context.credentials.as_ref().unwrap().node.to_string();
     assert!(
         matches!(&unproven, Error::Unproven { problem, .. } if problem.contains(&node)),
         "{unproven}"
     );
-    until("the listener to know", || server_context.counters.conns_vanished.get() == 1).await;
+    WAIT.until(|| server_context.counters.conns_vanished.get() == 1).await;
     // The listener still accepts other conns.
     connect(&quic(), &mut listener).await;
 }
@@ -142,8 +142,7 @@ async fn with_authorities_no_request_is_early() {
     let target = Target { early: true, ..expecting(listener.addr(), name) };
     for _ in 0..2 {
         let request = Idempotent::new("lookup");
-        let mut dialled =
-            soon("dialling", dialer.dial_with_request(&target, request)).await.unwrap();
+        let mut dialled = WAIT.soon(dialer.dial_with_request(&target, request)).await.unwrap();
         let mut accepted = accept(&mut listener).await;
         assert!(!accepted.info.early);
         assert_eq!(accepted.info.proof, Some(PeerIdentity::Name("here.example".into())));
@@ -163,9 +162,9 @@ async fn a_listener_that_proves_nothing_is_unproven() {
     ] {
         let listener = listen(&transport(&server_context), "").await;
         let target = expecting(listener.addr(), Expect::Name("there.example".into()));
-        let unproven = error(soon("dialling", transport(&client_context).dial(&target)).await);
+        let unproven = error(WAIT.soon(transport(&client_context).dial(&target)).await);
         assert!(matches!(unproven, Error::Unproven { .. }), "{what}: {unproven:?}");
-        until("the listener to know", || server_context.counters.conns_vanished.get() == 1).await;
+        WAIT.until(|| server_context.counters.conns_vanished.get() == 1).await;
     }
     // Nodes do not accept certificates of an authority. Here the listener is the first to see one.
     let listener = listen(&transport(&client_context), "").await;
@@ -186,13 +185,13 @@ async fn a_dialer_that_proves_nothing_is_refused() {
         let server_context = Context { counters: Arc::default(), ..server_context.clone() };
         let listener = listen(&transport(&server_context), "").await;
         let target = expecting(listener.addr(), Expect::Name("there.example".into()));
-        let refused = match soon("dialling", transport(&client_context).dial(&target)).await {
+        let refused = match WAIT.soon(transport(&client_context).dial(&target)).await {
             Err(refused) => refused,
             Ok(conn) => first_error(conn).await,
         };
         assert!(matches!(refused, Error::Refused { .. }), "{refused:?}");
         assert!(refused.to_string().contains(hint), "{refused}");
-        until("the listener to know", || server_context.counters.conns_vanished.get() == 1).await;
+        WAIT.until(|| server_context.counters.conns_vanished.get() == 1).await;
     }
 }
 
@@ -208,7 +207,7 @@ fn trusting(trusted: &Pki, issuer: &Pki) -> Context {
 }
 
 async fn first_error(mut conn: QuicConn) -> Error {
-    soon("hearing of it", conn.reader.recv(&mut Vec::new())).await.expect_err("it is refused")
+    WAIT.soon(conn.reader.recv(&mut Vec::new())).await.expect_err("it is refused")
 }
 
 #[tokio::test]
@@ -228,7 +227,7 @@ async fn the_refusal_also_reaches_a_writer() {
             short_wait().await;
         }
     };
-    let refused = soon("hearing of it", refused).await;
+    let refused = WAIT.soon(refused).await;
     assert!(matches!(refused, Error::Refused { .. }), "{refused:?}");
 }
 
@@ -264,7 +263,7 @@ async fn another_alpn_is_a_protocol_error() {
     let dialer = RawDialer::with_protocol(b"h3");
     let connected = dialer.connect(listener.addr().clone()).await;
     assert!(connected.is_err());
-    until("the listener to know", || server_context.counters.conns_vanished.get() == 1).await;
+    WAIT.until(|| server_context.counters.conns_vanished.get() == 1).await;
 }
 
 #[tokio::test]
@@ -287,7 +286,7 @@ async fn sessions_are_resumed_and_prove_the_same() {
             short_wait().await;
         }
     };
-    soon("three sessions to be resumed", resuming).await;
+    WAIT.soon(resuming).await;
     serving.abort();
 }
 
@@ -319,8 +318,8 @@ async fn a_resumed_session_proves_the_same_node_to_the_listener() {
     for _ in 0..5 {
         let (mut dialled, mut accepted) = connect(&dialer, &mut listener).await;
         assert_eq!(accepted.info.proof, Some(PeerIdentity::Node(node)));
-        soon("closing", accepted.writer.close()).await.expect("closing");
-        soon("closing", dialled.writer.close()).await.expect("closing");
+        WAIT.soon(accepted.writer.close()).await.expect("closing");
+        WAIT.soon(dialled.writer.close()).await.expect("closing");
     }
     let server = echo_server(&server, "").await;
     echo(&mut dial(&dialer, server.addr()).await, "at another port").await;

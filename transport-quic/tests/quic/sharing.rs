@@ -9,11 +9,13 @@ use rumormill_transport_quic::{Quic, Settings};
 use tokio::{task::JoinSet, time::timeout};
 
 use crate::{
-    quic::harness::{
-        accept, addr, connect, dial, echo, echo_server, error, listen, listen_at_own_port, send,
-        soon,
+    quic::{
+        harness::{
+            WAIT, accept, addr, connect, dial, echo, echo_server, error, listen,
+            listen_at_own_port, send,
+        },
+        proxy::{NetworkConditions, Proxy},
     },
-    quic::proxy::{NetworkConditions, Proxy},
     support::{RawDialer, context, quic},
 };
 
@@ -49,7 +51,7 @@ async fn conns_to_one_peer_share_a_connection_and_others_have_their_own() {
     // The listener accepts two connections: one with an expectation and one without.
     let from = listen(&dialer, "").await;
     let target = Target { from: Some(from.addr().clone()), ..expecting_node };
-    let error = error(soon("dialling", dialer.dial(&target)).await);
+    let error = error(WAIT.soon(dialer.dial(&target)).await);
     assert!(matches!(error, Error::Busy { .. }), "{error:?}");
 }
 
@@ -139,7 +141,7 @@ async fn a_burst_of_dials_waits_until_the_listener_allows_more_conns() {
         let (dialer, target) = (dialer.clone(), Target::new(proxy.addr.clone()));
         dials.spawn(async move { dialer.dial(&target).await });
     }
-    let mut conns = soon("the dials", dials.join_all()).await;
+    let mut conns = WAIT.soon(dials.join_all()).await;
     let last = conns.pop().expect("a dial");
     echo(&mut last.expect("a conn"), "the last one").await;
     assert!(conns.iter().all(Result::is_ok), "{conns:?}");
@@ -181,7 +183,7 @@ async fn a_connection_that_has_ended_is_replaced() {
             }
         }
     };
-    let mut listener = soon("listening again", listening).await;
+    let mut listener = WAIT.soon(listening).await;
     // The writer of the old conn still exists, and with it the old connection.
     let again = connect(&dialer, &mut listener).await;
     drop((again, dialled.writer));
@@ -205,7 +207,7 @@ async fn a_dial_beyond_the_conns_limit_is_busy() {
             crate::quic::harness::short_wait().await;
         }
     };
-    soon("a place to be free", room).await;
+    WAIT.soon(room).await;
 }
 
 #[tokio::test]

@@ -3,14 +3,12 @@
 use std::{fs, future::pending, process::Command, sync::mpsc, thread, time::Duration};
 
 use bytes::Bytes;
+use rumormill_testkit::until;
 use rumormill_transport_api::{
     Addr, AddrUse, Batch, Error, Reader, Result, Target, Transport, Writer,
 };
 use rustix::process::{Pid, test_kill_process};
-use tokio::{
-    runtime,
-    time::{Instant, interval},
-};
+use tokio::{runtime, time::Instant};
 
 use super::child::{block_on, starting};
 use crate::{Settings, Stdio, StdioConn, wait_for_programs};
@@ -190,13 +188,6 @@ pub(super) fn dial_and_wait() {
         let _conn = dial(&stdio, SHELL).await.expect("a program");
         pending::<()>().await;
     });
-}
-
-async fn until(mut condition: impl FnMut() -> bool) {
-    let mut ticks = interval(Duration::from_millis(5));
-    while !condition() {
-        ticks.tick().await;
-    }
 }
 
 const SHELL: &str = "stdio:///bin/sh";

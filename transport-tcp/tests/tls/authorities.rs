@@ -9,10 +9,11 @@ use rumormill_transport_api::{
     Writer,
 };
 
+use rumormill_testkit::soon;
 use tokio_rustls::TlsAcceptor;
 
 use crate::tls::{
-    node::{Node, accept, exchange, soon, while_accepting},
+    node::{Node, accept, exchange, while_accepting},
     raw_peer::{self, RawPeer},
 };
 
@@ -99,7 +100,7 @@ async fn check_refused(client: &Node, listener: &mut AnyListener, reason: &str) 
                 }
             }
         };
-        let error = while_accepting(listener, soon("being refused", refused)).await;
+        let error = while_accepting(listener, soon(refused)).await;
         assert!(matches!(error, Error::Refused { .. }), "by way {way}: {error:?}");
         assert!(error.to_string().contains(reason), "{error}");
     }
@@ -216,7 +217,7 @@ async fn both_halves_report_a_refusal() {
         let (AnyConn { mut reader, mut writer, .. }, _stream) = tokio::join!(dialling, refusing);
         let receiving = tokio::spawn(async move { reader.recv(&mut Vec::new()).await });
         let closing = tokio::spawn(async move { writer.close().await });
-        for result in [soon("receiving", receiving).await, soon("closing", closing).await] {
+        for result in [soon(receiving).await, soon(closing).await] {
             let error = result.unwrap().unwrap_err();
             assert!(matches!(error, Error::Refused { .. }), "{error:?}");
         }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{AnyConn, Batch, Error, Listener, Writer};
 use tokio::{io::AsyncWriteExt, sync::Semaphore, task::JoinSet};
 
 use crate::tls::{
-    node::{Node, accept, close, recv_to_end, send, soon},
+    node::{Node, accept, close, recv_to_end, send},
     raw_peer::{self, RawPeer},
 };
 
@@ -18,7 +19,7 @@ async fn send_and_close(client: Arc<Node>, to: String, messages: usize) {
     for part in 0..10 {
         let message = |n| Bytes::from(vec![part; 1000 + n]);
         let mut batch: Batch = (0..messages / 10).map(message).collect();
-        soon("sending", writer.send(&mut batch)).await.expect("sending");
+        soon(writer.send(&mut batch)).await.expect("sending");
     }
     close(&mut writer).await;
 }
@@ -120,9 +121,9 @@ async fn close_fails_if_the_listener_left_before_accepting() {
         if sends_a_message {
             let mut batch: Batch = ["in vain"].into_iter().collect();
             // Whether this fails depends on timing.
-            let _ = soon("sending", writer.send(&mut batch)).await;
+            let _ = soon(writer.send(&mut batch)).await;
         }
-        let closed = soon("closing", writer.close()).await;
+        let closed = soon(writer.close()).await;
         assert_eq!(closed.is_ok(), !sends_a_message, "{closed:?}");
     }
 }
@@ -133,7 +134,7 @@ async fn abandon_handshake(listener: &tokio::net::TcpListener, peer: &RawPeer) {
     let (mut stream, _) = listener.accept().await.expect("a conn");
     let mut session = rustls::ServerConnection::new(Arc::new(peer.server.clone())).unwrap();
     let mut hello = [0; 4096];
-    let len = soon("a hello", tokio::io::AsyncReadExt::read(&mut stream, &mut hello)).await;
+    let len = soon(tokio::io::AsyncReadExt::read(&mut stream, &mut hello)).await;
     session.read_tls(&mut &hello[..len.unwrap()]).unwrap();
     session.process_new_packets().unwrap();
     let mut reply = Vec::new();

@@ -4,6 +4,7 @@ use std::{collections::VecDeque, env, io, process::Stdio, time::Duration};
 
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyReader, AnyWriter, Batch, Error, Listener, Reader, Writer,
 };
@@ -18,7 +19,7 @@ use tokio::{
 };
 
 use crate::tls::{
-    node::{Node, accept, close, recv_to_end, send, soon},
+    node::{Node, accept, close, recv_to_end, send},
     raw_peer::read_to_end,
 };
 
@@ -34,7 +35,7 @@ async fn check_one_way(mut writer: AnyWriter, mut reader: AnyReader) {
     let sending = async {
         for batch in 0..20 {
             let mut batch: Batch = (batch * 5..batch * 5 + 5).map(message).collect();
-            soon("sending", writer.send(&mut batch)).await.unwrap();
+            soon(writer.send(&mut batch)).await.unwrap();
         }
         close(&mut writer).await;
     };
@@ -131,7 +132,7 @@ async fn recv_error_after_tampering(
     let (mut dialled, mut accepted) = tokio::join!(dialling, accept(&mut listener));
     send(&mut dialled.writer, "whole").await;
     let mut arrived = Vec::new();
-    soon("receiving", accepted.reader.recv(&mut arrived)).await.unwrap();
+    soon(accepted.reader.recv(&mut arrived)).await.unwrap();
     start_tampering.send(()).unwrap();
     send(&mut dialled.writer, "not whole").await;
     let (arrived, end) = recv_to_end(&mut accepted.reader).await;

@@ -1,16 +1,16 @@
 //! A node with the `tls` transport, and the steps that tests are made of.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_identity::SecretKey;
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Batch, Context, Counters,
     Credentials, Error, Expect, Listener, NodeId, PeerIdentity, Reader, Result, Target, Transport,
     Writer,
 };
 use rumormill_transport_tcp::tls::FACTORY;
-use tokio::time::timeout;
 
 /// A node with credentials and the transport `tls`.
 pub(crate) struct Node {
@@ -49,7 +49,7 @@ impl Node {
 
     pub(crate) async fn listen_at(&self, addr: &str) -> AnyListener {
         let addr = addr.parse().expect("an address");
-        soon("listening", self.transport.listen(&addr)).await.expect("listening")
+        soon(self.transport.listen(&addr)).await.expect("listening")
     }
 
     pub(crate) async fn dial(&self, to: &Addr) -> Result<AnyConn> {
@@ -58,7 +58,7 @@ impl Node {
 
     pub(crate) async fn dial_expecting(&self, to: &Addr, expect: Expect) -> Result<AnyConn> {
         let target = Target { expect, ..Target::new(to.clone()) };
-        soon("dialling", self.transport.dial(&target)).await
+        soon(self.transport.dial(&target)).await
     }
 
     /// Opens a conn. Returns the dialer's end and the accepted end.
@@ -69,13 +69,12 @@ impl Node {
     }
 
     pub(crate) async fn wait_for_failed_handshakes(&self, count: u64) {
-        until("a failed handshake to be counted", || self.counters.conns_vanished.get() == count)
-            .await;
+        until(|| self.counters.conns_vanished.get() == count).await;
     }
 }
 
 pub(crate) async fn accept(listener: &mut AnyListener) -> AnyConn {
-    soon("accepting", listener.accept()).await.expect("a conn")
+    soon(listener.accept()).await.expect("a conn")
 }
 
 /// Polls `accept` while `future` runs. No conn may be accepted meanwhile.
@@ -85,24 +84,24 @@ pub(crate) async fn while_accepting<T>(
 ) -> T {
     tokio::select! {
         accepted = listener.accept() => panic!("accepted {:?}", accepted.map(|conn| conn.info)),
-        result = soon("what goes on beside a listener", future) => result,
+        result = soon(future) => result,
     }
 }
 
 pub(crate) async fn send(writer: &mut AnyWriter, message: impl Into<Bytes>) {
     let mut batch: Batch = [message.into()].into_iter().collect();
-    soon("sending", writer.send(&mut batch)).await.expect("sending");
+    soon(writer.send(&mut batch)).await.expect("sending");
 }
 
 pub(crate) async fn close(writer: &mut AnyWriter) {
-    soon("closing", writer.close()).await.expect("closing");
+    soon(writer.close()).await.expect("closing");
 }
 
 /// Returns all messages until the conn ends, and the error that ended it.
 pub(crate) async fn recv_to_end(reader: &mut AnyReader) -> (Vec<Bytes>, Error) {
     let mut arrived = Vec::new();
     loop {
-        if let Err(end) = soon("receiving", reader.recv(&mut arrived)).await {
+        if let Err(end) = soon(reader.recv(&mut arrived)).await {
             return (arrived, end);
         }
     }
@@ -115,23 +114,7 @@ pub(crate) async fn exchange(first: &mut AnyConn, second: &mut AnyConn) {
     {
         send(from, "rumor").await;
         let mut arrived = Vec::new();
-        soon("receiving", to.recv(&mut arrived)).await.expect("a message");
+        soon(to.recv(&mut arrived)).await.expect("a message");
         assert_eq!(arrived, ["rumor"]);
     }
 }
-
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let result = timeout(STEP_TIMEOUT, future).await;
-    result.unwrap_or_else(|_| panic!("{what} took longer than {STEP_TIMEOUT:?}"))
-}
-
-pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
-    let holds = async {
-        while !condition() {
-            tokio::task::yield_now().await;
-        }
-    };
-    soon(what, holds).await;
-}
-
-const STEP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,6 +3,7 @@
 use std::{path::Path, process::Stdio};
 
 use rumormill_identity::tls::node_of;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{AnyConn, Error, Listener, PeerIdentity, Reader};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use tokio::{
@@ -10,14 +11,14 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::tls::node::{Node, accept, close, recv_to_end, send, soon, while_accepting};
+use crate::tls::node::{Node, accept, close, recv_to_end, send, while_accepting};
 
 /// Creates an Ed25519 key and a certificate for it. Returns `false` if `openssl` is not installed.
 async fn create_key(directory: &Path) -> bool {
     let mut openssl = Command::new("openssl");
     openssl.current_dir(directory).args("req -x509 -nodes -newkey ed25519 -days 2".split(' '));
     openssl.args("-keyout key.pem -out cert.pem -subj /CN=stranger".split(' '));
-    match soon("making a key", openssl.output()).await {
+    match soon(openssl.output()).await {
         Ok(output) if output.status.success() => true,
         Ok(output) => panic!("{}", String::from_utf8_lossy(&output.stderr)),
         Err(error) => {
@@ -55,18 +56,18 @@ async fn messages_go_both_ways() {
     stdin.flush().await.unwrap();
     let mut arrived = Vec::new();
     while arrived.len() < 3 {
-        soon("receiving", reader.recv(&mut arrived)).await.unwrap();
+        soon(reader.recv(&mut arrived)).await.unwrap();
     }
     assert_eq!(arrived, ["rumor", "", "!"]);
     send(&mut writer, "mill").await;
     let mut reply = [0; 8];
-    soon("an answer", stdout.read_exact(&mut reply)).await.unwrap();
+    soon(stdout.read_exact(&mut reply)).await.unwrap();
     assert_eq!(&reply, b"\0\0\0\x04mill");
     // It reads our close_notify and replies with its own.
     close(&mut writer).await;
     let (rest, end) = recv_to_end(&mut reader).await;
     assert!(rest.is_empty() && matches!(end, Error::Closed), "{rest:?}, then {end:?}");
-    soon("its end", openssl.wait()).await.unwrap();
+    soon(openssl.wait()).await.unwrap();
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use rumormill_identity::tls::{Sessions, Tls};
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Addr, Context, Credentials, Target};
 use rustls::{ClientConfig, ServerConfig, pki_types::ServerName};
 use tokio::{
@@ -10,8 +11,6 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
-
-use crate::tls::node::soon;
 
 pub(crate) const PROTOCOL: &[u8] = b"rumormill/1";
 
@@ -61,7 +60,7 @@ impl RawPeer {
 
 /// Opens a TCP stream to the address of a TLS listener.
 pub(crate) async fn tcp(to: &Addr) -> TcpStream {
-    soon("connecting", TcpStream::connect(to.rest().to_string())).await.expect("connecting")
+    soon(TcpStream::connect(to.rest().to_string())).await.expect("connecting")
 }
 
 /// Returns a TCP listener, and its address for TLS dialers.
@@ -83,6 +82,6 @@ pub(crate) async fn send_and_read_to_end(stream: &mut TcpStream, bytes: &[u8]) -
 /// Returns everything that the peer sends. Errors are ignored.
 pub(crate) async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut received = Vec::new();
-    let _ = soon("reading to the end", stream.read_to_end(&mut received)).await;
+    let _ = soon(stream.read_to_end(&mut received)).await;
     received
 }

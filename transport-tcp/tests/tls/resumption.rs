@@ -1,12 +1,13 @@
 //! Tests of session resumption, and of the identities that resumed sessions prove.
 
 use rumormill_identity::tls::node_of;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{AnyConn, Error, Expect, Listener};
 use rustls::HandshakeKind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::tls::{
-    node::{Node, accept, close, recv_to_end, soon, while_accepting},
+    node::{Node, accept, close, recv_to_end, while_accepting},
     raw_peer::{self, RawPeer},
 };
 
@@ -45,7 +46,7 @@ async fn kinds_of_accepts(options: &str) -> Vec<HandshakeKind> {
         let (mut dialled, AnyConn { info, mut writer, .. }) = (dialled.unwrap(), accepted);
         assert_eq!(info.proof, client.proof());
         close(&mut writer).await;
-        assert_eq!(soon("reading to the end", dialled.read(&mut [0])).await.unwrap(), 0);
+        assert_eq!(soon(dialled.read(&mut [0])).await.unwrap(), 0);
         let (_, session) = dialled.get_ref();
         assert_eq!(session.tls13_tickets_received(), 1, "each listener sends one");
         kinds.push(session.handshake_kind().unwrap());

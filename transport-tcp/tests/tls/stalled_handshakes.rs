@@ -3,6 +3,7 @@
 
 use std::future::ready;
 
+use rumormill_testkit::soon;
 use rumormill_transport_api::{Addr, Limits, Reader, serve};
 use tokio::{
     io::AsyncWriteExt,
@@ -10,7 +11,7 @@ use tokio::{
 };
 
 use crate::tls::{
-    node::{Node, send, soon},
+    node::{Node, send},
     raw_peer::RawPeer,
 };
 
@@ -27,7 +28,7 @@ async fn echo(to: &Addr) {
     let mut conn = Node::new().dial(to).await.unwrap();
     send(&mut conn.writer, "let me through").await;
     let mut arrived = Vec::new();
-    soon("receiving", conn.reader.recv(&mut arrived)).await.unwrap();
+    soon(conn.reader.recv(&mut arrived)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,30 +1,16 @@
 //! The steps that the tests are made of. Each has a timeout.
 
-use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
+use std::{future::Future, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
+use rumormill_testkit::soon;
 use rumormill_transport_api::{
     Addr, Batch, Conn, Counters, Error, Listener, Reader, Result, Target, Transport, Writer,
 };
 use rumormill_transport_udp::{Settings, Udp, UdpListener, UdpReader, UdpWriter};
-use tokio::{net::UdpSocket, time::timeout};
+use tokio::net::UdpSocket;
 
 pub(crate) type UdpConn = Conn<UdpReader, UdpWriter>;
-
-/// Awaits `future` with a timeout.
-pub(crate) async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(Duration::from_secs(20), future).await.expect("this takes too long")
-}
-
-/// Waits until `condition` holds.
-pub(crate) async fn until(condition: impl Fn() -> bool) {
-    let holds = async {
-        while !condition() {
-            tokio::task::yield_now().await;
-        }
-    };
-    soon(holds).await;
-}
 
 /// Polls `future` once and drops it. Returns its output if it was ready.
 pub(crate) async fn poll_once<T>(future: impl Future<Output = T>) -> Option<T> {

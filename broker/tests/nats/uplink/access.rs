@@ -1,14 +1,12 @@
 //! Credentials, TLS, and which subjects cross.
 
 use rumormill_broker::{Access, Limits, Principal, TopicConfig};
+use rumormill_testkit::until;
 
 use super::hub::{Hub, Leaf, sync};
-use crate::{
-    client::scripted_broker::wait_until,
-    nats::{
-        accounts::write_as,
-        raw_client::{RawClient, any_topic, config, publish},
-    },
+use crate::nats::{
+    accounts::write_as,
+    raw_client::{RawClient, any_topic, config, publish},
 };
 
 async fn leaf_with(hub: &Hub, auth: &str) -> Leaf {
@@ -125,7 +123,7 @@ async fn options_and_the_access_of_topics_decide_what_crosses() {
     sync(&hub.clients, &leaf.addr).await;
     let subjects = ["t.in", "t.out", "t.a.b", "t.queue", "t.guarded"];
     assert_eq!(crossing(&mut at_hub, &mut at_leaf, &subjects).await, ["t.in"]);
-    wait_until(|| leaf.stats().dropped.refused == 3).await;
+    until(|| leaf.stats().dropped.refused == 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,6 +10,7 @@ use std::{
 };
 
 use rumormill_broker::{Config, Limits, nats::UplinkStats};
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::Addr;
 use tempfile::TempDir;
 use tokio::{
@@ -18,10 +19,7 @@ use tokio::{
 };
 
 use crate::{
-    client::{
-        scripted_broker::{wait_until, within},
-        test_broker::TestBroker,
-    },
+    client::test_broker::TestBroker,
     nats::raw_client::{RawClient, any_topic, publish, start},
 };
 
@@ -92,7 +90,7 @@ impl Hub {
         command.args(["-c", "hub.conf"]).current_dir(&self.folder).stderr(Stdio::null());
         let process = self.process.insert(command.spawn().expect("it starts"));
         for addr in [&self.leaves, &self.clients] {
-            within(async {
+            soon(async {
                 while TcpStream::connect(addr.rest()).await.is_err() {
                     assert_eq!(process.try_wait().expect("a child"), None, "the hub has ended");
                     sleep_until(Instant::now() + Duration::from_millis(10)).await;
@@ -130,7 +128,7 @@ impl Leaf {
     }
 
     pub(super) async fn attached(self) -> Self {
-        wait_until(|| self.stats().hub.is_some()).await;
+        until(|| self.stats().hub.is_some()).await;
         self
     }
 
@@ -140,7 +138,7 @@ impl Leaf {
 
     /// Waits until the uplink reports a problem with this text.
     pub(super) async fn problem(&self, text: &str) {
-        wait_until(|| self.stats().problem.is_some_and(|it| it.contains(text))).await;
+        until(|| self.stats().problem.is_some_and(|it| it.contains(text))).await;
     }
 
     pub(super) async fn nats(&self, ops: &str) -> RawClient {
@@ -157,7 +155,7 @@ pub(super) async fn sync(from: &Addr, to: &Addr) {
         let subject = format!("sync.{}", LAST.fetch_add(1, Relaxed));
         let mut receiver = RawClient::with(to, &format!("SUB {subject} 1\r\n")).await;
         let mut sender = RawClient::with(from, "").await;
-        within(async {
+        soon(async {
             while receiver.exchange("").await.is_empty() {
                 sender.exchange(&publish(&subject, "")).await;
                 sleep_until(Instant::now() + Duration::from_millis(2)).await;

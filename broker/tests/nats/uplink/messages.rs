@@ -4,13 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use rumormill_broker::{Broker, Limits, Message, RequestError, Retention, StartAt};
 use rumormill_identity::SecretKey;
+use rumormill_testkit::{soon, until};
 
 use super::hub::{Hub, sync};
 use crate::{
-    client::{
-        scripted_broker::{message, wait_until, within},
-        test_broker::name,
-    },
+    client::{scripted_broker::message, test_broker::name},
     nats::raw_client::{RawClient, any_topic, publish, request},
 };
 
@@ -53,17 +51,15 @@ async fn headers_cross_and_a_receipt_counts_the_hub_while_it_has_subscribers() {
     sync(&a.addr, &b.addr).await;
     let news = Message::new(name("news"), "hi").with_reply_to(name("back"));
     let news = news.with_header("Trace", "8").expect("a header");
-    let receipt = within(client.publish(&news).expect("room")).await.expect("accepted");
+    let receipt = soon(client.publish(&news).expect("room")).await.expect("accepted");
     assert_eq!(receipt.subscribers, 1);
     let got = message(&mut ours).await;
     assert_eq!((got.headers().get("Trace"), got.reply_to()), (Some("8"), Some(name("back"))));
     let wanted = "HMSG news 7 back 22 24\r\nNATS/1.0\r\nTrace: 8\r\n\r\nhi\r\n";
     assert_eq!(nats.exchange("").await, wanted);
     drop((ours, nats));
-    within(async {
-        while client.publish_to("news", "").await.expect("accepted").subscribers > 0 {}
-    })
-    .await;
+    soon(async { while client.publish_to("news", "").await.expect("accepted").subscribers > 0 {} })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,7 +68,7 @@ async fn a_group_spans_brokers_and_prefers_its_own_members() {
     let Some(hub) = Hub::start().await else { return };
     let (a, b) = (hub.leaf().await, hub.leaf().await);
     let client = b.test.client().await;
-    let mut far = within(client.subscribe_to("jobs").group("workers")).await.expect("a group");
+    let mut far = soon(client.subscribe_to("jobs").group("workers")).await.expect("a group");
     let mut far_nats = b.nats("SUB j.* workers 1\r\nSUB jobs audit 2\r\n").await;
     let mut near = a.nats("SUB jobs workers 1\r\nSUB j.* workers 2\r\n").await;
     let mut plain = b.nats("SUB j.* 1\r\n").await;
@@ -131,8 +127,7 @@ async fn a_topic_that_keeps_messages_gets_them_without_subscribers() {
     RawClient::with(&hub.clients, &publish("price", "7")).await;
     sync(&hub.clients, &a.addr).await;
     let client = a.test.client().await;
-    let mut late =
-        within(client.subscribe_to("price").start(StartAt::Last)).await.expect("a topic");
+    let mut late = soon(client.subscribe_to("price").start(StartAt::Last)).await.expect("a topic");
     assert_eq!(message(&mut late).await.payload, "7");
 }
 
@@ -145,14 +140,14 @@ async fn brokers_that_share_all_subjects_know_each_other() {
         let broker = Broker::start(registry, Some(key.clone()), config).expect("valid");
         let hub = format!("{}{options}", hub.leaves).parse().expect("an address");
         broker.attach(&[hub]).await.expect("valid options");
-        wait_until(|| broker.uplink().is_some_and(|it| it.hub.is_some())).await;
+        until(|| broker.uplink().is_some_and(|it| it.hub.is_some())).await;
         (broker, key.node())
     };
     let ((partial, _), (a, _), (b, id)) =
         (start("?export=a").await, start("").await, start("").await);
     let peers = a.uplink_peers();
-    wait_until(|| *peers.borrow() == [id].into()).await;
+    until(|| *peers.borrow() == [id].into()).await;
     assert!(partial.uplink_peers().borrow().is_empty());
     assert_eq!(b.stop(Duration::from_secs(60)).await.aborted, 0);
-    wait_until(|| peers.borrow().is_empty()).await;
+    until(|| peers.borrow().is_empty()).await;
 }

@@ -1,12 +1,13 @@
 //! Hubs that are away, slow or broken.
 
 use rumormill_broker::{Config, Limits, Subscription, SubscriptionEvent};
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::Addr;
 use tokio::{io::BufReader, net::TcpListener};
 
 use super::hub::{Hub, Leaf, Port, sync};
 use crate::{
-    client::scripted_broker::{message, wait_until, within},
+    client::scripted_broker::message,
     nats::raw_client::{RawClient, any_topic, publish, request},
 };
 
@@ -24,7 +25,7 @@ impl ScriptedHub {
 
     /// Accepts a broker, and announces `interest` to it.
     async fn accept(&self, urls: &str, interest: &str) -> RawClient {
-        let (stream, _) = within(self.0.accept()).await.expect("a conn");
+        let (stream, _) = soon(self.0.accept()).await.expect("a conn");
         let mut conn = RawClient { stream: BufReader::new(stream), info: String::new() };
         conn.send(&format!("INFO {{\"leafnode_urls\":[{urls}]}}\r\n")).await;
         for reply in [interest, ""] {
@@ -43,7 +44,7 @@ impl ScriptedHub {
 }
 
 async fn gap(subscription: &mut Subscription) {
-    let event = within(subscription.next()).await;
+    let event = soon(subscription.next()).await;
     assert!(
         matches!(event, Some(SubscriptionEvent::Gap(gap)) if gap.missing().is_none()),
         "{event:?}"
@@ -90,7 +91,7 @@ async fn a_broker_goes_on_to_a_server_that_its_hub_has_named() {
     };
     tokio::select! {
         () = refuse => panic!("the listener has failed"),
-        () = wait_until(|| leaf.stats().hub.as_ref() == Some(&second.leaves)) => (),
+        () = until(|| leaf.stats().hub.as_ref() == Some(&second.leaves)) => (),
     }
 }
 
@@ -108,7 +109,7 @@ async fn a_hub_that_does_not_read_holds_up_no_local_subscriber() {
     }
     assert!(leaf.stats().dropped.slow > 0);
     drop(conn);
-    wait_until(|| {
+    until(|| {
         let stats = leaf.stats();
         stats.sent + stats.dropped.slow + stats.dropped.away == MESSAGES
     })
@@ -127,7 +128,7 @@ async fn bad_bytes_end_only_the_conn_to_the_hub() {
         conn.rest().await;
         conn = hub.accept("", "").await;
     }
-    wait_until(|| leaf.stats().dropped.refused == 5).await;
+    until(|| leaf.stats().dropped.refused == 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,12 +137,12 @@ async fn a_silent_hub_is_left() {
     let (config, addr) = (any_topic(Limits::default()), hub.addr());
     let start = Leaf::start(config, &addr, "?ping_interval=10ms");
     let silent = async {
-        let (stream, _) = within(hub.0.accept()).await.expect("a conn");
+        let (stream, _) = soon(hub.0.accept()).await.expect("a conn");
         let mut conn = RawClient { stream: BufReader::new(stream), info: String::new() };
         conn.send("INFO {\"leafnode_urls\":[]}\r\nPONG\r\n").await;
         conn.rest().await
     };
     let (leaf, received) = tokio::join!(start, silent);
     assert!(received.starts_with("CONNECT {"), "{received}");
-    wait_until(|| leaf.stats().failures > 0).await;
+    until(|| leaf.stats().failures > 0).await;
 }

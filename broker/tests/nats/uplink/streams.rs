@@ -1,8 +1,10 @@
 //! JetStream of the hub, through a broker. `dev/compat/nats/durability.py` does the same with a real client.
 
+use rumormill_testkit::soon;
+
 use super::hub::Hub;
 use crate::{
-    client::scripted_broker::{message, within},
+    client::scripted_broker::message,
     nats::raw_client::{RawClient, request},
 };
 
@@ -23,7 +25,7 @@ async fn a_stream_stores_messages_and_delivers_them_with_their_subjects() {
     call(&mut nats, "$JS.API.STREAM.CREATE.S", r#"{"name":"S","subjects":["orders.>"]}"#).await;
     assert!(call(&mut nats, "orders.a@b", "one").await.contains("\"seq\":1"));
     let client = leaf.test.client().await;
-    let ack = within(client.request("orders.ours", "two")).await.expect("an ack");
+    let ack = soon(client.request("orders.ours", "two")).await.expect("an ack");
     assert!(String::from_utf8_lossy(&ack.payload).contains("\"seq\":2"));
 
     let config = r#"{"durable_name":"C","ack_policy":"explicit","filter_subject":"orders.>"}"#;
@@ -41,7 +43,7 @@ async fn a_stream_stores_messages_and_delivers_them_with_their_subjects() {
     nats.send("PUB $JS.API.CONSUMER.MSG.NEXT.S.C inbox 1\r\n1\r\n").await;
     let second = message(&mut inbox).await;
     assert_eq!(second.payload, "two");
-    within(client.request(second.reply_to().expect("for the ack").as_str(), "+ACK"))
+    soon(client.request(second.reply_to().expect("for the ack").as_str(), "+ACK"))
         .await
         .expect("acked");
     let info = call(&mut nats, "$JS.API.CONSUMER.INFO.S.C", "").await;
