@@ -4,7 +4,7 @@
 use std::{
     env,
     path::Path,
-    process::{Command, Output, Stdio},
+    process::{Command, Output},
     thread,
     time::Duration,
 };
@@ -13,6 +13,7 @@ use rumormill::{
     Node,
     config::{Admission, Config, Preset},
 };
+use rumormill_testkit::in_namespaces;
 use tokio::time::{interval, timeout};
 
 use crate::program::{
@@ -22,7 +23,7 @@ use crate::program::{
 
 #[test]
 fn advertised_addresses_follow_the_interfaces() {
-    in_namespaces("advertised_addresses_follow_the_interfaces", || {
+    in_namespaces(SET_UP, || {
         tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
             let node = start(&["tcp://0.0.0.0:7946", "udp://0.0.0.0:7946"]).await;
             wait_for(&node, &["tcp://127.0.0.1:7946", "udp://127.0.0.1:7946"]).await;
@@ -53,7 +54,7 @@ fn advertised_addresses_follow_the_interfaces() {
 
 #[test]
 fn nodes_find_each_other_at_new_addresses() {
-    in_namespaces("nodes_find_each_other_at_new_addresses", || {
+    in_namespaces(SET_UP, || {
         let folder = tempfile::tempdir().expect("a folder");
         connect_machines(3);
         let nodes = [1, 2, 3].map(|number| {
@@ -77,7 +78,7 @@ fn nodes_find_each_other_at_new_addresses() {
 
 #[test]
 fn member_with_the_address_of_another_is_reported() {
-    in_namespaces("member_with_the_address_of_another_is_reported", || {
+    in_namespaces(SET_UP, || {
         let folder = tempfile::tempdir().expect("a folder");
         connect_machines(2);
         for number in [1, 2] {
@@ -101,7 +102,7 @@ fn member_with_the_address_of_another_is_reported() {
 
 #[test]
 fn lost_listening_address_is_reported() {
-    in_namespaces("lost_listening_address_is_reported", || {
+    in_namespaces(SET_UP, || {
         let folder = tempfile::tempdir().expect("a folder");
         connect_machines(1);
         let addr = "tcp://10.77.0.11:7947";
@@ -111,28 +112,6 @@ fn lost_listening_address_is_reported() {
         let warning = node.wait_for_stderr(|line| line.contains("lost the address"));
         assert!(warning.contains(addr), "{warning}");
     });
-}
-
-/// Runs a test again, as root of network namespaces of its own. Skips it where that is not allowed.
-fn in_namespaces(test: &str, run: fn()) {
-    if env::var_os(INSIDE).is_some() {
-        return run();
-    }
-    let mut command = Command::new("unshare");
-    command.args(["-Urnm", "sh", "-ec", SET_UP, "sh"]).arg(env::current_exe().expect("a path"));
-    command
-        .args(["--exact", &format!("addresses::{test}"), "--nocapture"])
-        .env(INSIDE, "")
-        .stdin(Stdio::null());
-    let reason = match command.output() {
-        Ok(output) if String::from_utf8_lossy(&output.stdout).contains("running 1 test") => {
-            assert!(output.status.success(), "{}", text(&output));
-            return;
-        }
-        Ok(output) => text(&output),
-        Err(error) => error.to_string(),
-    };
-    rumormill_testkit::skip(format!("no network namespace can be made: {reason}"));
 }
 
 fn text(output: &Output) -> String {
@@ -215,11 +194,9 @@ async fn wait_for(node: &Node, addresses: &[impl AsRef<str>]) {
     assert!(result.is_ok(), "{:?} instead of {expected:?}", advertised());
 }
 
-const INSIDE: &str = "RUMORMILL_TEST_IN_NAMESPACES";
 const SET_UP: &str = r#"
 mount -t tmpfs none /run
 ip netns add test
 ip netns del test
 ip link set lo up
-exec "$@"
 "#;

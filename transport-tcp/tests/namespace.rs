@@ -3,34 +3,22 @@
 
 #![cfg(target_os = "linux")]
 
-use std::{env, fs, process::Command, time::Duration};
+use std::{fs, time::Duration};
 
+use rumormill_testkit::in_namespaces;
 use rumormill_transport_api::{Addr, Error, Listener, Reader, Target, Transport, with_causes};
 use rumormill_transport_tcp::{Tcp, TcpConn, TcpListener};
 use tokio::{runtime::Runtime, time::timeout};
 
-/// Starts this program again inside of the namespace.
 #[test]
 fn dials_in_a_namespace() {
-    if env::var_os(INSIDE).is_some() {
-        return Runtime::new().expect("a runtime").block_on(async {
+    in_namespaces(SET_UP, || {
+        Runtime::new().expect("a runtime").block_on(async {
             link_local_addresses_have_an_interface().await;
             missing_interfaces_are_named().await;
             dials_leave_their_ports_free().await;
         });
-    }
-    let exe = env::current_exe().expect("this program has a path");
-    let mut command = Command::new("unshare");
-    command.args(["-Urn", "sh", "-ec", SET_UP]).env("EXE", exe).env(INSIDE, "1");
-    match command.output() {
-        Ok(done) if done.status.success() => {
-            let output = String::from_utf8_lossy(&done.stdout);
-            assert!(output.contains("1 passed"), "the test did not run: {output}");
-        }
-        Ok(done) if done.status.code() == Some(FAILED) => panic!("{done:#?}"),
-        Ok(done) => rumormill_testkit::skip(String::from_utf8_lossy(&done.stderr)),
-        Err(error) => rumormill_testkit::skip(format!("`unshare` does not run: {error}")),
-    }
+    });
 }
 
 async fn link_local_addresses_have_an_interface() {
@@ -100,11 +88,7 @@ fn addr(text: &str) -> Addr {
 }
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-const INSIDE: &str = "RUMORMILL_INSIDE_NAMESPACE";
-/// The exit code of a test program with a failed test.
-const FAILED: i32 = 101;
 const SET_UP: &str = r#"
 ip link set lo up
 ip addr add fe80::1/64 dev lo nodad
-exec "$EXE" --exact namespace::dials_in_a_namespace --nocapture
 "#;

@@ -11,7 +11,7 @@ use std::{
 
 use crate::support::{UdpConn, addr, counted, dial, is_cut, poll_once, recv, send};
 use bytes::Bytes;
-use rumormill_testkit::{soon, until};
+use rumormill_testkit::{in_namespaces, soon, until};
 use rumormill_transport_api::{Addr, Batch, Conn, Listener, Reader, Transport, Writer};
 use rumormill_transport_udp::{Settings, Udp, UdpListener};
 use tokio::{runtime::Runtime, task::JoinSet};
@@ -19,26 +19,10 @@ use tokio::{runtime::Runtime, task::JoinSet};
 /// Starts this program again inside of the namespaces, once on each side of the link.
 #[test]
 fn messages_of_any_length_pass_a_narrow_link() {
-    match env::var(SIDE).as_deref() {
-        Ok("near") => runtime().block_on(near()),
+    in_namespaces(LINK, || match env::var(SIDE).as_deref() {
         Ok("far") => runtime().block_on(far()),
-        _ => set_up(),
-    }
-}
-
-fn set_up() {
-    let exe = env::current_exe().expect("this program has a path");
-    let mut command = Command::new("unshare");
-    command.args(["-Urnm", "sh", "-ec", LINK]).env("EXE", exe).env(SIDE, "near");
-    match command.output() {
-        Ok(done) if done.status.success() => {
-            let output = String::from_utf8_lossy(&done.stdout);
-            assert!(output.contains("1 passed"), "the test did not run: {output}");
-        }
-        Ok(done) if done.status.code() == Some(FAILED) => panic!("{done:#?}"),
-        Ok(done) => rumormill_testkit::skip(String::from_utf8_lossy(&done.stderr)),
-        Err(error) => rumormill_testkit::skip(format!("`unshare` does not run: {error}")),
-    }
+        _ => runtime().block_on(near()),
+    });
 }
 
 async fn near() {
@@ -199,8 +183,6 @@ fn ip(args: &[&str]) {
 
 const THIS_TEST: &str = "narrow_link::messages_of_any_length_pass_a_narrow_link";
 const SIDE: &str = "RUMORMILL_SIDE_OF_LINK";
-/// The exit code of a test program with a failed test.
-const FAILED: i32 = 101;
 /// Creates the interface `here` with a link to the namespace `there`, and a route through `there`
 /// to an unreachable network.
 const LINK: &str = r#"
@@ -217,5 +199,4 @@ ip link set here up
 ip netns exec there sh -c 'echo 1 > /proc/sys/net/ipv4/ip_forward'
 ip -n there route add unreachable 10.8.1.0/24
 ip route add 10.8.0.0/16 via 10.9.0.2
-exec "$EXE" --exact narrow_link::messages_of_any_length_pass_a_narrow_link --nocapture
 "#;

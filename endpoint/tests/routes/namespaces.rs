@@ -2,11 +2,12 @@
 
 #![cfg(target_os = "linux")]
 
-use std::{env, process::Command, time::Duration};
+use std::{env, time::Duration};
 
 use rumormill_endpoint::{Admission, Class, Config, Endpoint, Event, Inboxes};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_testkit::in_namespaces;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::timeout;
 
@@ -15,26 +16,10 @@ use crate::routes::node::pause;
 /// Starts this test again inside of the namespaces: once on each side of the NAT.
 #[test]
 fn a_peer_behind_a_nat_is_reached_at_once_and_kept() {
-    match env::var(SIDE).as_deref() {
+    in_namespaces(NETWORK, || match env::var(SIDE).as_deref() {
         Ok("inside") => run(inside()),
-        Ok("outside") => run(outside()),
-        _ => set_up(),
-    }
-}
-
-fn set_up() {
-    let exe = env::current_exe().expect("this program has a path");
-    let mut command = Command::new("unshare");
-    command.args(["-Urnm", "sh", "-ec", NETWORK]).env("EXE", exe).env(SIDE, "outside");
-    match command.output() {
-        Ok(done) if done.status.success() => {
-            let output = String::from_utf8_lossy(&done.stdout);
-            assert!(output.contains("1 passed"), "the test did not run: {output}");
-        }
-        Ok(done) if done.status.code() == Some(FAILED) => panic!("{done:#?}"),
-        Ok(done) => rumormill_testkit::skip(String::from_utf8_lossy(&done.stderr)),
-        Err(error) => rumormill_testkit::skip(format!("`unshare` does not run: {error}")),
-    }
+        _ => run(outside()),
+    });
 }
 
 fn run(test: impl Future<Output = ()>) {
@@ -95,8 +80,6 @@ const LONG: Duration = Duration::from_secs(20);
 const IDLE: Duration = Duration::from_secs(1);
 /// How long the NAT below remembers a UDP mapping.
 const NAT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The exit code of a test program with a failed test.
-const FAILED: i32 = 101;
 /// Creates the namespaces `router` and `inside`. The router lets conns out, and none in.
 const NETWORK: &str = r#"
 mount -t tmpfs none /run
@@ -125,8 +108,6 @@ ip netns exec router sh -ec '
   echo 1 > /proc/sys/net/ipv4/ip_forward
   echo 1 > /proc/sys/net/netfilter/nf_conntrack_udp_timeout
   echo 1 > /proc/sys/net/netfilter/nf_conntrack_udp_timeout_stream'
-TEST="--exact routes::namespaces::a_peer_behind_a_nat_is_reached_at_once_and_kept --nocapture"
-RUMORMILL_SIDE_OF_NAT=inside ip netns exec inside "$EXE" $TEST &
+RUMORMILL_SIDE_OF_NAT=inside ip netns exec inside "$@" &
 trap "kill $!" EXIT
-"$EXE" $TEST
 "#;

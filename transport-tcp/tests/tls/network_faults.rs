@@ -1,10 +1,10 @@
 //! Tests over paths that delay, split, alter and lose data.
 
-use std::{collections::VecDeque, env, io, process::Stdio, time::Duration};
+use std::{collections::VecDeque, io, time::Duration};
 
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_testkit::soon;
+use rumormill_testkit::{in_namespaces, soon};
 use rumormill_transport_api::{
     Addr, AnyConn, AnyReader, AnyWriter, Batch, Error, Listener, Reader, Writer,
 };
@@ -169,33 +169,9 @@ async fn plaintext_inside_a_session_is_a_protocol_error() {
 /// rest, and TCP sends them again.
 #[test]
 fn a_path_that_loses_packets_loses_nothing() {
-    const INSIDE: &str = "RUMORMILL_TEST_IN_A_LOSSY_NETWORK";
-    const SET_UP: &str = "ip link set lo mtu 1500 up && \
-        tc qdisc add dev lo root tbf rate 20mbit burst 6000 limit 8000 && exec \"$@\"";
-    if env::var_os(INSIDE).is_some() {
-        return in_a_lossy_network();
-    }
-    let (_, module) = module_path!().split_once("::").unwrap();
-    let this_test = format!("{module}::a_path_that_loses_packets_loses_nothing");
-    let mut inside = std::process::Command::new("unshare");
-    inside.args(["-Urn", "sh", "-c", SET_UP, "sh"]).arg(env::current_exe().unwrap());
-    inside.args(["--exact", &this_test, "--nocapture"]);
-    inside.env(INSIDE, "").stdin(Stdio::null());
-    match inside.output() {
-        Ok(output) if output.status.success() => {
-            let output = String::from_utf8_lossy(&output.stdout);
-            assert!(output.contains("1 passed"), "the test did not run: {output}");
-        }
-        Ok(output) if String::from_utf8_lossy(&output.stdout).contains("running 1 test") => {
-            panic!(
-                "{}{}",
-                String::from_utf8_lossy(&output.stdout),
-                String::from_utf8_lossy(&output.stderr)
-            )
-        }
-        Ok(output) => rumormill_testkit::skip(String::from_utf8_lossy(&output.stderr)),
-        Err(error) => rumormill_testkit::skip(format!("`unshare` does not run: {error}")),
-    }
+    const SET_UP: &str = "ip link set lo mtu 1500 up
+        tc qdisc add dev lo root tbf rate 20mbit burst 6000 limit 8000";
+    in_namespaces(SET_UP, in_a_lossy_network);
 }
 
 #[tokio::main(flavor = "current_thread")]
