@@ -4,11 +4,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{CertificateParams, KeyPair};
 use rumormill_identity::{
     SecretKey,
     tls::{LiveCredentials, Sessions, Tls, handshake_error, provider},
 };
+use rumormill_testkit::{Authority, KeyType};
 use rumormill_transport_api::{
     Addr, Context, Credentials, Error, Expect, NodeId, PeerIdentity, Target,
 };
@@ -247,10 +248,10 @@ fn assert_refused(honest: &Tls, peer: &Tls, shown: CertifiedKey, expect: Expect)
 
 #[test]
 fn a_certificate_without_its_key_proves_nothing() {
-    let (authority, name) = (Authority::new(), "a.example");
+    let (authority, name) = (Authority::generate(), "a.example");
     for ([own, stolen, thief], expect) in [
         ([1, 2, 3].map(|seed| key(seed).credentials()), Expect::Any),
-        ([(); 3].map(|()| authority.issue(&[name])), Expect::Name(name.into())),
+        ([(); 3].map(|()| issue(&authority, &[name])), Expect::Name(name.into())),
     ] {
         let key = PrivateKeyDer::try_from(thief.key.to_vec()).unwrap();
         let key = provider().key_provider.load_private_key(key).unwrap();
@@ -341,7 +342,7 @@ fn malformed_certificates_prove_nothing() {
 
 #[test]
 fn expectations_that_the_credentials_cannot_prove_are_errors() {
-    let (nodes, names) = (node(1), tls(Authority::new().issue(&["a.example"])));
+    let (nodes, names) = (node(1), tls(issue(&Authority::generate(), &["a.example"])));
     let name = |tls: &Tls, expect| {
         tls.server_name(&target(expect), "a.example", "10.0.0.1:1".parse().unwrap())
     };
@@ -380,51 +381,24 @@ fn credentials_that_tls_cannot_use_are_named() {
     assert!(matches!(error, Error::Unsupported { .. }), "{error}");
 }
 
-/// A certificate authority for tests.
-struct Authority {
-    issuer: Issuer<'static, KeyPair>,
-    certificate: Vec<u8>,
+fn issue(authority: &Authority, names: &[&str]) -> Credentials {
+    issue_until(authority, names, Authority::FAR_FUTURE)
 }
 
-impl Authority {
-    fn new() -> Self {
-        let key = KeyPair::generate().expect("a certificate");
-        let mut params = CertificateParams::default();
-        // Authorities are distinguished by their names before their keys are checked.
-        let name = SecretKey::generate().node().to_string();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&key).expect("a certificate").der().to_vec();
-        Self { issuer: Issuer::new(params, key), certificate }
-    }
-
-    fn issue(&self, names: &[&str]) -> Credentials {
-        self.issue_until(names, 2999)
-    }
-
-    fn issue_until(&self, names: &[&str], year: i32) -> Credentials {
-        let names: Vec<String> = names.iter().map(|name| (*name).into()).collect();
-        let mut params = CertificateParams::new(names).expect("a certificate");
-        params.not_after = rcgen::date_time_ymd(year, 1, 1);
-        let key_pair = KeyPair::generate().expect("a certificate");
-        let certificate = params.signed_by(&key_pair, &self.issuer).expect("a certificate");
-        Credentials {
-            node: key(9).node(),
-            chain: vec![certificate.der().to_vec()],
-            key: PrivateKeyDer::try_from(key_pair.serialize_der())
-                .expect("a certificate")
-                .secret_der()
-                .to_vec()
-                .into(),
-            authorities: vec![self.certificate.clone()],
-        }
+fn issue_until(authority: &Authority, names: &[&str], year: i32) -> Credentials {
+    let certificate = authority.issue(names, year, KeyType::P256);
+    Credentials {
+        node: key(9).node(),
+        chain: vec![certificate.der],
+        key: certificate.key_der.into(),
+        authorities: vec![authority.certificate().der.clone()],
     }
 }
 
 #[test]
 fn an_authority_proves_names_to_both_sides() {
-    let authority = Authority::new();
-    let (a, b) = (tls(authority.issue(&["a.example"])), tls(authority.issue(&["b.example"])));
+    let authority = Authority::generate();
+    let (a, b) = (tls(issue(&authority, &["a.example"])), tls(issue(&authority, &["b.example"])));
     let expect = Expect::Name("b.example".into());
     let attempt = handshake(&a, &b, expect.clone());
     assert_eq!((&attempt.dialer_error, &attempt.acceptor_error), (&None, &None));
@@ -436,9 +410,9 @@ fn an_authority_proves_names_to_both_sides() {
 /// A resumed session would go on for ever: TLS checks no certificate then, and sends a new ticket.
 #[test]
 fn a_certificate_that_expires_after_a_handshake_is_refused_at_the_next() {
-    let (authority, name) = (Authority::new(), "b.example");
-    let lasting = tls(authority.issue(&[name]));
-    let expiring = tls(authority.issue_until(&[name], 2030));
+    let (authority, name) = (Authority::generate(), "b.example");
+    let lasting = tls(issue(&authority, &[name]));
+    let expiring = tls(issue_until(&authority, &[name], 2030));
     // The holder of the expiring certificate would resume, so the other side alone has to refuse.
     let mut expiring_client = ClientConfig::clone(expiring.client());
     expiring_client.resumption = Resumption::default();
@@ -475,9 +449,9 @@ impl TimeProvider for Clock {
 
 #[test]
 fn a_dialer_is_identified_by_its_first_name_that_is_no_wildcard() {
-    let authority = Authority::new();
-    let dialer = tls(authority.issue(&["*.example.com", "a.example.com", "b.example.com"]));
-    let listener = tls(authority.issue(&["b.example"]));
+    let authority = Authority::generate();
+    let dialer = tls(issue(&authority, &["*.example.com", "a.example.com", "b.example.com"]));
+    let listener = tls(issue(&authority, &["b.example"]));
     let attempt = handshake(&dialer, &listener, Expect::Name("b.example".into()));
     let identity = attempt.dialer_identity(&listener).unwrap();
     assert_eq!(identity, PeerIdentity::Name("a.example.com".into()));
@@ -485,12 +459,12 @@ fn a_dialer_is_identified_by_its_first_name_that_is_no_wildcard() {
 
 #[test]
 fn listeners_without_a_valid_certificate_for_the_name_are_unproven() {
-    let (authority, other) = (Authority::new(), Authority::new());
-    let a = tls(authority.issue(&["a.example"]));
+    let (authority, other) = (Authority::generate(), Authority::generate());
+    let a = tls(issue(&authority, &["a.example"]));
     for (what, b, name) in [
-        ("another name", authority.issue(&["b.example"]), "c.example"),
-        ("another authority", other.issue(&["b.example"]), "b.example"),
-        ("expired", authority.issue_until(&["b.example"], 1999), "b.example"),
+        ("another name", issue(&authority, &["b.example"]), "c.example"),
+        ("another authority", issue(&other, &["b.example"]), "b.example"),
+        ("expired", issue_until(&authority, &["b.example"], 1999), "b.example"),
         ("a node", key(2).credentials(), "b.example"),
     ] {
         let attempt = handshake(&a, &tls(b), Expect::Name(name.into()));
@@ -501,15 +475,15 @@ fn listeners_without_a_valid_certificate_for_the_name_are_unproven() {
 
 #[test]
 fn dialers_with_an_invalid_certificate_learn_the_reason() {
-    let authority = Authority::new();
-    let listener = tls(authority.issue(&["b.example"]));
+    let authority = Authority::generate();
+    let listener = tls(issue(&authority, &["b.example"]));
     for (what, mut dialer, reason) in [
-        ("foreign", Authority::new().issue(&["a.example"]), "authority"),
-        ("expired", authority.issue_until(&["a.example"], 1999), "expired"),
-        ("nameless", authority.issue(&["10.0.0.1"]), "it needs a DNS name"),
-        ("wild", authority.issue(&["*.example.com"]), "it needs a DNS name"),
+        ("foreign", issue(&Authority::generate(), &["a.example"]), "authority"),
+        ("expired", issue_until(&authority, &["a.example"], 1999), "expired"),
+        ("nameless", issue(&authority, &["10.0.0.1"]), "it needs a DNS name"),
+        ("wild", issue(&authority, &["*.example.com"]), "it needs a DNS name"),
     ] {
-        dialer.authorities = vec![authority.certificate.clone()];
+        dialer.authorities = vec![authority.certificate().der.clone()];
         let attempt = handshake(&tls(dialer), &listener, Expect::Name("b.example".into()));
         assert!(attempt.acceptor_error.is_some(), "{what}");
         let error = handshake_error(&addr(), &attempt.dialer_error.expect(what));

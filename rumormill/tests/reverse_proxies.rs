@@ -125,9 +125,9 @@ async fn transfer(from: &Node, to: &Node) {
 
 /// Writes a certificate for `localhost` that is its own authority, and its key.
 fn certify(folder: &Path) {
-    let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a name");
-    fs::write(folder.join("cert.pem"), certified.cert.pem()).expect("a file");
-    fs::write(folder.join("cert.pem.key"), certified.signing_key.serialize_pem()).expect("a file");
+    let certified = rumormill_testkit::Certificate::self_signed("localhost");
+    fs::write(folder.join("cert.pem"), certified.pem).expect("a file");
+    fs::write(folder.join("cert.pem.key"), certified.key_pem).expect("a file");
 }
 
 fn nginx(folder: &Path, front: SocketAddr, nodes: &[(&str, String)]) -> Command {

@@ -1,16 +1,15 @@
 //! Peers whose names an authority has certified.
 
-use rcgen::{PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
-use rumormill_testkit::soon;
+use rumormill_testkit::{Authority, KeyType, soon};
 use rumormill_transport_api::{Error, Expect, Listener, PeerIdentity, Target, Transport};
 
-use crate::support::{accept, listen, node, pki::Authority, recv, send};
+use crate::support::{accept, certified, listen, node, recv, send};
 
 #[tokio::test]
 async fn peers_prove_names_on_both_curves() {
-    let authority = Authority::new();
-    let alice = authority.peer("localhost", &PKCS_ECDSA_P384_SHA384).unwrap();
-    let bob = authority.peer("bob.example", &PKCS_ECDSA_P256_SHA256).unwrap();
+    let authority = Authority::generate();
+    let alice = certified(&authority, "localhost", KeyType::P384).unwrap();
+    let bob = certified(&authority, "bob.example", KeyType::P256).unwrap();
     let mut listener = listen(&alice).await;
     let port = listener.addr().rest().rsplit_once(':').unwrap().1.to_owned();
     for version in ["1.2", "1.3"] {
@@ -26,10 +25,10 @@ async fn peers_prove_names_on_both_curves() {
 
 #[tokio::test]
 async fn unknown_authorities_names_and_nodes_are_refused() {
-    let authority = Authority::new();
-    let alice = authority.peer("localhost", &PKCS_ECDSA_P256_SHA256).unwrap();
-    let bob = authority.peer("bob.example", &PKCS_ECDSA_P256_SHA256).unwrap();
-    let stranger = Authority::new().peer("bob.example", &PKCS_ECDSA_P256_SHA256).unwrap();
+    let authority = Authority::generate();
+    let alice = certified(&authority, "localhost", KeyType::P256).unwrap();
+    let bob = certified(&authority, "bob.example", KeyType::P256).unwrap();
+    let stranger = certified(&Authority::generate(), "bob.example", KeyType::P256).unwrap();
     let listener = listen(&alice).await;
     let port = listener.addr().rest().rsplit_once(':').unwrap().1;
     let localhost = Target::new(format!("dtls://localhost:{port}").parse().unwrap());
@@ -42,7 +41,8 @@ async fn unknown_authorities_names_and_nodes_are_refused() {
 
 #[test]
 fn other_keys_than_those_of_ecdsa_are_refused_with_a_hint() {
-    let error = Authority::new().peer("localhost", &PKCS_ED25519).map(drop).unwrap_err();
+    let error =
+        certified(&Authority::generate(), "localhost", KeyType::Ed25519).map(drop).unwrap_err();
     let text = error.to_string();
     assert!(text.contains("'key'") && text.contains("openssl genpkey -algorithm EC"), "{text}");
 }

@@ -2,8 +2,7 @@
 
 use std::{io::ErrorKind, path::Path, process::Stdio, time::Duration};
 
-use rcgen::PKCS_ECDSA_P256_SHA256;
-use rumormill_testkit::soon;
+use rumormill_testkit::{Authority, KeyType, soon};
 use rumormill_transport_api::{Error, Listener, PeerIdentity, Target, Transport};
 use rumormill_transport_dtls::{Dtls, DtlsConn};
 use tokio::{
@@ -12,7 +11,7 @@ use tokio::{
     time::interval,
 };
 
-use crate::support::{accept, listen, pki::Authority, recv, send};
+use crate::support::{accept, certified, listen, recv, send};
 
 /// A running `openssl`.
 struct OpenSsl {
@@ -55,9 +54,9 @@ impl OpenSsl {
 
 #[tokio::test]
 async fn its_client_exchanges_messages() {
-    let (authority, directory) = (Authority::new(), tempfile::tempdir().unwrap());
+    let (authority, directory) = (Authority::generate(), tempfile::tempdir().unwrap());
     authority.write(directory.path(), "client.example");
-    let mut listener = listen(&authority.peer("localhost", &PKCS_ECDSA_P256_SHA256).unwrap()).await;
+    let mut listener = listen(&certified(&authority, "localhost", KeyType::P256).unwrap()).await;
     let to = listener.addr().rest().to_owned();
     let arguments = ["s_client", "-connect", &to, "-verify_hostname", "localhost"];
     let Some(mut client) = OpenSsl::start(directory.path(), &arguments) else { return };
@@ -73,9 +72,9 @@ async fn its_client_exchanges_messages() {
 
 #[tokio::test]
 async fn a_dial_with_version_1_3_to_its_server_names_the_option() {
-    let (authority, directory) = (Authority::new(), tempfile::tempdir().unwrap());
+    let (authority, directory) = (Authority::generate(), tempfile::tempdir().unwrap());
     authority.write(directory.path(), "localhost");
-    let dialer = authority.peer("dialer.example", &PKCS_ECDSA_P256_SHA256).unwrap();
+    let dialer = certified(&authority, "dialer.example", KeyType::P256).unwrap();
     let free = std::net::UdpSocket::bind("127.0.0.1:0").and_then(|it| it.local_addr()).unwrap();
     let arguments = ["s_server", "-accept", &free.to_string(), "-listen"];
     let Some(_server) = OpenSsl::start(directory.path(), &arguments) else { return };
@@ -100,13 +99,13 @@ async fn dial_when_up(dialer: &Dtls, target: &Target) -> Result<DtlsConn, Error>
 
 #[tokio::test]
 async fn its_server_exchanges_messages() {
-    let (authority, directory) = (Authority::new(), tempfile::tempdir().unwrap());
+    let (authority, directory) = (Authority::generate(), tempfile::tempdir().unwrap());
     authority.write(directory.path(), "localhost");
     // It cannot choose a port, and another program may take this one in the meantime.
     let free = std::net::UdpSocket::bind("127.0.0.1:0").and_then(|it| it.local_addr()).unwrap();
     let arguments = ["s_server", "-accept", &free.to_string(), "-Verify", "1", "-listen"];
     let Some(mut server) = OpenSsl::start(directory.path(), &arguments) else { return };
-    let dialer = authority.peer("dialer.example", &PKCS_ECDSA_P256_SHA256).unwrap();
+    let dialer = certified(&authority, "dialer.example", KeyType::P256).unwrap();
     let addr = format!("dtls://localhost:{}?version=1.2", free.port());
     let target = Target::new(addr.parse().unwrap());
     let mut dialled = dial_when_up(&dialer, &target).await.unwrap();

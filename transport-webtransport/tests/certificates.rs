@@ -1,15 +1,15 @@
 //! How dialers know a listener: by hashes, or by an authority.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use quinn::{Endpoint, ServerConfig, crypto::rustls::QuicServerConfig};
-use rcgen::{CertificateParams, KeyPair};
 use ring::digest::{SHA256, digest};
 use rumormill_identity::tls::provider;
+use rumormill_testkit::Certificate;
 use rumormill_transport_api::{Addr, Error, Expect, Listener, Target, Transport};
 use rumormill_transport_webtransport::WebTransport;
 use rustls::{
-    pki_types::PrivateKeyDer,
+    pki_types::{CertificateDer, PrivateKeyDer},
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
@@ -40,11 +40,11 @@ async fn a_listener_is_known_by_the_hashes_in_its_address() {
 
 #[tokio::test]
 async fn a_listener_with_the_certificate_but_not_its_key_is_refused() {
-    let [key, other] = [(); 2].map(|()| KeyPair::generate().unwrap());
-    let certificate = CertificateParams::default().self_signed(&key).unwrap().der().clone();
+    let [own, other] = ["localhost"; 2].map(Certificate::self_signed);
+    let certificate = CertificateDer::from(own.der);
     let hash: String =
         digest(&SHA256, &certificate).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    let other = PrivateKeyDer::try_from(other.serialize_der()).unwrap();
+    let other = PrivateKeyDer::try_from(other.key_der).unwrap();
     let other = provider().key_provider.load_private_key(other).unwrap();
     let shown = SingleCertAndKey::from(CertifiedKey::new(vec![certificate], other));
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
@@ -69,25 +69,10 @@ async fn an_identity_cannot_be_expected() {
     assert!(matches!(dialled, Err(Error::Unsupported { .. })));
 }
 
-/// Writes a certificate for `localhost` that is its own authority, and its key.
-fn certify(directory: &Path) {
-    let key = KeyPair::generate().expect("a key");
-    let params = CertificateParams::new(["localhost".to_owned()]).expect("a name");
-    let certificate = params.self_signed(&key).expect("a certificate");
-    std::fs::write(directory.join("cert.pem"), certificate.pem()).expect("a file");
-    let path = directory.join("key.pem");
-    std::fs::write(&path, key.serialize_pem()).expect("a file");
-    #[cfg(unix)]
-    {
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o600);
-        std::fs::set_permissions(path, mode).expect("permissions");
-    }
-}
-
 #[tokio::test]
 async fn a_listener_is_known_by_its_authority() {
     let directory = tempfile::tempdir().unwrap();
-    certify(directory.path());
+    Certificate::self_signed("localhost").write(directory.path());
     let files = directory.path().display();
     let mut listener = listen(&format!("?cert={files}/cert.pem&key={files}/key.pem")).await;
     let addr = listener.addr().to_string();

@@ -1,10 +1,9 @@
 //! WebSocket over TLS: between nodes, with browsers, and through a reverse proxy that decrypts.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
-use rcgen::{CertificateParams, KeyPair};
 use rumormill_identity::SecretKey;
-use rumormill_testkit::soon;
+use rumormill_testkit::{Certificate, soon};
 use rumormill_transport_api::{
     Addr, AddrUse, Error, Expect, Listener, NodeId, PeerIdentity, Target, Transport, Writer,
 };
@@ -29,21 +28,6 @@ fn node() -> (NodeId, Wss) {
 async fn listen(node: &Wss, options: &str) -> WssListener {
     let addr = format!("wss://127.0.0.1:0{options}").parse().expect("an address");
     node.listen(&addr).await.expect("a free port")
-}
-
-/// Writes a certificate for `localhost` that is its own authority, and its key.
-fn certify(directory: &Path) {
-    let key = KeyPair::generate().expect("a key");
-    let params = CertificateParams::new(["localhost".to_owned()]).expect("a name");
-    let certificate = params.self_signed(&key).expect("a certificate");
-    std::fs::write(directory.join("cert.pem"), certificate.pem()).expect("a file");
-    let path = directory.join("key.pem");
-    std::fs::write(&path, key.serialize_pem()).expect("a file");
-    #[cfg(unix)]
-    {
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o600);
-        std::fs::set_permissions(path, mode).expect("permissions");
-    }
 }
 
 #[tokio::test]
@@ -71,7 +55,7 @@ async fn nodes_prove_themselves_to_each_other() {
 #[tokio::test]
 async fn browsers_are_admitted_with_a_certificate_of_their_own() {
     let directory = tempfile::tempdir().unwrap();
-    certify(directory.path());
+    Certificate::self_signed("localhost").write(directory.path());
     let files = directory.path().display();
     let ((_, alice), (bob_id, bob)) = (node(), node());
     let mut listener = listen(&alice, &format!("?cert={files}/cert.pem&key={files}/key.pem")).await;
@@ -136,7 +120,7 @@ async fn a_renewal_that_has_failed_is_read_again() {
     use std::{fs, os::unix::fs::PermissionsExt};
 
     let directory = tempfile::tempdir().unwrap();
-    certify(directory.path());
+    Certificate::self_signed("localhost").write(directory.path());
     let (files, (_, alice)) = (directory.path().display(), node());
     let options = format!("?cert={files}/cert.pem&key={files}/key.pem");
     let mut listener = listen(&alice, &options).await;
@@ -144,7 +128,7 @@ async fn a_renewal_that_has_failed_is_read_again() {
     let socket = listener.addr().rest().parse().unwrap();
     let target = Target::new(addr.with_host("localhost:1").unwrap().resolved_to(socket).unwrap());
     tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-    certify(directory.path());
+    Certificate::self_signed("localhost").write(directory.path());
     let at: Addr = format!("wss://127.0.0.1:0{options}").parse().unwrap();
     for (mode, is_usable) in [(0o644, false), (0o600, true)] {
         fs::set_permissions(directory.path().join("key.pem"), fs::Permissions::from_mode(mode))
@@ -160,7 +144,7 @@ async fn a_renewal_that_has_failed_is_read_again() {
 #[tokio::test]
 async fn a_bundle_of_authorities_may_be_large() {
     let directory = tempfile::tempdir().unwrap();
-    certify(directory.path());
+    Certificate::self_signed("localhost").write(directory.path());
     let (path, unusable) = (
         directory.path().join("cert.pem"),
         "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
@@ -176,7 +160,7 @@ async fn a_bundle_of_authorities_may_be_large() {
 #[tokio::test]
 async fn a_dialer_verifies_a_proxy_by_its_authority() {
     let directory = tempfile::tempdir().unwrap();
-    certify(directory.path());
+    Certificate::self_signed("localhost").write(directory.path());
     let files = directory.path().display();
     let mut listener = crate::support::listen("").await;
     let upstream = listener.addr().rest().to_string();

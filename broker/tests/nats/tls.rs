@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use rcgen::{CertifiedKey, KeyPair};
 use rumormill_broker::{Config, Limits, Principal};
-use rumormill_testkit::{soon, until};
+use rumormill_testkit::{Certificate, soon, until};
 use rumormill_transport_api::Addr;
 use tempfile::TempDir;
 use tokio::{
@@ -26,9 +25,6 @@ use super::{
 };
 use crate::client::test_broker::TestBroker;
 
-/// It is its own authority.
-type Certificate = CertifiedKey<KeyPair>;
-
 struct TlsBroker {
     test: TestBroker,
     addr: Addr,
@@ -38,16 +34,12 @@ struct TlsBroker {
     _folder: TempDir,
 }
 
-fn certificate(name: &str) -> Certificate {
-    rcgen::generate_simple_self_signed([name.into()]).expect("a certificate")
-}
-
 impl TlsBroker {
     /// `files` are options with the contents of their files.
     async fn start(config: Config, files: &[(&str, String)], options: &str) -> Self {
-        let (folder, certificate) = (TempDir::new().expect("a folder"), certificate("localhost"));
-        let own =
-            [("cert", certificate.cert.pem()), ("key", certificate.signing_key.serialize_pem())];
+        let (folder, certificate) =
+            (TempDir::new().expect("a folder"), Certificate::self_signed("localhost"));
+        let own = [("cert", certificate.pem.clone()), ("key", certificate.key_pem.clone())];
         let write = |(option, text): &(&str, String)| write_as(folder.path(), option, text, 0o600);
         let files = own.iter().chain(files).map(write).collect::<Vec<_>>().join("&");
         let (test, addr) = start(config, &format!("?{files}{options}")).await;
@@ -68,14 +60,14 @@ impl TlsBroker {
         text: &str,
     ) -> String {
         let mut roots = RootCertStore::empty();
-        roots.add(self.certificate.cert.der().clone()).expect("a certificate");
+        roots.add(self.certificate.der.clone().into()).expect("a certificate");
         let builder = ClientConfig::builder_with_provider(rumormill_identity::tls::provider());
         let builder = builder.with_protocol_versions(&[version]).expect("a version that it has");
         let builder = builder.with_root_certificates(roots);
         let config = match shown {
             Some(it) => {
-                let key = PrivateKeyDer::try_from(it.signing_key.serialize_der()).expect("a key");
-                builder.with_client_auth_cert(vec![it.cert.der().clone()], key).expect("a pair")
+                let key = PrivateKeyDer::try_from(it.key_der.clone()).expect("a key");
+                builder.with_client_auth_cert(vec![it.der.clone().into()], key).expect("a pair")
             }
             None => builder.with_no_client_auth(),
         };
@@ -93,9 +85,9 @@ async fn dial(addr: &Addr) -> TcpStream {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_is_required_and_proves_its_name() {
-    let [known, stranger] = ["billing.example"; 2].map(certificate);
+    let [known, stranger] = ["billing.example"; 2].map(Certificate::self_signed);
     let only = only_for(Principal::Name("billing.example".into()));
-    let broker = TlsBroker::start(only, &[("ca", known.cert.pem())], "").await;
+    let broker = TlsBroker::start(only, &[("ca", known.pem.clone())], "").await;
     for (shown, wanted) in [(Some(&known), "+OK"), (Some(&stranger), ""), (None, "")] {
         let stream = broker.after_info().await;
         assert_eq!(broker.first_line(stream, (&TLS13, shown), "SUB a 1\r\n").await, wanted);
@@ -108,9 +100,10 @@ async fn a_listed_certificate_is_a_user() {
     for (name, wanted) in
         [("billing.example", "+OK"), ("b.example", "-ERR 'Authorization Violation'")]
     {
-        let (shown, only) = (certificate(name), only_for(Principal::Name("billing".into())));
+        let (shown, only) =
+            (Certificate::self_signed(name), only_for(Principal::Name("billing".into())));
         let broker =
-            TlsBroker::start(only, &[("ca", shown.cert.pem()), accounts.clone()], "").await;
+            TlsBroker::start(only, &[("ca", shown.pem.clone()), accounts.clone()], "").await;
         let stream = broker.after_info().await;
         assert_eq!(broker.first_line(stream, (&TLS13, Some(&shown)), "SUB a 1\r\n").await, wanted);
     }

@@ -230,7 +230,8 @@ fn external_crates_are_listed_and_documented() {
     let is_name = |letter: char| letter.is_alphanumeric() || "-_".contains(letter);
     let documented: Vec<_> = decisions.split(|letter| !is_name(letter)).collect();
     for member in members() {
-        let is_test_code = ["fuzz", "tidy", "transport-conformance"].contains(&folder(&member));
+        let is_test_code =
+            ["fuzz", "testkit", "tidy", "transport-conformance"].contains(&folder(&member));
         for dependency in member.dependencies.iter().filter(|dependency| dependency.path.is_none())
         {
             let lists = |list: &str| list.split(' ').any(|name| name == dependency.name);

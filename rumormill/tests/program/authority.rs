@@ -1,8 +1,5 @@
 //! Peers that prove names by certificates of an authority, in place of node ids.
 
-use std::fs;
-
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 
 use crate::program::{
@@ -15,31 +12,16 @@ pub(crate) struct CertifiedPeer {
     folder: TempDir,
 }
 
-pub(crate) struct Authority {
-    issuer: Issuer<'static, KeyPair>,
-    certificate: String,
-}
+pub(crate) struct Authority(rumormill_testkit::Authority);
 
 impl Authority {
     pub(crate) fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        let certificate = params.self_signed(&key).expect("a certificate").pem();
-        Self { issuer: Issuer::new(params, key), certificate }
+        Self(rumormill_testkit::Authority::generate())
     }
 
     pub(crate) fn admit(&self, name: &str) -> CertifiedPeer {
-        let (folder, key) = (tempfile::tempdir().expect("a folder"), KeyPair::generate());
-        let (params, key) = (CertificateParams::new([name.to_owned()]), key.expect("a key"));
-        let certificate = params.expect("a name").signed_by(&key, &self.issuer);
-        let write = |file, text: String| fs::write(path(&folder, file), text).expect("a file");
-        write("ca.pem", self.certificate.clone());
-        write("cert.pem", certificate.expect("a certificate").pem());
-        // `keygen` makes a file that only its owner can read, as a key needs it.
-        let secret = path(&folder, "key.pem");
-        assert_eq!(run(&["keygen", &secret]).code, Some(0));
-        fs::write(secret, key.serialize_pem()).expect("a file");
+        let folder = tempfile::tempdir().expect("a folder");
+        self.0.write(folder.path(), name);
         CertifiedPeer { folder }
     }
 }

@@ -1,14 +1,14 @@
 //! What several tests need.
 
-pub(crate) mod pki;
 pub(crate) mod relay;
 
 use std::sync::Arc;
 
 use rumormill_identity::SecretKey;
-use rumormill_testkit::soon;
+use rumormill_testkit::{Authority, KeyType, soon};
 use rumormill_transport_api::{
-    Batch, Context, Counters, Error, Listener, NodeId, Reader, Transport, Writer, bytes::Bytes,
+    Batch, Context, Counters, Credentials, Error, Listener, NodeId, Reader, Transport, Writer,
+    bytes::Bytes,
 };
 use rumormill_transport_dtls::{Dtls, DtlsConn, DtlsListener, Settings};
 
@@ -41,4 +41,21 @@ pub(crate) async fn send(writer: &mut impl Writer, message: impl Into<Bytes>) {
 pub(crate) async fn recv(reader: &mut impl Reader) -> Result<Vec<Bytes>, Error> {
     let mut into = Vec::new();
     soon(reader.recv(&mut into)).await.map(|()| into)
+}
+
+/// Returns the transport of a peer that has this name from an authority.
+pub(crate) fn certified(
+    authority: &Authority,
+    name: &str,
+    key_type: KeyType,
+) -> Result<Dtls, Error> {
+    let certificate = authority.issue(&[name], Authority::FAR_FUTURE, key_type);
+    let credentials = Credentials {
+        node: SecretKey::generate().node(),
+        chain: vec![certificate.der],
+        key: certificate.key_der.into(),
+        authorities: vec![authority.certificate().der.clone()],
+    };
+    let context = Context { credentials: Some(credentials.into()), ..Context::default() };
+    Dtls::new(Settings::default(), &context)
 }

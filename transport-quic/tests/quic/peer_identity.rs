@@ -15,6 +15,7 @@ use rumormill_identity::{
     SecretKey,
     tls::{Sessions, Tls},
 };
+use rumormill_testkit::{Authority, KeyType};
 use rumormill_transport_api::{
     Addr, Context, Error, Expect, Idempotent, Listener, NodeId, PeerIdentity, Reader, Target,
     Transport, Writer,
@@ -77,7 +78,7 @@ async fn without_credentials_nothing_is_built() {
 
 /// A certificate authority.
 struct Pki {
-    authority: rcgen::CertifiedIssuer<'static, rcgen::KeyPair>,
+    authority: Authority,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -88,25 +89,16 @@ enum Dates {
 
 impl Pki {
     fn new() -> Self {
-        let mut params = rcgen::CertificateParams::new(Vec::new()).expect("a certificate");
-        let name = SecretKey::generate().node().to_string();
-        params.distinguished_name.push(rcgen::DnType::CommonName, name);
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let key = rcgen::KeyPair::generate().expect("a certificate");
-        Self { authority: rcgen::CertifiedIssuer::self_signed(params, key).expect("a certificate") }
+        Self { authority: Authority::generate() }
     }
 
     fn context(&self, name: &str, dates: Dates) -> Context {
-        let mut params = rcgen::CertificateParams::new(vec![name.into()]).expect("a certificate");
-        if dates == Dates::Expired {
-            params.not_after = rcgen::date_time_ymd(2020, 1, 1);
-        }
-        let key = rcgen::KeyPair::generate().expect("a certificate");
-        let certificate = params.signed_by(&key, &self.authority).expect("a certificate");
+        let year = if dates == Dates::Expired { 2020 } else { Authority::FAR_FUTURE };
+        let certificate = self.authority.issue(&[name], year, KeyType::P256);
         let mut credentials = SecretKey::generate().credentials();
-        credentials.chain = vec![certificate.der().to_vec()];
-        credentials.key = key.serialize_der().into();
-        credentials.authorities = vec![self.authority.der().to_vec()];
+        credentials.chain = vec![certificate.der];
+        credentials.key = certificate.key_der.into();
+        credentials.authorities = vec![self.authority.certificate().der.clone()];
         Context { credentials: Some(Arc::new(credentials)), ..Context::default() }
     }
 }
@@ -202,7 +194,7 @@ fn trusting(trusted: &Pki, issuer: &Pki) -> Context {
     let mut credentials = SecretKey::generate().credentials();
     credentials.chain = certified.chain.clone();
     credentials.key = certified.key.clone();
-    credentials.authorities = vec![trusted.authority.der().to_vec()];
+    credentials.authorities = vec![trusted.authority.certificate().der.clone()];
     Context { credentials: Some(Arc::new(credentials)), ..Context::default() }
 }
 

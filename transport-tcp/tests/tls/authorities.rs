@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, Batch, Credentials, Error, Expect, Listener, PeerIdentity, Reader,
     Writer,
 };
 
-use rumormill_testkit::soon;
+use rumormill_testkit::{Authority, KeyType, soon};
 use tokio_rustls::TlsAcceptor;
 
 use crate::tls::{
@@ -17,51 +16,18 @@ use crate::tls::{
     raw_peer::{self, RawPeer},
 };
 
-/// A certificate authority.
-struct Authority {
-    issuer: Issuer<'static, KeyPair>,
-    certificate: Vec<u8>,
+/// Returns a node with a certificate for these names.
+fn certified(authority: &Authority, names: &[&str]) -> Node {
+    Node::of(credentials(authority, names, Authority::FAR_FUTURE, KeyType::P256))
 }
 
-impl Authority {
-    fn new() -> Self {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-        let mut params = CertificateParams::default();
-        // With equal names, only signatures would tell two authorities apart.
-        let name = SecretKey::generate().node().to_string();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&key).unwrap().der().to_vec();
-        Self { issuer: Issuer::new(params, key), certificate }
-    }
-
-    /// Returns a node with a certificate for these names.
-    fn node(&self, names: &[&str]) -> Node {
-        self.node_until(names, 4096)
-    }
-
-    fn node_until(&self, names: &[&str], year: i32) -> Node {
-        Node::of(self.credentials(names, year, &rcgen::PKCS_ECDSA_P256_SHA256))
-    }
-
-    fn credentials(
-        &self,
-        names: &[&str],
-        year: i32,
-        kind: &'static rcgen::SignatureAlgorithm,
-    ) -> Credentials {
-        let key = KeyPair::generate_for(kind).unwrap();
-        let names = names.iter().copied().map(String::from).collect::<Vec<_>>();
-        let mut params = CertificateParams::new(names).unwrap();
-        params.not_before = date_time_ymd(2000, 1, 1);
-        params.not_after = date_time_ymd(year, 1, 1);
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        Credentials {
-            node: SecretKey::generate().node(),
-            chain: vec![certificate.der().to_vec()],
-            key: key.serialize_der().into(),
-            authorities: vec![self.certificate.clone()],
-        }
+fn credentials(authority: &Authority, names: &[&str], year: i32, key_type: KeyType) -> Credentials {
+    let certificate = authority.issue(names, year, key_type);
+    Credentials {
+        node: SecretKey::generate().node(),
+        chain: vec![certificate.der],
+        key: certificate.key_der.into(),
+        authorities: vec![authority.certificate().der.clone()],
     }
 }
 
@@ -108,9 +74,9 @@ async fn check_refused(client: &Node, listener: &mut AnyListener, reason: &str) 
 
 #[tokio::test]
 async fn both_sides_learn_the_others_name() {
-    let authority = Authority::new();
-    let server = authority.node(&["server.example", "localhost", "127.0.0.1"]);
-    let client = authority.node(&["client.example"]);
+    let authority = Authority::generate();
+    let server = certified(&authority, &["server.example", "localhost", "127.0.0.1"]);
+    let client = certified(&authority, &["client.example"]);
     let mut listener = server.listen().await;
     let by_name = localhost(&listener);
     let by_address = listener.addr().clone();
@@ -129,8 +95,9 @@ async fn both_sides_learn_the_others_name() {
 
 #[tokio::test]
 async fn another_name_is_unproven() {
-    let authority = Authority::new();
-    let (server, client) = (authority.node(&["server.example"]), authority.node(&["client"]));
+    let authority = Authority::generate();
+    let (server, client) =
+        (certified(&authority, &["server.example"]), certified(&authority, &["client"]));
     let mut listener = server.listen().await;
     check_unproven(&client, &mut listener, Expect::Any, "not valid for name").await;
     check_unproven(&client, &mut listener, expect_name("other.example"), "not valid for name")
@@ -147,7 +114,7 @@ async fn another_name_is_unproven() {
 
 #[tokio::test]
 async fn node_ids_and_invalid_names_cannot_be_expected() {
-    let client = Authority::new().node(&["client.example"]);
+    let client = certified(&Authority::generate(), &["client.example"]);
     let addr = "tls://127.0.0.1:1".parse().unwrap();
     for expect in
         [Expect::Node(client.id()), expect_name(""), expect_name("no name"), expect_name("-")]
@@ -159,9 +126,11 @@ async fn node_ids_and_invalid_names_cannot_be_expected() {
 
 #[tokio::test]
 async fn an_expired_certificate_proves_nothing() {
-    let authority = Authority::new();
-    let (good, expired) =
-        (authority.node(&["localhost"]), authority.node_until(&["localhost"], 2001));
+    let authority = Authority::generate();
+    let (good, expired) = (
+        certified(&authority, &["localhost"]),
+        Node::of(credentials(&authority, &["localhost"], 2001, KeyType::P256)),
+    );
     let mut listener = expired.listen().await;
     check_unproven(&good, &mut listener, Expect::Any, "expired").await;
     let mut listener = good.listen().await;
@@ -171,25 +140,28 @@ async fn an_expired_certificate_proves_nothing() {
 
 #[tokio::test]
 async fn certificates_of_an_untrusted_authority_are_refused() {
-    let (one, other) =
-        (Authority::new().node(&["localhost"]), Authority::new().node(&["localhost"]));
+    let (one, other) = (
+        certified(&Authority::generate(), &["localhost"]),
+        certified(&Authority::generate(), &["localhost"]),
+    );
     let mut listener = one.listen().await;
     check_unproven(&other, &mut listener, Expect::Any, "no authority that this side trusts").await;
     // A client that trusts the listener's authority, but has a certificate from another one.
-    let authority = Authority::new();
+    let authority = Authority::generate();
     let client = Credentials {
-        authorities: vec![authority.certificate.clone()],
-        ..Authority::new().credentials(&["client"], 4096, &rcgen::PKCS_ECDSA_P256_SHA256)
+        authorities: vec![authority.certificate().der.clone()],
+        ..credentials(&Authority::generate(), &["client"], Authority::FAR_FUTURE, KeyType::P256)
     };
-    let mut listener = authority.node(&["localhost"]).listen().await;
+    let mut listener = certified(&authority, &["localhost"]).listen().await;
     check_refused(&Node::of(client), &mut listener, "authority of our certificate").await;
 }
 
 #[tokio::test]
 async fn nodes_with_and_without_an_authority_do_not_mix() {
-    let authority = Authority::new();
+    let authority = Authority::generate();
     // Its key has the type that nodes use.
-    let server = Node::of(authority.credentials(&["localhost"], 4096, &rcgen::PKCS_ED25519));
+    let server =
+        Node::of(credentials(&authority, &["localhost"], Authority::FAR_FUTURE, KeyType::Ed25519));
     let node = Node::new();
     let mut listener = server.listen().await;
     check_refused(&node, &mut listener, "authority").await;
@@ -202,8 +174,8 @@ async fn nodes_with_and_without_an_authority_do_not_mix() {
 /// Both halves report the refusal in their own tasks, even if the listener keeps the stream open.
 #[tokio::test]
 async fn both_halves_report_a_refusal() {
-    let authority = Authority::new();
-    let server = authority.credentials(&["localhost"], 4096, &rcgen::PKCS_ED25519);
+    let authority = Authority::generate();
+    let server = credentials(&authority, &["localhost"], Authority::FAR_FUTURE, KeyType::Ed25519);
     let peer = RawPeer::of(&server.into());
     let (listener, addr) = raw_peer::listen().await;
     for _ in 0..20 {

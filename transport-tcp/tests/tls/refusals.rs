@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use rcgen::{CertificateParams, KeyPair};
 use rumormill_identity::SecretKey;
+use rumormill_testkit::Certificate;
 use rumormill_transport_api::{
     AnyConn, AnyListener, AnyTransport, Batch, Credentials, Error, Listener, Target, Transport,
     Writer,
@@ -304,11 +304,10 @@ impl ResolvesClientCert for NoCertificate {
 
 /// Returns a certificate with a key of a type that nodes do not use.
 fn certificate_without_node_key() -> SingleCertAndKey {
-    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-    let certificate = CertificateParams::default().self_signed(&key).unwrap();
-    let secret = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
+    let certificate = Certificate::self_signed("a.example");
+    let secret = PrivateKeyDer::try_from(certificate.key_der).unwrap();
     let provider = rustls::crypto::ring::default_provider();
-    CertifiedKey::from_der(vec![certificate.der().clone()], secret, &provider).unwrap().into()
+    CertifiedKey::from_der(vec![certificate.der.into()], secret, &provider).unwrap().into()
 }
 
 /// Returns the certificate of one node with the key of another.

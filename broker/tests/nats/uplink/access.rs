@@ -54,17 +54,16 @@ async fn an_nkey_admits_a_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_verifies_the_hub_and_is_never_left_out() {
     let folder = tempfile::TempDir::new().expect("a folder");
-    let [own, other] = [(); 2]
-        .map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a certificate"));
+    let [own, other] = [(); 2].map(|()| rumormill_testkit::Certificate::self_signed("127.0.0.1"));
     let write = |name, text: String| write_as(folder.path(), name, &text, 0o600);
-    let files = [write("cert", own.cert.pem()), write("key", own.signing_key.serialize_pem())];
+    let files = [write("cert", own.pem.clone()), write("key", own.key_pem.clone())];
     let [cert, key] = files.each_ref().map(|option| option.split_once('=').expect("a path").1);
     let tls = format!("tls {{ cert_file: \"{cert}\", key_file: \"{key}\", timeout: 30 }}");
     let Some(hub) = Hub::with("", &tls).await else { return };
-    let options = format!("?{}", write("ca", other.cert.pem()));
+    let options = format!("?{}", write("ca", other.pem.clone()));
     let leaf = Leaf::start(any_topic(Limits::default()), &hub.leaves, &options).await;
     leaf.problem("TLS has failed").await;
-    write("ca", own.cert.pem());
+    write("ca", own.pem.clone());
     sync(&leaf.attached().await.addr, &hub.clients).await;
     let Some(plain) = Hub::start().await else { return };
     Leaf::start(any_topic(Limits::default()), &plain.leaves, &options)
@@ -78,12 +77,12 @@ async fn tls_verifies_the_hub_and_is_never_left_out() {
 async fn a_certificate_admits_a_broker_and_a_missing_one_is_reported_with_its_cure() {
     let folder = tempfile::TempDir::new().expect("a folder");
     // It is its own authority, and both ends show it.
-    let own = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("a certificate");
+    let own = rumormill_testkit::Certificate::self_signed("127.0.0.1");
     let write = |name, text: String| write_as(folder.path(), name, &text, 0o600);
     let files = [
-        write("ca", own.cert.pem()),
-        write("cert", own.cert.pem()),
-        write("key", own.signing_key.serialize_pem()),
+        write("ca", own.pem.clone()),
+        write("cert", own.pem.clone()),
+        write("key", own.key_pem.clone()),
     ];
     let [ca, cert, key] = files.each_ref().map(|option| option.split_once('=').expect("a path").1);
     let paths = format!("ca_file: \"{ca}\", cert_file: \"{cert}\", key_file: \"{key}\"");
