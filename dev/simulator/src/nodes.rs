@@ -26,8 +26,6 @@ mod report;
 mod check;
 mod ground_truth;
 
-mod chart;
-mod drawing;
 mod summary;
 
 mod named_scenarios;
@@ -39,7 +37,6 @@ mod partitions;
 mod shared_log;
 
 pub use check::{Check, Violation, checks, violations};
-pub use drawing::svg;
 pub use ground_truth::{GroundTruth, ProcessState};
 pub use log::{
     Cluster, ExitReason, LogEntry, LogEvent, MemberView, MessageId, NodeStats, ProcessId,

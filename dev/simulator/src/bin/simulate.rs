@@ -1,21 +1,19 @@
-//! Runs a scenario of whole nodes in virtual time, prints a summary and draws it.
+//! Runs a scenario of whole nodes in virtual time, and prints a summary.
 
 use std::{
-    fs,
     io::{self, Write},
-    path::PathBuf,
     process::ExitCode,
     time::Duration,
 };
 
 use clap::{Parser, builder::PossibleValuesParser, value_parser};
 use rumormill_simulator::nodes::{
-    RANDOM_SCENARIOS, RunReport, SCENARIOS, Scenario, Violation, checks, named_scenario, run,
-    summary, svg, violations,
+    RANDOM_SCENARIOS, SCENARIOS, Scenario, Violation, checks, named_scenario, run, summary,
+    violations,
 };
 
-/// Runs a cluster of whole nodes in virtual time, reports what happened, and draws it. The exit code
-/// is 1 if a check fails.
+/// Runs a cluster of whole nodes in virtual time, and reports what happened. The exit code is 1 if a
+/// check fails.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "simulate")]
 struct Options {
@@ -28,11 +26,8 @@ struct Options {
     /// The number of nodes at the start
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(2..=60))]
     nodes: Option<u16>,
-    /// Write a drawing to this file, as SVG
-    #[arg(long, value_name = "FILE")]
-    out: Option<PathBuf>,
     /// Run N seeds, from --seed on or from 0, and report only failed checks
-    #[arg(long, value_name = "N", conflicts_with = "out")]
+    #[arg(long, value_name = "N")]
     seeds: Option<u64>,
     /// List the scenarios
     #[arg(long)]
@@ -95,7 +90,6 @@ fn run_one(options: &Options, out: &mut impl Write) -> io::Result<bool> {
     writeln!(out, "\n{}", counts.join(", "))?;
     let violations = violations(&report);
     print_checks(&violations, out)?;
-    draw(options, &report, out)?;
     Ok(violations.is_empty())
 }
 
@@ -108,14 +102,6 @@ fn print_checks(violations: &[Violation], out: &mut impl Write) -> io::Result<()
         }
     }
     Ok(())
-}
-
-fn draw(options: &Options, report: &RunReport, out: &mut impl Write) -> io::Result<()> {
-    let Some(file) = &options.out else { return Ok(()) };
-    let write_error =
-        |error| io::Error::other(format!("{} cannot be written: {error}", file.display()));
-    fs::write(file, svg(report)).map_err(write_error)?;
-    writeln!(out, "drawn: {}", file.display())
 }
 
 fn sweep(options: &Options, seeds: u64, out: &mut impl Write) -> io::Result<bool> {
@@ -152,9 +138,9 @@ mod tests {
             Some(format!("{name} {seed} {nodes}"))
         };
         assert_eq!(scenario("simulate"), Some("partition 7 9".into()));
-        assert_eq!(scenario("simulate crash --nodes 5 --out a.svg"), Some("crash 7 5".into()));
+        assert_eq!(scenario("simulate crash --nodes 5"), Some("crash 7 5".into()));
         assert!(scenario("simulate --seeds 3").is_some_and(|text| text.starts_with("random 7")));
-        for line in ["nothing", "crash calm", "--nodes 1", "--nodes 61", "--seeds 3 --out a.svg"] {
+        for line in ["nothing", "crash calm", "--nodes 1", "--nodes 61"] {
             assert_eq!(scenario(&format!("simulate {line}")), None, "{line}");
         }
     }

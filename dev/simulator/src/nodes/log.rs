@@ -1,4 +1,4 @@
-//! The log of a run: all that checks and drawings know of it.
+//! The log of a run: all that checks and summaries know of it.
 
 use std::time::Duration;
 

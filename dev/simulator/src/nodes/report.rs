@@ -9,7 +9,6 @@ use crate::{
     Counts,
     nodes::{
         log::{LogEntry, LogEvent, ProcessId},
-        node::name,
         scenario::{NodeIndex, Scenario},
     },
 };
@@ -67,11 +66,5 @@ impl RunReport {
             }
         }
         indexes
-    }
-
-    /// Returns the name of each node.
-    #[must_use]
-    pub fn names(&self) -> BTreeMap<NodeId, String> {
-        self.node_indexes().into_iter().map(|(node, index)| (node, name(index))).collect()
     }
 }
