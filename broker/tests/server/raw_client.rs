@@ -1,6 +1,6 @@
 //! A client that sends and receives raw frames, and brokers for it.
 
-use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use rumormill_broker::{
     Broker, Config, TopicConfig,
