@@ -9,34 +9,39 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 
 /// A measurement in progress.
-pub(crate) struct Meter {
+pub struct Meter {
     started: Instant,
     cpu: Duration,
 }
 
 impl Meter {
+    /// Starts to measure.
     #[expect(clippy::disallowed_methods, reason = "reading the clock is what a benchmark does")]
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self { started: Instant::now(), cpu: cpu() }
     }
 
-    pub(crate) fn elapsed(&self) -> Duration {
+    /// Returns the time since the start.
+    #[inline]
+    pub fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
-    pub(crate) fn stop(&self, count: u64) -> Measurement {
+    /// Returns what `count` operations have taken since the start.
+    pub fn stop(&self, count: u64) -> Measurement {
         Measurement { count, elapsed: self.elapsed(), cpu: cpu().saturating_sub(self.cpu) }
     }
 }
 
 /// A completed measurement of one of the two processes.
 #[derive(Clone, Copy)]
-pub(crate) struct Measurement {
+pub struct Measurement {
     /// The number of messages or round trips.
-    pub(crate) count: u64,
-    pub(crate) elapsed: Duration,
+    pub count: u64,
+    /// The time that has passed.
+    pub elapsed: Duration,
     /// The CPU time of the process, in user and kernel mode.
-    pub(crate) cpu: Duration,
+    pub cpu: Duration,
 }
 
 impl fmt::Display for Measurement {
@@ -53,7 +58,8 @@ impl FromStr for Measurement {
         let [count, elapsed, cpu] = numbers[..] else {
             return Err(format!("the peer failed: it ended with '{line}'"));
         };
-        let (elapsed, cpu) = (Duration::from_nanos(elapsed), Duration::from_nanos(cpu));
+        let elapsed = Duration::from_nanos(elapsed);
+        let cpu = Duration::from_nanos(cpu);
         Ok(Self { count, elapsed, cpu })
     }
 }

@@ -1,69 +1,66 @@
-//! The command line.
+//! Reading a command line.
 
-use std::time::Duration;
+use std::{slice, str::FromStr};
 
-use crate::{
-    Outcome,
-    case::{Case, Rival},
-};
+use crate::{Error, Outcome};
 
-/// The parsed command line.
-pub(crate) struct Options {
-    pub(crate) cases: Vec<Case>,
-    pub(crate) rivals: Vec<Rival>,
-    pub(crate) rounds: usize,
-    pub(crate) span: Duration,
-    pub(crate) json: bool,
+/// The arguments that have not been read. Each error ends with the usage of the program.
+pub struct Args<'a> {
+    rest: slice::Iter<'a, String>,
+    /// The option whose value comes next.
+    option: &'a str,
+    usage: &'static str,
 }
 
-impl Options {
-    pub(crate) fn parse(args: &[String]) -> Outcome<Self> {
-        let (cases, rivals, span) = (Case::all(), Rival::ALL.into(), Duration::from_millis(400));
-        let mut options = Self { cases, rivals, rounds: 5, span, json: false };
-        let mut args = args.iter();
-        while let Some(arg) = args.next() {
-            let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value\n{USAGE}"));
-            match arg.as_str() {
-                "--quick" => (options.rounds, options.span) = (1, Duration::from_millis(25)),
-                "--json" => options.json = true,
-                "--rounds" => options.rounds = value()?.parse::<usize>()?.max(1),
-                "--ms" => options.span = Duration::from_millis(value()?.parse()?),
-                "--only" => options.filter(value()?),
-                "--rival" => options.rivals = parse_rivals(value()?)?,
-                other => return Err(format!("'{other}' is not known\n{USAGE}").into()),
-            }
-        }
-        if options.cases.is_empty() {
-            Err(format!("no case has such a name\n{USAGE}").into())
-        } else {
-            Ok(options)
+impl<'a> Args<'a> {
+    /// Begins at the first of `args`.
+    pub fn new(args: &'a [String], usage: &'static str) -> Self {
+        Self { rest: args.iter(), option: "", usage }
+    }
+
+    /// Returns the next option or word.
+    pub fn option(&mut self) -> Option<&'a str> {
+        self.option = self.rest.next()?;
+        Some(self.option)
+    }
+
+    /// Returns the value of the last option.
+    pub fn text(&mut self) -> Outcome<&'a str> {
+        match self.rest.next() {
+            Some(text) => Ok(text),
+            None => Err(self.error(&format!("{} needs a value", self.option))),
         }
     }
 
-    fn filter(&mut self, filter: &str) {
-        self.cases.retain(|case| case.to_string().contains(filter));
+    /// Parses the value of the last option.
+    pub fn value<T: FromStr>(&mut self) -> Outcome<T> {
+        let text = self.text()?;
+        text.parse().map_err(|_| self.error(&format!("'{text}' is no value of {}", self.option)))
+    }
+
+    /// Parses the value of the last option as names that are separated by commas.
+    pub fn values<T>(&mut self, named: impl Fn(&str) -> Option<T>) -> Outcome<Vec<T>> {
+        let names = self.text()?;
+        self.split(names, named)
+    }
+
+    /// Parses names that are separated by commas.
+    pub fn split<T>(&self, names: &str, named: impl Fn(&str) -> Option<T>) -> Outcome<Vec<T>> {
+        names.split(',').map(|name| named(name).ok_or_else(|| self.unknown(name))).collect()
+    }
+
+    /// Returns the error for a word that the program does not know.
+    pub fn unknown(&self, word: &str) -> Error {
+        self.error(&format!("'{word}' is not known"))
+    }
+
+    /// Returns an error with this text.
+    pub fn error(&self, text: &str) -> Error {
+        format!("{text}\n{}", self.usage).into()
     }
 }
 
-fn parse_rivals(names: &str) -> Outcome<Vec<Rival>> {
-    let rivals: Option<_> = names.split(',').map(Rival::named).collect();
-    Ok(rivals.ok_or(USAGE)?)
+/// Whether one short round is asked for, which only shows that a benchmark works.
+pub fn is_quick(args: &[String]) -> bool {
+    args.iter().any(|arg| arg == "--quick")
 }
-
-pub(crate) const USAGE: &str = "\
-usage: rumormill-benches [idle [udp] | lanes | many [CONNS]] [--only FILTER] [--rival NAME] [--rounds N] [--ms SPAN] [--quick] [--json]
-
-  idle       measure the memory of idle conns instead of speed, on tcp or udp
-  lanes      measure round trips of Control messages beside Bulk, with --quick or without
-  many       measure the CPU time of messages and the memory on 1,000 and 10,000 conns, or on as many as
-             given: 100000 are divided among several processes if one may not have so many descriptors
-  --only     cases whose name contains FILTER: tcp/64B, tcp/1KiB, unix/round-trip, udp/1200B, ...
-             In those with own- the sender makes each message and the receiver reads it; in the others
-             all messages share their bytes
-  --rival    one way or several (a,b): bare, buffered (tokio, by hand), codec, offload, ours; endpoint
-             (by default), signed, single (a signature for each message); without an endpoint proof
-             (signed datagrams), sealed (AES-128-GCM)
-  --rounds   rounds over all rivals, of which the table shows the medians (5)
-  --ms       how long each run sends, in milliseconds (400)
-  --quick    one short round, to see that everything works
-  --json     one object per line, for programs";

@@ -8,16 +8,18 @@ use std::{
 };
 
 /// A directory that only this user can enter, removed on drop.
-pub(crate) struct TempDir(PathBuf);
+pub struct TempDir(PathBuf);
 
 impl TempDir {
-    pub(crate) fn create() -> io::Result<Self> {
+    /// Creates the one directory of this process.
+    pub fn create() -> io::Result<Self> {
         let path = env::temp_dir().join(format!("rumormill-benches-{}", process::id()));
         fs::DirBuilder::new().mode(0o700).create(&path)?;
         Ok(Self(path))
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// Returns its path.
+    pub fn path(&self) -> &Path {
         &self.0
     }
 }

@@ -1,17 +1,15 @@
 //! Measures round trips to a program over its standard input and output, beside bare pipes.
 //!
 //! `cargo run --release --manifest-path dev/benches/Cargo.toml --bin stdio`
-#![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 use std::{
-    env,
-    error::Error,
-    io::{Read, Write},
+    env, io,
     os::fd::AsFd,
-    process::{Command, Stdio},
+    process::Stdio,
     time::{Duration, Instant},
 };
 
+use rumormill_benches::{Outcome, report::print_line, rounds::Rounds};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Batch, Listener, Reader, Writer};
 use rumormill_transport_stdio as _;
@@ -20,108 +18,57 @@ use tokio::{
     net::unix::pipe,
 };
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
-
-/// What both ends do.
-#[derive(Clone, Copy)]
-enum Rival {
-    /// The pipes of tokio.
-    Tokio,
-    /// Blocking calls of the standard library.
-    Blocking,
-    /// The pipes of tokio, and in the program its standard streams, for which it has threads.
-    Threads,
-    Ours,
-}
-
-const RIVALS: [(&str, Rival); 4] = [
-    ("bare tokio", Rival::Tokio),
-    ("bare, blocking", Rival::Blocking),
-    ("tokio's standard streams", Rival::Threads),
-    ("rumormill", Rival::Ours),
-];
-
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Outcome<()> {
-    if let Some(name) = env::args().nth(1) {
-        let rival = RIVALS.iter().find(|(rival, _)| *rival == name).ok_or("no such program")?;
-        return echo(rival.1).await;
+async fn main() -> Outcome {
+    let args: Vec<String> = env::args().skip(1).collect();
+    match args.first().map(String::as_str) {
+        Some(BARE) => echo_bare().await,
+        Some(OURS) => echo_ours().await,
+        None => compare(ROUNDS).await,
+        Some("--quick") => compare(1).await,
+        Some(_) => Err("usage: stdio [--quick]".into()),
     }
-    let mut times = RIVALS.map(|_| Vec::new());
-    for _ in 0..ROUNDS {
-        for ((name, rival), times) in RIVALS.iter().zip(&mut times) {
-            times.push(match rival {
-                Rival::Blocking => blocking(name)?,
-                Rival::Tokio | Rival::Threads => tokio_pipes(name).await?,
-                Rival::Ours => ours(name).await?,
-            });
-        }
+}
+
+async fn compare(rounds: usize) -> Outcome {
+    let mut times = Rounds::default();
+    for _ in 0..rounds {
+        times.add(BARE, bare().await?);
+        times.add(OURS, ours().await?);
     }
-    println!("64 B there and back            time   ÷ bare");
-    for ((name, _), own) in RIVALS.iter().zip(&times) {
-        let ratios = own.iter().zip(&times[0]).map(|(own, bare)| own / bare);
-        println!("{name:<26} {:>6.1} µs   {:>6.2}", median(own.clone()), median(ratios.collect()));
+    print_line("64 B there and back            time   ÷ bare")?;
+    for rival in [BARE, OURS] {
+        let time = times.median(rival, |time| *time);
+        let ratio = times.ratio(rival, BARE, |time| *time);
+        print_line(&format!("{rival:<26} {time:>6.1} µs   {ratio:>6.2}"))?;
     }
     Ok(())
 }
 
-/// Returns every message to the parent.
-async fn echo(rival: Rival) -> Outcome<()> {
+/// Returns every message to the parent, over the pipes of tokio.
+async fn echo_bare() -> Outcome {
+    let mut input = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
+    let mut output = pipe::Sender::from_owned_fd(io::stdout().as_fd().try_clone_to_owned()?)?;
     let mut message = [0; LEN];
-    match rival {
-        Rival::Blocking => {
-            let (mut input, mut output) = (std::io::stdin().lock(), std::io::stdout().lock());
-            while input.read_exact(&mut message).is_ok() {
-                output.write_all(&message)?;
-                output.flush()?;
-            }
-        }
-        Rival::Tokio => {
-            let input = std::io::stdin().as_fd().try_clone_to_owned()?;
-            let output = std::io::stdout().as_fd().try_clone_to_owned()?;
-            let mut input = pipe::Receiver::from_owned_fd(input)?;
-            let mut output = pipe::Sender::from_owned_fd(output)?;
-            while input.read_exact(&mut message).await.is_ok() {
-                output.write_all(&message).await?;
-            }
-        }
-        Rival::Threads => {
-            let (mut input, mut output) = (tokio::io::stdin(), tokio::io::stdout());
-            while input.read_exact(&mut message).await.is_ok() {
-                output.write_all(&message).await?;
-                output.flush().await?;
-            }
-        }
-        Rival::Ours => {
-            let mut listener = Registry::linked()?.listen(&"stdio://".parse()?).await?;
-            let (mut conn, mut messages) = (listener.accept().await?, Vec::new());
-            while conn.reader.recv(&mut messages).await.is_ok() {
-                conn.writer.send(&mut messages.drain(..).collect()).await?;
-            }
-        }
+    while input.read_exact(&mut message).await.is_ok() {
+        output.write_all(&message).await?;
     }
     Ok(())
 }
 
-fn blocking(name: &str) -> Outcome<f64> {
-    let mut command = Command::new(env::current_exe()?);
-    let mut child = command.arg(name).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    let (Some(mut input), Some(mut output)) = (child.stdin.take(), child.stdout.take()) else {
-        return Err("no pipes".into());
-    };
-    let (mut message, mut timer) = ([1; LEN], Timer::default());
-    while timer.goes_on() {
-        input.write_all(&message)?;
-        output.read_exact(&mut message)?;
+async fn echo_ours() -> Outcome {
+    let mut listener = Registry::linked()?.listen(&"stdio://".parse()?).await?;
+    let mut conn = listener.accept().await?;
+    let mut messages = Vec::new();
+    while conn.reader.recv(&mut messages).await.is_ok() {
+        conn.writer.send(&mut messages.drain(..).collect()).await?;
     }
-    drop(input);
-    child.wait()?;
-    Ok(timer.result())
+    Ok(())
 }
 
-async fn tokio_pipes(name: &str) -> Outcome<f64> {
+async fn bare() -> Outcome<f64> {
     let mut command = tokio::process::Command::new(env::current_exe()?);
-    let mut child = command.arg(name).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut child = command.arg(BARE).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let (Some(mut input), Some(mut output)) = (child.stdin.take(), child.stdout.take()) else {
         return Err("no pipes".into());
     };
@@ -135,9 +82,9 @@ async fn tokio_pipes(name: &str) -> Outcome<f64> {
     Ok(timer.result())
 }
 
-async fn ours(name: &str) -> Outcome<f64> {
+async fn ours() -> Outcome<f64> {
     let program = env::current_exe()?;
-    let addr = format!("stdio://{}?args={name}", program.display()).parse::<Addr>()?;
+    let addr = format!("stdio://{}?args={OURS}", program.display()).parse::<Addr>()?;
     let mut conn = Registry::linked()?.dial(&addr.into()).await?;
     let (mut batch, mut replies, mut timer) = (Batch::default(), Vec::new(), Timer::default());
     while timer.goes_on() {
@@ -173,11 +120,8 @@ impl Timer {
     }
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_unstable_by(f64::total_cmp);
-    figures[figures.len() / 2]
-}
-
+const BARE: &str = "bare tokio";
+const OURS: &str = "rumormill";
 /// Length of a message.
 const LEN: usize = 64;
 const ROUNDS: usize = 101;

@@ -6,12 +6,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_benches::Outcome;
 use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inboxes};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use tokio::task::{spawn, yield_now};
 
-use crate::{Outcome, counting_allocator::allocations};
+use crate::counting_allocator::allocations;
 
 /// The cost of a call.
 pub(crate) struct Call {

@@ -10,12 +10,10 @@ use libp2p::{
     swarm::SwarmEvent,
     tcp, yamux,
 };
+use rumormill_benches::Outcome;
 use tokio::sync::mpsc;
 
-use crate::{
-    Outcome,
-    run::{Publisher, Recorder},
-};
+use crate::run::{Publisher, Recorder};
 
 /// Starts a node for each recorder, and connects it to all others, since ours know all members, too.
 pub(crate) async fn start(recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use rumormill::{Admission, Node, RumorEvent};
+use rumormill_benches::Outcome;
 use tokio::time::timeout;
 
-use crate::{
-    Outcome,
-    run::{Publisher, Recorder},
-};
+use crate::run::{Publisher, Recorder};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -1,12 +1,12 @@
 //! One run: a new cluster, messages at a fixed rate, and what their delivery has cost.
 
 use std::{
-    fs,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use rumormill::Node;
+use rumormill_benches::{Outcome, usage::loopback_traffic};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::{
     runtime::Runtime,
@@ -14,9 +14,9 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::{Outcome, gossipsub, ours};
+use crate::{gossipsub, ours};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
     Rumormill,
     Gossipsub,
@@ -89,7 +89,7 @@ async fn run(
     recorders: &[Recorder],
 ) -> Outcome<Figures> {
     let count = load.per_second * load.duration.as_secs() as usize;
-    let (begin, cpu_before, bytes_before) = (Instant::now(), cpu_time(), loopback_bytes()?);
+    let (begin, cpu_before, bytes_before) = (Instant::now(), cpu_time(), loopback_traffic()?.0);
     for (index, publisher) in publishers.iter().take(load.origins).cloned().enumerate() {
         tokio::spawn(async move {
             for number in (index..count).step_by(load.origins) {
@@ -109,7 +109,7 @@ async fn run(
     while delivered() < expected && Instant::now() < end + DRAIN_TIMEOUT {
         sleep_until(Instant::now() + Duration::from_millis(10)).await;
     }
-    let (cpu, bytes) = (cpu_time() - cpu_before, loopback_bytes()? - bytes_before);
+    let (cpu, bytes) = (cpu_time() - cpu_before, loopback_traffic()?.0 - bytes_before);
     let mut latencies: Vec<u64> = recorders.iter().flat_map(|it| it.latencies().clone()).collect();
     latencies.sort_unstable();
     let deliveries = latencies.len() as f64;
@@ -153,10 +153,4 @@ impl Recorder {
 fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-}
-
-fn loopback_bytes() -> Outcome<u64> {
-    let table = fs::read_to_string("/proc/net/dev")?;
-    let row = table.lines().find_map(|line| line.trim_start().strip_prefix("lo:"));
-    Ok(row.and_then(|row| row.split_whitespace().next()).ok_or("no loopback interface")?.parse()?)
 }

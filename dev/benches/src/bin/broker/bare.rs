@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use rumormill_benches::{Outcome, process::end_with_parent, report::print_line};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream, UnixListener, UnixStream},
@@ -17,8 +18,6 @@ use tokio::{
 };
 
 use crate::{
-    Outcome, print_line,
-    process::end_with_parent,
     progress::{Consumer, put_head},
     workload::Workload,
 };
@@ -38,7 +37,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 type Waiting = Arc<Mutex<Vec<Box<dyn Stream>>>>;
 
 /// Listens at a free TCP port, which it prints, and at a Unix socket. Relays until the input ends.
-pub(crate) fn run(args: &[String]) -> Outcome<()> {
+pub(crate) fn run(args: &[String]) -> Outcome {
     end_with_parent()?;
     let [path] = args else { return Err("one argument".into()) };
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -116,7 +115,7 @@ impl Publisher {
     }
 
     /// Publishes `count` messages from number `first` on.
-    pub(crate) async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome<()> {
+    pub(crate) async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome {
         self.chunk.clear();
         for seq in first..first + count {
             put_head(&mut self.message, seq, due);
@@ -127,7 +126,7 @@ impl Publisher {
     }
 
     /// Waits until the relay has passed everything on.
-    pub(crate) async fn finish(mut self) -> Outcome<()> {
+    pub(crate) async fn finish(mut self) -> Outcome {
         self.stream.shutdown().await?;
         self.stream.read_u8().await?;
         Ok(())
@@ -149,7 +148,7 @@ impl Subscriber {
     }
 
     /// Passes all messages to `consumer` until the conn ends.
-    pub(crate) async fn run(mut self, consumer: &mut Consumer<'_>) -> Outcome<()> {
+    pub(crate) async fn run(mut self, consumer: &mut Consumer<'_>) -> Outcome {
         while self.buffer.fill(&mut self.stream).await? {
             let mut at = 0;
             while let Some(message) = self.buffer.message_at(at) {

@@ -1,22 +1,26 @@
 //! Measures the latency of messages, from the time when they are due until a subscriber has them.
 
+use rumormill_benches::{
+    Outcome,
+    report::{json, or_none, print_line},
+    rounds::Rounds,
+};
+
 use crate::{
-    Outcome, load,
+    load,
     options::Options,
-    print_line,
     servers::Servers,
-    statistics::{json, median, or_none},
     workload::{Subscribers, Workload},
 };
 
-pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
-    let mut samples = Vec::new();
+pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
+    let mut samples = Rounds::default();
     for _ in 0..options.rounds {
         for &rival in &options.rivals {
             if let Some(server) = servers.addr(rival, WORKLOAD) {
                 let latencies =
                     load::latencies(WORKLOAD, &server, options.span, RATE, load::WARM_UP)?;
-                samples.push((rival, latencies.permille(500), latencies.permille(990)));
+                samples.add(rival, (latencies.permille(500), latencies.permille(990)));
             }
         }
     }
@@ -24,9 +28,8 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
         print_line(&format!("{WORKLOAD} at {RATE}/s   {:>10}{:>10}", "p50 µs", "p99 µs"))?;
     }
     for &rival in &options.rivals {
-        let of_rival = || samples.iter().filter(|(whose, ..)| *whose == rival);
-        let p50 = Some(median(of_rival().map(|(_, p50, _)| *p50)));
-        let p99 = Some(median(of_rival().map(|(.., p99)| *p99)));
+        let p50 = samples.median(rival, |(p50, _)| *p50);
+        let p99 = samples.median(rival, |(_, p99)| *p99);
         let name = rival.name();
         if options.is_json {
             let (p50, p99) = (json(p50), json(p99));

@@ -6,14 +6,14 @@ use std::{
     time::Duration,
 };
 
+use rumormill_benches::{Outcome, usage::Usage};
 use tokio::{runtime::Builder, task::JoinSet};
 
 use crate::{
-    Outcome, bare, nats, ours,
+    bare, nats, ours,
     progress::{Consumer, Progress},
     rate_timer::RateTimer,
     servers::ServerAddr,
-    usage::Usage,
     workload::Workload,
 };
 
@@ -202,7 +202,7 @@ enum Publisher {
 }
 
 impl Publisher {
-    async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome<()> {
+    async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome {
         match self {
             Self::Nats(publisher) => publisher.publish(first, count, due).await,
             Self::Ours(publisher) => publisher.publish(first, count, due).await,
@@ -210,7 +210,7 @@ impl Publisher {
         }
     }
 
-    async fn finish(self) -> Outcome<()> {
+    async fn finish(self) -> Outcome {
         match self {
             Self::Nats(publisher) => publisher.finish().await,
             Self::Ours(publisher) => publisher.finish().await,

@@ -1,21 +1,14 @@
 //! Measures the memory that the broker uses for each subscriber.
 
+use rumormill_benches::{Outcome, process::allow_descriptors, report::print_line, usage::Usage};
 use tokio::runtime::Builder;
 
-use crate::{
-    Outcome,
-    options::Options,
-    ours::connect,
-    print_line,
-    serve::{FANOUT, allow_descriptors},
-    servers::Servers,
-    usage::Usage,
-};
+use crate::{options::Options, ours::connect, serve::FANOUT, servers::Servers};
 
 /// Prints the memory for several numbers of subscribers, each with a conn of its own.
-pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
+pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
     allow_descriptors()?;
-    let process = servers.ours.server.process();
+    let process = servers.ours.server.id();
     let steps = if options.is_quick { [0, 100, 200] } else { [0, 1000, 4000] };
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let resident = runtime.block_on(async {

@@ -2,13 +2,13 @@
 
 use std::{io, net::SocketAddr, ops::Range};
 
+use rumormill_benches::Outcome;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
 
 use crate::{
-    Outcome,
     progress::{Consumer, put_head},
     serve::FANOUT,
     workload::{Envelope, Subscribers, Workload},
@@ -52,7 +52,7 @@ impl Publisher {
     }
 
     /// Publishes `count` messages from number `first` on, at most a chunk.
-    pub(crate) async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome<()> {
+    pub(crate) async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome {
         let messages = &mut self.chunk[..count as usize * self.whole];
         for (message, seq) in messages.chunks_exact_mut(self.whole).zip(first..) {
             let mut number = seq;
@@ -65,7 +65,7 @@ impl Publisher {
     }
 
     /// Waits until the server has read everything, and returns its error if there is one.
-    pub(crate) async fn finish(mut self) -> Outcome<()> {
+    pub(crate) async fn finish(mut self) -> Outcome {
         await_pong(&mut self.stream).await
     }
 }
@@ -97,7 +97,7 @@ impl Subscriber {
     }
 
     /// Passes all messages to `consumer` until the conn ends.
-    pub(crate) async fn run(mut self, consumer: &mut Consumer<'_>) -> Outcome<()> {
+    pub(crate) async fn run(mut self, consumer: &mut Consumer<'_>) -> Outcome {
         loop {
             while let Some(len) = self.next(consumer).await? {
                 self.begin += len;
@@ -144,7 +144,7 @@ async fn connect(server: SocketAddr) -> Outcome<TcpStream> {
 }
 
 /// Sends a ping and waits for the pong. Only that and the server's greeting may arrive.
-async fn await_pong(stream: &mut TcpStream) -> Outcome<()> {
+async fn await_pong(stream: &mut TcpStream) -> Outcome {
     stream.write_all(b"PING\r\n").await?;
     let mut said = Vec::new();
     loop {

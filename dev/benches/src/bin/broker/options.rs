@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    Outcome,
-    workload::{Rival, Subscribers, Workload},
-};
+use rumormill_benches::{Outcome, options::Args};
+
+use crate::workload::{Rival, Subscribers, Workload};
 
 /// The parsed command line.
 pub(crate) struct Options {
@@ -48,24 +47,23 @@ impl Options {
             is_quick: false,
             is_json: false,
         };
-        let mut args = args.iter();
-        while let Some(arg) = args.next() {
-            let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value\n{USAGE}"));
-            match arg.as_str() {
+        let mut args = Args::new(args, USAGE);
+        while let Some(option) = args.option() {
+            match option {
                 "--quick" => options.hurry(),
                 "--json" => options.is_json = true,
-                "--rounds" => options.rounds = value()?.parse::<usize>()?.max(1),
-                "--seconds" => options.span = Duration::try_from_secs_f64(value()?.parse()?)?,
-                "--only" => options.keep(value()?),
-                "--rival" => options.rivals = named(value()?, Rival::ALL, Rival::name)?,
-                part => options.parts.append(&mut named(part, Part::ALL, Part::name)?),
+                "--rounds" => options.rounds = args.value::<usize>()?.max(1),
+                "--seconds" => options.span = Duration::try_from_secs_f64(args.value()?)?,
+                "--only" => options.keep(args.text()?),
+                "--rival" => options.rivals = args.values(Rival::named)?,
+                part => options.parts.append(&mut args.split(part, Part::named)?),
             }
         }
         if options.parts.is_empty() {
             options.parts = Part::ALL.into_iter().filter(|part| *part != Part::Uplink).collect();
         }
         if options.workloads.is_empty() {
-            Err(format!("no cell has such a name\n{USAGE}").into())
+            Err(args.error("no cell has such a name"))
         } else {
             Ok(options)
         }
@@ -85,17 +83,6 @@ impl Options {
     }
 }
 
-/// Parses names that are separated by commas.
-fn named<T: Copy, const N: usize>(
-    names: &str,
-    all: [T; N],
-    name: impl Fn(T) -> &'static str,
-) -> Outcome<Vec<T>> {
-    let find = |wanted: &str| all.into_iter().find(|one| name(*one) == wanted);
-    let found: Option<_> = names.split(',').map(find).collect();
-    Ok(found.ok_or_else(|| format!("'{names}' is not known\n{USAGE}"))?)
-}
-
 impl Part {
     const ALL: [Self; 7] = [
         Self::Speed,
@@ -106,6 +93,10 @@ impl Part {
         Self::Stopped,
         Self::Uplink,
     ];
+
+    fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|part| part.name() == name)
+    }
 
     fn name(self) -> &'static str {
         match self {

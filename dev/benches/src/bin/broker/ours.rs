@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_benches::Outcome;
 use rumormill_broker::{
     self as broker, Client, ClientConfig, PublishBatch, PublishError, Subscription,
     SubscriptionBatch, SubscriptionEvent, TopicName,
@@ -10,7 +11,6 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
 
 use crate::{
-    Outcome,
     progress::{Consumer, put_head},
     servers::Calls,
     workload::Workload,
@@ -39,7 +39,7 @@ impl Publisher {
     }
 
     /// Publishes `count` messages from number `first` on.
-    pub(crate) async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome<()> {
+    pub(crate) async fn publish(&mut self, first: u64, count: u64, due: u64) -> Outcome {
         for seq in first..first + count {
             put_head(&mut self.message, seq, due);
             if self.calls == Calls::Batches {
@@ -63,7 +63,7 @@ impl Publisher {
 
     /// Waits until the broker has everything, and returns an error if a message was refused or not
     /// sent.
-    pub(crate) async fn finish(self) -> Outcome<()> {
+    pub(crate) async fn finish(self) -> Outcome {
         let stats = self.client.stats();
         let report = self.client.close(Duration::from_secs(10)).await;
         if report.unsent == 0 && report.uncertain == 0 && stats.refused.is_empty() {
@@ -89,7 +89,7 @@ impl Subscriber {
     }
 
     /// Passes all messages to `consumer` until the subscription ends.
-    pub(crate) async fn run(&mut self, consumer: &mut Consumer<'_>) -> Outcome<()> {
+    pub(crate) async fn run(&mut self, consumer: &mut Consumer<'_>) -> Outcome {
         if self.calls == Calls::Batches {
             return self.run_batches(consumer).await;
         }
@@ -102,7 +102,7 @@ impl Subscriber {
         Ok(())
     }
 
-    async fn run_batches(&mut self, consumer: &mut Consumer<'_>) -> Outcome<()> {
+    async fn run_batches(&mut self, consumer: &mut Consumer<'_>) -> Outcome {
         while let Some(batch) = self.subscription.next_batch().await {
             match batch {
                 SubscriptionBatch::Messages(messages) => {

@@ -1,84 +1,38 @@
 //! The servers as child processes, which end with this program.
 
 use std::{
-    env, fs,
-    io::{self, BufRead, BufReader, Write},
-    net::SocketAddr,
-    os::unix::process::CommandExt,
-    path::Path,
-    process::{Child, ChildStdout, Command, Stdio},
-    thread,
+    fs, io, net::SocketAddr, os::unix::process::CommandExt, path::Path, process::Command, thread,
     time::Duration,
 };
 
+use rumormill_benches::{
+    Outcome,
+    process::{Process, end_with_parent},
+    report::print_line,
+};
 use rumormill_transport_api::Addr;
-use rustix::process::{Signal, set_parent_process_death_signal};
 
-use crate::{Outcome, bare::BareAddr, print_line};
-
-/// A child process, killed on drop.
-pub(crate) struct ServerProcess {
-    child: Child,
-    stdout: BufReader<ChildStdout>,
-}
+use crate::bare::BareAddr;
 
 /// A process of nats-server.
 pub(crate) struct NatsServer {
-    pub(crate) server: ServerProcess,
+    pub(crate) server: Process,
     pub(crate) addr: SocketAddr,
 }
 
 /// A process of the bare relay.
 pub(crate) struct BareServer {
-    pub(crate) server: ServerProcess,
+    pub(crate) server: Process,
     pub(crate) tcp: BareAddr,
     pub(crate) unix: BareAddr,
 }
 
 /// A process of rumormill's broker.
 pub(crate) struct RumormillServer {
-    pub(crate) server: ServerProcess,
+    pub(crate) server: Process,
     pub(crate) tcp: Addr,
     pub(crate) unix: Addr,
     pub(crate) nats: SocketAddr,
-}
-
-impl ServerProcess {
-    /// Starts this program with `args`.
-    pub(crate) fn start(args: &[&str]) -> Outcome<Self> {
-        let mut command = Command::new(env::current_exe()?);
-        command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn()?;
-        let stdout = child.stdout.take().expect("invariant: its output is piped");
-        Ok(Self { child, stdout: BufReader::new(stdout) })
-    }
-
-    /// Reads the next line of its output; empty if it has ended.
-    pub(crate) fn line(&mut self) -> Outcome<String> {
-        let mut line = String::new();
-        self.stdout.read_line(&mut line)?;
-        Ok(line.trim_end().into())
-    }
-
-    /// Requests the memory that the broker uses for messages, in bytes.
-    pub(crate) fn memory_used(&mut self) -> Outcome<String> {
-        let stdin = self.child.stdin.as_mut().expect("invariant: its input is piped");
-        writeln!(stdin)?;
-        self.line()
-    }
-
-    /// Returns the id of the process.
-    pub(crate) fn process(&self) -> u32 {
-        self.child.id()
-    }
-}
-
-impl Drop for ServerProcess {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl NatsServer {
@@ -90,10 +44,9 @@ impl NatsServer {
     /// Does the same with the text of a configuration.
     pub(crate) fn with(temp_dir: &Path, config: &str) -> Outcome<Option<Self>> {
         fs::write(temp_dir.join("nats.conf"), format!("debug: false\n{config}\n"))?;
-        let mut server =
-            ServerProcess::start(&[NATS, temp_dir.to_str().ok_or("a strange folder")?])?;
+        let mut server = Process::start(&[NATS, temp_dir.to_str().ok_or("a strange folder")?])?;
         for _ in 0..200 {
-            if server.child.try_wait()?.is_some() {
+            if server.has_ended()? {
                 let stdout = server.line()?;
                 return if stdout == ABSENT { Ok(None) } else { Err("nats-server failed".into()) };
             }
@@ -109,7 +62,7 @@ impl NatsServer {
 impl BareServer {
     pub(crate) fn start(temp_dir: &Path) -> Outcome<Self> {
         let unix = format!("{}/bare.sock", temp_dir.display());
-        let mut server = ServerProcess::start(&[BARE, &unix])?;
+        let mut server = Process::start(&[BARE, &unix])?;
         let tcp = BareAddr::Tcp(server.line()?);
         Ok(Self { server, tcp, unix: BareAddr::Unix(unix) })
     }
@@ -127,11 +80,17 @@ impl RumormillServer {
         let mut args = vec![SERVE];
         args.extend(hub.as_deref());
         args.extend(["tcp://127.0.0.1:0", &unix, "nats://127.0.0.1:0"]);
-        let mut server = ServerProcess::start(&args)?;
+        let mut server = Process::start(&args)?;
         let tcp = server.line()?.parse()?;
         let unix = server.line()?.parse()?;
         let nats = server.line()?.parse::<Addr>()?.rest().parse()?;
         Ok(Self { server, tcp, unix, nats })
+    }
+
+    /// Requests the memory that the broker uses for messages, in bytes.
+    pub(crate) fn memory_used(&mut self) -> Outcome<String> {
+        self.server.write_line("")?;
+        self.server.line()
     }
 }
 
@@ -149,7 +108,7 @@ fn read_addr(temp_dir: &Path) -> Outcome<Option<SocketAddr>> {
 }
 
 /// Replaces this process with nats-server, which ends with the parent process.
-pub(crate) fn become_nats(args: &[String]) -> Outcome<()> {
+pub(crate) fn become_nats(args: &[String]) -> Outcome {
     end_with_parent()?;
     let [temp_dir] = args else { return Err("one argument".into()) };
     let error = Command::new("nats-server")
@@ -160,11 +119,6 @@ pub(crate) fn become_nats(args: &[String]) -> Outcome<()> {
         io::ErrorKind::NotFound => print_line(&ABSENT),
         _ => Err(error.into()),
     }
-}
-
-/// Tells the system to kill this process when the thread ends that started it, for whatever reason.
-pub(crate) fn end_with_parent() -> Outcome<()> {
-    Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
 }
 
 pub(crate) const BARE: &str = "relay";

@@ -5,22 +5,24 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rumormill_benches::{
+    Outcome,
+    report::{json, print_line},
+    statistics::median,
+};
 use rumormill_broker::{ClientConfig, Publisher, SubscriptionEvent};
 use rustix::thread::set_current_timer_slack;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
-    Outcome,
     load::Latencies,
     options::Options,
     ours::{connect, connect_as},
-    print_line,
     serve::FANOUT,
     servers::Servers,
-    statistics::{json, median},
 };
 
-pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
+pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
     for (size, linger) in [(64, 0), (64, 2), (1 << 10, 0), (1 << 10, 2)] {
         let config = ClientConfig { linger: Duration::from_millis(linger), ..Default::default() };
         let rounds: Outcome<Vec<[f64; 3]>> =
@@ -31,9 +33,9 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
             print_line(&format!(
                 "{{\"part\":\"publish\",\"bytes\":{size},\"linger_ms\":{linger},\"p50_us\":{},\"p99_us\":{},\
                  \"p999_us\":{}}}",
-                json(Some(p50)),
-                json(Some(p99)),
-                json(Some(p999))
+                json(p50),
+                json(p99),
+                json(p999)
             ))?
         } else {
             print_line(&format!(

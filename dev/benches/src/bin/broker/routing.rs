@@ -3,6 +3,11 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use rumormill_benches::{
+    Outcome,
+    report::{json, print_line},
+    statistics::median,
+};
 use rumormill_broker::{
     Broker, Config, Limits, Stats, TopicConfig, TopicName,
     wire::{Block, BlockBuilder, ClientFrame, Hello, Publish, Subscribe},
@@ -11,16 +16,9 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, AnyConn, Batch, Target, Writer};
 use tokio::{runtime::Builder, task::JoinSet, time::Instant};
 
-use crate::{
-    Outcome,
-    options::Options,
-    ours::connect,
-    print_line,
-    serve::FANOUT,
-    statistics::{json, median},
-};
+use crate::{options::Options, ours::connect, serve::FANOUT};
 
-pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome<()> {
+pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome {
     let addr = format!("unix://{}/routing.sock", temp_dir.display()).parse()?;
     // Each run has its own runtime, so that nothing of the broker is left afterwards.
     let run_once = |case: Case| {
@@ -57,7 +55,7 @@ struct Case {
 
 impl Case {
     /// Prints the time of a block, and its ratio to that of a plain topic.
-    fn print(self, nanos: f64, ratio: Option<f64>, options: &Options) -> Outcome<()> {
+    fn print(self, nanos: f64, ratio: Option<f64>, options: &Options) -> Outcome {
         let Self { size, messages, subscribers, patterns } = self;
         let each = nanos / f64::from(messages);
         if options.is_json {
@@ -65,9 +63,9 @@ impl Case {
                 "{{\"part\":\"routing\",\"bytes\":{size},\"messages\":{messages},\
                  \"subscribers\":{subscribers},\"patterns\":{patterns},\"block_ns\":{},\
                  \"message_ns\":{},\"vs_plain\":{}}}",
-                json(Some(nanos)),
-                json(Some(each)),
-                json(ratio)
+                json(nanos),
+                json(each),
+                json(ratio.unwrap_or(f64::NAN))
             ));
         }
         let among = ratio.map(|it| format!(" by pattern, ratio {it:.2}")).unwrap_or_default();
@@ -130,7 +128,7 @@ impl Case {
     }
 
     /// Publishes frames with full blocks. The client would send smaller ones while nothing waits.
-    async fn publish(self, addr: &Addr, options: &Options) -> Outcome<()> {
+    async fn publish(self, addr: &Addr, options: &Options) -> Outcome {
         let mut conn = handshake(addr).await?;
         let publish = Publish { topic: FANOUT, receipt: None, block: self.block() };
         let frame = ClientFrame::Publish(publish).encode();

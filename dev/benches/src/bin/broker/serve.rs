@@ -5,19 +5,20 @@ use std::{
     sync::Arc,
 };
 
+use rumormill_benches::{
+    Outcome,
+    process::{allow_descriptors, end_with_parent},
+    report::print_line,
+};
 use rumormill_broker::{Broker, Config, Limits, OverflowPolicy, Routing, TopicConfig};
 use rumormill_registry::Registry;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Builder;
 
-use crate::{
-    Outcome, print_line,
-    process::{UPLINK, end_with_parent},
-};
+use crate::process::UPLINK;
 
 /// Listens at `addrs`, prints the addresses, and serves until the input ends. For each line of
 /// input, it prints the memory that is used for messages.
-pub(crate) fn run(addrs: &[String]) -> Outcome<()> {
+pub(crate) fn run(addrs: &[String]) -> Outcome {
     end_with_parent()?;
     allow_descriptors()?;
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -67,12 +68,6 @@ fn config() -> Outcome<Config> {
     }
     config.topics.insert(">".parse()?, TopicConfig::default());
     Ok(config)
-}
-
-/// Raises the limit of open files to the maximum.
-pub(crate) fn allow_descriptors() -> Outcome<()> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
 }
 
 pub(crate) const FANOUT: &str = "fanout";

@@ -2,15 +2,14 @@
 
 use std::{fs, net::SocketAddr, path::Path};
 
+use rumormill_benches::{Outcome, usage::Usage};
 use rumormill_broker::TopicName;
 use rumormill_transport_api::Addr;
 
 use crate::{
-    Outcome,
     bare::BareAddr,
     process::{BareServer, NatsServer, RumormillServer},
     serve::{FANOUT, QUEUE},
-    usage::Usage,
     workload::{Rival, Subscribers, Workload},
 };
 
@@ -80,10 +79,10 @@ impl Servers {
         match rival {
             Rival::Nats => {
                 let nats = self.nats.as_ref()?;
-                Some(ServerAddr::Nats { addr: nats.addr, process: nats.server.process() })
+                Some(ServerAddr::Nats { addr: nats.addr, process: nats.server.id() })
             }
             Rival::OursNats => {
-                Some(ServerAddr::Nats { addr: self.ours.nats, process: self.ours.server.process() })
+                Some(ServerAddr::Nats { addr: self.ours.nats, process: self.ours.server.id() })
             }
             Rival::Tcp => ours(&self.ours.tcp, Calls::Single),
             Rival::Unix => ours(&self.ours.unix, Calls::Single),
@@ -108,7 +107,7 @@ impl ServerAddr {
 
 impl BareServer {
     fn addr_of(&self, addr: &BareAddr) -> ServerAddr {
-        ServerAddr::Bare { addr: addr.clone(), process: self.server.process() }
+        ServerAddr::Bare { addr: addr.clone(), process: self.server.id() }
     }
 }
 
@@ -116,6 +115,6 @@ impl RumormillServer {
     /// Returns an address of the broker with a topic.
     pub(crate) fn addr_for(&self, addr: &Addr, topic: &str, calls: Calls) -> ServerAddr {
         let topic = topic.parse().expect("invariant: our topics have good names");
-        ServerAddr::Ours { addr: addr.clone(), process: self.server.process(), topic, calls }
+        ServerAddr::Ours { addr: addr.clone(), process: self.server.id(), topic, calls }
     }
 }

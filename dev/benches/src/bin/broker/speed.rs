@@ -1,51 +1,55 @@
 //! Measures the deliveries per second without loss.
 
-use crate::{
+use rumormill_benches::{
     Outcome,
+    report::{grouped, json, or_none, print_line},
+    rounds::Rounds,
+    statistics::geometric_mean,
+};
+
+use crate::{
     load::{self, Throughput},
     options::Options,
-    print_line,
     servers::Servers,
-    statistics::{geometric_mean, grouped, json, median, or_none},
     workload::{Rival, Workload},
 };
 
-/// The rounds of one workload, with a sample for each rival in each round.
-struct Rounds {
+/// The rounds of one workload.
+struct Cell {
     workload: Workload,
-    samples: Vec<(Rival, Throughput)>,
+    rounds: Rounds<Rival, Throughput>,
     has_nats: bool,
 }
 
-pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome<()> {
+pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
     if !options.is_json {
-        print_line(&Rounds::head())?;
+        print_line(&Cell::head())?;
     }
     let mut all = Vec::new();
     for &workload in &options.workloads {
-        let rounds = Rounds::of(workload, servers, options)?;
+        let cell = Cell::of(workload, servers, options)?;
         if options.is_json {
-            print_line(&rounds.json())?
+            print_line(&cell.json())?
         } else if workload.is_plain() {
-            print_line(&rounds.line())?
+            print_line(&cell.line())?
         }
-        all.push(rounds);
+        all.push(cell);
     }
     summarise(&all, options)
 }
 
 /// Prints the tables that compare the broker with a bare relay, and its listener for NATS clients with
 /// nats-server.
-fn summarise(all: &[Rounds], options: &Options) -> Outcome<()> {
+fn summarise(all: &[Cell], options: &Options) -> Outcome {
     print_mean(all, Rival::Tcp, options)?;
     if !options.is_json {
-        print_table(&Rounds::bare_head(), all.iter().filter_map(Rounds::bare_line))?;
-        print_table(&Rounds::nats_head(), all.iter().filter_map(Rounds::nats_line))?;
+        print_table(&Cell::bare_head(), all.iter().filter_map(Cell::bare_line))?;
+        print_table(&Cell::nats_head(), all.iter().filter_map(Cell::nats_line))?;
     }
     print_mean(all, Rival::OursNats, options)
 }
 
-fn print_table(head: &str, lines: impl Iterator<Item = String>) -> Outcome<()> {
+fn print_table(head: &str, lines: impl Iterator<Item = String>) -> Outcome {
     let mut lines = lines.peekable();
     if lines.peek().is_some() {
         print_line(&head)?;
@@ -54,11 +58,12 @@ fn print_table(head: &str, lines: impl Iterator<Item = String>) -> Outcome<()> {
 }
 
 /// Prints the mean and the minimum of the ratios of a rival to nats-server, for plain messages.
-fn print_mean(all: &[Rounds], rival: Rival, options: &Options) -> Outcome<()> {
-    let plain = all.iter().filter(|rounds| rounds.workload.is_plain());
-    let ratios: Vec<f64> = plain.filter_map(|rounds| rounds.ratio(rival, Rival::Nats)).collect();
+fn print_mean(all: &[Cell], rival: Rival, options: &Options) -> Outcome {
+    let plain = all.iter().filter(|cell| cell.workload.is_plain());
+    let ratios: Vec<f64> =
+        plain.map(|cell| cell.ratio(rival, Rival::Nats)).filter(|ratio| !ratio.is_nan()).collect();
     let (name, mean) = (rival.name(), geometric_mean(&ratios));
-    let least = ratios.iter().copied().reduce(f64::min);
+    let least = ratios.iter().copied().fold(f64::NAN, f64::min);
     if options.is_json {
         return print_line(&format!(
             "{{\"part\":\"speed\",\"rival\":\"{name}\",\"geometric_mean\":{},\"least\":{}}}",
@@ -66,24 +71,24 @@ fn print_mean(all: &[Rounds], rival: Rival, options: &Options) -> Outcome<()> {
             json(least)
         ));
     }
-    let shown = |figure: Option<f64>| or_none(figure, |it| format!("{it:.2}"));
+    let shown = |figure| or_none(figure, |it| format!("{it:.2}"));
     print_line(&format!("{name} ÷ nats: geometric mean {}, least {}", shown(mean), shown(least)))
 }
 
-impl Rounds {
+impl Cell {
     /// Measures all rivals in each round, so that other load on the machine affects them alike.
     fn of(workload: Workload, servers: &Servers, options: &Options) -> Outcome<Self> {
-        let mut samples = Vec::new();
+        let mut rounds = Rounds::default();
         for _ in 0..options.rounds {
             for &rival in &options.rivals {
                 if let Some(server) = servers.addr(rival, workload) {
                     let throughput = load::throughput(workload, &server, options.span)
                         .map_err(|error| format!("{workload} through {}: {error}", rival.name()))?;
-                    samples.push((rival, throughput));
+                    rounds.add(rival, throughput);
                 }
             }
         }
-        Ok(Self { workload, samples, has_nats: servers.nats.is_some() })
+        Ok(Self { workload, rounds, has_nats: servers.nats.is_some() })
     }
 
     fn head() -> String {
@@ -99,7 +104,7 @@ impl Rounds {
             _ => or_none(self.rate(rival), grouped),
         };
         let ratio = |rival| or_none(self.ratio(rival, Rival::Nats), |it| format!("{it:.2}"));
-        let cpu = |rival| or_none(self.median(rival, |it| it.cpu), |it| format!("{it:.0}"));
+        let cpu = |rival| or_none(self.rounds.median(rival, |it| it.cpu), |it| format!("{it:.0}"));
         format!(
             "{:<18}{:>13}{:>13}{:>7}{:>13}{:>7}   {:>8}{:>8}{:>8}",
             self.workload.to_string(),
@@ -123,12 +128,15 @@ impl Rounds {
 
     /// Returns the line of the table for NATS clients. `None` if they were not measured with our broker.
     fn nats_line(&self) -> Option<String> {
-        let cpu = |rival| or_none(self.median(rival, |it| it.cpu), |it| format!("{it:.0}"));
+        if !self.has_run(Rival::OursNats) {
+            return None;
+        }
+        let cpu = |rival| or_none(self.rounds.median(rival, |it| it.cpu), |it| format!("{it:.0}"));
         Some(format!(
             "{:<18}{:>13}{:>13}{:>7}   {:>8}{:>8}",
             self.workload.to_string(),
             or_none(self.rate(Rival::Nats), grouped),
-            grouped(self.rate(Rival::OursNats)?),
+            grouped(self.rate(Rival::OursNats)),
             or_none(self.ratio(Rival::OursNats, Rival::Nats), |it| format!("{it:.2}")),
             cpu(Rival::Nats),
             cpu(Rival::OursNats)
@@ -167,7 +175,9 @@ impl Rounds {
                 ratio(batches)
             )
         };
-        self.rate(Rival::BareTcp).or_else(|| self.rate(Rival::BareUnix))?;
+        if !self.has_run(Rival::BareTcp) && !self.has_run(Rival::BareUnix) {
+            return None;
+        }
         let tcp = half([Rival::BareTcp, Rival::Tcp, Rival::TcpBatch]);
         let unix = half([Rival::BareUnix, Rival::Unix, Rival::UnixBatch]);
         Some(format!("{:<14}{tcp}   {unix}", self.workload.to_string()))
@@ -183,34 +193,22 @@ impl Rounds {
                     json(self.rate(rival)),
                     json(self.ratio(rival, Rival::Nats)),
                     json(self.ratio(rival, rival.bare())),
-                    json(self.median(rival, |it| it.cpu))
+                    json(self.rounds.median(rival, |it| it.cpu))
                 )
             })
             .collect();
         format!("{{\"part\":\"speed\",\"cell\":\"{}\",{}}}", self.workload, rivals.join(","))
     }
 
-    fn rate(&self, rival: Rival) -> Option<f64> {
-        self.median(rival, |it| it.rate)
+    fn rate(&self, rival: Rival) -> f64 {
+        self.rounds.median(rival, |it| it.rate)
     }
 
-    /// Returns the median of the ratios to `baseline` in each round, because both ran under the same
-    /// load in a round.
-    fn ratio(&self, rival: Rival, baseline: Rival) -> Option<f64> {
-        let pairs = self.of_rival(rival).zip(self.of_rival(baseline));
-        let ratios: Vec<f64> = pairs.map(|(one, other)| one.rate / other.rate).collect();
-        (!ratios.is_empty()).then(|| median(ratios))
+    fn ratio(&self, rival: Rival, baseline: Rival) -> f64 {
+        self.rounds.ratio(rival, baseline, |it| it.rate)
     }
 
-    fn median(&self, rival: Rival, figure: impl Fn(&Throughput) -> f64) -> Option<f64> {
-        let figures: Vec<f64> = self.of_rival(rival).map(figure).collect();
-        (!figures.is_empty()).then(|| median(figures))
-    }
-
-    fn of_rival(&self, rival: Rival) -> impl Iterator<Item = &Throughput> {
-        self.samples
-            .iter()
-            .filter(move |(whose, _)| *whose == rival)
-            .map(|(_, throughput)| throughput)
+    fn has_run(&self, rival: Rival) -> bool {
+        self.rounds.samples(rival).next().is_some()
     }
 }

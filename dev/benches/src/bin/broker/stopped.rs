@@ -2,23 +2,26 @@
 
 use std::time::Duration;
 
+use rumormill_benches::{
+    Outcome,
+    report::{grouped, json, print_line},
+    statistics::median,
+    usage::Usage,
+};
 use rumormill_broker::wire::{ClientFrame, Hello, Subscribe};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{AnyConn, Batch, Target, Writer};
 use tokio::runtime::Builder;
 
 use crate::{
-    Outcome, load,
+    load,
     options::Options,
-    print_line,
     serve::{FULL, POLICIES},
     servers::{Calls, ServerAddr, Servers},
-    statistics::{grouped, json, median},
-    usage::Usage,
     workload::{Subscribers, Workload},
 };
 
-pub(crate) fn measure(servers: &mut Servers, options: &Options) -> Outcome<()> {
+pub(crate) fn measure(servers: &mut Servers, options: &Options) -> Outcome {
     if !options.is_json {
         print_line(&format!(
             "{:<26}{:>10}{:>10}{:>8}{:>14}{:>14}",
@@ -34,7 +37,7 @@ pub(crate) fn measure(servers: &mut Servers, options: &Options) -> Outcome<()> {
     Ok(())
 }
 
-fn report(topic: &str, rounds: &[Round], options: &Options) -> Outcome<()> {
+fn report(topic: &str, rounds: &[Round], options: &Options) -> Outcome {
     let of = |figure: fn(&Round) -> f64| median(rounds.iter().map(figure));
     let (with, without) = (of(|it| it.with), of(|it| it.without));
     let ratio = of(|it| it.with / it.without);
@@ -44,9 +47,9 @@ fn report(topic: &str, rounds: &[Round], options: &Options) -> Outcome<()> {
         return print_line(&format!(
             "{{\"part\":\"stopped\",\"policy\":\"{topic}\",\"p99_us\":{},\"p99_without_us\":{},\
              \"ratio\":{},\"held\":{held:.0},\"rss_grew\":{grew:.0}}}",
-            json(Some(with)),
-            json(Some(without)),
-            json(Some(ratio))
+            json(with),
+            json(without),
+            json(ratio)
         ));
     }
     print_line(&format!(
@@ -78,7 +81,7 @@ impl Round {
         let before = resident(servers)?;
         let stopped = Stopped::subscribe(&server)?;
         let with = p99()?;
-        let held = servers.ours.server.memory_used()?.parse()?;
+        let held = servers.ours.memory_used()?.parse()?;
         let grew = resident(servers)? - before;
         drop(stopped);
         if options.is_quick || held <= MAX_HELD_BYTES {
@@ -89,7 +92,7 @@ impl Round {
 }
 
 fn resident(servers: &Servers) -> Outcome<f64> {
-    Ok(Usage::of(servers.ours.server.process())?.resident as f64)
+    Ok(Usage::of(servers.ours.server.id())?.resident as f64)
 }
 
 /// A conn that has subscribed and is not read any more.

@@ -2,22 +2,25 @@
 
 use std::{fs, path::Path, thread, time::Duration};
 
+use rumormill_benches::{
+    Outcome,
+    report::{grouped, print_line},
+    statistics::median,
+};
 use tokio::net::TcpSocket;
 
 use crate::{
-    Outcome, load,
+    load,
     options::Options,
-    print_line,
     process::{NatsServer, RumormillServer},
     servers::ServerAddr,
-    statistics::{grouped, median},
     workload::{Subscribers, Workload},
 };
 
 /// The server of the publisher, and that of the subscribers.
 type Route<'a> = [&'a ServerAddr; 2];
 
-pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome<()> {
+pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome {
     let folder = |name: &str| {
         let folder = temp_dir.join(name);
         fs::create_dir(&folder).map(|()| folder)
@@ -42,10 +45,10 @@ pub(crate) fn measure(temp_dir: &Path, options: &Options) -> Outcome<()> {
     let ours = [("a", Some(&*hub)), ("b", Some(&*hub)), ("alone", None)];
     let ours = ours.map(|(name, hub)| RumormillServer::with(&folder(name)?, hub));
     let ours = ours.into_iter().collect::<Outcome<Vec<_>>>()?;
-    let [nats_a, nats_b] = [0, 1]
-        .map(|at| ServerAddr::Nats { addr: nats[at].addr, process: nats[at].server.process() });
-    let [a, b, alone] = [0, 1, 2]
-        .map(|at| ServerAddr::Nats { addr: ours[at].nats, process: ours[at].server.process() });
+    let [nats_a, nats_b] =
+        [0, 1].map(|at| ServerAddr::Nats { addr: nats[at].addr, process: nats[at].server.id() });
+    let [a, b, alone] =
+        [0, 1, 2].map(|at| ServerAddr::Nats { addr: ours[at].nats, process: ours[at].server.id() });
     thread::sleep(ATTACH_TIME);
     let workloads = options.workloads.iter().copied();
     let workloads =
@@ -64,7 +67,7 @@ fn compare(
     [case, baseline, other]: [&str; 3],
     routes: [Route<'_>; 2],
     options: &Options,
-) -> Outcome<()> {
+) -> Outcome {
     let mut rounds = Vec::new();
     for _ in 0..options.rounds {
         let rate =

@@ -134,6 +134,10 @@ impl Rival {
         }
     }
 
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|rival| rival.name() == name)
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Nats => "nats",

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use rumormill_benches::{Outcome, credentials};
 use rumormill_identity::tls::{Sessions, Tls};
 use rumormill_transport_api::{Addr, Target};
 use tokio::{
@@ -11,11 +12,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::{
-    Outcome,
-    credentials::credentials,
-    load::{latency, sink, write_all},
-};
+use crate::load::{latency, sink, write_all};
 
 pub(crate) async fn serve_echo() -> Outcome<SocketAddr> {
     serve(|mut stream| async move {
@@ -56,7 +53,7 @@ pub(crate) async fn tls_stream(to: &str, time: Duration) -> Outcome<f64> {
     write_all(connector.connect(name.try_into()?, connect(to).await?).await?, time).await
 }
 
-async fn serve<F: Future<Output = Outcome<()>> + Send + 'static>(
+async fn serve<F: Future<Output = Outcome> + Send + 'static>(
     handle: impl Fn(TcpStream) -> F + Send + 'static,
 ) -> Outcome<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;

@@ -3,6 +3,7 @@
 use std::{convert::Infallible, net::SocketAddr};
 
 use bytes::{Buf, BufMut, Bytes};
+use rumormill_benches::Outcome;
 use tonic::{
     Request, Response, Status, client,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
@@ -11,8 +12,6 @@ use tonic::{
     transport::{Channel, Endpoint, Server, server::TcpIncoming},
 };
 use tower::service_fn;
-
-use crate::Outcome;
 
 #[derive(Clone)]
 pub(crate) struct Client(client::Grpc<Channel>);

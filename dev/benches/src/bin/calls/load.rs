@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use rumormill_benches::{Outcome, statistics::quantile};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     task::JoinSet,
     time::Instant,
 };
-
-use crate::Outcome;
 
 /// Returns the calls a second of 64 tasks, each of which makes one call after the other.
 pub(crate) async fn rate<
@@ -50,7 +49,7 @@ pub(crate) async fn latency<T, F: Future<Output = Outcome<T>>>(
         call().await?;
         times.push(before.elapsed().as_secs_f64() * 1e6);
     }
-    Ok(quantile(times, share))
+    Ok(quantile(&mut times, share))
 }
 
 /// Writes for some time, and returns the MB a second that [`sink`] has read.
@@ -67,22 +66,13 @@ pub(crate) async fn write_all(
 }
 
 /// Reads a stream to its end, and replies with its length.
-pub(crate) async fn sink(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Outcome<()> {
+pub(crate) async fn sink(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Outcome {
     let (mut total, mut chunk) = (0, vec![0; CHUNK]);
     while let len @ 1.. = stream.read(&mut chunk).await? {
         total += len as u64;
     }
     stream.write_u64(total).await?;
     Ok(stream.shutdown().await?)
-}
-
-pub(crate) fn median(figures: Vec<f64>) -> f64 {
-    quantile(figures, 0.5)
-}
-
-fn quantile(mut figures: Vec<f64>, share: f64) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[(figures.len() as f64 * share) as usize]
 }
 
 const CHUNK: usize = 64 << 10;

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{Admission, Batch, Call, Inbox, Message, Never, Node, NodeId, Protocol};
+use rumormill_benches::Outcome;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use crate::{
-    Outcome,
-    load::{sink, write_all},
-};
+use crate::load::{sink, write_all};
 
 #[derive(Clone)]
 pub(crate) struct Client {
@@ -39,7 +37,7 @@ pub(crate) async fn serve() -> Outcome<Node> {
 }
 
 /// Echoes requests. After the request [`BATCHES`], it takes batches until the next request.
-async fn read_inbox(node: Node, mut inbox: Inbox) -> Outcome<()> {
+async fn read_inbox(node: Node, mut inbox: Inbox) -> Outcome {
     let reply = |message: &Message| node.reply(message, message.bytes.clone());
     while let Some(message) = inbox.recv().await {
         if !message.is_request() {

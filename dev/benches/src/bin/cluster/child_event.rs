@@ -32,8 +32,6 @@ pub(crate) enum EventKind {
     Failed(NodeId),
     /// A member has left.
     Left(NodeId),
-    /// The node has received replies to all of its requests.
-    Replied,
     /// The output of the process has ended.
     Ended,
 }
@@ -56,7 +54,6 @@ impl ChildEvent {
                 EventKind::Suspected(node.parse().ok()?, accuser.parse().ok()?)
             }
             "failed" => EventKind::Failed(node()?),
-            "replied" => EventKind::Replied,
             "left" => EventKind::Left(node()?),
             _ => return None,
         };
@@ -87,7 +84,6 @@ impl fmt::Display for EventKind {
             Self::Suspected(node, by) => write!(f, "suspected {node} {by}"),
             Self::Failed(node) => write!(f, "failed {node}"),
             Self::Left(node) => write!(f, "left {node}"),
-            Self::Replied => f.write_str("replied"),
             Self::Ended => f.write_str("ended"),
         }
     }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use rumormill_benches::{Outcome, statistics::median};
+
 use crate::{
-    Outcome,
     child_event::now,
     options::{Options, Part, Transports},
     row::{Required, Row},
@@ -56,10 +57,8 @@ fn rows(
     seconds: Vec<f64>,
     options: &Options,
 ) -> [Row; 2] {
-    let mut seconds = seconds;
-    seconds.sort_by(f64::total_cmp);
-    let median = seconds[seconds.len() / 2];
-    let longest = seconds.last().copied().unwrap_or_default();
+    let median = median(seconds.iter().copied());
+    let longest = seconds.iter().copied().fold(0.0, f64::max);
     let order = match order {
         Order::Sequential => "one after the other",
         Order::Concurrent => "at once",

@@ -3,9 +3,9 @@
 use std::{path::Path, thread, time::Duration};
 
 use rand::random_range;
+use rumormill_benches::Outcome;
 
 use crate::{
-    Outcome,
     options::{Options, Part, Transports},
     row::{Required, Row},
     test_cluster::{CLUSTER_TIMEOUT, TestCluster},

@@ -4,30 +4,24 @@ use std::{
     io::{self, BufRead},
     sync::Arc,
     thread,
-    time::Duration,
 };
 
+use rumormill_benches::{Outcome, process::end_with_parent, report::print_line};
 use rumormill_endpoint::{Admission, Config as EndpointConfig, DialPolicy, Endpoint, Inboxes};
 use rumormill_gossip::{Config, Gossip, Profile, pack};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
-use rumormill_transport_api::NodeId;
-use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::{
     runtime::Builder,
     sync::{broadcast::error::RecvError, mpsc},
     task::JoinSet,
 };
 
-use crate::{
-    Outcome,
-    child_event::{EventKind, now},
-    print_line,
-};
+use crate::child_event::{EventKind, now};
 
 /// Runs a node that listens at some addresses, until its input ends. Each line of the input is the
-/// address of a node to join, or [`REQUEST`] and a number of requests to send.
-pub(crate) fn run(args: &[String]) -> Outcome<()> {
+/// address of a node to join.
+pub(crate) fn run(args: &[String]) -> Outcome {
     end_with_parent()?;
     let [cluster, temp_dir, addrs @ ..] = args else { return Err("a member is told more".into()) };
     let dial_policy =
@@ -37,13 +31,7 @@ pub(crate) fn run(args: &[String]) -> Outcome<()> {
     Builder::new_current_thread().enable_all().build()?.block_on(run_node(config, addrs))
 }
 
-/// Tells the system to kill this process when the thread ends that started it, for whatever reason,
-/// even while this process is stopped.
-pub(crate) fn end_with_parent() -> io::Result<()> {
-    Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
-}
-
-async fn run_node(config: EndpointConfig, addrs: &[String]) -> Outcome<()> {
+async fn run_node(config: EndpointConfig, addrs: &[String]) -> Outcome {
     let key = SecretKey::generate();
     let registry = Registry::linked()?.with_credentials(key.credentials().into());
     let (endpoint, inboxes) = Endpoint::start(Arc::new(registry), key, config)?;
@@ -51,7 +39,8 @@ async fn run_node(config: EndpointConfig, addrs: &[String]) -> Outcome<()> {
     for addr in addrs {
         bound.push(endpoint.listen(&addr.parse()?).await?);
     }
-    let (endpoint, Inboxes { control, gossip, mut bulk }) = (Arc::new(endpoint), inboxes);
+    let endpoint = Arc::new(endpoint);
+    let Inboxes { control, gossip, bulk: _bulk } = inboxes;
     let profile =
         Profile { addresses: bound.iter().filter_map(pack).collect(), ..Profile::default() };
     let inboxes = [control, gossip];
@@ -73,16 +62,9 @@ async fn run_node(config: EndpointConfig, addrs: &[String]) -> Outcome<()> {
                 Err(RecvError::Closed) => return Ok(()),
             },
             line = lines.recv() => match line {
-                Some(line) => match line.strip_prefix(REQUEST) {
-                    Some(count) => {
-                        let count = count.trim().parse()?;
-                        tasks.spawn(request(endpoint.clone(), gossip.clone(), count));
-                    }
-                    None => _ = tasks.spawn(join(gossip.clone(), line)),
-                },
+                Some(line) => _ = tasks.spawn(join(gossip.clone(), line)),
                 None => return Ok(()),
             },
-            Some(request) = bulk.recv() => endpoint.reply(&request, "a reply")?,
             Some(event) = tasks.join_next() => print_event(&event?)?,
         }
     }
@@ -99,18 +81,7 @@ async fn join(gossip: Arc<Gossip>, addr: String) -> EventKind {
     }
 }
 
-/// Sends requests to the members in turn, one at a time.
-async fn request(endpoint: Arc<Endpoint>, gossip: Arc<Gossip>, count: usize) -> EventKind {
-    let members: Vec<NodeId> = gossip.members().iter().map(|member| member.node).collect();
-    for to in members.iter().cycle().take(count) {
-        if let Err(error) = endpoint.request(*to, "a request", REQUEST_TIMEOUT).await {
-            return EventKind::Unmet(error.to_string());
-        }
-    }
-    EventKind::Replied
-}
-
-fn print_event(kind: &EventKind) -> Outcome<()> {
+fn print_event(kind: &EventKind) -> Outcome {
     print_line(&format!("{} {kind}", now()))
 }
 
@@ -126,7 +97,3 @@ fn lines() -> mpsc::Receiver<String> {
 }
 
 pub(crate) const NAME: &str = "member";
-/// The first word of a line of input that tells the node to send requests.
-pub(crate) const REQUEST: &str = "request";
-/// Longer than a request takes in a debug build on a busy machine.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

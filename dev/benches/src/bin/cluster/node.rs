@@ -1,27 +1,22 @@
 //! A node in a child process.
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    path::Path,
-    process::{Child, ChildStdout, Command, Stdio},
-    sync::mpsc::SyncSender,
-    thread,
-};
+use std::{io::BufRead, path::Path, sync::mpsc::SyncSender, thread};
 
+use rumormill_benches::{
+    Outcome,
+    process::{Process, this_program},
+};
 use rumormill_transport_api::NodeId;
-use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
-    Outcome,
     child_event::{ChildEvent, EventKind},
-    member::{self, REQUEST},
+    member,
     options::Transports,
-    usage::Usage,
 };
 
 /// A node in a child process, killed on drop.
 pub(crate) struct NodeProcess {
-    child: Child,
+    pub(crate) process: Process,
     /// Its number, unique in this process.
     pub(crate) number: usize,
     /// Its id and its addresses, once it has printed them.
@@ -31,22 +26,20 @@ pub(crate) struct NodeProcess {
 impl NodeProcess {
     /// Starts the process, and forwards its events to `events`.
     pub(crate) fn start(
-        program: &Path,
         number: usize,
         transports: Transports,
         temp_dir: &Path,
         events: SyncSender<ChildEvent>,
     ) -> Outcome<Self> {
-        let mut command = Command::new(program);
+        let mut command = this_program()?;
         command
             .args([member::NAME, "benches"])
             .arg(temp_dir)
             .args(transports.addrs(number, temp_dir));
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn()?;
-        let stdout = child.stdout.take().expect("invariant: its output is piped");
+        let mut process = Process::of(&mut command)?;
+        let stdout = process.take_output()?;
         thread::spawn(move || forward_events(number, stdout, &events));
-        Ok(Self { child, number, identity_and_addrs: None })
+        Ok(Self { process, number, identity_and_addrs: None })
     }
 
     /// Returns its id.
@@ -55,40 +48,13 @@ impl NodeProcess {
     }
 
     /// Tells it to join the node at `addr`.
-    pub(crate) fn join(&mut self, addr: &str) -> Outcome<()> {
-        let stdin = self.child.stdin.as_mut().expect("invariant: its input is piped");
-        Ok(writeln!(stdin, "{addr}")?)
-    }
-
-    /// Tells it to send requests to all members it knows, this many in all.
-    pub(crate) fn request(&mut self, count: usize) -> Outcome<()> {
-        let stdin = self.child.stdin.as_mut().expect("invariant: its input is piped");
-        Ok(writeln!(stdin, "{REQUEST} {count}")?)
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) -> Outcome<()> {
-        Ok(kill_process(Pid::from_child(&self.child), signal)?)
-    }
-
-    pub(crate) fn process(&self) -> u32 {
-        self.child.id()
-    }
-
-    pub(crate) fn usage(&self) -> Outcome<Usage> {
-        Usage::of(self.child.id())
+    pub(crate) fn join(&mut self, addr: &str) -> Outcome {
+        self.process.write_line(addr)
     }
 }
 
-impl Drop for NodeProcess {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn forward_events(by: usize, stdout: ChildStdout, events: &SyncSender<ChildEvent>) {
-    let lines = BufReader::new(stdout).lines().map_while(Result::ok);
+fn forward_events(by: usize, stdout: impl BufRead, events: &SyncSender<ChildEvent>) {
+    let lines = stdout.lines().map_while(Result::ok);
     let ended = ChildEvent { by, at: 0, kind: EventKind::Ended };
     let all = lines.filter_map(|line| ChildEvent::parse(by, &line)).chain([ended]);
     // The receiver is gone when the cluster ends.

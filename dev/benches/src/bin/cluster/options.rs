@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use crate::Outcome;
+use rumormill_benches::{Outcome, options::Args};
 
 /// The parsed command line.
 pub(crate) struct Options {
@@ -15,15 +15,13 @@ pub(crate) struct Options {
     pub(crate) span: Duration,
     /// The busy loops beside [`Part::Start`].
     pub(crate) busy: usize,
-    /// How often [`Part::Start`] and [`Part::Debug`] are measured.
+    /// How often [`Part::Start`] is measured.
     pub(crate) rounds: usize,
 }
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// How much more CPU time a debug build takes.
-    Debug,
     /// How soon all nodes know each other.
     Join,
     /// How soon all nodes report a killed one.
@@ -56,21 +54,18 @@ impl Options {
             busy: 6,
             rounds: 0,
         };
-        let (mut span, mut rounds, mut args) = (None, None, args.iter());
-        while let Some(arg) = args.next() {
-            let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value\n{USAGE}"));
-            match arg.as_str() {
+        let mut span = None;
+        let mut rounds = None;
+        let mut args = Args::new(args, USAGE);
+        while let Some(option) = args.option() {
+            match option {
                 "--quick" => options.is_quick = true,
-                "--only" => options.transports = split(value()?, Transports::named)?,
-                "--busy" => options.busy = value()?.parse()?,
-                "--rounds" => rounds = Some(value()?.parse()?),
-                "--nodes" => options.sizes = Some(split(value()?, |text| text.parse().ok())?),
-                "--seconds" => span = Some(Duration::from_secs(value()?.parse()?)),
-                part => {
-                    let known = Part::named(part);
-                    let unknown = || format!("'{part}' is not known\n{USAGE}");
-                    options.parts.push(known.ok_or_else(unknown)?);
-                }
+                "--only" => options.transports = args.values(Transports::named)?,
+                "--busy" => options.busy = args.value()?,
+                "--rounds" => rounds = Some(args.value()?),
+                "--nodes" => options.sizes = Some(args.values(|text| text.parse().ok())?),
+                "--seconds" => span = Some(Duration::from_secs(args.value()?)),
+                part => options.parts.push(Part::named(part).ok_or_else(|| args.unknown(part))?),
             }
         }
         if options.parts.is_empty() {
@@ -92,18 +87,11 @@ impl Options {
     }
 }
 
-fn split<T>(names: &str, named: impl Fn(&str) -> Option<T>) -> Outcome<Vec<T>> {
-    let all: Option<_> = names.split(',').map(named).collect();
-    Ok(all.ok_or_else(|| format!("'{names}' is not known\n{USAGE}"))?)
-}
-
 impl Part {
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Join, Self::Kill, Self::Rest, Self::Start, Self::Stop, Self::Debug];
+    pub(crate) const ALL: [Self; 5] = [Self::Join, Self::Kill, Self::Rest, Self::Start, Self::Stop];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Debug => "debug",
             Self::Join => "join",
             Self::Kill => "kill",
             Self::Rest => "rest",
@@ -120,7 +108,7 @@ impl Part {
     /// would distort the results, except in a quick run.
     pub(crate) fn is_side_by_side(self, options: &Options) -> bool {
         match self {
-            Self::Debug | Self::Join | Self::Start => false,
+            Self::Join | Self::Start => false,
             Self::Kill | Self::Stop => true,
             Self::Rest => options.is_quick,
         }
@@ -160,7 +148,7 @@ impl Transports {
 }
 
 pub(crate) const USAGE: &str = "\
-usage: cluster [join] [kill] [rest] [start] [stop] [debug] [--only NAME,..] [--nodes N,..]
+usage: cluster [join] [kill] [rest] [start] [stop] [--only NAME,..] [--nodes N,..]
                [--seconds N] [--busy N] [--rounds N] [--quick]
 
   join       10 nodes join: how long until all see all
@@ -169,10 +157,9 @@ usage: cluster [join] [kill] [rest] [start] [stop] [debug] [--only NAME,..] [--n
   start      50 nodes start at once on a busy machine: how long until all see all, and the processor
              time of that, beside serf
   stop       nodes that are stopped for a while, and what they say of those that run
-  debug      the processor time of 3 nodes in a debug build of a program, beside a release build
   --only     transports: tcp, udp, quic, unix, mixed
   --nodes    sizes of the clusters of `rest` (16,64) and `start` (50)
   --seconds  how long `rest` measures (30)
   --busy     busy loops beside `start` (6)
-  --rounds   how often `start` and `debug` are measured (5)
+  --rounds   how often `start` is measured (5)
   --quick    a few seconds for each, to see that everything works";

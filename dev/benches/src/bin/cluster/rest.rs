@@ -3,21 +3,24 @@
 //! Its nodes run in a network namespace of their own, whose loopback device carries nothing else.
 
 use std::{
-    env, fs,
-    io::{BufRead, BufReader},
-    process::{Child, Command, Stdio},
+    env,
+    process::{Command, Stdio},
     time::Duration,
 };
 
+use rumormill_benches::{
+    Outcome,
+    process::{Process, end_with_parent},
+    report::print_line,
+    temp_dir::TempDir,
+    usage::{Usage, loopback_traffic},
+};
+
 use crate::{
-    Outcome, member,
     node::NodeProcess,
     options::{Options, Part, Transports},
-    print_line,
     row::{Required, Row},
-    temp_dir::TempDir,
     test_cluster::TestCluster,
-    usage::Usage,
 };
 
 pub(crate) fn measure(transports: Transports, options: &Options) -> Outcome<Vec<Row>> {
@@ -37,7 +40,7 @@ fn of_size(transports: Transports, options: &Options, nodes: usize) -> Outcome<V
     };
     // After this time, all nodes have contacted each other, and no conns are opened any more.
     let settle = Duration::from_secs(if options.is_quick { 3 } else { nodes as u64 + 10 });
-    let Some(output) = NamespaceProcess::run(transports, nodes, settle, options.span)? else {
+    let Some(output) = start_in_namespace(transports, nodes, settle, options.span)? else {
         let why = "no network namespace (unshare, ip)".into();
         return Ok(vec![row("skipped", why, Required::Nothing)]);
     };
@@ -63,50 +66,29 @@ fn of_size(transports: Transports, options: &Options, nodes: usize) -> Outcome<V
     Ok(on_wire.into_iter().filter(|_| is_counted).chain(others).collect())
 }
 
-/// This program in a network namespace of its own, killed on drop.
-struct NamespaceProcess(Child);
-
-impl NamespaceProcess {
-    /// Returns the figures that it prints; `None` if no namespace can be created.
-    fn run(
-        transports: Transports,
-        nodes: usize,
-        settle: Duration,
-        span: Duration,
-    ) -> Outcome<Option<String>> {
-        let mut command = Command::new("unshare");
-        command.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$0\" \"$@\""]);
-        command.arg(env::current_exe()?).args([INSIDE, transports.name(), &nodes.to_string()]);
-        command.args([settle, span].map(|it| it.as_millis().to_string()));
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let Ok(mut child) = command.spawn() else { return Ok(None) };
-        let stdout = child.stdout.take().expect("invariant: its output is piped");
-        let stderr = child.stderr.take().expect("invariant: its errors are piped");
-        let mut process = Self(child);
-        let mut lines = BufReader::new(stdout).lines();
-        if lines.next().transpose()?.as_deref() != Some(INSIDE) {
-            return Ok(None);
-        }
-        let output = lines.next().transpose()?;
-        process.0.wait()?;
-        match output {
-            Some(output) => Ok(Some(output)),
-            None => Err(std::io::read_to_string(stderr)?.into()),
-        }
+/// Measures in a child process, and returns its figures; `None` if it gets no network namespace.
+fn start_in_namespace(
+    transports: Transports,
+    nodes: usize,
+    settle: Duration,
+    span: Duration,
+) -> Outcome<Option<String>> {
+    let mut command = Command::new("unshare");
+    command.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$0\" \"$@\""]);
+    command.arg(env::current_exe()?).args([INSIDE, transports.name(), &nodes.to_string()]);
+    command.args([settle, span].map(|it| it.as_millis().to_string()));
+    let Ok(mut process) = Process::of(command.stderr(Stdio::piped())) else { return Ok(None) };
+    if process.line()? != INSIDE {
+        return Ok(None);
     }
-}
-
-impl Drop for NamespaceProcess {
-    fn drop(&mut self) {
-        // It has ended by itself, except after an error, which is reported elsewhere.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+    let output = process.line()?;
+    process.wait()?;
+    if output.is_empty() { Err(process.errors()?.into()) } else { Ok(Some(output)) }
 }
 
 /// Measures a cluster in the namespace of this process, and prints the figures per node.
-pub(crate) fn run_in_namespace(args: &[String]) -> Outcome<()> {
-    member::end_with_parent()?;
+pub(crate) fn run_in_namespace(args: &[String]) -> Outcome {
+    end_with_parent()?;
     print_line(INSIDE)?;
     let [transports, nodes, settle, span] = args else { return Err("four arguments".into()) };
     let transports = Transports::named(transports).ok_or("a transport")?;
@@ -115,9 +97,9 @@ pub(crate) fn run_in_namespace(args: &[String]) -> Outcome<()> {
     let temp_dir = TempDir::create()?;
     let mut cluster = TestCluster::joined(transports, temp_dir.path(), nodes)?;
     cluster.listen_for(settle)?;
-    let before = (traffic()?, usage(&cluster.nodes)?);
+    let before = (loopback_traffic()?, usage(&cluster.nodes)?);
     cluster.listen_for(span)?;
-    let after = (traffic()?, usage(&cluster.nodes)?);
+    let after = (loopback_traffic()?, usage(&cluster.nodes)?);
     let each = |all: f64| all / nodes as f64 / span.as_secs_f64();
     let cpu = after.1.cpu.saturating_sub(before.1.cpu).as_secs_f64() * 1000.0;
     print_line(&format!(
@@ -129,20 +111,10 @@ pub(crate) fn run_in_namespace(args: &[String]) -> Outcome<()> {
     ))
 }
 
-/// Returns the bytes and packets that the loopback device has carried, with IP headers.
-fn traffic() -> Outcome<(u64, u64)> {
-    let devices = fs::read_to_string("/proc/net/dev")?;
-    let line = devices.lines().find_map(|line| line.trim().strip_prefix("lo:"));
-    let mut figures = line.ok_or("no loopback")?.split_whitespace().map(str::parse);
-    let (bytes, packets) =
-        (figures.next().ok_or("no bytes")??, figures.next().ok_or("no packets")??);
-    Ok((bytes, packets))
-}
-
 fn usage(nodes: &[NodeProcess]) -> Outcome<Usage> {
     let mut all = Usage::default();
     for node in nodes {
-        let Usage { cpu, resident } = node.usage()?;
+        let Usage { cpu, resident } = Usage::of(node.process.id())?;
         all.cpu += cpu;
         all.resident += resident;
     }

@@ -2,19 +2,23 @@
 
 use std::{
     collections::BTreeSet,
-    env,
-    io::{BufRead, BufReader, ErrorKind},
+    io::{BufRead, ErrorKind},
     net::{Ipv4Addr, TcpListener, UdpSocket},
     os::unix::process::CommandExt,
-    process::{Child, ChildStdout, Command, Stdio},
+    process::{Command, Stdio},
     sync::mpsc::{Receiver, SyncSender, sync_channel},
     thread,
     time::Duration,
 };
 
 use rand::random_range;
+use rumormill_benches::{
+    Outcome,
+    process::{Process, end_with_parent, this_program},
+    usage::cpu_time,
+};
 
-use crate::{Outcome, child_event::now, cpu_time::cpu_time, member::end_with_parent};
+use crate::child_event::now;
 
 /// A cluster of agents in child processes, which are killed on drop.
 pub(crate) struct SerfCluster {
@@ -28,7 +32,7 @@ pub(crate) struct SerfCluster {
 
 /// An agent, killed on drop.
 struct Agent {
-    child: Child,
+    process: Process,
     /// The live members that it knows, itself included.
     members: BTreeSet<String>,
 }
@@ -56,19 +60,18 @@ impl SerfCluster {
     }
 
     /// Starts an agent, which joins the first one.
-    pub(crate) fn add(&mut self) -> Outcome<()> {
+    pub(crate) fn add(&mut self) -> Outcome {
         let number = self.agents.len();
         let ports = self.ports.get(2 * number..2 * number + 2).ok_or("there are no more ports")?;
         let contact = self.ports.first().filter(|_| 0 < number);
-        let mut command = Command::new(env::current_exe()?);
+        let mut command = this_program()?;
         command.args([NAME, &format!("n{number}")]).args(ports.iter().map(ToString::to_string));
         command.args(contact.map(ToString::to_string));
-        command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut child = command.spawn()?;
-        let stdout = child.stdout.take().expect("invariant: its output is piped");
+        let mut process = Process::of(&mut command)?;
+        let stdout = process.take_output()?;
         let sender = self.sender.clone();
         thread::spawn(move || forward_events(number, stdout, &sender));
-        self.agents.push(Agent { child, members: BTreeSet::new() });
+        self.agents.push(Agent { process, members: BTreeSet::new() });
         Ok(())
     }
 
@@ -86,11 +89,11 @@ impl SerfCluster {
 
     /// Returns the CPU time of all agents since they started.
     pub(crate) fn cpu_time(&self) -> Outcome<Duration> {
-        Ok(cpu_time(self.agents.iter().map(|agent| agent.child.id()))?)
+        self.agents.iter().map(|agent| cpu_time(agent.process.id())).sum()
     }
 
     /// Handles events for some time.
-    pub(crate) fn listen_for(&mut self, span: Duration) -> Outcome<()> {
+    pub(crate) fn listen_for(&mut self, span: Duration) -> Outcome {
         let until = now() + span.as_micros() as u64;
         while self.listen(until)? {}
         Ok(())
@@ -112,14 +115,6 @@ impl SerfCluster {
     }
 }
 
-impl Drop for Agent {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// Returns the version of serf; `None` if there is no such program.
 pub(crate) fn version() -> Outcome<Option<String>> {
     let output = match Command::new("serf").arg("version").stdin(Stdio::null()).output() {
@@ -132,7 +127,7 @@ pub(crate) fn version() -> Outcome<Option<String>> {
 }
 
 /// Becomes an agent of serf that ends with its parent.
-pub(crate) fn run(args: &[String]) -> Outcome<()> {
+pub(crate) fn run(args: &[String]) -> Outcome {
     end_with_parent()?;
     let [name, port, rpc_port, contact @ ..] = args else { return Err("ports are missing".into()) };
     let mut command = Command::new("serf");
@@ -160,9 +155,9 @@ fn free_ports(count: usize) -> Outcome<Vec<u16>> {
     }
 }
 
-fn forward_events(by: usize, stdout: ChildStdout, events: &SyncSender<LogEvent>) {
+fn forward_events(by: usize, stdout: impl BufRead, events: &SyncSender<LogEvent>) {
     let mut last = String::new();
-    for line in BufReader::new(stdout).lines().map_while(Result::ok) {
+    for line in stdout.lines().map_while(Result::ok) {
         // The receiver is gone when the cluster ends.
         if parse(by, &line).is_some_and(|event| events.send(event).is_err()) {
             return;

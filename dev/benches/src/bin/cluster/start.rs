@@ -3,9 +3,10 @@
 
 use std::{path::Path, time::Duration};
 
+use rumormill_benches::{Outcome, statistics::median};
+
 use crate::{
-    Outcome,
-    busy_loops::BusyLoops,
+    busy_loops,
     child_event::now,
     options::{Options, Part, Transports},
     row::{Required, Row},
@@ -52,7 +53,7 @@ fn start_nodes(
     options: &Options,
 ) -> Outcome<Round> {
     let mut cluster = TestCluster::start(transports, temp_dir, 1)?;
-    let _busy_loops = BusyLoops::start(options.busy)?;
+    let _busy_loops = busy_loops::start(options.busy)?;
     let start = now();
     for node in 1..nodes {
         cluster.add()?;
@@ -67,7 +68,7 @@ fn start_nodes(
 
 fn start_agents(nodes: usize, options: &Options) -> Outcome<Round> {
     let mut cluster = SerfCluster::start_first(nodes)?;
-    let _busy_loops = BusyLoops::start(options.busy)?;
+    let _busy_loops = busy_loops::start(options.busy)?;
     let start = now();
     for _ in 1..nodes {
         cluster.add()?;
@@ -136,16 +137,8 @@ fn in_seconds(seconds: f64) -> String {
 
 /// Returns the medians of the time, the CPU time and the number of suspicions.
 fn medians(rounds: &[Round]) -> [f64; 3] {
-    let median = |value: fn(&Round) -> f64| {
-        let mut values: Vec<f64> = rounds.iter().map(value).collect();
-        values.sort_by(f64::total_cmp);
-        values.get(values.len() / 2).copied().unwrap_or_default()
-    };
-    [
-        median(|round| round.seconds),
-        median(|round| round.cpu),
-        median(|round| round.suspicions as f64),
-    ]
+    let of = |figure: fn(&Round) -> f64| median(rounds.iter().map(figure));
+    [of(|round| round.seconds), of(|round| round.cpu), of(|round| round.suspicions as f64)]
 }
 
 /// The suspicions that are allowed in a round.

@@ -3,11 +3,11 @@
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use rand::random_range;
+use rumormill_benches::Outcome;
 use rumormill_transport_api::NodeId;
 use rustix::process::Signal;
 
 use crate::{
-    Outcome,
     child_event::now,
     node::NodeProcess,
     options::{Options, Part, Transports},
@@ -44,9 +44,9 @@ fn run_once(cluster: &mut TestCluster<'_>, times: usize) -> Outcome<usize> {
     for _ in 0..times {
         cluster.listen_for(Duration::from_millis(random_range(1000..2000)))?;
         let stopped = random_range(0..cluster.nodes.len());
-        cluster.nodes[stopped].signal(Signal::STOP)?;
+        cluster.nodes[stopped].process.signal(Signal::STOP)?;
         cluster.listen_for(Duration::from_secs(3))?;
-        cluster.nodes[stopped].signal(Signal::CONT)?;
+        cluster.nodes[stopped].process.signal(Signal::CONT)?;
     }
     cluster.listen_for(SETTLE_TIME)?;
     Ok(cluster.failed.len())
@@ -69,8 +69,8 @@ fn stop_repeatedly(cluster: &mut TestCluster<'_>, count: usize, span: Duration) 
     Ok(cluster.failed.iter().filter(|(node, ..)| healthy.contains(node)).count())
 }
 
-fn signal_all(nodes: &[NodeProcess], signal: Signal) -> Outcome<()> {
-    nodes.iter().try_for_each(|node| node.signal(signal))
+fn signal_all(nodes: &[NodeProcess], signal: Signal) -> Outcome {
+    nodes.iter().try_for_each(|node| node.process.signal(signal))
 }
 
 /// How long to wait for reports after the last stop.

@@ -2,8 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    env,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
         atomic::{AtomicUsize, Ordering::Relaxed},
         mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
@@ -11,21 +10,18 @@ use std::{
     time::Duration,
 };
 
+use rumormill_benches::{Outcome, usage::cpu_time};
 use rumormill_transport_api::NodeId;
 use rustix::process::Signal;
 
 use crate::{
-    Outcome,
     child_event::{ChildEvent, EventKind, now},
-    cpu_time::cpu_time,
     node::NodeProcess,
     options::Transports,
 };
 
 /// A cluster of child processes, and the events that they print.
 pub(crate) struct TestCluster<'a> {
-    /// The program of its processes.
-    program: PathBuf,
     transports: Transports,
     temp_dir: &'a Path,
     pub(crate) nodes: Vec<NodeProcess>,
@@ -39,27 +35,14 @@ pub(crate) struct TestCluster<'a> {
     /// The suspicions that were reported: the accuser, and the number of the node that reported it.
     suspected: Vec<(NodeId, usize)>,
     joined: BTreeSet<usize>,
-    /// The nodes that have received replies to all of their requests.
-    pub(crate) replied: BTreeSet<usize>,
     killed: BTreeSet<usize>,
 }
 
 impl<'a> TestCluster<'a> {
     /// Starts `count` nodes that do not know each other.
     pub(crate) fn start(transports: Transports, temp_dir: &'a Path, count: usize) -> Outcome<Self> {
-        Self::of_program(&env::current_exe()?, transports, temp_dir, count)
-    }
-
-    /// Starts `count` nodes of a build of this program.
-    pub(crate) fn of_program(
-        program: &Path,
-        transports: Transports,
-        temp_dir: &'a Path,
-        count: usize,
-    ) -> Outcome<Self> {
         let (sender, events) = sync_channel(MAX_QUEUED_EVENTS);
         let mut cluster = Self {
-            program: program.into(),
             transports,
             temp_dir,
             nodes: Vec::new(),
@@ -69,7 +52,6 @@ impl<'a> TestCluster<'a> {
             failed: Vec::new(),
             suspected: Vec::new(),
             joined: BTreeSet::new(),
-            replied: BTreeSet::new(),
             killed: BTreeSet::new(),
         };
         for _ in 0..count {
@@ -105,10 +87,9 @@ impl<'a> TestCluster<'a> {
     }
 
     /// Starts another node, and does not wait for it.
-    pub(crate) fn add(&mut self) -> Outcome<()> {
+    pub(crate) fn add(&mut self) -> Outcome {
         let number = NUMBER.fetch_add(1, Relaxed);
         self.nodes.push(NodeProcess::start(
-            &self.program,
             number,
             self.transports,
             self.temp_dir,
@@ -119,7 +100,7 @@ impl<'a> TestCluster<'a> {
     }
 
     /// Tells a node to join another one; both are indexes.
-    pub(crate) fn join(&mut self, node: usize, contact: usize) -> Outcome<()> {
+    pub(crate) fn join(&mut self, node: usize, contact: usize) -> Outcome {
         let identity_and_addrs =
             self.nodes[contact].identity_and_addrs.as_ref().and_then(|(_, addrs)| addrs.first());
         let addr = identity_and_addrs.ok_or("it does not listen")?.clone();
@@ -127,7 +108,7 @@ impl<'a> TestCluster<'a> {
     }
 
     /// Tells a node to join another one, and waits until it has joined.
-    pub(crate) fn join_and_wait(&mut self, node: usize, contact: usize) -> Outcome<()> {
+    pub(crate) fn join_and_wait(&mut self, node: usize, contact: usize) -> Outcome {
         self.join(node, contact)?;
         let number = self.nodes[node].number;
         self.wait("two nodes did not meet", CLUSTER_TIMEOUT, |cluster| {
@@ -141,7 +122,7 @@ impl<'a> TestCluster<'a> {
         self.views.remove(&node.number);
         self.killed.insert(node.number);
         let at = now();
-        node.signal(Signal::KILL)?;
+        node.process.signal(Signal::KILL)?;
         Ok((node.node().ok_or("it has not said who it is")?, at))
     }
 
@@ -157,7 +138,7 @@ impl<'a> TestCluster<'a> {
 
     /// Returns the CPU time of all nodes since they started.
     pub(crate) fn cpu_time(&self) -> Outcome<Duration> {
-        Ok(cpu_time(self.nodes.iter().map(NodeProcess::process))?)
+        self.nodes.iter().map(|node| cpu_time(node.process.id())).sum()
     }
 
     /// Returns how often a node reported that it suspects another one itself.
@@ -174,7 +155,7 @@ impl<'a> TestCluster<'a> {
         otherwise: &str,
         timeout: Duration,
         mut is_done: impl FnMut(&Self) -> bool,
-    ) -> Outcome<()> {
+    ) -> Outcome {
         let until = now() + timeout.as_micros() as u64;
         while !is_done(self) {
             if !self.listen(until)? {
@@ -187,7 +168,7 @@ impl<'a> TestCluster<'a> {
     }
 
     /// Handles events for some time.
-    pub(crate) fn listen_for(&mut self, span: Duration) -> Outcome<()> {
+    pub(crate) fn listen_for(&mut self, span: Duration) -> Outcome {
         let until = now() + span.as_micros() as u64;
         while self.listen(until)? {}
         Ok(())
@@ -209,7 +190,6 @@ impl<'a> TestCluster<'a> {
                 });
             }
             EventKind::Met => _ = self.joined.insert(by),
-            EventKind::Replied => _ = self.replied.insert(by),
             EventKind::Unmet(why) => return Err(format!("a node reached no other: {why}").into()),
             EventKind::Here(node) => self.view(by, |view| _ = view.insert(node, at)),
             EventKind::Suspected(_, accuser) => self.suspected.push((accuser, by)),
