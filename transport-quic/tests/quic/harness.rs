@@ -2,7 +2,6 @@
 
 use std::{
     fmt::Debug,
-    future::Future,
     sync::atomic::{AtomicU32, Ordering::Relaxed},
     time::Duration,
 };
