@@ -2,9 +2,10 @@
 
 use crate::support::{
     accept, accept_raw_peer, addr, batch, connect, counted, dial, dial_from, is_busy, listen,
-    poll_once, raw_peer, recv, send, send_raw, socket_addr, soon, until,
+    poll_once, raw_peer, recv, send, send_raw, socket_addr,
 };
 use bytes::Bytes;
+use rumormill_testkit::{soon, until};
 use rumormill_transport_api::{
     Batch, Caps, Context, Error, Expect, Listener, Options, Reader, Target, Transport, Writer,
     with_causes,
@@ -231,7 +232,7 @@ async fn names_and_wildcards_can_be_dialled() {
 async fn ipv6_works_where_there_is_any() {
     let udp = Udp::default();
     let Ok(mut listener) = udp.listen(&addr("udp://[::1]:0")).await else {
-        return rumormill_skip::skip("there is no IPv6");
+        return rumormill_testkit::skip("there is no IPv6");
     };
     let (dialled, accepted) = connect(&udp, &mut listener).await;
     assert_eq!(dialled.info.local, accepted.info.remote);
@@ -244,7 +245,7 @@ async fn ipv6_works_where_there_is_any() {
 async fn both_families_can_share_a_port() {
     let udp = Udp::default();
     let Ok(v6) = udp.listen(&addr("udp://[::]:0")).await else {
-        return rumormill_skip::skip("there is no IPv6");
+        return rumormill_testkit::skip("there is no IPv6");
     };
     let port = socket_addr(v6.addr()).port();
     let v4 = udp.listen(&addr(&format!("udp://0.0.0.0:{port}"))).await;

@@ -1,23 +1,23 @@
 //! How dialers know a listener: by hashes, or by an authority.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use quinn::{Endpoint, ServerConfig, crypto::rustls::QuicServerConfig};
-use rcgen::{CertificateParams, KeyPair};
 use ring::digest::{SHA256, digest};
 use rumormill_identity::tls::provider;
+use rumormill_testkit::Certificate;
 use rumormill_transport_api::{Addr, Error, Expect, Listener, Target, Transport};
 use rumormill_transport_webtransport::WebTransport;
 use rustls::{
-    pki_types::PrivateKeyDer,
+    pki_types::{CertificateDer, PrivateKeyDer},
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::support::{listen, soon};
+use crate::support::{WAIT, listen};
 
 async fn dial(addr: &str) -> Result<(), Error> {
     let target = addr.parse::<Addr>().expect("an address").into();
-    soon(WebTransport::default().dial(&target)).await.map(drop)
+    WAIT.soon(WebTransport::default().dial(&target)).await.map(drop)
 }
 
 #[tokio::test]
@@ -26,25 +26,25 @@ async fn a_listener_is_known_by_the_hashes_in_its_address() {
     let addr = listener.addr().to_string();
     let bare = addr.split('?').next().unwrap().to_owned();
     let target = listener.addr().clone().into();
-    let dialled = soon(WebTransport::default().dial(&target)).await.unwrap();
+    let dialled = WAIT.soon(WebTransport::default().dial(&target)).await.unwrap();
     assert!(dialled.info.caps.secure);
-    assert_eq!(soon(listener.accept()).await.unwrap().info.proof, None);
+    assert_eq!(WAIT.soon(listener.accept()).await.unwrap().info.proof, None);
 
     let error = dial(&format!("{bare}?cert_hash={}", "00".repeat(32))).await.unwrap_err();
     assert!(matches!(error, Error::Unproven { .. }), "{error:?}");
     assert!(error.to_string().contains("dial its current address"), "{error}");
     // Nodes verify each other above the transport.
-    let conn = soon(WebTransport::default().dial(&bare.parse::<Addr>().unwrap().into())).await;
+    let conn = WAIT.soon(WebTransport::default().dial(&bare.parse::<Addr>().unwrap().into())).await;
     assert!(!conn.unwrap().info.caps.secure);
 }
 
 #[tokio::test]
 async fn a_listener_with_the_certificate_but_not_its_key_is_refused() {
-    let [key, other] = [(); 2].map(|()| KeyPair::generate().unwrap());
-    let certificate = CertificateParams::default().self_signed(&key).unwrap().der().clone();
+    let [own, other] = ["localhost"; 2].map(Certificate::self_signed);
+    let certificate = CertificateDer::from(own.der);
     let hash: String =
         digest(&SHA256, &certificate).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    let other = PrivateKeyDer::try_from(other.serialize_der()).unwrap();
+    let other = PrivateKeyDer::try_from(other.key_der).unwrap();
     let other = provider().key_provider.load_private_key(other).unwrap();
     let shown = SingleCertAndKey::from(CertifiedKey::new(vec![certificate], other));
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
@@ -56,7 +56,7 @@ async fn a_listener_with_the_certificate_but_not_its_key_is_refused() {
     let config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).unwrap()));
     let listener = Endpoint::server(config, ([127, 0, 0, 1], 0).into()).unwrap();
     let addr = format!("wt://{}?cert_hash={hash}", listener.local_addr().unwrap());
-    let handshake = soon(async { listener.accept().await.unwrap().await.map(drop) });
+    let handshake = WAIT.soon(async { listener.accept().await.unwrap().await.map(drop) });
     let (dialled, accepted) = tokio::join!(dial(&addr), handshake);
     assert!(dialled.is_err() && accepted.is_err(), "{dialled:?}, {accepted:?}");
 }
@@ -65,29 +65,14 @@ async fn a_listener_with_the_certificate_but_not_its_key_is_refused() {
 async fn an_identity_cannot_be_expected() {
     let addr = listen("").await.addr().clone();
     let target = Target { expect: Expect::Name("localhost".into()), ..Target::new(addr) };
-    let dialled = soon(WebTransport::default().dial(&target)).await;
+    let dialled = WAIT.soon(WebTransport::default().dial(&target)).await;
     assert!(matches!(dialled, Err(Error::Unsupported { .. })));
-}
-
-/// Writes a certificate for `localhost` that is its own authority, and its key.
-fn certify(directory: &Path) {
-    let key = KeyPair::generate().expect("a key");
-    let params = CertificateParams::new(["localhost".to_owned()]).expect("a name");
-    let certificate = params.self_signed(&key).expect("a certificate");
-    std::fs::write(directory.join("cert.pem"), certificate.pem()).expect("a file");
-    let path = directory.join("key.pem");
-    std::fs::write(&path, key.serialize_pem()).expect("a file");
-    #[cfg(unix)]
-    {
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o600);
-        std::fs::set_permissions(path, mode).expect("permissions");
-    }
 }
 
 #[tokio::test]
 async fn a_listener_is_known_by_its_authority() {
     let directory = tempfile::tempdir().unwrap();
-    certify(directory.path());
+    Certificate::self_signed("localhost").write(directory.path());
     let files = directory.path().display();
     let mut listener = listen(&format!("?cert={files}/cert.pem&key={files}/key.pem")).await;
     let addr = listener.addr().to_string();

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use rcgen::{CertifiedKey, KeyPair};
 use rumormill_broker::{Config, Limits, Principal};
+use rumormill_testkit::{Certificate, soon, until};
 use rumormill_transport_api::Addr;
 use tempfile::TempDir;
 use tokio::{
@@ -23,13 +23,7 @@ use super::{
     accounts::{only_for, write_as},
     raw_client::{RawClient, any_topic, listen, start},
 };
-use crate::client::{
-    scripted_broker::{wait_until, within},
-    test_broker::TestBroker,
-};
-
-/// It is its own authority.
-type Certificate = CertifiedKey<KeyPair>;
+use crate::client::test_broker::TestBroker;
 
 struct TlsBroker {
     test: TestBroker,
@@ -40,16 +34,12 @@ struct TlsBroker {
     _folder: TempDir,
 }
 
-fn certificate(name: &str) -> Certificate {
-    rcgen::generate_simple_self_signed([name.into()]).expect("a certificate")
-}
-
 impl TlsBroker {
     /// `files` are options with the contents of their files.
     async fn start(config: Config, files: &[(&str, String)], options: &str) -> Self {
-        let (folder, certificate) = (TempDir::new().expect("a folder"), certificate("localhost"));
-        let own =
-            [("cert", certificate.cert.pem()), ("key", certificate.signing_key.serialize_pem())];
+        let (folder, certificate) =
+            (TempDir::new().expect("a folder"), Certificate::self_signed("localhost"));
+        let own = [("cert", certificate.pem.clone()), ("key", certificate.key_pem.clone())];
         let write = |(option, text): &(&str, String)| write_as(folder.path(), option, text, 0o600);
         let files = own.iter().chain(files).map(write).collect::<Vec<_>>().join("&");
         let (test, addr) = start(config, &format!("?{files}{options}")).await;
@@ -70,22 +60,22 @@ impl TlsBroker {
         text: &str,
     ) -> String {
         let mut roots = RootCertStore::empty();
-        roots.add(self.certificate.cert.der().clone()).expect("a certificate");
+        roots.add(self.certificate.der.clone().into()).expect("a certificate");
         let builder = ClientConfig::builder_with_provider(rumormill_identity::tls::provider());
         let builder = builder.with_protocol_versions(&[version]).expect("a version that it has");
         let builder = builder.with_root_certificates(roots);
         let config = match shown {
             Some(it) => {
-                let key = PrivateKeyDer::try_from(it.signing_key.serialize_der()).expect("a key");
-                builder.with_client_auth_cert(vec![it.cert.der().clone()], key).expect("a pair")
+                let key = PrivateKeyDer::try_from(it.key_der.clone()).expect("a key");
+                builder.with_client_auth_cert(vec![it.der.clone().into()], key).expect("a pair")
             }
             None => builder.with_no_client_auth(),
         };
         let name = "localhost".try_into().expect("a name");
         let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
-        let Ok(mut tls) = within(connecting).await else { return String::new() };
+        let Ok(mut tls) = soon(connecting).await else { return String::new() };
         drop(tls.write_all(text.as_bytes()).await);
-        within(BufReader::new(tls).lines().next_line()).await.ok().flatten().unwrap_or_default()
+        soon(BufReader::new(tls).lines().next_line()).await.ok().flatten().unwrap_or_default()
     }
 }
 
@@ -95,9 +85,9 @@ async fn dial(addr: &Addr) -> TcpStream {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_is_required_and_proves_its_name() {
-    let [known, stranger] = ["billing.example"; 2].map(certificate);
+    let [known, stranger] = ["billing.example"; 2].map(Certificate::self_signed);
     let only = only_for(Principal::Name("billing.example".into()));
-    let broker = TlsBroker::start(only, &[("ca", known.cert.pem())], "").await;
+    let broker = TlsBroker::start(only, &[("ca", known.pem.clone())], "").await;
     for (shown, wanted) in [(Some(&known), "+OK"), (Some(&stranger), ""), (None, "")] {
         let stream = broker.after_info().await;
         assert_eq!(broker.first_line(stream, (&TLS13, shown), "SUB a 1\r\n").await, wanted);
@@ -110,9 +100,10 @@ async fn a_listed_certificate_is_a_user() {
     for (name, wanted) in
         [("billing.example", "+OK"), ("b.example", "-ERR 'Authorization Violation'")]
     {
-        let (shown, only) = (certificate(name), only_for(Principal::Name("billing".into())));
+        let (shown, only) =
+            (Certificate::self_signed(name), only_for(Principal::Name("billing".into())));
         let broker =
-            TlsBroker::start(only, &[("ca", shown.cert.pem()), accounts.clone()], "").await;
+            TlsBroker::start(only, &[("ca", shown.pem.clone()), accounts.clone()], "").await;
         let stream = broker.after_info().await;
         assert_eq!(broker.first_line(stream, (&TLS13, Some(&shown)), "SUB a 1\r\n").await, wanted);
     }
@@ -161,10 +152,10 @@ async fn a_health_check_is_no_refused_client() {
         let broker = TlsBroker::start(any_topic(Limits::default()), &[], options).await;
         drop(dial(&broker.addr).await);
         let resetting = dial(&broker.addr).await;
-        wait_until(|| broker.test.broker.stats().accepted == 2).await;
+        until(|| broker.test.broker.stats().accepted == 2).await;
         resetting.set_zero_linger().expect("a socket");
         drop(resetting);
-        wait_until(|| broker.test.broker.stats().conns == 0).await;
+        until(|| broker.test.broker.stats().conns == 0).await;
         let stats = broker.test.broker.stats();
         assert_eq!((stats.closed, stats.cut.len()), (2, 0), "{options} {:?}", stats.cut);
     }

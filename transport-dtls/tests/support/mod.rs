@@ -1,16 +1,16 @@
 //! What several tests need.
 
-pub(crate) mod pki;
 pub(crate) mod relay;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use rumormill_identity::SecretKey;
+use rumormill_testkit::{Authority, KeyType, soon};
 use rumormill_transport_api::{
-    Batch, Context, Counters, Error, Listener, NodeId, Reader, Transport, Writer, bytes::Bytes,
+    Batch, Context, Counters, Credentials, Error, Listener, NodeId, Reader, Transport, Writer,
+    bytes::Bytes,
 };
 use rumormill_transport_dtls::{Dtls, DtlsConn, DtlsListener, Settings};
-use tokio::time::timeout;
 
 /// Returns a node and its transport.
 pub(crate) fn node() -> (NodeId, Dtls) {
@@ -24,11 +24,6 @@ pub(crate) fn counted_node() -> (NodeId, Dtls, Arc<Counters>) {
     let context = Context { credentials: Some(key.credentials().into()), ..Context::default() };
     let counters = context.counters.clone();
     (key.node(), Dtls::new(Settings::default(), &context).expect("a transport"), counters)
-}
-
-/// Awaits a future, and panics if it takes very long.
-pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
-    timeout(Duration::from_secs(30), future).await.expect("less than 30 s")
 }
 
 pub(crate) async fn listen(dtls: &Dtls) -> DtlsListener {
@@ -46,4 +41,21 @@ pub(crate) async fn send(writer: &mut impl Writer, message: impl Into<Bytes>) {
 pub(crate) async fn recv(reader: &mut impl Reader) -> Result<Vec<Bytes>, Error> {
     let mut into = Vec::new();
     soon(reader.recv(&mut into)).await.map(|()| into)
+}
+
+/// Returns the transport of a peer that has this name from an authority.
+pub(crate) fn certified(
+    authority: &Authority,
+    name: &str,
+    key_type: KeyType,
+) -> Result<Dtls, Error> {
+    let certificate = authority.issue(&[name], Authority::FAR_FUTURE, key_type);
+    let credentials = Credentials {
+        node: SecretKey::generate().node(),
+        chain: vec![certificate.der],
+        key: certificate.key_der.into(),
+        authorities: vec![authority.certificate().der.clone()],
+    };
+    let context = Context { credentials: Some(credentials.into()), ..Context::default() };
+    Dtls::new(Settings::default(), &context)
 }

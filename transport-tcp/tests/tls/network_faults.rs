@@ -1,9 +1,10 @@
 //! Tests over paths that delay, split, alter and lose data.
 
-use std::{collections::VecDeque, env, io, process::Stdio, time::Duration};
+use std::{collections::VecDeque, io, time::Duration};
 
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill_testkit::{in_namespaces, soon};
 use rumormill_transport_api::{
     Addr, AnyConn, AnyReader, AnyWriter, Batch, Error, Listener, Reader, Writer,
 };
@@ -18,7 +19,7 @@ use tokio::{
 };
 
 use crate::tls::{
-    node::{Node, accept, close, recv_to_end, send, soon},
+    node::{Node, accept, close, recv_to_end, send},
     raw_peer::read_to_end,
 };
 
@@ -34,7 +35,7 @@ async fn check_one_way(mut writer: AnyWriter, mut reader: AnyReader) {
     let sending = async {
         for batch in 0..20 {
             let mut batch: Batch = (batch * 5..batch * 5 + 5).map(message).collect();
-            soon("sending", writer.send(&mut batch)).await.unwrap();
+            soon(writer.send(&mut batch)).await.unwrap();
         }
         close(&mut writer).await;
     };
@@ -131,7 +132,7 @@ async fn recv_error_after_tampering(
     let (mut dialled, mut accepted) = tokio::join!(dialling, accept(&mut listener));
     send(&mut dialled.writer, "whole").await;
     let mut arrived = Vec::new();
-    soon("receiving", accepted.reader.recv(&mut arrived)).await.unwrap();
+    soon(accepted.reader.recv(&mut arrived)).await.unwrap();
     start_tampering.send(()).unwrap();
     send(&mut dialled.writer, "not whole").await;
     let (arrived, end) = recv_to_end(&mut accepted.reader).await;
@@ -168,33 +169,9 @@ async fn plaintext_inside_a_session_is_a_protocol_error() {
 /// rest, and TCP sends them again.
 #[test]
 fn a_path_that_loses_packets_loses_nothing() {
-    const INSIDE: &str = "RUMORMILL_TEST_IN_A_LOSSY_NETWORK";
-    const SET_UP: &str = "ip link set lo mtu 1500 up && \
-        tc qdisc add dev lo root tbf rate 20mbit burst 6000 limit 8000 && exec \"$@\"";
-    if env::var_os(INSIDE).is_some() {
-        return in_a_lossy_network();
-    }
-    let (_, module) = module_path!().split_once("::").unwrap();
-    let this_test = format!("{module}::a_path_that_loses_packets_loses_nothing");
-    let mut inside = std::process::Command::new("unshare");
-    inside.args(["-Urn", "sh", "-c", SET_UP, "sh"]).arg(env::current_exe().unwrap());
-    inside.args(["--exact", &this_test, "--nocapture"]);
-    inside.env(INSIDE, "").stdin(Stdio::null());
-    match inside.output() {
-        Ok(output) if output.status.success() => {
-            let output = String::from_utf8_lossy(&output.stdout);
-            assert!(output.contains("1 passed"), "the test did not run: {output}");
-        }
-        Ok(output) if String::from_utf8_lossy(&output.stdout).contains("running 1 test") => {
-            panic!(
-                "{}{}",
-                String::from_utf8_lossy(&output.stdout),
-                String::from_utf8_lossy(&output.stderr)
-            )
-        }
-        Ok(output) => rumormill_skip::skip(String::from_utf8_lossy(&output.stderr)),
-        Err(error) => rumormill_skip::skip(format!("`unshare` does not run: {error}")),
-    }
+    const SET_UP: &str = "ip link set lo mtu 1500 up
+        tc qdisc add dev lo root tbf rate 20mbit burst 6000 limit 8000";
+    in_namespaces(SET_UP, in_a_lossy_network);
 }
 
 #[tokio::main(flavor = "current_thread")]
