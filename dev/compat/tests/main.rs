@@ -5,4 +5,5 @@ mod programs;
 mod state_dirs;
 
 // The recorded modules of `api` name it at the root.
+#[cfg(unix)]
 use api::is;
