@@ -56,6 +56,7 @@ use self::{
 /// It prefers AES-128 with SHA-256, which is as strong as the keys of nodes. A handshake hashes much,
 /// and SHA-384 takes longer.
 pub fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see the decisions")]
     let mut provider = rustls::crypto::ring::default_provider();
     let preferred = CipherSuite::TLS13_AES_128_GCM_SHA256;
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != preferred);

@@ -14,7 +14,6 @@ use rumormill_discovery::{Error, excerpt};
 use rumormill_transport_api::with_causes;
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use tokio::{
@@ -135,7 +134,9 @@ fn connector(authorities: &str) -> Option<TlsConnector> {
     let mut roots = RootCertStore::empty();
     let certificates = CertificateDer::pem_slice_iter(authorities.as_bytes()).map_while(Result::ok);
     let (added, _) = roots.add_parsable_certificates(certificates);
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see the decisions")]
+    let provider = rustls::crypto::ring::default_provider();
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider));
     let config = builder.with_safe_default_protocol_versions().ok()?.with_root_certificates(roots);
     (added > 0).then(|| Arc::new(config.with_no_client_auth()).into())
 }

@@ -91,7 +91,7 @@ impl SignatureVerifier for Signatures {
         let certificate = EndEntityCert::try_from(&certificate)
             .map_err(|_| CryptoError::CertificateParseFailed)?;
         // The scheme names a hash, and in DTLS 1.2 each curve may go with each of them.
-        let supported = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let supported = rumormill_identity::tls::provider().signature_verification_algorithms;
         let of_scheme = supported.mapping.iter().filter(|(of, _)| *of == scheme);
         let mut algorithms = of_scheme.flat_map(|(_, algorithms)| *algorithms);
         let is_valid = algorithms

@@ -306,7 +306,7 @@ impl ResolvesClientCert for NoCertificate {
 fn certificate_without_node_key() -> SingleCertAndKey {
     let certificate = Certificate::self_signed("a.example");
     let secret = PrivateKeyDer::try_from(certificate.key_der).unwrap();
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = rumormill_identity::tls::provider();
     CertifiedKey::from_der(vec![certificate.der.into()], secret, &provider).unwrap().into()
 }
 
