@@ -15,6 +15,10 @@ impl Check {
     /// # Panics
     /// If the transport breaks the contract, or the check takes longer than two minutes, or ten on Windows.
     pub fn run(&self, fixture: impl FnOnce() -> Fixture) -> Applicable {
+        self.run_boxed(Box::new(fixture))
+    }
+
+    fn run_boxed(&self, fixture: MakeFixture<'_>) -> Applicable {
         let result = block_on(async {
             let fixture = fixture();
             if fixture.paused {
@@ -25,6 +29,10 @@ impl Check {
         result.unwrap_or_else(|_| panic!("the check '{}' hung", self.name))
     }
 }
+
+/// Each test has a closure of its own type. A function that took it unboxed would be compiled for each
+/// test again, with tokio's runtime.
+type MakeFixture<'a> = Box<dyn FnOnce() -> Fixture + 'a>;
 
 /// Runs a future on a runtime of its own.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -42,10 +50,14 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
 /// # Panics
 /// If the transport breaks the contract, or there is no such check.
 pub fn run(name: &str, path: &str, fixture: impl FnOnce() -> Fixture) {
+    run_boxed(name, path, Box::new(fixture));
+}
+
+fn run_boxed(name: &str, path: &str, fixture: MakeFixture<'_>) {
     let check = CHECKS.iter().find(|check| check.name == name);
     let check = check.unwrap_or_else(|| panic!("there is no check '{name}'"));
     let run = || {
-        if let Applicable::No(why) = check.run(fixture) {
+        if let Applicable::No(why) = check.run_boxed(fixture) {
             process::print_line(&format!("{name}{NOT_APPLICABLE}{why}"));
         }
     };
@@ -60,8 +72,13 @@ pub fn run(name: &str, path: &str, fixture: impl FnOnce() -> Fixture) {
 /// If the test fails there.
 pub fn run_alone(path: &str, check: impl FnOnce()) {
     if std::env::var_os(ALONE).is_some() {
-        return check();
+        check();
+    } else {
+        start_alone(path);
     }
+}
+
+fn start_alone(path: &str) {
     let test = path.split_once("::").map_or(path, |(_, test)| test);
     let program = std::env::current_exe().expect("the path of this program");
     let output = Command::new(program)

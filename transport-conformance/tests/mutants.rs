@@ -38,28 +38,44 @@ fn unrun_without_raw() -> Vec<&'static str> {
     names
 }
 
-/// One test covers all defects, because some checks measure the whole process, in which nothing
-/// else may run.
 #[test]
-fn each_defect_fails_its_check_and_no_other() {
-    let path = concat!(module_path!(), "::each_defect_fails_its_check_and_no_other");
-    run_alone(path, check_all_defects);
+fn a_transport_without_a_defect_passes_all_checks() {
+    let path = concat!(module_path!(), "::a_transport_without_a_defect_passes_all_checks");
+    run_alone(path, || {
+        assert_eq!(failed(None), [""; 0], "without a defect");
+        assert_eq!(unrun_without_raw(), NEED_RAW, "without a raw dialer");
+    });
 }
 
-fn check_all_defects() {
-    assert_eq!(failed(None), [""; 0], "without a defect");
-    assert_eq!(unrun_without_raw(), NEED_RAW, "without a raw dialer");
-    let wrong: Vec<_> = DEFECTS
+#[test]
+fn each_check_has_one_defect() {
+    let mut covered: Vec<_> = DEFECTS.iter().map(|(_, check)| *check).collect();
+    let mut checks: Vec<_> = CHECKS.iter().map(|check| check.name).collect();
+    covered.sort_unstable();
+    checks.sort_unstable();
+    assert_eq!(covered, checks);
+}
+
+// Some checks measure the whole process, in which nothing else may run. So two processes share the defects.
+
+#[test]
+fn each_even_defect_fails_its_check_and_no_other() {
+    let path = concat!(module_path!(), "::each_even_defect_fails_its_check_and_no_other");
+    run_alone(path, || check_every_second_defect(0));
+}
+
+#[test]
+fn each_odd_defect_fails_its_check_and_no_other() {
+    let path = concat!(module_path!(), "::each_odd_defect_fails_its_check_and_no_other");
+    run_alone(path, || check_every_second_defect(1));
+}
+
+fn check_every_second_defect(first: usize) {
+    let wrong: Vec<_> = DEFECTS[first..]
         .iter()
+        .step_by(2)
         .map(|(defect, check)| (defect, check, failed(Some(*defect))))
         .filter(|(_, check, failed)| failed[..] != [**check])
         .collect();
     assert!(wrong.is_empty(), "defect, the check for it, and those that failed: {wrong:#?}");
-    let (mut covered, mut checks): (Vec<_>, Vec<_>) = (
-        DEFECTS.iter().map(|(_, check)| *check).collect(),
-        CHECKS.iter().map(|check| check.name).collect(),
-    );
-    covered.sort_unstable();
-    checks.sort_unstable();
-    assert_eq!(covered, checks, "each check has one defect");
 }

@@ -1,10 +1,10 @@
 //! Checks of concurrent conns, of both directions at once, and of backpressure.
 
-use std::{future::ready, time::Duration};
+use std::{future::ready, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Delivery, Limits, Writer, serve};
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 
 use crate::{
     Fixture,
@@ -102,9 +102,15 @@ pub(crate) async fn a_thousand_conns_echo(fixture: Fixture) -> Applicable {
     }
     let conns = join_all("the next of a thousand dials", clients).await;
     let mut echoes = JoinSet::new();
+    let datagram_permits = Arc::new(Semaphore::new(MAX_DATAGRAM_EXCHANGES));
     for (number, mut conn) in conns {
+        let permits = datagram_permits.clone();
         echoes.spawn(async move {
             let delivery = conn.info.caps.delivery;
+            let _permit = match delivery {
+                Delivery::Datagram => permits.acquire().await.ok(),
+                Delivery::Stream => None,
+            };
             let sent: Vec<Bytes> = (0..3).map(|n| message(3 * number + n, 100)).collect();
             exchange(delivery, &mut conn.writer, &mut conn.reader, &sent).await;
             conn
@@ -118,13 +124,20 @@ pub(crate) async fn a_thousand_conns_echo(fixture: Fixture) -> Applicable {
 /// Waits for all tasks. The deadline follows their progress, since a busy machine is slow for all of them.
 async fn join_all<T: 'static>(what: &str, mut tasks: JoinSet<T>) -> Vec<T> {
     let mut results = Vec::new();
-    while let Some(joined) = soon(what, tasks.join_next()).await {
+    let late = |_| panic!("{what} took longer than {PROGRESS_TIMEOUT:?}");
+    while let Some(joined) = timeout(PROGRESS_TIMEOUT, tasks.join_next()).await.unwrap_or_else(late)
+    {
         results.push(joined.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())));
     }
     results
 }
 
 const CONNS: usize = 1000;
+/// Tasks that start together advance together, so the first one ends late.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(if cfg!(windows) { 120 } else { 60 });
+/// How many conns exchange datagrams at once. Datagrams have no flow control: more of them overflow the
+/// listener's socket, and on a busy machine their copies then crowd out the echoes.
+const MAX_DATAGRAM_EXCHANGES: usize = 64;
 /// More bytes than any transport should accept while the peer does not read.
 const MAX_IN_FLIGHT_BYTES: usize = 256 << 20;
 /// The time after which a `send` counts as waiting for the reader.
