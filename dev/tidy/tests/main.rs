@@ -6,4 +6,5 @@ mod layers;
 mod packages;
 mod rust_version;
 mod shape;
+mod targets;
 mod versions;
