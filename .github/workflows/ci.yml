@@ -5,12 +5,14 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 defaults:
@@ -19,22 +21,12 @@ defaults:
 
 jobs:
   linux:
-    name: ${{ matrix.stages }}
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: ${{ github.event_name == 'schedule' && 120 || 45 }}
     # .ci/tools is for Debian 12, and tests make network namespaces.
     container:
       image: rust:bookworm
       options: --privileged
-    strategy:
-      fail-fast: false
-      matrix:
-        stages:
-          - lint scripts licences features docs
-          - test linking releases
-          - web nats own-transport integrations
-          - pages discovery benches
-          - packages minimal-rust
     steps:
       - uses: actions/checkout@v5
         with:
@@ -45,12 +37,12 @@ jobs:
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
-        if: contains(matrix.stages, 'scripts') || contains(matrix.stages, 'discovery')
       - run: |
           git config --global --add safe.directory '*'
           apt-get -qq update
           apt-get -qq install --no-install-recommends python3-pip
-      - run: .ci/run ${{ matrix.stages }}
+      - run: .ci/run ${{ github.event_name == 'schedule' && 'all' || '' }}
+      - run: .ci/run minimal-rust
 
   portable:
     name: portable on ${{ matrix.os }}
