@@ -1,9 +1,17 @@
-//! Which nodes may be members of a cluster.
+//! Which nodes may be members of a cluster, and how a running node keeps to that.
+
+mod admitter;
+mod enrollment;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
 use rumormill_transport_api::NodeId;
 
+pub(crate) use self::admitter::Admitter;
+pub use self::{
+    admitter::{InviteError, RemoveError},
+    enrollment::{Setup, SetupError},
+};
 use crate::{
     config::{self, ProgramValues},
     tickets::Secret,

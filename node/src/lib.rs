@@ -3,41 +3,41 @@
 //! Programs use all of this through the crate `rumormill`, which also links the transports.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod builder;
-
+mod addresses;
 #[cfg(feature = "admin")]
 pub mod admin;
 #[cfg(feature = "admin")]
-mod admin_server;
+mod admin_api;
 mod admission;
 #[cfg(feature = "broker")]
-pub mod broker_server;
-#[cfg(feature = "broker")]
-mod broker_transports;
+mod broker;
 pub mod config;
-mod enrollment;
+mod join;
 // `rumormill` has it as `admin::json`. The program prints events with it, even without the admin API.
 #[cfg(feature = "json")]
 pub mod json;
 #[cfg(feature = "broker")]
 mod live_certificates;
+mod member_lookup;
+mod metrics;
+#[cfg(not(feature = "admin"))]
+mod no_admin;
 pub mod node;
-#[cfg(feature = "broker")]
-mod running_broker;
 mod startup;
 pub mod tickets;
 
 mod deprecated;
 
-pub use admission::Admission;
-pub use builder::NodeBuilder;
+pub use admission::{Admission, Setup, SetupError};
+#[cfg(feature = "broker")]
+#[doc(inline)]
+pub use broker::server as broker_server;
 #[doc(inline)]
 pub use config::{Preset, Settings};
 #[cfg(feature = "broker")]
 pub use deprecated::*;
-pub use enrollment::{Setup, SetupError};
 #[doc(inline)]
-pub use node::{Node, StartError};
+pub use node::{Node, StartError, builder::NodeBuilder};
 #[doc(no_inline)]
 pub use rumormill_endpoint::{Inbox, Message};
 #[doc(no_inline)]

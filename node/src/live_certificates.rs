@@ -1,5 +1,7 @@
 //! The certificates with which a broker listens, and which a reload replaces.
 
+use std::time::Duration;
+
 use rumormill_identity::Timestamp;
 #[cfg(feature = "identity")]
 pub(crate) use rumormill_identity::tls::LiveCredentials as LiveCertificates;
@@ -27,6 +29,21 @@ pub(crate) fn expires(certificates: &LiveCertificates) -> Timestamp {
 #[cfg(not(feature = "identity"))]
 pub(crate) fn expires(certificates: &LiveCertificates) -> Timestamp {
     match certificates.0 {}
+}
+
+/// Warns once a day in the last two weeks of a certificate.
+pub(crate) async fn warn_of_expiry(certificates: LiveCertificates) {
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    let mut ticks = tokio::time::interval(DAY);
+    loop {
+        ticks.tick().await;
+        let end = expires(&certificates);
+        if end.0 < Timestamp::now().0 + 14 * DAY.as_secs() {
+            tracing::warn!(
+                "the certificate of the broker expires at {end}; replace its files, and reload"
+            );
+        }
+    }
 }
 
 #[cfg(not(feature = "identity"))]

@@ -1,31 +1,20 @@
 //! A cluster node: endpoint, membership, metrics and admin API, started from a configuration.
 
-mod address_conflicts;
-mod address_watcher;
+mod addresses;
 #[cfg(feature = "admin")]
 mod admin;
-mod admitter;
-mod advertise;
+mod admission;
 #[cfg(feature = "broker")]
 mod brokers;
+pub(crate) mod builder;
 mod deprecated;
 mod error;
 mod expiry;
-mod interfaces;
-mod join_loop;
-mod join_status;
-mod lost_addresses;
-mod member_lookup;
-mod metrics;
-mod own_addresses;
-mod own_profile;
 mod protocols;
 mod reload;
 mod reload_status;
 mod start;
 mod state;
-mod steady;
-mod steady_interfaces;
 mod topics;
 
 use std::{
@@ -63,29 +52,28 @@ use tokio::{
 };
 
 #[cfg(feature = "admin")]
-use crate::admin_server::AdminHandle;
-use crate::config::{AdminTokens, Config, Settings, Token};
+use crate::admin::server::AdminHandle;
+use crate::{
+    addresses::OwnProfile,
+    admission::Admitter,
+    config::{AdminTokens, Config, Settings, Token},
+    join::{Discovery, JoinStatus},
+    metrics,
+};
 
-use self::{join_status::JoinStatus, own_profile::OwnProfile, reload_status::ReloadStatus};
+use self::reload_status::ReloadStatus;
 
-pub use admitter::{InviteError, RemoveError};
-pub use deprecated::*;
-#[cfg(not(feature = "admin"))]
-pub use error::NoAdmin;
-pub use error::{ReloadError, StartError};
-#[cfg(feature = "broker")]
-pub(crate) use expiry::warn_of_expiry;
-pub use join_loop::SourceStatus;
-pub use join_status::JoinAttempt;
-pub(crate) use metrics::AdmissionMetrics;
 #[doc(hidden)]
-pub use metrics::count_dropped_lines;
-pub use metrics::{Metrics, metrics_reference};
-#[cfg(feature = "admin")]
-pub(crate) use metrics::{Process, snake};
-#[cfg(feature = "broker")]
-pub(crate) use metrics::{broker_page, build_page};
-pub use reload_status::LastReload;
+pub use crate::metrics::count_dropped_lines;
+#[cfg(not(feature = "admin"))]
+pub use crate::no_admin::NoAdmin;
+pub use crate::{
+    admission::{InviteError, RemoveError},
+    join::{JoinAttempt, SourceStatus},
+    metrics::{LastReload, Metrics, metrics_reference},
+};
+pub use deprecated::*;
+pub use error::{ReloadError, StartError};
 pub(crate) use start::StartOptions;
 
 /// A cluster node: its endpoint, its membership, and the task that keeps it joined.
@@ -144,7 +132,7 @@ struct Inner {
     endpoint: Arc<Endpoint>,
     gossip: Arc<Gossip>,
     protocols: Protocols,
-    admitter: Arc<admitter::Admitter>,
+    admitter: Arc<Admitter>,
     state: ClusterState,
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
@@ -154,7 +142,7 @@ struct Inner {
     settings: Mutex<Settings>,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
-    profile: tokio::sync::Mutex<OwnProfile>,
+    profile: Arc<tokio::sync::Mutex<OwnProfile>>,
     /// The addresses of that profile: those of the node, and those of its broker.
     advertised: watch::Sender<Vec<Addr>>,
     announced: watch::Sender<Vec<Addr>>,
@@ -162,7 +150,7 @@ struct Inner {
     join_addrs: watch::Sender<Vec<Addr>>,
     is_ready: watch::Receiver<bool>,
     join_status: Arc<JoinStatus>,
-    discovery: Arc<join_loop::Discovery>,
+    discovery: Arc<Discovery>,
     join_task: AbortHandle,
     /// The tasks that watch the addresses of this machine and of the members, and the admission.
     address_tasks: Mutex<JoinSet<()>>,
@@ -358,6 +346,17 @@ impl Node {
         self.0.gossip.join(addr).await
     }
 
+    /// The last attempt to join at each address of [`Config::join`], the latest first. At most 256 are
+    /// remembered.
+    pub fn join_attempts(&self) -> Vec<JoinAttempt> {
+        self.0.join_status.last_attempts()
+    }
+
+    /// What each source of [`Settings::discover`] has found. Empty once the node has left.
+    pub fn sources(&self) -> Vec<SourceStatus> {
+        self.0.discovery.statuses()
+    }
+
     /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
     /// configuration has addresses to join, and its [`Readiness`] is neither starting nor draining.
     pub fn is_ready(&self) -> bool {
@@ -477,6 +476,15 @@ impl Node {
     /// Returns a reference that does not keep the node running.
     pub fn downgrade(&self) -> WeakNode {
         WeakNode(Arc::downgrade(&self.0))
+    }
+
+    /// Returns what a test needs to run a join loop of its own.
+    #[cfg(test)]
+    pub(crate) fn parts_for_joining(
+        &self,
+    ) -> (Arc<Endpoint>, Arc<Gossip>, Arc<JoinStatus>, Arc<Discovery>) {
+        let Inner { endpoint, gossip, join_status, discovery, .. } = &*self.0;
+        (endpoint.clone(), gossip.clone(), join_status.clone(), discovery.clone())
     }
 }
 

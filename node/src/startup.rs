@@ -5,15 +5,15 @@ use std::pin::Pin;
 use rumormill_endpoint::Inbox;
 use rumormill_registry::Registry;
 
-#[cfg(feature = "admin")]
-use crate::admin::{self, ListeningServer};
 #[cfg(not(feature = "admin"))]
-use crate::node::NoAdmin;
+use crate::no_admin::NoAdmin;
 use crate::{
     Node,
     config::{self, Config, Identity, Loaded},
     node::{StartError, StartOptions},
 };
+#[cfg(feature = "admin")]
+use crate::{admin, admin_api::ListeningServer};
 
 type Starting<'a> = Pin<Box<dyn Future<Output = Result<(Node, Inbox), StartError>> + Send + 'a>>;
 

@@ -13,7 +13,7 @@ use crate::config::{AdminTokens, Token};
 
 /// What a client may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Access {
+pub(crate) enum Access {
     /// Health checks, and the files of the page.
     None,
     /// Requests that change nothing. Events come without their payloads.
@@ -23,26 +23,26 @@ pub(super) enum Access {
 
 /// The access of one request, which lasts until its token is replaced.
 #[derive(Clone, Debug)]
-pub(super) struct Grant {
-    pub(super) access: Access,
+pub(crate) struct Grant {
+    pub(crate) access: Access,
     /// The header that the client has shown, and the tokens in force. `None` if it needs no token.
     shown: Option<(HeaderValue, watch::Receiver<AdminTokens>)>,
 }
 
 impl Grant {
     /// The access of the user of the process.
-    pub(super) const OWNER: Self = Self { access: Access::Full, shown: None };
-    pub(super) const NONE: Self = Self { access: Access::None, shown: None };
+    pub(crate) const OWNER: Self = Self { access: Access::Full, shown: None };
+    pub(crate) const NONE: Self = Self { access: Access::None, shown: None };
 
     /// Returns the access of a request over TCP.
-    pub(super) fn of(headers: &HeaderMap, tokens: watch::Receiver<AdminTokens>) -> Self {
+    pub(crate) fn of(headers: &HeaderMap, tokens: watch::Receiver<AdminTokens>) -> Self {
         let Some(header) = headers.get(AUTHORIZATION) else { return Self::NONE };
         let access = access(header, &tokens.borrow());
         Self { access, shown: Some((header.clone(), tokens)) }
     }
 
     /// Checks that the client may send a request with this method to a path that needs a token.
-    pub(super) fn check(&self, method: &Method) -> Result<(), HttpError> {
+    pub(crate) fn check(&self, method: &Method) -> Result<(), HttpError> {
         match self.access {
             Access::None => Err(HttpError::unauthorized()),
             Access::Read if !method.is_safe() => Err(HttpError::forbidden()),
@@ -51,7 +51,7 @@ impl Grant {
     }
 
     /// Waits until the token no longer gives this access. Cancel-safe.
-    pub(super) async fn revoked(&mut self) {
+    pub(crate) async fn revoked(&mut self) {
         let granted = self.access;
         if let Some((header, tokens)) = &mut self.shown
             && tokens.wait_for(|tokens| access(header, tokens) != granted).await.is_ok()

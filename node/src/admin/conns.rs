@@ -27,10 +27,10 @@ use super::{
     counters::{AdminCounters, add},
     response::Body,
 };
-use crate::admin_server::SHUTDOWN_TIMEOUT;
+use crate::admin::server::SHUTDOWN_TIMEOUT;
 
 /// A listener of the admin server.
-pub(super) trait AdminListener: Send + 'static {
+pub(crate) trait AdminListener: Send + 'static {
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
     const INGRESS: Ingress;
     fn accept(&mut self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
@@ -38,7 +38,7 @@ pub(super) trait AdminListener: Send + 'static {
 
 /// The listener that has accepted a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ingress {
+pub(crate) enum Ingress {
     /// The Unix socket or the named pipe, whose permissions exclude other users.
     Socket,
     /// TCP, where any host may connect.
@@ -47,7 +47,7 @@ pub(super) enum Ingress {
 
 impl Ingress {
     /// Conns at a time. A further one replaces the oldest idle conn.
-    pub(super) fn max_conns(self) -> usize {
+    pub(crate) fn max_conns(self) -> usize {
         match self {
             Self::Socket => 64,
             // So many conns of a flood are replaced in each grace, ahead of a probe in the backlog.
@@ -82,7 +82,7 @@ impl AdminListener for TcpListener {
 }
 
 /// Answers the requests of all conns.
-pub(super) trait RequestHandler: Send + Sync + 'static {
+pub(crate) trait RequestHandler: Send + Sync + 'static {
     fn counters(&self) -> &AdminCounters;
     /// Whether the conn of a request keeps its permit while further conns wait for one.
     fn is_trusted(&self, _ingress: Ingress, _headers: &HeaderMap) -> bool {
@@ -100,7 +100,7 @@ pub(super) trait RequestHandler: Send + Sync + 'static {
 
 /// Serves conns until `shutdown`. Open requests then have [`SHUTDOWN_TIMEOUT`] to get their
 /// response.
-pub(super) async fn serve<L: AdminListener, H: RequestHandler>(
+pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
     mut listener: L,
     handler: Arc<H>,
     mut shutdown: watch::Receiver<bool>,

@@ -9,21 +9,21 @@ use hyper::StatusCode;
 
 /// The counters and gauges of the admin server.
 #[derive(Debug, Default)]
-pub(super) struct AdminCounters {
+pub(crate) struct AdminCounters {
     /// By status: 2xx, 4xx, 5xx.
     responses: [AtomicU64; 3],
-    pub(super) turned_away: AtomicU64,
-    pub(super) missed: AtomicU64,
+    pub(crate) turned_away: AtomicU64,
+    pub(crate) missed: AtomicU64,
     conns: Arc<()>,
     streams: Arc<()>,
 }
 
 /// Adds one to a gauge until it is dropped.
 #[derive(Debug)]
-pub(super) struct GaugeGuard(#[expect(dead_code, reason = "it is counted by being there")] Arc<()>);
+pub(crate) struct GaugeGuard(#[expect(dead_code, reason = "it is counted by being there")] Arc<()>);
 
 impl AdminCounters {
-    pub(super) fn count_response(&self, status: StatusCode) {
+    pub(crate) fn count_response(&self, status: StatusCode) {
         let class = match status.as_u16() {
             ..400 => 0,
             400..500 => 1,
@@ -32,16 +32,16 @@ impl AdminCounters {
         add(&self.responses[class], 1);
     }
 
-    pub(super) fn conn(&self) -> GaugeGuard {
+    pub(crate) fn conn(&self) -> GaugeGuard {
         GaugeGuard(Arc::clone(&self.conns))
     }
 
-    pub(super) fn stream(&self) -> GaugeGuard {
+    pub(crate) fn stream(&self) -> GaugeGuard {
         GaugeGuard(Arc::clone(&self.streams))
     }
 
     /// Returns a page for Prometheus, which follows that of the node.
-    pub(super) fn prometheus(&self, is_ready: bool) -> String {
+    pub(crate) fn prometheus(&self, is_ready: bool) -> String {
         let get = |counter: &AtomicU64| counter.load(Relaxed);
         let gauge = |guards: &Arc<()>| Arc::strong_count(guards) as u64 - 1;
         let mut page = family("rumormill_admin_requests_total", "counter", REQUESTS);
@@ -66,7 +66,7 @@ fn family(name: &str, kind: &str, help: &str) -> String {
     format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
 }
 
-pub(super) fn add(counter: &AtomicU64, by: u64) {
+pub(crate) fn add(counter: &AtomicU64, by: u64) {
     counter.fetch_add(by, Relaxed);
 }
 

@@ -12,7 +12,7 @@ type File = (&'static str, &'static str, &'static str);
 
 /// Returns the response with a file of the page. None of them has data of the cluster, so they need no
 /// token.
-pub(super) fn file(path: &str) -> Option<Response<Body>> {
+pub(crate) fn file(path: &str) -> Option<Response<Body>> {
     let (_, content_type, text) = FILES.iter().find(|(known, ..)| *known == path)?;
     let mut response = bytes_response(StatusCode::OK, content_type, *text);
     protect(&mut response);

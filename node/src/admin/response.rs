@@ -15,18 +15,18 @@ use serde::Serialize;
 
 use crate::json::ErrorReply;
 
-pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// Why a request failed. The text says what the client can do.
 #[derive(Debug)]
-pub(super) struct HttpError {
-    pub(super) status: StatusCode,
+pub(crate) struct HttpError {
+    pub(crate) status: StatusCode,
     text: String,
     header: Option<(HeaderName, HeaderValue)>,
 }
 
 /// Returns a response with these bytes.
-pub(super) fn bytes_response(
+pub(crate) fn bytes_response(
     status: StatusCode,
     content_type: &'static str,
     bytes: impl Into<Bytes>,
@@ -35,7 +35,7 @@ pub(super) fn bytes_response(
 }
 
 /// Returns a response with any body.
-pub(super) fn body_response(
+pub(crate) fn body_response(
     status: StatusCode,
     content_type: &'static str,
     body: Body,
@@ -51,49 +51,49 @@ pub(super) fn body_response(
 }
 
 /// Returns a response in JSON, on one line.
-pub(super) fn json_response(value: &impl Serialize) -> Response<Body> {
+pub(crate) fn json_response(value: &impl Serialize) -> Response<Body> {
     bytes_response(StatusCode::OK, JSON, line(value))
 }
 
 /// Returns a value as a line of JSON. The way through a `Value` sorts the keys of objects.
-pub(super) fn line(value: &impl Serialize) -> String {
+pub(crate) fn line(value: &impl Serialize) -> String {
     let value = serde_json::to_value(value).expect("invariant: all keys of responses are strings");
     json_line(&value) + "\n"
 }
 
 impl HttpError {
-    pub(super) fn new(status: StatusCode, text: impl Display) -> Self {
+    pub(crate) fn new(status: StatusCode, text: impl Display) -> Self {
         Self { status, text: text.to_string(), header: None }
     }
 
-    pub(super) fn bad_request(text: impl Display) -> Self {
+    pub(crate) fn bad_request(text: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)
     }
 
     /// An error that tells the client to try again after `wait`.
-    pub(super) fn retry_later(status: StatusCode, text: impl Display, wait: Duration) -> Self {
+    pub(crate) fn retry_later(status: StatusCode, text: impl Display, wait: Duration) -> Self {
         let seconds = wait.as_secs_f64().ceil().max(1.0) as u64;
         Self::new(status, text).with(RETRY_AFTER, HeaderValue::from(seconds))
     }
 
-    pub(super) fn node_ended() -> Self {
+    pub(crate) fn node_ended() -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "the node has ended")
     }
 
-    pub(super) fn method_not_allowed(allowed: &'static str) -> Self {
+    pub(crate) fn method_not_allowed(allowed: &'static str) -> Self {
         let text = format!("this path takes {allowed}");
         let allowed = HeaderValue::from_static(allowed);
         Self::new(StatusCode::METHOD_NOT_ALLOWED, text).with(ALLOW, allowed)
     }
 
-    pub(super) fn unauthorized() -> Self {
+    pub(crate) fn unauthorized() -> Self {
         let text = "the token is missing or wrong; use the one in the file that admin.token names \
                     (--token FILE, or the header Authorization: Bearer TOKEN)";
         let bearer = HeaderValue::from_static("Bearer");
         Self::new(StatusCode::UNAUTHORIZED, text).with(WWW_AUTHENTICATE, bearer)
     }
 
-    pub(super) fn forbidden() -> Self {
+    pub(crate) fn forbidden() -> Self {
         let text = "this token can only read; use the one in the file that admin.token names";
         Self::new(StatusCode::FORBIDDEN, text)
     }
@@ -102,7 +102,7 @@ impl HttpError {
         Self { header: Some((name, value)), ..self }
     }
 
-    pub(super) fn into_response(self) -> Response<Body> {
+    pub(crate) fn into_response(self) -> Response<Body> {
         let mut response =
             bytes_response(self.status, JSON, line(&ErrorReply { error: self.text }));
         response.headers_mut().extend(self.header);

@@ -44,7 +44,7 @@ fn item(code: &str, doc: &str, serde: &str) -> String {
             name => format!("| `{name}` | {} | {doc} |\n", kind(rust)),
         }
     } else if let Some((variant, rust)) = code.trim_end_matches(')').split_once('(') {
-        let name = crate::node::snake(&format_args!("{variant}"));
+        let name = crate::metrics::snake(&format_args!("{variant}"));
         format!("| `{name}` | {} | {doc} |\n", kind(rust))
     } else {
         String::new()

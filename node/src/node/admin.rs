@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::Node;
 use crate::{
-    admin_server::{AdminHandle, Hooks},
+    admin::server::{AdminHandle, Hooks},
     config::AdminTokens,
 };
 

@@ -14,7 +14,7 @@ pub enum StartError {
     /// The admin API cannot listen.
     #[cfg(feature = "admin")]
     #[error(transparent)]
-    Admin(#[from] crate::admin_server::Error),
+    Admin(#[from] crate::admin::server::Error),
     /// The broker to host refused its topics or limits.
     #[cfg(feature = "broker")]
     #[error(transparent)]
@@ -22,7 +22,7 @@ pub enum StartError {
     /// The broker to host cannot listen.
     #[cfg(feature = "broker")]
     #[error("the broker that it hosts does not start")]
-    BrokerListen(#[from] crate::running_broker::NotListening),
+    BrokerListen(#[from] crate::broker::running::NotListening),
     /// An address of the hosted broker's uplink, or a file that it names, cannot be used.
     #[cfg(feature = "nats")]
     #[error("the uplink of the broker that it hosts does not start")]
@@ -44,7 +44,7 @@ pub enum StartError {
     /// The configuration turns the admin API on, and this build has none.
     #[cfg(not(feature = "admin"))]
     #[error(transparent)]
-    NoAdmin(#[from] NoAdmin),
+    NoAdmin(#[from] super::NoAdmin),
     /// Not returned any more. A node that listens at an unspecified address (`0.0.0.0`, `[::]`)
     /// starts without a default route, too, and advertises what addresses the machine has.
     #[deprecated(note = "no longer returned: a node starts without a default route, too")]
@@ -84,14 +84,6 @@ impl From<RegistryError> for StartError {
         Self::Registry(error.into())
     }
 }
-
-/// The configuration turns the admin API on, and this build has none.
-#[cfg(not(feature = "admin"))]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "administration is not part of this build; turn the feature admin on, or admin.socket and admin.tcp off"
-)]
-pub struct NoAdmin;
 
 /// Why a running node did not reload its configuration. Nothing has changed.
 #[derive(Debug, thiserror::Error)]

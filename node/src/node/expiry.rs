@@ -1,13 +1,11 @@
 //! When the ticket of a node ends, and the certificate of a broker.
 
-#[cfg(feature = "broker")]
-use std::time::Duration;
-
 use rumormill_identity::Timestamp;
 
-use super::{AdmissionMetrics, Node};
+use super::Node;
 #[cfg(feature = "broker")]
-use crate::live_certificates::{LiveCertificates, expires};
+use crate::live_certificates::{expires, warn_of_expiry};
+use crate::metrics::AdmissionMetrics;
 
 impl Node {
     /// When the ticket of this node ends, unless it is renewed; `None` if the cluster has no tickets.
@@ -34,22 +32,6 @@ impl Node {
     pub(super) fn watch_certificate(&self) {
         if let Some(certificates) = self.0.broker.as_ref().and_then(|it| it.certificates.clone()) {
             self.0.address_tasks.lock().spawn(warn_of_expiry(certificates));
-        }
-    }
-}
-
-/// Warns once a day in the last two weeks of a certificate.
-#[cfg(feature = "broker")]
-pub(crate) async fn warn_of_expiry(certificates: LiveCertificates) {
-    const DAY: Duration = Duration::from_secs(24 * 3600);
-    let mut ticks = tokio::time::interval(DAY);
-    loop {
-        ticks.tick().await;
-        let end = expires(&certificates);
-        if end.0 < Timestamp::now().0 + 14 * DAY.as_secs() {
-            tracing::warn!(
-                "the certificate of the broker expires at {end}; replace its files, and reload"
-            );
         }
     }
 }

@@ -7,8 +7,11 @@ use tracing::warn;
 
 #[cfg(feature = "broker")]
 use super::HostedBroker;
-use super::{Node, ReloadError, own_profile::OwnProfile, start::metadata};
-use crate::config::{Config, Difference, Files, Loaded};
+use super::{Node, ReloadError, start::metadata};
+use crate::{
+    addresses::OwnProfile,
+    config::{Config, Difference, Files, Loaded},
+};
 
 impl Node {
     /// Returns the keys that [`reload`](Self::reload) would change.
@@ -23,7 +26,7 @@ impl Node {
         self.state().check(&self.tag_changes(&settings))?;
         #[cfg(feature = "broker")]
         if let Some(broker) = self.broker() {
-            crate::running_broker::keep_publish_window(broker, config.broker.config.clone())?;
+            crate::broker::running::keep_publish_window(broker, config.broker.config.clone())?;
         }
         Ok(change)
     }
@@ -65,7 +68,7 @@ impl Node {
         #[cfg(feature = "broker")]
         if let Some(HostedBroker { broker, certificates, .. }) = &self.0.broker {
             let topics =
-                crate::running_broker::keep_publish_window(broker, config.broker.config.clone())?;
+                crate::broker::running::keep_publish_window(broker, config.broker.config.clone())?;
             broker.reload_with_groups(topics, settings.broker.groups.clone())?;
             broker.set_retention(settings.broker.retention.clone());
             if let (Some(current), Some(new)) = (certificates, &loaded.certificates) {

@@ -24,19 +24,16 @@ use tracing::warn;
 
 #[cfg(feature = "broker")]
 use super::HostedBroker;
-use super::{
-    Inner, Node, StartError,
-    admitter::Admitter,
-    advertise::{self, is_loopback},
-    interfaces::{self, InterfaceAddress},
-    join_loop::JoinLoop,
-    own_addresses::OwnAddressReader,
-    own_profile::{Bound, OwnProfile},
-    reload_status::ReloadStatus,
-    state,
-};
+use super::{Inner, Node, StartError, reload_status::ReloadStatus, state};
 use crate::{
+    addresses::{
+        Bound, OwnAddressReader, OwnProfile,
+        advertise::{self, is_loopback},
+        interfaces::{self, InterfaceAddress},
+    },
+    admission::Admitter,
     config::{Admission, Config, Loaded, Settings},
+    join::JoinLoop,
     tickets::StateDir,
 };
 
@@ -139,7 +136,7 @@ impl Node {
             settings: Mutex::new(settings),
             advertised,
             announced: watch::Sender::new(own.broker_addresses()),
-            profile: tokio::sync::Mutex::new(own),
+            profile: Arc::new(tokio::sync::Mutex::new(own)),
             tokens: watch::Sender::new(loaded.admin_tokens()),
             join_addrs,
             is_ready,
@@ -152,7 +149,7 @@ impl Node {
             shutdown_report: OnceCell::new(),
             has_left: watch::Sender::new(false),
             #[cfg(feature = "admin")]
-            admin: crate::admin_server::AdminHandle::default(),
+            admin: crate::admin::server::AdminHandle::default(),
         };
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
@@ -249,13 +246,13 @@ async fn start_hosted_broker(
     if config.broker.listen.is_empty() {
         return Ok((None, Vec::new()));
     }
-    let registry = crate::broker_transports::of_hosted_broker(registry, loaded)?;
+    let registry = crate::broker::transports::of_hosted_broker(registry, loaded)?;
     let broker = Broker::start(registry, Some(files.key.clone()), config.broker.config.clone())?;
     broker.reload_with_groups(broker.config(), settings.broker.groups.clone())?;
     broker.set_retention(settings.broker.retention.clone());
     #[cfg(feature = "nats")]
-    crate::running_broker::attach(&broker, &settings.broker).await?;
-    let addresses = crate::running_broker::listen(&broker, &config.broker.listen).await?;
+    crate::broker::running::attach(&broker, &settings.broker).await?;
+    let addresses = crate::broker::running::listen(&broker, &config.broker.listen).await?;
     Ok((Some(HostedBroker { broker, certificates: loaded.certificates.clone() }), addresses))
 }
 

@@ -1,0 +1,18 @@
+//! The addresses of a node: which ones its machine has, which it advertises, and what is wrong with them.
+
+pub(crate) mod advertise;
+mod conflicts;
+pub(crate) mod interfaces;
+mod lost;
+mod own;
+mod profile;
+mod steady;
+mod steady_interfaces;
+
+pub(crate) use self::{
+    conflicts::AddressConflicts,
+    lost::LostAddresses,
+    own::{OwnAddressReader, OwnAddresses},
+    profile::{Bound, OwnProfile, packed_addresses},
+    steady_interfaces::SteadyInterfaces,
+};

@@ -1,0 +1,206 @@
+//! The addresses that a node advertises.
+//!
+//! For an unspecified address it advertises all addresses of that family, the default route's
+//! first: on a machine with two networks, the default route often leads to neither of the other
+//! nodes. A record has room for eight, so the listeners take turns.
+
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+use rumormill_endpoint::{DialPolicy, Features};
+use rumormill_gossip::{Profile, pack, pack_features};
+use rumormill_transport_api::{Addr, Caps, HostPort};
+
+use super::interfaces::InterfaceAddress;
+
+/// Returns the addresses to advertise for a node that listens at `bound`, the best first.
+///
+/// An unspecified address (`0.0.0.0`, `[::]`) stands for all of `usable` that have its family. If
+/// nothing is left of any, the loopback stands in, for other nodes on this machine. A record may
+/// not have room for all. So each bound address has its turn: the best address of each comes
+/// first, then the second of each.
+pub(crate) fn advertised(bound: &[Addr], usable: &[IpAddr]) -> Vec<Addr> {
+    let is_reached = bound
+        .iter()
+        .filter_map(unspecified)
+        .any(|socket| usable.iter().any(|ip| ip.is_ipv4() == socket.is_ipv4()));
+    let ips = if is_reached { usable } else { &LOOPBACKS };
+    // A listener for a single conn, which is there already, has an empty address.
+    let dialled = bound.iter().filter(|addr| !addr.rest().is_empty());
+    let expanded: Vec<_> = dialled.map(|addr| expand(addr, ips)).collect();
+    let longest = expanded.iter().map(Vec::len).max().unwrap_or_default();
+    let mut chosen = Vec::new();
+    for addr in (0..longest).flat_map(|turn| expanded.iter().filter_map(move |it| it.get(turn))) {
+        chosen.push(addr.clone());
+        if !fits(&chosen) {
+            chosen.pop();
+        }
+    }
+    chosen
+}
+
+/// Returns the addresses at which other machines may reach this one, the best first: those of the
+/// default route's interface, then the others in the order of their interfaces.
+///
+/// Left out are addresses that members do not dial by default, temporary ones beside a permanent
+/// one, and those of the loopback interface, which may be the same on many machines.
+pub(crate) fn usable(addresses: &[InterfaceAddress]) -> Vec<IpAddr> {
+    let of_family = |address: &InterfaceAddress| (address.interface, address.ip.is_ipv6());
+    let of_prefix = |address: &InterfaceAddress| (address.interface, ipv6_prefix(address.ip));
+    let all = || addresses.iter();
+    let defaults: BTreeSet<_> = all().filter(|it| it.is_default).map(of_family).collect();
+    let loopbacks: BTreeSet<_> = all().filter(|it| it.ip.is_loopback()).map(of_family).collect();
+    let permanent: BTreeSet<_> = all().filter(|it| !it.is_temporary).map(of_prefix).collect();
+    let policy = DialPolicy::default();
+    let is_usable = |address: &&InterfaceAddress| {
+        is_dialled(&policy, address.ip)
+            && (address.is_default || !loopbacks.contains(&of_family(address)))
+            && !(address.is_temporary && permanent.contains(&of_prefix(address)))
+    };
+    let mut usable: Vec<_> = all().filter(is_usable).collect();
+    usable.sort_by_key(|address| {
+        (!defaults.contains(&of_family(address)), !address.is_default, address.interface)
+    });
+    usable.iter().map(|address| address.ip).collect()
+}
+
+/// Whether `addr` is a loopback address, which other machines cannot dial.
+pub(crate) fn is_loopback(addr: &Addr) -> bool {
+    matches!(HostPort::parse(addr), Ok(HostPort::Socket(socket)) if socket.ip().is_loopback())
+}
+
+/// Returns the unspecified IP address of `addr` and its port, if it has one.
+pub(crate) fn unspecified(addr: &Addr) -> Option<SocketAddr> {
+    match HostPort::parse(addr) {
+        Ok(HostPort::Socket(socket)) if socket.ip().is_unspecified() => Some(socket),
+        _ => None,
+    }
+}
+
+/// Replaces an unspecified IP by those of `ips` that have its family, since a socket accepts no
+/// other. Returns any other address as it is.
+fn expand(addr: &Addr, ips: &[IpAddr]) -> Vec<Addr> {
+    let Some(socket) = unspecified(addr) else { return vec![addr.for_peers()] };
+    ips.iter()
+        .filter(|ip| ip.is_ipv4() == socket.is_ipv4())
+        .filter_map(|ip| {
+            addr.for_peers().with_host(&SocketAddr::new(*ip, socket.port()).to_string()).ok()
+        })
+        .collect()
+}
+
+/// Whether a record has room for the addresses beside the features of the node.
+fn fits(addrs: &[Addr]) -> bool {
+    let features = Some(pack_features(Features::SUPPORTED));
+    let addresses: Option<_> = addrs.iter().map(pack).chain([features]).collect();
+    addresses.is_some_and(|addresses| Profile { addresses, ..Profile::default() }.check().is_ok())
+}
+
+fn is_dialled(policy: &DialPolicy, ip: IpAddr) -> bool {
+    let addr = Addr::new("tcp", &SocketAddr::new(ip, 1).to_string());
+    addr.is_ok_and(|addr| policy.allows(&addr, &Caps::STREAM).is_ok())
+}
+
+/// The 64 bits that all addresses of a network share; 0 for IPv4.
+fn ipv6_prefix(ip: IpAddr) -> u64 {
+    match ip {
+        IpAddr::V4(_) => 0,
+        IpAddr::V6(ip) => (ip.to_bits() >> 64) as u64,
+    }
+}
+
+const LOOPBACKS: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses `INTERFACE IP FLAGS`, separated by commas.
+    fn machine(text: &str) -> Vec<InterfaceAddress> {
+        let parse = |text: &str| {
+            let columns: Vec<_> = text.split_whitespace().collect();
+            InterfaceAddress {
+                interface: columns[0].parse().unwrap(),
+                ip: columns[1].parse().unwrap(),
+                is_default: columns.contains(&"default"),
+                is_temporary: columns.contains(&"temporary"),
+            }
+        };
+        text.split(',').map(parse).collect()
+    }
+
+    /// Checks what a node advertises that listens at `bound` on a machine with these addresses.
+    fn check(addresses: &str, bound: &str, expected: &str) {
+        let bound: Vec<_> = bound.split(' ').map(|addr| addr.parse().unwrap()).collect();
+        let advertised = advertised(&bound, &usable(&machine(addresses)));
+        let text = advertised.iter().map(Addr::to_string).collect::<Vec<_>>().join(" ");
+        assert_eq!(text, expected, "{addresses} {bound:?}");
+    }
+
+    #[test]
+    fn usable_addresses_are_advertised_the_best_first() {
+        let check = |addresses, expected| check(addresses, "tcp://0.0.0.0:1", expected);
+        check("1 127.0.0.1, 2 10.0.0.7 default", "tcp://10.0.0.7:1");
+        // A virtual machine, whose default route leads to its host alone.
+        check("2 10.0.2.15 default, 3 10.77.0.7", "tcp://10.0.2.15:1 tcp://10.77.0.7:1");
+        check("2 10.77.0.7, 3 10.0.0.7 default", "tcp://10.0.0.7:1 tcp://10.77.0.7:1");
+        check("2 10.0.0.8, 2 10.0.0.7 default", "tcp://10.0.0.7:1 tcp://10.0.0.8:1");
+        // No default route.
+        check("1 127.0.0.1, 3 172.17.0.1, 2 172.30.0.2", "tcp://172.30.0.2:1 tcp://172.17.0.1:1");
+        check("2 169.254.7.7, 3 10.77.0.7", "tcp://10.77.0.7:1");
+        // Virtual addresses that a load balancer shares are on the loopback interface.
+        check("1 127.0.0.1, 1 10.0.0.100, 2 10.0.0.7", "tcp://10.0.0.7:1");
+        check(
+            "1 127.0.0.1, 1 10.0.0.100 default, 2 10.9.0.7",
+            "tcp://10.0.0.100:1 tcp://10.9.0.7:1",
+        );
+    }
+
+    #[test]
+    fn loopback_stands_in_without_a_network() {
+        for addresses in ["1 127.0.0.1, 1 ::1", "1 127.0.0.1, 2 169.254.7.7, 2 fe80::7"] {
+            check(addresses, "tcp://0.0.0.0:1", "tcp://127.0.0.1:1");
+            check(addresses, "tcp://[::]:1", "tcp://[::1]:1");
+            check(addresses, "unix:///a.sock udp://0.0.0.0:1", "unix:///a.sock udp://127.0.0.1:1");
+        }
+    }
+
+    #[test]
+    fn addresses_have_the_family_of_the_socket() {
+        let both = "2 10.0.0.7 default, 2 2001:db8::7 default, 2 fe80::7";
+        check(both, "tcp://0.0.0.0:1", "tcp://10.0.0.7:1");
+        check(both, "tcp://[::]:1", "tcp://[2001:db8::7]:1");
+        check(both, "tcp://[::]:1 tcp://0.0.0.0:1", "tcp://[2001:db8::7]:1 tcp://10.0.0.7:1");
+        check("2 10.0.0.7", "tcp://[::]:1 tcp://0.0.0.0:1", "tcp://10.0.0.7:1");
+        check("2 10.0.0.7", "tcp://[::]:1", "tcp://[::1]:1");
+        check(both, "tcp://192.0.2.1:1 mem://a", "tcp://192.0.2.1:1 mem://a");
+    }
+
+    #[test]
+    fn paths_are_advertised_and_other_options_are_not() {
+        let check = |bound, expected| check("2 10.0.0.7 default", bound, expected);
+        check("ws://0.0.0.0:1?path=/gossip&origins=*", "ws://10.0.0.7:1/gossip");
+        check("wss://0.0.0.0:1/gossip", "wss://10.0.0.7:1/gossip");
+        check("ws://10.0.0.8:1?path=/gossip", "ws://10.0.0.8:1/gossip");
+    }
+
+    #[test]
+    fn permanent_ipv6_addresses_replace_temporary_ones() {
+        let check = |addresses, expected| check(addresses, "tcp://[::]:1", expected);
+        let [permanent, temporary] = ["tcp://[2001:db8::7]:1", "tcp://[2001:db8::aa]:1"];
+        check("2 2001:db8::aa default temporary, 2 2001:db8::7", permanent);
+        check("2 2001:db8::aa default temporary, 2 fe80::7", temporary);
+    }
+
+    #[test]
+    fn each_listening_address_has_its_turn() {
+        let many = (1..=20).map(|number| format!("{number} 10.0.{number}.7"));
+        let many = many.collect::<Vec<_>>().join(",");
+        let listen = "tcp://0.0.0.0:1 udp://0.0.0.0:2 quic://10.0.3.7:3";
+        let expected = "tcp://10.0.1.7:1 udp://10.0.1.7:2 quic://10.0.3.7:3 tcp://10.0.2.7:1 \
+                        udp://10.0.2.7:2 tcp://10.0.3.7:1 udp://10.0.3.7:2";
+        check(&many, listen, expected);
+    }
+}

@@ -1,0 +1,111 @@
+//! The IP addresses of this machine.
+
+use std::{
+    fs, io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket},
+};
+
+/// An IP address of this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InterfaceAddress {
+    pub(crate) ip: IpAddr,
+    /// The number of its interface. Interfaces that were added later have higher ones.
+    pub(crate) interface: u32,
+    /// Whether the default route of its family has it as source.
+    pub(crate) is_default: bool,
+    /// Whether the system replaces it before long: a temporary address (RFC 8981), or one that is
+    /// deprecated.
+    pub(crate) is_temporary: bool,
+}
+
+/// Returns the addresses of all interfaces that are up and connected. Where a sandbox forbids to
+/// list them, returns those of the default routes.
+///
+/// # Errors
+/// Any that the system reports, if there is no default route either.
+pub(crate) fn read() -> io::Result<Vec<InterfaceAddress>> {
+    let defaults = default_sources();
+    let interfaces = match if_addrs::get_if_addrs() {
+        Ok(interfaces) => interfaces,
+        Err(error) if defaults.is_empty() => return Err(error),
+        Err(_) => return Ok(defaults.into_iter().map(default_address).collect()),
+    };
+    // Only Linux has this file.
+    let flags = fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    let unusable = ips_with(&flags, TENTATIVE | DUPLICATE);
+    let temporary = ips_with(&flags, TEMPORARY | DEPRECATED);
+    Ok(interfaces
+        .iter()
+        .filter(|interface| interface.is_oper_up() && !unusable.contains(&interface.ip()))
+        .map(|interface| InterfaceAddress {
+            ip: interface.ip(),
+            interface: interface.index.unwrap_or(u32::MAX),
+            is_default: defaults.contains(&interface.ip()),
+            is_temporary: temporary.contains(&interface.ip()),
+        })
+        .collect())
+}
+
+fn default_address(ip: IpAddr) -> InterfaceAddress {
+    InterfaceAddress { ip, interface: 0, is_default: true, is_temporary: false }
+}
+
+/// The source addresses that the system chooses for the default routes. Sends no packet.
+fn default_sources() -> Vec<IpAddr> {
+    let v4 = source_ip(Ipv4Addr::UNSPECIFIED.into(), OUTSIDE_4.into());
+    let v6 = source_ip(Ipv6Addr::UNSPECIFIED.into(), OUTSIDE_6.into());
+    v4.into_iter().chain(v6).collect()
+}
+
+fn source_ip(unspecified: IpAddr, outside: IpAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((unspecified, 0)).ok()?;
+    socket.connect((outside, DISCARD)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Returns the addresses in `/proc/net/if_inet6` that have one of the flags. A line has the
+/// address, the interface's number, the length of the prefix, the scope, the flags and the
+/// interface's name.
+fn ips_with(table: &str, flags: u32) -> Vec<IpAddr> {
+    let parse = |line: &str| {
+        let mut columns = line.split_whitespace();
+        let ip = u128::from_str_radix(columns.next()?, 16).ok()?;
+        let has = u32::from_str_radix(columns.nth(3)?, 16).ok()?;
+        (has & flags != 0).then(|| Ipv6Addr::from_bits(ip).into())
+    };
+    table.lines().filter_map(parse).collect()
+}
+
+/// Flags of IPv6 addresses in Linux (`linux/if_addr.h`).
+const TEMPORARY: u32 = 0x01;
+const DUPLICATE: u32 = 0x08;
+const DEPRECATED: u32 = 0x20;
+const TENTATIVE: u32 = 0x40;
+/// Addresses outside this network, from the blocks for documentation (RFC 5737, RFC 3849).
+const OUTSIDE_4: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+const OUTSIDE_6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
+const DISCARD: u16 = 9;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_of_ipv6_addresses_are_read() {
+        let table = "\
+            00000000000000000000000000000001 01 80 10 80       lo\n\
+            20010db8000000000000000000000007 02 40 00 00     eth0\n\
+            20010db80000000000000000000000aa 02 40 00 01     eth0\n\
+            20010db80000000000000000000000bb 02 40 00 21     eth0\n\
+            half a line\n";
+        let ips = |flags| ips_with(table, flags).iter().map(IpAddr::to_string).collect::<Vec<_>>();
+        assert_eq!(ips(TEMPORARY), ["2001:db8::aa", "2001:db8::bb"]);
+        assert_eq!(ips(DEPRECATED), ["2001:db8::bb"]);
+        assert!(ips(TENTATIVE).is_empty());
+    }
+
+    #[test]
+    fn this_machine_has_a_loopback() {
+        assert!(read().unwrap().iter().any(|address| address.ip.is_loopback()));
+    }
+}

@@ -1,0 +1,95 @@
+//! Which addresses lead to this node.
+
+use std::{net::IpAddr, sync::Arc};
+
+use rumormill_transport_api::{Addr, HostPort};
+use tokio::sync::watch;
+
+use super::advertise::unspecified;
+
+/// Finds out which addresses lead to this node, which changes with the machine's interfaces.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnAddressReader {
+    /// The addresses at which the node listens.
+    pub(crate) bound: Arc<[Addr]>,
+    pub(crate) advertised: watch::Receiver<Vec<Addr>>,
+}
+
+/// The addresses that lead to this node at one moment.
+#[derive(Debug)]
+pub(crate) struct OwnAddresses {
+    bound: Arc<[Addr]>,
+    advertised: Vec<Addr>,
+    /// The IP addresses of this machine.
+    ips: Vec<IpAddr>,
+}
+
+impl OwnAddressReader {
+    /// Reads the addresses that this node has now.
+    pub(crate) fn read(&self) -> OwnAddresses {
+        let interfaces = if self.bound.iter().any(|addr| unspecified(addr).is_some()) {
+            if_addrs::get_if_addrs().unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        OwnAddresses {
+            bound: self.bound.clone(),
+            advertised: self.advertised.borrow().clone(),
+            ips: interfaces.iter().map(if_addrs::Interface::ip).collect(),
+        }
+    }
+}
+
+impl OwnAddresses {
+    /// Whether `addr` leads to this node.
+    pub(crate) fn contains(&self, addr: &Addr) -> bool {
+        let plain = addr.for_peers();
+        let is_same = |own: &Addr| own.for_peers() == plain;
+        let mut all = self.bound.iter().chain(&self.advertised);
+        all.any(|own| is_same(own) || self.is_accepted(own, addr))
+    }
+
+    /// Whether `own` is an unspecified address that accepts conns to `addr`: the ports are equal,
+    /// and this machine has the IP address. A socket at `[::]` accepts no IPv4.
+    fn is_accepted(&self, own: &Addr, addr: &Addr) -> bool {
+        let (Some(own_socket), Ok(HostPort::Socket(socket))) =
+            (unspecified(own), HostPort::parse(addr))
+        else {
+            return false;
+        };
+        own.scheme() == addr.scheme()
+            && own_socket.port() == socket.port()
+            && own_socket.is_ipv4() == socket.is_ipv4()
+            && (socket.ip().is_loopback() || self.ips.contains(&socket.ip()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_addresses_are_recognized() {
+        let check = |own: &str, addr: &str, expected| {
+            let own_addresses = OwnAddresses {
+                bound: [own.parse().unwrap()].into(),
+                advertised: vec!["tcp://198.51.100.1:7946".parse().unwrap()],
+                ips: ["10.0.0.7", "fd00::7"].map(|ip| ip.parse().unwrap()).into(),
+            };
+            let is_own = own_addresses.contains(&addr.parse().unwrap());
+            assert_eq!(is_own, expected, "{own} {addr}");
+        };
+        check("tcp://127.0.0.1:7946", "tcp://127.0.0.1:7946?keepalive=10s", true);
+        check("tcp://127.0.0.1:7946", "udp://127.0.0.1:7946", false);
+        check("tcp://127.0.0.1:7946", "tcp://198.51.100.1:7946", true);
+        check("tcp://0.0.0.0:7946", "tcp://127.0.0.1:7946", true);
+        check("tcp://0.0.0.0:7946", "tcp://127.0.0.1:7947", false);
+        check("tcp://0.0.0.0:7946", "tcp://10.0.0.7:7946", true);
+        check("tcp://0.0.0.0:7946", "tcp://[fd00::7]:7946", false);
+        check("tcp://[::]:7946", "tcp://[fd00::7]:7946", true);
+        check("tcp://[::]:7946", "tcp://10.0.0.7:7946", false);
+        check("tcp://0.0.0.0:7946", "tcp://192.0.2.1:7946", false);
+        check("unix:///run/a.sock", "unix:///run/a.sock", true);
+        check("unix:///run/a.sock", "unix:///run/b.sock", false);
+    }
+}

@@ -1,0 +1,200 @@
+//! What a node advertises of itself.
+
+use std::net::{IpAddr, SocketAddr};
+
+use bytes::Bytes;
+use rumormill_endpoint::Features;
+use rumormill_gossip::{
+    Profile, ProfileError, pack, pack_broker, pack_features, unpack, unpack_broker, unpack_features,
+};
+use rumormill_transport_api::{Addr, HostPort};
+
+use super::advertise::{advertised, unspecified};
+use crate::config::Config;
+
+/// The addresses at which a node and its broker listen, as bound.
+#[derive(Clone, Copy)]
+pub(crate) struct Bound<'a> {
+    pub(crate) node: &'a [Addr],
+    pub(crate) broker: &'a [Addr],
+}
+
+/// What a node advertises of itself, and the state of its machine from which that follows.
+#[derive(Debug)]
+pub(crate) struct OwnProfile {
+    /// As gossip has it.
+    pub(crate) profile: Profile,
+    /// The IP addresses at which this machine is reached, the best first. Not known if the node
+    /// listens at no unspecified address.
+    pub(crate) usable_ips: Vec<IpAddr>,
+}
+
+impl OwnProfile {
+    /// Returns what a node with this configuration advertises if it listens at `bound`.
+    pub(crate) fn new(
+        config: &Config,
+        bound: Bound<'_>,
+        usable_ips: Vec<IpAddr>,
+        metadata: Bytes,
+    ) -> Result<Self, ProfileError> {
+        let addresses = packed_addresses(config, bound, &usable_ips);
+        let profile = Profile { name: config.node.name.clone(), addresses, metadata };
+        profile.check()?;
+        if unpack_features(&profile.addresses) == Features::NONE {
+            tracing::warn!(
+                "the record of this node has no room for its features, so members learn them only \
+                 when they connect to it; advertise fewer addresses"
+            );
+        }
+        Ok(Self { profile, usable_ips })
+    }
+
+    /// The addresses that the node advertises.
+    pub(crate) fn addresses(&self) -> Vec<Addr> {
+        self.profile.addresses.iter().filter_map(|address| unpack(address).ok()).collect()
+    }
+
+    /// The addresses that it announces for its broker.
+    pub(crate) fn broker_addresses(&self) -> Vec<Addr> {
+        self.profile.addresses.iter().filter_map(|address| unpack_broker(address).ok()).collect()
+    }
+}
+
+impl Bound<'_> {
+    /// Whether the addresses of the machine stand for one of them.
+    pub(crate) fn has_unspecified(self) -> bool {
+        self.node.iter().chain(self.broker).any(|addr| unspecified(addr).is_some())
+    }
+}
+
+/// Returns the addresses for a node's record: the configured ones, or else where it listens, and then
+/// those of its broker and the entry with its features, as far as there is room.
+pub(crate) fn packed_addresses(
+    config: &Config,
+    bound: Bound<'_>,
+    usable_ips: &[IpAddr],
+) -> Vec<Bytes> {
+    let (mut own, needed): (Vec<_>, _) = match &*config.advertise {
+        [] => {
+            (advertised(bound.node, usable_ips).iter().filter_map(pack).collect(), bound.node.len())
+        }
+        configured => (
+            configured.iter().filter_map(|addr| pack(&addr.for_peers())).collect(),
+            configured.len(),
+        ),
+    };
+    let announced =
+        bound.broker.iter().filter_map(|addr| announced(addr, &config.advertise, usable_ips));
+    let mut entries: Vec<_> = announced.filter_map(|addr| pack_broker(&addr)).collect();
+    // Last, since a broker that had room in earlier versions keeps it.
+    entries.push(pack_features(Features::SUPPORTED));
+    let fits = |own: &[Bytes], entries: &[Bytes]| {
+        Profile { addresses: [own, entries].concat(), ..Profile::default() }.check().is_ok()
+    };
+    // Further IPs of the machine make way for them.
+    while needed.max(MIN_OWN_ADDRESSES) < own.len() && !fits(&own, &entries) {
+        own.pop();
+    }
+    let without_paths: Vec<_> = own.iter().filter_map(|it| without_path(config, it)).collect();
+    for entry in entries.into_iter().chain(without_paths) {
+        if fits(&own, std::slice::from_ref(&entry)) {
+            own.push(entry);
+        }
+    }
+    own
+}
+
+/// Returns an address without its path, if that is configured for its transport. Nodes of 0.1 and 0.2
+/// dial no address with a path, but add the one of their own configuration.
+fn without_path(config: &Config, packed: &Bytes) -> Option<Bytes> {
+    let addr = unpack(packed).ok()?;
+    config.transports.get(addr.scheme())?.get("path")?;
+    pack(&Addr::new(addr.scheme(), addr.rest().strip_suffix(addr.path()?)?).ok()?)
+}
+
+/// Returns where clients reach a broker that listens at `bound`, unless that has no host and port. An
+/// unspecified IP stands for the host that the node advertises first.
+fn announced(bound: &Addr, advertise: &[Addr], usable_ips: &[IpAddr]) -> Option<Addr> {
+    // No client finds the listeners for WebSocket and for monitoring through gossip.
+    let port = HostPort::parse(bound).ok().filter(|_| !bound.scheme().starts_with("nats+"))?.port();
+    let host_port = |host_port| match host_port {
+        HostPort::Name { host, .. } if host.contains(':') => format!("[{host}]:{port}"),
+        HostPort::Name { host, .. } => format!("{host}:{port}"),
+        HostPort::Socket(socket) => SocketAddr::new(socket.ip(), port).to_string(),
+    };
+    match advertise.iter().find_map(|addr| HostPort::parse(addr).ok()).map(host_port) {
+        Some(host_port) if unspecified(bound).is_some() => {
+            bound.for_peers().with_host(&host_port).ok()
+        }
+        _ => advertised(std::slice::from_ref(bound), usable_ips).into_iter().next(),
+    }
+}
+
+/// So many of its own addresses a node keeps, whatever its broker has.
+const MIN_OWN_ADDRESSES: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Admission, Preset};
+
+    /// Returns how many addresses the node advertises, and those of its broker.
+    fn record(advertise: &str, node: &str, broker: &str) -> (usize, String) {
+        let own = profile(advertise, node, broker);
+        let of_broker: Vec<_> = own.broker_addresses().iter().map(Addr::to_string).collect();
+        (own.addresses().len(), of_broker.join(" "))
+    }
+
+    fn profile(advertise: &str, node: &str, broker: &str) -> OwnProfile {
+        let parse = |text: &str| -> Vec<Addr> {
+            text.split_whitespace().map(|addr| addr.parse().unwrap()).collect()
+        };
+        let config = Config {
+            advertise: parse(advertise),
+            ..Config::preset("c", Admission::Open, Preset::Lan)
+        };
+        let ips = (1..=9).map(|last| IpAddr::from([10, 0, 0, last])).collect();
+        let bound = Bound { node: &parse(node), broker: &parse(broker) };
+        OwnProfile::new(&config, bound, ips, Bytes::new()).unwrap()
+    }
+
+    #[test]
+    fn features_have_a_place_unless_configured_addresses_take_all() {
+        let features = |count, broker| {
+            let advertise: String = (0..count).map(|at| format!("tcp://10.0.0.{at}:1 ")).collect();
+            unpack_features(&profile(&advertise, "tcp://0.0.0.0:1", broker).profile.addresses)
+        };
+        assert_eq!(features(0, ""), Features::SUPPORTED);
+        assert_eq!(features(0, "tcp://0.0.0.0:2"), Features::SUPPORTED);
+        assert_eq!(features(7, ""), Features::SUPPORTED);
+        assert_eq!(features(8, ""), Features::NONE);
+    }
+
+    #[test]
+    fn a_broker_is_announced_at_the_best_address_of_its_node() {
+        let broker = "tcp://0.0.0.0:2 unix:///b.sock nats://10.0.0.9:3 nats+ws://10.0.0.9:4";
+        assert_eq!(record("", "tcp://0.0.0.0:1", ""), (7, String::new()));
+        let wanted = "tcp://10.0.0.1:2 nats://10.0.0.9:3";
+        assert_eq!(record("", "tcp://0.0.0.0:1", broker), (5, wanted.into()));
+        let wanted = "tcp://a.example:2 nats://10.0.0.9:3";
+        assert_eq!(record("wss://a.example/x:y", "ws://0.0.0.0:1", broker), (1, wanted.into()));
+        assert_eq!(record("tcp://a.example:7", "tcp://0.0.0.0:1", broker), (1, wanted.into()));
+    }
+
+    #[test]
+    fn configured_addresses_do_not_make_way_for_a_broker() {
+        let advertise: String = (1..=8).map(|port| format!("tcp://10.0.0.1:{port} ")).collect();
+        assert_eq!(record(&advertise, "tcp://0.0.0.0:1", "tcp://0.0.0.0:2"), (8, String::new()));
+    }
+
+    #[test]
+    fn a_path_of_the_transport_is_also_left_out_for_released_nodes() {
+        let mut config = Config::preset("c", Admission::Open, Preset::Lan);
+        config.transports.entry("ws".into()).or_default().insert("path", "/gossip");
+        let node = ["ws://10.0.0.1:1?path=/gossip".parse().unwrap()];
+        let own =
+            OwnProfile::new(&config, Bound { node: &node, broker: &[] }, vec![], Bytes::new());
+        let texts: Vec<_> = own.unwrap().addresses().iter().map(Addr::to_string).collect();
+        assert_eq!(texts, ["ws://10.0.0.1:1/gossip", "ws://10.0.0.1:1"]);
+    }
+}

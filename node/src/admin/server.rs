@@ -1,0 +1,127 @@
+//! The admin server of a node or a broker, as these hold it: where it listens, and how it stops.
+
+mod error;
+mod handle;
+mod hooks;
+
+#[cfg(windows)]
+mod named_pipe;
+#[cfg(unix)]
+mod socket_activation;
+#[cfg(unix)]
+mod socket_file;
+
+use std::{net::SocketAddr, path::Path};
+
+use rumormill_transport_api::bind_error;
+use tokio::{
+    net::TcpListener,
+    sync::watch,
+    time::{Duration, timeout},
+};
+
+use crate::config;
+
+pub use error::Error;
+pub(crate) use handle::AdminHandle;
+pub use hooks::{Hooks, Reload};
+pub(crate) use hooks::{MirroredMessage, ReloadRecord};
+#[cfg(windows)]
+pub(crate) use named_pipe::{
+    SocketListener, SocketPath, keep_inherited, listen as listen_at_socket,
+};
+#[cfg(unix)]
+pub use socket_activation::inherit;
+#[cfg(unix)]
+pub(crate) use socket_file::{
+    SocketListener, SocketPath, keep_inherited, listen as listen_at_socket,
+};
+
+/// The admin server of a node or a broker. Dropping it stops it: the socket file is removed at
+/// once, no further conn is accepted, and open requests have a second to get their response.
+#[derive(Debug)]
+pub(crate) struct AdminServer {
+    socket: Option<SocketPath>,
+    tcp: Option<SocketAddr>,
+    hooks: Hooks,
+    shutdown: watch::Sender<bool>,
+}
+
+/// The listeners of an admin server, from which its conns are accepted.
+#[derive(Debug)]
+pub(crate) struct AdminListeners {
+    pub(crate) socket: Option<SocketListener>,
+    pub(crate) tcp: Option<TcpListener>,
+}
+
+impl AdminServer {
+    /// Listens at the configured addresses. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// [`Error`]; nothing is left behind.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves nothing behind.
+    pub(crate) async fn listen(config: &config::Admin) -> Result<(Self, AdminListeners), Error> {
+        let (addr, tcp) = match config.tcp {
+            Some(addr) => listen(addr).await.map(|(addr, tcp)| (Some(addr), Some(tcp)))?,
+            None => (None, None),
+        };
+        let (socket, listener) = match config.socket.as_deref() {
+            Some(path) => {
+                listen_at_socket(path).map(|(socket, listener)| (socket, Some(listener)))?
+            }
+            None => (None, None),
+        };
+        let server =
+            Self { socket, tcp: addr, hooks: Hooks::new(), shutdown: watch::Sender::new(false) };
+        Ok((server, AdminListeners { socket: listener, tcp }))
+    }
+
+    /// Connects the program to the admin API.
+    pub(crate) fn hooks(&self) -> Hooks {
+        self.hooks.clone()
+    }
+
+    /// The path of the socket, if the server has made one.
+    pub(crate) fn socket(&self) -> Option<&Path> {
+        self.socket.as_ref().map(SocketPath::path)
+    }
+
+    /// The TCP address, as bound, if there is one.
+    pub(crate) fn tcp(&self) -> Option<SocketAddr> {
+        self.tcp
+    }
+
+    /// Becomes true when the server stops. The tasks of the server hold this until they have ended.
+    pub(crate) fn shutdown(&self) -> watch::Receiver<bool> {
+        self.shutdown.subscribe()
+    }
+
+    /// Stops the server, as dropping it does. The socket file is removed when this returns.
+    pub(crate) fn stop(&mut self) {
+        drop(self.socket.take());
+        self.shutdown.send_replace(true);
+    }
+
+    /// Waits until the requests that were open at the stop have their response, for a second at
+    /// most. Cancel-safe.
+    pub(crate) async fn stopped(&self) {
+        timeout(SHUTDOWN_TIMEOUT, self.shutdown.closed()).await.unwrap_or_default();
+    }
+}
+
+impl Drop for AdminServer {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+async fn listen(addr: SocketAddr) -> Result<(SocketAddr, TcpListener), Error> {
+    let failure = |source| Error::io(format!("listening at {addr}"), source);
+    let listener = TcpListener::bind(addr).await.map_err(|it| failure(bind_error(addr, it)))?;
+    Ok((listener.local_addr().map_err(failure)?, listener))
+}
+
+/// How long open requests may take once the server stops.
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);

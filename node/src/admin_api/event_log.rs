@@ -1,0 +1,295 @@
+//! The last events of a node, from which all event streams read.
+
+use std::{collections::VecDeque, time::SystemTime};
+
+use rumormill_gossip::{Event, RumorEvent};
+
+use super::{known_member::KnownMember, status_reports::StatusReports};
+use crate::{
+    admin::server::MirroredMessage,
+    json::{self, EventKind},
+};
+
+/// The last events of a node, in bounded memory. Each stream reads them at its own speed, and learns how
+/// many it has missed. A flood of messages or rumors evicts no membership events.
+#[derive(Debug, Default)]
+pub(super) struct EventLog {
+    queues: [Queue; 3],
+    /// The number of all entries that were ever added.
+    added: u64,
+    reports: StatusReports,
+}
+
+/// An event, and when the node has learnt of it.
+#[derive(Clone, Debug)]
+pub(super) struct LoggedEvent {
+    pub(super) at: SystemTime,
+    pub(super) what: LoggedKind,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum LoggedKind {
+    Member {
+        event: Event,
+        /// The member as it was then, if it is known.
+        member: Option<Box<KnownMember>>,
+    },
+    Message(MirroredMessage),
+    /// Events that a reader or the log itself was too slow for.
+    Missed {
+        source: Source,
+        count: u64,
+    },
+    Rumor(RumorEvent),
+}
+
+/// Where events come from. Each source has a queue of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    Members,
+    Messages,
+    Rumors,
+}
+
+/// How many events a reader has taken from each queue, including those that it has missed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Position([u64; 3]);
+
+/// The last events of a source.
+#[derive(Debug, Default)]
+struct Queue {
+    entries: VecDeque<Entry>,
+    bytes: usize,
+    /// The number of events that were evicted.
+    evicted: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The number of events of this source before this one.
+    number: u64,
+    /// The number of entries of all sources before this one.
+    order: u64,
+    event: LoggedEvent,
+}
+
+impl EventLog {
+    /// Adds an event, and evicts the oldest ones of its source if there is no room.
+    pub(super) fn push(&mut self, event: LoggedEvent) {
+        if let LoggedKind::Member { event, .. } = &event.what {
+            self.reports.record(event);
+        }
+        let queue = &mut self.queues[event.source() as usize];
+        queue.bytes += event.cost();
+        queue.entries.push_back(Entry { number: queue.end(), order: self.added, event });
+        self.added += 1;
+        // The newest event stays, however long it is.
+        while 1 < queue.entries.len()
+            && (MAX_ENTRIES < queue.entries.len() || MAX_BYTES < queue.bytes)
+        {
+            queue.evict();
+        }
+    }
+
+    /// Which members were reported, and by which other ones.
+    pub(super) fn reports(&self) -> &StatusReports {
+        &self.reports
+    }
+
+    /// Returns the position after the last event.
+    pub(super) fn end(&self) -> Position {
+        Position(self.queues.each_ref().map(Queue::end))
+    }
+
+    /// Returns the position before the last `count` events, or before all if there are fewer.
+    pub(super) fn last(&self, count: usize) -> Position {
+        let entries = self.queues.iter().flat_map(|queue| &queue.entries);
+        let mut orders: Vec<_> = entries.map(|entry| entry.order).collect();
+        orders.sort_unstable();
+        let first = orders.len().saturating_sub(count);
+        let Some(first) = orders.get(first) else { return self.end() };
+        Position(self.queues.each_ref().map(|queue| {
+            let index = queue.entries.partition_point(|entry| entry.order < *first);
+            queue.entries.get(index).map_or_else(|| queue.end(), |entry| entry.number)
+        }))
+    }
+
+    /// Returns the next event of a reader, and moves its position.
+    pub(super) fn take(&self, position: &mut Position) -> Option<LoggedEvent> {
+        let sources = [Source::Members, Source::Messages, Source::Rumors];
+        for (source, (queue, taken)) in
+            sources.into_iter().zip(self.queues.iter().zip(&mut position.0))
+        {
+            if *taken < queue.evicted {
+                let count = queue.evicted - *taken;
+                *taken = queue.evicted;
+                let at =
+                    queue.entries.front().map_or(SystemTime::UNIX_EPOCH, |entry| entry.event.at);
+                return Some(LoggedEvent { at, what: LoggedKind::Missed { source, count } });
+            }
+        }
+        let next = self.queues.iter().zip(&mut position.0).filter_map(|(queue, taken)| {
+            let index = queue.entries.partition_point(|entry| entry.number < *taken);
+            queue.entries.get(index).map(|entry| (entry, taken))
+        });
+        let (entry, taken) = next.min_by_key(|(entry, _)| entry.order)?;
+        *taken = entry.number + entry.event.count();
+        Some(entry.event.clone())
+    }
+}
+
+impl Queue {
+    /// The number of events that were ever added.
+    fn end(&self) -> u64 {
+        self.entries.back().map_or(self.evicted, |entry| entry.number + entry.event.count())
+    }
+
+    fn evict(&mut self) {
+        if let Some(entry) = self.entries.pop_front() {
+            self.bytes -= entry.event.cost();
+            self.evicted += entry.event.count();
+        }
+    }
+}
+
+impl LoggedEvent {
+    /// Returns the event as a line of a stream, with at most `max_payload` bytes of a payload.
+    pub(super) fn json(&self, max_payload: usize) -> json::Event {
+        let kind = match &self.what {
+            LoggedKind::Member { event, member } => EventKind::of_membership(event, |_| {
+                member.as_ref().map(|member| (&*member.name, &*member.addresses))
+            }),
+            LoggedKind::Message(MirroredMessage { from, via, is_request, len, bytes }) => {
+                let start = json::Message::new(*from, via, *is_request, bytes, max_payload);
+                EventKind::Message(json::Message { bytes: *len as u64, ..start })
+            }
+            LoggedKind::Missed { source, count } => {
+                EventKind::Missed(json::Missed { what: source.name().into(), count: *count })
+            }
+            LoggedKind::Rumor(event) => EventKind::of_rumor(event, max_payload),
+        };
+        json::Event { kind, at: self.at.into() }
+    }
+
+    fn source(&self) -> Source {
+        match &self.what {
+            LoggedKind::Member { .. } => Source::Members,
+            LoggedKind::Message(_) => Source::Messages,
+            LoggedKind::Missed { source, .. } => *source,
+            LoggedKind::Rumor(_) => Source::Rumors,
+        }
+    }
+
+    /// The number of events that this one stands for.
+    fn count(&self) -> u64 {
+        self.missed().unwrap_or(1)
+    }
+
+    /// The number of events that were missed, if this one reports that.
+    pub(super) fn missed(&self) -> Option<u64> {
+        match &self.what {
+            LoggedKind::Missed { count, .. } | LoggedKind::Rumor(RumorEvent::Missed(count)) => {
+                Some(*count)
+            }
+            _ => None,
+        }
+    }
+
+    /// The bytes of its payload.
+    fn cost(&self) -> usize {
+        match &self.what {
+            LoggedKind::Message(message) => message.bytes.len(),
+            LoggedKind::Rumor(RumorEvent::Rumor(rumor)) => rumor.bytes.len(),
+            _ => 0,
+        }
+    }
+}
+
+impl Source {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Members => "events",
+            Self::Messages => "messages",
+            Self::Rumors => "rumors",
+        }
+    }
+}
+
+/// Events of a source, and bytes of their payloads, at most.
+const MAX_ENTRIES: usize = 4096;
+const MAX_BYTES: usize = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Duration};
+
+    use rumormill_transport_api::NodeId;
+
+    use super::*;
+
+    fn member(second: u64) -> LoggedEvent {
+        let what = LoggedKind::Member { event: Event::Joined(NodeId([1; 32])), member: None };
+        LoggedEvent { at: SystemTime::UNIX_EPOCH + Duration::from_secs(second), what }
+    }
+
+    fn message(second: u64, len: usize) -> LoggedEvent {
+        let what = LoggedKind::Message(MirroredMessage {
+            from: NodeId([2; 32]),
+            via: Arc::new("tcp://10.0.0.1:1".parse().unwrap()),
+            is_request: false,
+            len,
+            bytes: vec![b'x'; len].into(),
+        });
+        LoggedEvent { at: SystemTime::UNIX_EPOCH + Duration::from_secs(second), what }
+    }
+
+    fn missed(source: Source, count: u64) -> LoggedEvent {
+        LoggedEvent { at: SystemTime::UNIX_EPOCH, what: LoggedKind::Missed { source, count } }
+    }
+
+    /// Takes all events from a position. Returns their seconds, and how many were missed.
+    fn take_all(log: &EventLog, mut position: Position) -> (Vec<u64>, u64) {
+        let (mut seconds, mut count) = (Vec::new(), 0);
+        while let Some(event) = log.take(&mut position) {
+            match event.missed() {
+                Some(missed) => count += missed,
+                None => {
+                    seconds.push(event.at.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs())
+                }
+            }
+        }
+        assert_eq!(position, log.end());
+        (seconds, count)
+    }
+
+    #[test]
+    fn the_last_events_of_all_sources_are_read_in_their_order() {
+        let mut log = EventLog::default();
+        let start = log.end();
+        for second in 0..6 {
+            log.push(if second % 2 == 0 { member(second) } else { message(second, 1) });
+        }
+        assert_eq!(take_all(&log, start), (vec![0, 1, 2, 3, 4, 5], 0));
+        assert_eq!(take_all(&log, log.last(3)), (vec![3, 4, 5], 0));
+        assert_eq!(take_all(&log, log.last(0)), (vec![], 0));
+        assert_eq!(take_all(&log, log.last(usize::MAX)), (vec![0, 1, 2, 3, 4, 5], 0));
+        assert_eq!(take_all(&EventLog::default(), Position::default()), (vec![], 0));
+    }
+
+    #[test]
+    fn a_flood_of_messages_evicts_no_membership_events_and_is_counted() {
+        let mut log = EventLog::default();
+        let start = log.end();
+        log.push(member(0));
+        log.push(missed(Source::Messages, 7));
+        (0..100_000).for_each(|_| log.push(message(1, 1)));
+        let (seconds, missed) = take_all(&log, start);
+        assert_eq!((seconds[0], seconds.len()), (0, 1 + MAX_ENTRIES));
+        assert_eq!(missed, 7 + 100_000 - MAX_ENTRIES as u64);
+        assert_eq!(take_all(&log, log.last(usize::MAX)).1, 0, "history misses nothing");
+        (0..1000).for_each(|_| log.push(message(2, 64 << 10)));
+        assert!(log.queues.iter().all(|queue| queue.bytes <= MAX_BYTES));
+        log.push(message(3, 2 * MAX_BYTES));
+        assert_eq!(take_all(&log, log.last(1)), (vec![3], 0), "the newest one stays");
+    }
+}

@@ -1,0 +1,118 @@
+//! The task that records the events of a node.
+
+use std::time::SystemTime;
+
+use rumormill_gossip::{Event, MemberInfo, RumorEvent, RumorReceiver};
+use rumormill_transport_api::NodeId;
+use tokio::sync::{
+    broadcast::{self, error::RecvError},
+    watch,
+};
+
+use super::{
+    event_log::{EventLog, LoggedEvent, LoggedKind, Source},
+    known_member::KnownMember,
+};
+use crate::admin::server::MirroredMessage;
+
+/// Records the events of a node, from its start until it has left or the admin server stops.
+pub(super) struct EventRecorder<F> {
+    pub(super) log: watch::Sender<EventLog>,
+    pub(super) events: broadcast::Receiver<Event>,
+    pub(super) rumors: Option<RumorReceiver>,
+    pub(super) messages: broadcast::Receiver<MirroredMessage>,
+    pub(super) shutdown: watch::Receiver<bool>,
+    pub(super) members: MemberLookup<F>,
+}
+
+/// Finds the members that events are about.
+pub(super) struct MemberLookup<F> {
+    /// Returns all members by id.
+    fetch: F,
+    fetched: Vec<MemberInfo>,
+    /// The number of events for which `fetched` is still used.
+    events: usize,
+}
+
+impl<F: Fn() -> Vec<MemberInfo>> MemberLookup<F> {
+    pub(super) fn new(fetch: F) -> Self {
+        Self { fetch, fetched: Vec::new(), events: 0 }
+    }
+
+    /// Returns the member that an event is about, if it is known. The members are fetched once for all
+    /// events that are queued.
+    fn find(&mut self, event: &Event, queued: usize) -> Option<Box<KnownMember>> {
+        if self.events == 0 {
+            (self.fetched, self.events) = ((self.fetch)(), queued + 1);
+        }
+        self.events -= 1;
+        let node = subject(event)?;
+        let index = self.fetched.binary_search_by_key(&node, |member| member.node).ok()?;
+        let MemberInfo { name, addresses, .. } = &self.fetched[index];
+        Some(KnownMember { name: name.clone(), addresses: addresses.as_slice().into() }.into())
+    }
+}
+
+impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
+    pub(super) async fn run(mut self) {
+        while let Some(what) = self.next().await {
+            let event = LoggedEvent { at: SystemTime::now(), what };
+            self.log.send_modify(|log| log.push(event));
+        }
+    }
+
+    /// Waits for the next event. What was queued before the end is returned before `None`.
+    async fn next(&mut self) -> Option<LoggedKind> {
+        tokio::select! {
+            biased;
+            event = self.events.recv() => {
+                let queued = self.events.len();
+                logged(event, Source::Members, |event| {
+                    let member = self.members.find(&event, queued);
+                    LoggedKind::Member { event, member }
+                })
+            }
+            rumor = next_rumor(&mut self.rumors) => rumor.map(LoggedKind::Rumor),
+            message = self.messages.recv() => {
+                logged(message, Source::Messages, LoggedKind::Message)
+            }
+            _ = self.shutdown.wait_for(|is_shutdown| *is_shutdown) => None,
+        }
+    }
+}
+
+/// Returns the member that an event is about. Conflicts of names have two.
+fn subject(event: &Event) -> Option<NodeId> {
+    match event {
+        Event::Joined(node)
+        | Event::Cleared(node)
+        | Event::Returned(node)
+        | Event::Updated(node)
+        | Event::Described(node)
+        | Event::Left(node)
+        | Event::Suspected { node, .. }
+        | Event::Failed { node, .. } => Some(*node),
+        Event::NameConflict { holder, rival, .. } => (holder == rival).then_some(*holder),
+        Event::IdentityConflict { .. } => None,
+    }
+}
+
+/// Returns what to log, or `None` at the end of the source.
+fn logged<T>(
+    received: Result<T, RecvError>,
+    source: Source,
+    kind: impl FnOnce(T) -> LoggedKind,
+) -> Option<LoggedKind> {
+    match received {
+        Ok(event) => Some(kind(event)),
+        Err(RecvError::Lagged(count)) => Some(LoggedKind::Missed { source, count }),
+        Err(RecvError::Closed) => None,
+    }
+}
+
+async fn next_rumor(rumors: &mut Option<RumorReceiver>) -> Option<RumorEvent> {
+    match rumors {
+        Some(rumors) => rumors.recv().await,
+        None => std::future::pending().await,
+    }
+}

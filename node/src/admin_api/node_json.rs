@@ -1,0 +1,132 @@
+//! The node and its counters as JSON.
+
+use std::{collections::BTreeMap, fmt::Debug};
+
+use rumormill_endpoint::{ClassSnapshot, RecentRefusal, TransportSnapshot};
+use rumormill_transport_api::Histogram;
+
+use super::{
+    members_json::{count_unreachable, member_status},
+    node_api::{NodeApi, NodeInfo},
+};
+use crate::{
+    json::{self, texts},
+    metrics::snake,
+    node::{JoinAttempt, Node, SourceStatus},
+};
+
+/// The node.
+pub(super) fn node(info: &NodeInfo) -> json::NodeInfo {
+    json::NodeInfo {
+        node: info.node.to_string(),
+        name: info.name.to_string(),
+        cluster: info.cluster.to_string(),
+        addresses: texts(info.addresses()),
+        advertised: Some(texts(&info.advertised)),
+        listen: texts(&info.listen),
+        ready: info.is_ready,
+        version: env!("CARGO_PKG_VERSION").into(),
+    }
+}
+
+/// The node, the number of members by status, and what became of messages.
+pub(super) fn status(api: &impl NodeApi) -> json::Status {
+    let metrics = api.metrics();
+    let members = metrics.members.iter();
+    let classes = ["control", "gossip", "bulk"].into_iter().zip(&metrics.endpoint.classes);
+    let transports = metrics.endpoint.carriers.iter();
+    json::Status {
+        info: node(&api.info()),
+        members: members.map(|(status, count)| (member_status(*status), *count as u64)).collect(),
+        unreachable: count_unreachable(&api.members(), |id| api.reach(id)) as u64,
+        messages: classes.map(|(name, class)| (name.into(), messages(class))).collect(),
+        transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),
+        rejected: total(&metrics.endpoint.rejected),
+        rejected_by_reason: by_reason(&metrics.endpoint.rejected),
+        refusals: api.refusals().iter().map(refusal).collect(),
+        ticket_expires: api.as_node().and_then(Node::ticket_expires).map(|end| end.to_string()),
+        certificate_expires: api
+            .as_node()
+            .and_then(Node::certificate_expires)
+            .map(|end| end.to_string()),
+        rumors_lost: metrics.gossip.rumors_lost,
+        join_attempts: api.join_attempts().iter().map(join_attempt).collect(),
+        sources: api.sources().into_iter().map(source).collect(),
+        last_reload: api
+            .last_reload()
+            .map(|last| json::ReloadOutcome { applied: last.is_applied, at: last.at.into() }),
+    }
+}
+
+fn join_attempt(attempt: &JoinAttempt) -> json::JoinAttempt {
+    json::JoinAttempt {
+        address: attempt.address.to_string(),
+        node: attempt.outcome.as_ref().ok().map(ToString::to_string),
+        reason: attempt.outcome.as_ref().err().map(ToString::to_string),
+        at: attempt.at.into(),
+    }
+}
+
+fn source(status: SourceStatus) -> json::Source {
+    json::Source {
+        source: status.source.into(),
+        asked: status.asked_at.map(Into::into),
+        found: status.found as u64,
+        skipped: status.skipped as u64,
+        problem: status.problem.map(Into::into),
+    }
+}
+
+fn messages(class: &ClassSnapshot) -> json::MessageCounts {
+    json::MessageCounts {
+        sent: class.sent,
+        carried: class.carried,
+        in_flight: class.in_flight(),
+        uncertain: class.uncertain,
+        dropped: total(&class.dropped),
+        dropped_by_reason: by_reason(&class.dropped),
+        delivered: class.delivered,
+        overflowed: class.overflowed,
+    }
+}
+
+fn transport(transport: &TransportSnapshot) -> json::TransportCounts {
+    json::TransportCounts {
+        conns: transport.active,
+        dialled: transport.dialled,
+        accepted: transport.accepted,
+        failed_dials: total(&transport.unopened),
+        bytes_in: transport.bytes_in,
+        bytes_out: transport.bytes_out,
+        round_trip_seconds: round_trips(&transport.round_trip),
+    }
+}
+
+fn round_trips(times: &Histogram) -> Option<json::RoundTrips> {
+    (times.count() > 0).then(|| json::RoundTrips {
+        count: times.count(),
+        p50: times.quantile(0.5).as_secs_f64(),
+        p99: times.quantile(0.99).as_secs_f64(),
+    })
+}
+
+fn refusal(refusal: &RecentRefusal) -> json::Refusal {
+    json::Refusal {
+        address: refusal.addr.to_string(),
+        node: refusal.node.map(|node| node.to_string()),
+        by_peer: refusal.is_by_peer,
+        reason: refusal.reason.to_string(),
+        count: refusal.count,
+        age_seconds: refusal.age.as_secs_f64(),
+    }
+}
+
+fn total<T>(counts: &[(T, u64)]) -> u64 {
+    counts.iter().map(|(_, count)| count).sum()
+}
+
+/// The counts that are not 0, by reason.
+fn by_reason<T: Debug>(counts: &[(T, u64)]) -> BTreeMap<String, u64> {
+    let counts = counts.iter().filter(|(_, count)| *count > 0);
+    counts.map(|(reason, count)| (snake(reason), *count)).collect()
+}

@@ -1,0 +1,540 @@
+//! The admin API of a fake node, over real sockets.
+
+mod calls;
+mod released_bytes;
+mod tokens;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestFailure, SendError};
+use rumormill_gossip::{
+    BroadcastError, Event, ForgetError, JoinError, MemberInfo, MemberStatus, RumorId,
+    RumorReceiver, Version,
+};
+use rumormill_transport_api::{Addr, NodeId};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::{
+    sync::{broadcast, watch},
+    task::JoinSet,
+    time::timeout,
+};
+
+use super::{
+    ListeningServer,
+    node_api::{MemberReach, NodeApi, NodeInfo},
+};
+use crate::{
+    Node,
+    admin::{AdminAddr, Client, ClientError, server::AdminServer},
+    config,
+    config::{AdminTokens, Admission, Config},
+    node::{JoinAttempt, LastReload, Metrics, ShutdownReport, StartError},
+};
+
+/// A node without other members, whose members and events are made up.
+#[derive(Clone)]
+struct FakeNode {
+    node: Node,
+    members: Arc<Vec<MemberInfo>>,
+    events: broadcast::Sender<Event>,
+    refusal: Arc<OnceLock<RecentRefusal>>,
+}
+
+impl NodeApi for FakeNode {
+    fn info(&self) -> NodeInfo {
+        NodeApi::info(&self.node)
+    }
+
+    fn members(&self) -> Vec<MemberInfo> {
+        self.members.to_vec()
+    }
+
+    fn state(&self) -> &rumormill_state::ClusterState {
+        self.node.state()
+    }
+
+    fn reach(&self, member: NodeId) -> MemberReach {
+        let mut peer = PeerStatus::default();
+        let addr = |text: &str| text.parse().unwrap();
+        match self.members.iter().position(|it| it.node == member) {
+            Some(0) => {
+                peer.route = Some(addr("tcp://10.0.0.1:7946"));
+                peer.round_trip = Some(Duration::from_micros(1500));
+            }
+            Some(1) => {
+                peer.route = Some(addr(&format!("relay://{}", self.members[0].node)));
+                peer.is_relayed = true;
+            }
+            Some(2) => {
+                let failures = ["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"];
+                peer.failures = failures.map(|it| (addr(it), "\u{1b}[2J".into())).into();
+            }
+            _ => peer.failures = vec![(addr("tcp://10.0.0.1:7946"), "refused".into())],
+        }
+        MemberReach {
+            peer: Some(peer),
+            status_age: Some(Duration::from_secs(60)),
+            reported_by: None,
+        }
+    }
+
+    fn metrics(&self) -> Metrics {
+        released_bytes::with_counts(self.node.metrics())
+    }
+
+    fn last_reload(&self) -> Option<LastReload> {
+        self.node.last_reload()
+    }
+
+    fn join_attempts(&self) -> Vec<JoinAttempt> {
+        released_bytes::join_attempts()
+    }
+
+    fn refusals(&self) -> Vec<RecentRefusal> {
+        self.refusal.get().cloned().into_iter().collect()
+    }
+
+    fn tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.node.admin_tokens()
+    }
+
+    fn origins(&self) -> Vec<Box<str>> {
+        Vec::new()
+    }
+
+    fn max_message(&self) -> usize {
+        1000
+    }
+
+    fn events(&self) -> broadcast::Receiver<Event> {
+        self.events.subscribe()
+    }
+
+    fn rumors(&self) -> Option<RumorReceiver> {
+        NodeApi::rumors(&self.node)
+    }
+
+    fn topic(&self, name: &str) -> Result<crate::Topic, rumormill_gossip::TopicError> {
+        self.node.topic(name)
+    }
+
+    async fn broadcast(&self, bytes: Bytes) -> Result<RumorId, BroadcastError> {
+        match &*bytes {
+            b"full" => Err(BroadcastError::Full { wait: Duration::from_millis(1500) }),
+            _ => self.node.broadcast(bytes).await,
+        }
+    }
+
+    fn send(&self, to: NodeId, _: Bytes) -> Result<(), SendError> {
+        if self.members.iter().any(|member| member.node == to) {
+            Ok(())
+        } else {
+            Err(SendError::UnknownPeer)
+        }
+    }
+
+    async fn request(
+        &self,
+        _: NodeId,
+        bytes: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes, RequestFailure> {
+        match &*bytes {
+            b"wait" => timeout(deadline, std::future::pending())
+                .await
+                .unwrap_or(Err(RequestFailure::Timeout)),
+            _ => Ok(bytes),
+        }
+    }
+
+    fn protocols(&self) -> &rumormill_protocol::Protocols {
+        self.node.protocols()
+    }
+
+    fn check_addr(&self, addr: &Addr) -> Result<(), rumormill_registry::Error> {
+        NodeApi::check_addr(&self.node, addr)
+    }
+
+    async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
+        self.node.join(addr).await
+    }
+
+    async fn forget(&self, node: NodeId) -> Result<(), ForgetError> {
+        let member = self.members.iter().find(|member| member.node == node);
+        match member.ok_or(ForgetError::Unknown)?.standing {
+            status if status.is_live() => Err(ForgetError::Live { status }),
+            _ => Ok(()),
+        }
+    }
+
+    async fn leave(&self) -> ShutdownReport {
+        self.node.leave().await
+    }
+}
+
+/// A fake node, its admin server, and a client.
+struct Fixture {
+    fake_node: FakeNode,
+    admin: AdminServer,
+    client: Client,
+    socket: PathBuf,
+    _directory: TempDir,
+}
+
+impl Fixture {
+    async fn with(members: usize) -> Self {
+        Self::of((0..members).map(member).collect()).await
+    }
+
+    async fn of(members: Vec<MemberInfo>) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("admin.sock");
+        let (node, _inbox) = Node::start(Config::new("admin", Admission::Open)).await.unwrap();
+        let members = Arc::new(members);
+        let (events, refusal) = (broadcast::Sender::new(64), Arc::default());
+        let fake_node = FakeNode { node, members, events, refusal };
+        let config = config::Admin { socket: Some(socket.clone()), ..config::Admin::default() };
+        let target = fake_node.clone();
+        let admin = ListeningServer::listen(&config).await.unwrap();
+        let admin = admin.serve(move || Some(target.clone()));
+        let client = Client::new(AdminAddr::Socket(socket.clone())).with_deadline(DEADLINE);
+        Self { fake_node, admin, client, socket, _directory: directory }
+    }
+
+    async fn refused(&self, method: &str, path: &str, body: &str) -> (u16, String) {
+        let body = body.to_owned();
+        let response = match method {
+            "GET" => self.client.get(path).await,
+            _ => self.client.post(path, body).await,
+        };
+        match response {
+            Err(ClientError::Refused { status, text }) => (status, text),
+            other => panic!("{method} {path}: {other:?}"),
+        }
+    }
+}
+
+fn member(number: usize) -> MemberInfo {
+    let mut id = [7; 32];
+    id[..8].copy_from_slice(&(number as u64).to_be_bytes());
+    MemberInfo {
+        node: NodeId(id),
+        name: format!("member {number}").into(),
+        addresses: ["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"]
+            .map(|addr| addr.parse().unwrap())
+            .into(),
+        standing: MemberStatus::Alive,
+        metadata: Some(Bytes::from_static(b"\x1b[2J")),
+        version: Version { epoch: 1_700_000_000_000, n: 1 },
+    }
+}
+
+fn event(lines: Bytes) -> Value {
+    serde_json::from_slice(&lines).unwrap()
+}
+
+#[tokio::test]
+async fn every_route_answers() {
+    let fixture = Fixture::with(3).await;
+    let Fixture { client, fake_node, .. } = &fixture;
+    assert_eq!(client.get("/healthz").await.unwrap(), "ok\n");
+    assert_eq!(client.get("/readyz").await.is_ok(), fake_node.node.is_ready());
+    let node = client.get_json("/node").await.unwrap();
+    assert_eq!(
+        (&node["node"], &node["cluster"]),
+        (&json!(fake_node.node.id().to_string()), &json!("admin"))
+    );
+    assert_eq!(client.get_json("/status").await.unwrap()["members"]["alive"], 0);
+    let page = client.get("/metrics").await.unwrap();
+    let page = std::str::from_utf8(&page).unwrap();
+    assert!(page.contains("\nrumormill_ready ") && page.contains("\nrumormill_admin_conns 1\n"));
+    let rumor = client.post_json("/broadcast", "hello").await.unwrap();
+    assert_eq!((&rumor["number"], &rumor["origin"]), (&json!(1), &node["node"]));
+    let sent = client.post_json("/send?to=member%201", "hello").await.unwrap();
+    assert_eq!((&sent["to"], &sent["bytes"]), (&json!(member(1).node.to_string()), &json!(5)));
+    let bytes: &[u8] = b"\0\xff\x1b";
+    assert_eq!(client.post("/request?to=member%202", bytes).await.unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn members_are_listed_by_id_including_the_node_itself() {
+    let fixture = Fixture::with(1000).await;
+    let raw = fixture.client.get("/members").await.unwrap();
+    assert!(!raw[..raw.len() - 1].iter().any(u8::is_ascii_control), "it steers no terminal");
+    let members: Value = serde_json::from_slice(&raw).unwrap();
+    let ids: Vec<NodeId> = members
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|member| member["node"].as_str().unwrap().parse().unwrap())
+        .collect();
+    assert!(ids.len() == 1001 && ids.is_sorted());
+    let own: Vec<_> = members.as_array().unwrap().iter().filter(|it| it["self"] == true).collect();
+    assert_eq!(own.len(), 1);
+    assert_eq!(own[0]["node"], fixture.fake_node.node.id().to_string());
+    let fields = |member: &Value| member.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
+    assert!(members.as_array().unwrap().iter().all(|member| fields(member) == fields(own[0])));
+    assert_eq!(members[0]["metadata"], json!({ "text": "\u{1b}[2J", "base64": null }));
+}
+
+#[tokio::test]
+async fn forget_prefers_the_failed_one_of_two_members_with_a_name() {
+    let mut gone = member(9);
+    (gone.name, gone.standing) = ("member 1".into(), MemberStatus::Failed);
+    let fixture = Fixture::of([member(1), gone.clone()].into()).await;
+    let forgotten = fixture.client.post_json("/forget?node=member%201", "").await.unwrap();
+    assert_eq!(forgotten, json!({ "node": gone.node.to_string(), "name": "member 1" }));
+}
+
+#[tokio::test]
+async fn members_tell_how_they_are_reached_or_why_not() {
+    let fixture = Fixture::with(4).await;
+    let members = fixture.client.get_json("/members").await.unwrap();
+    let others: Vec<_> =
+        members.as_array().unwrap().iter().filter(|member| member["self"] == false).collect();
+    let fields =
+        |index: usize| ["reachable", "transport", "through"].map(|key| others[index][key].clone());
+    let first = member(0).node.to_string();
+    assert_eq!(fields(0), [json!(true), json!("tcp"), Value::Null]);
+    assert_eq!(others[0]["round_trip_seconds"], 0.0015);
+    assert_eq!(others[0]["status_seconds"], 60.0);
+    assert_eq!(fields(1), [json!(true), json!("relay"), json!(first)]);
+    assert_eq!(fields(2), [json!(false), Value::Null, Value::Null]);
+    let failure = json!({ "address": "tcp://10.0.0.1:7946", "reason": "\u{1b}[2J" });
+    assert_eq!(others[2]["failures"][0], failure);
+    assert_eq!(fields(3)[0], Value::Null, "another address may lead to it");
+    assert_eq!(fixture.client.get_json("/status").await.unwrap()["unreachable"], 1);
+}
+
+#[tokio::test]
+async fn errors_have_an_http_status_and_a_hint() {
+    let fixture = Fixture::with(3).await;
+    let (unknown, long, huge) = (NodeId([9; 32]), "x".repeat(1001), "x".repeat(8 << 20));
+    for (method, path, body, status, expected) in [
+        ("GET", "/nothing", "", 404, "there are GET /healthz, "),
+        ("POST", "/members", "", 405, "takes GET"),
+        ("GET", "/leave", "", 405, "takes POST"),
+        ("POST", "/send", "", 400, "to is missing"),
+        ("POST", "/send?to=nobody", "", 404, "no member is called 'nobody'"),
+        ("POST", &*format!("/send?to={unknown}"), "", 404, "no such member is known"),
+        ("POST", "/request?to=member%200&deadline=1ms", "wait", 504, "no reply came in time"),
+        ("POST", "/broadcast?topic=a%20b", "", 400, "is no name of a topic"),
+        ("GET", "/events?topic=", "", 400, "is no name of a topic"),
+        ("GET", "/events?topic=a&history=1", "", 400, "keeps no history"),
+        ("POST", "/broadcast", "full", 429, "try again in 1.5s"),
+        ("POST", "/broadcast", &long, 413, "1000 bytes, which is the limit"),
+        ("POST", "/broadcast", &huge, 413, "1000 bytes, which is the limit"),
+        ("POST", "/members", &huge, 405, "takes GET"),
+        ("POST", "/join?addr=carrier-pigeon://roof", "", 400, "carrier-pigeon"),
+        ("POST", "/join?addr=stdio:///bin/sh", "", 400, "stdio"),
+        ("POST", "/forget?node=member%201", "", 409, "the member is alive; only members that"),
+        ("POST", "/tags", "role=db", 400, "the body is no object of strings"),
+        ("POST", "/tags", r#"{"a b":"c"}"#, 400, "'a b=c' is no tag"),
+        ("POST", "/forget?node=nobody", "", 404, "no member is called 'nobody'"),
+        ("POST", &*format!("/forget?node={unknown}"), "", 404, "no member has this id"),
+        ("POST", "/reload", "", 501, "does not read its configuration again"),
+    ] {
+        let (found, text) = fixture.refused(method, path, body).await;
+        assert_eq!(found, status, "{method} {path}: {text}");
+        assert!(text.contains(expected), "{method} {path}: {text}");
+    }
+}
+
+#[tokio::test]
+async fn reload_is_forwarded_to_the_program() {
+    let fixture = Fixture::with(0).await;
+    let mut reloads = fixture.admin.hooks().reloads();
+    let program = async {
+        let reload = reloads.recv().await.unwrap();
+        assert!(reload.is_dry_run);
+        let (key, from, to) = ("join".into(), None, Some(config::Value::Number("7".into())));
+        reload.answer.send(Ok(vec![config::Difference { key, from, to }])).unwrap();
+        let reload = reloads.recv().await.unwrap();
+        assert!(!reload.is_dry_run);
+        reload.answer.send(Err("node.toml:3: gossip.packet is 9\nand more".into())).unwrap();
+    };
+    let client = async {
+        let response = fixture.client.post_json("/reload?dry_run=true", "").await.unwrap();
+        let changed = json!([{ "key": "join", "from": null, "to": "7" }]);
+        assert_eq!(response, json!({ "dry_run": true, "changed": changed }));
+        let (status, text) = fixture.refused("POST", "/reload", "").await;
+        assert_eq!((status, &*text), (409, "node.toml:3: gossip.packet is 9\nand more"));
+    };
+    tokio::join!(program, client);
+    drop(reloads);
+    assert_eq!(fixture.refused("POST", "/reload", "").await.0, 501);
+}
+
+#[tokio::test]
+async fn event_stream_starts_with_the_node_and_finishes_with_end() {
+    let mut fixture = Fixture::with(1).await;
+    let mut lines = fixture.client.follow("/events").await.unwrap();
+    let head = event(lines.next().await.unwrap());
+    assert_eq!((&head["event"], &head["cluster"]), (&json!("node"), &json!("admin")));
+    assert!(head["at_ms"].is_u64());
+    assert_eq!(head["members"].as_array().map(Vec::len), Some(2), "one other, and itself");
+    fixture.fake_node.events.send(Event::Joined(member(0).node)).unwrap();
+    let joined = event(lines.next().await.unwrap());
+    assert_eq!((&joined["event"], &joined["name"]), (&json!("joined"), &json!("member 0")));
+    assert_eq!(joined["addresses"], json!(["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"]));
+    // The next event is about a node that is no member.
+    fixture.fake_node.events.send(Event::Left(member(1).node)).unwrap();
+    let left = event(lines.next().await.unwrap());
+    let fields = ["event", "name", "addresses"].map(|key| left.get(key).cloned());
+    assert_eq!(fields, [json!("left"), Value::Null, Value::Null].map(Some));
+    fixture.admin.hooks().mirror(&rumormill_endpoint::Message {
+        from: member(0).node,
+        via: Arc::new("tcp://10.0.0.1:1".parse().unwrap()),
+        bytes: Bytes::from(vec![b'x'; 100_000]),
+        question: Some(1),
+    });
+    let message = event(lines.next().await.unwrap());
+    assert_eq!((&message["event"], &message["bytes"]), (&json!("message"), &json!(100_000)));
+    assert_eq!(message["payload"]["text"].as_str().map(str::len), Some(64 << 10));
+    fixture.admin.stop();
+    assert_eq!(event(lines.next().await.unwrap())["event"], "end");
+    assert_eq!(lines.next().await, None);
+    fixture.admin.stopped().await;
+}
+
+#[tokio::test]
+async fn a_node_without_its_admin_socket_opens_nothing_else() {
+    let fixture = Fixture::with(0).await;
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let addr = format!("tcp://{}", taken.local_addr().unwrap()).parse().unwrap();
+    let mut config = Config::new("admin", Admission::Open);
+    config.listen = vec![addr];
+    config.admin.socket = Some(fixture.socket.clone());
+    // If it had begun with its own address, that one would be the problem.
+    let refused = Node::start(config.clone()).await.map(drop);
+    assert!(matches!(refused, Err(StartError::Admin(_))), "{refused:?}");
+    let free = fixture.socket.with_file_name("free.sock");
+    config.admin.socket = Some(free.clone());
+    let refused = Node::start(config).await.map(drop);
+    assert!(matches!(refused, Err(StartError::Listen { .. })), "{refused:?}");
+    assert!(!free.exists(), "nothing is left behind");
+}
+
+#[tokio::test]
+async fn history_begins_with_the_last_events_and_their_times() {
+    let fixture = Fixture::with(0).await;
+    // A stream that has read an event proves that it was recorded.
+    let mut all = fixture.client.follow("/events").await.unwrap();
+    assert_eq!(event(all.next().await.unwrap())["event"], "node");
+    let node = member(0).node;
+    let mut times = Vec::new();
+    for sent in [Event::Joined(node), Event::Updated(node), Event::Left(node)] {
+        fixture.fake_node.events.send(sent).unwrap();
+        let received = event(all.next().await.unwrap());
+        times.push((
+            received["event"].clone(),
+            received["time"].clone(),
+            received["at_ms"].clone(),
+        ));
+    }
+    let mut late = fixture.client.follow("/events?history=2").await.unwrap();
+    assert_eq!(event(late.next().await.unwrap())["event"], "node");
+    fixture.fake_node.events.send(Event::Returned(node)).unwrap();
+    for expected in &times[1..] {
+        let received = event(late.next().await.unwrap());
+        let received =
+            (received["event"].clone(), received["time"].clone(), received["at_ms"].clone());
+        assert_eq!(received, *expected);
+    }
+    assert_eq!(event(late.next().await.unwrap())["event"], "returned");
+    let (status, text) = fixture.refused("GET", "/events?history=all", "").await;
+    assert_eq!((status, &*text), (400, "history is a whole number, such as 100"));
+}
+
+#[tokio::test]
+async fn a_slow_client_misses_the_oldest_events_and_learns_how_many() {
+    let fixture = Fixture::with(0).await;
+    let mut lines = fixture.client.follow("/events").await.unwrap();
+    assert_eq!(event(lines.next().await.unwrap())["event"], "node");
+    let all = 100_000;
+    for _ in 0..all / 50 {
+        (0..50).for_each(|_| _ = fixture.fake_node.events.send(Event::Joined(member(0).node)));
+        tokio::task::yield_now().await;
+    }
+    let (mut received, mut missed) = (0, 0);
+    while received + missed < all {
+        let value = event(timeout(DEADLINE, lines.next()).await.unwrap().unwrap());
+        match value["event"].as_str().unwrap() {
+            "joined" => received += 1,
+            "missed" => missed += value["count"].as_u64().unwrap(),
+            other => panic!("{other}"),
+        }
+    }
+    assert!(0 < missed && 0 < received && received + missed == all, "{received} and {missed}");
+    let page = fixture.client.get("/metrics").await.unwrap();
+    let counted = format!("\nrumormill_admin_missed_total {missed}\n");
+    assert!(std::str::from_utf8(&page).unwrap().contains(&counted));
+}
+
+#[tokio::test]
+async fn event_streams_are_limited_and_permits_are_returned() {
+    let fixture = Fixture::with(0).await;
+    let mut streams = Vec::new();
+    for _ in 0..16 {
+        streams.push(fixture.client.follow("/events").await.unwrap());
+    }
+    let (status, text) = fixture.refused("GET", "/events", "").await;
+    assert_eq!((status, &*text), (503, "16 streams are open; end one of them"));
+    streams.pop();
+    let reopened = async {
+        while fixture.client.follow("/events").await.is_err() {
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(DEADLINE, reopened).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_thousand_requests_at_once_are_all_answered() {
+    let fixture = Fixture::with(50).await;
+    let mut requests = JoinSet::new();
+    for number in 0..1000 {
+        let client = fixture.client.clone();
+        requests.spawn(async move {
+            match number % 4 {
+                0 => client.get("/members").await,
+                1 => client.get("/metrics").await,
+                2 => client.post("/send?to=member%201", "flood").await,
+                _ => client.get("/readyz").await,
+            }
+        });
+    }
+    while let Some(response) = requests.join_next().await {
+        match response.unwrap() {
+            Ok(_) | Err(ClientError::Refused { status: 503, .. }) => (),
+            Err(error) => panic!("{error}: {error:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_socket_file_is_left_after_stop() {
+    let fixture = Fixture::with(0).await;
+    let Fixture { client, admin, socket, .. } = &fixture;
+    assert!(client.get("/healthz").await.is_ok() && socket.exists());
+    assert_eq!(admin.socket(), Some(&**socket));
+    let Fixture { client, admin, socket, _directory, .. } = fixture;
+    drop(admin);
+    assert!(!socket.exists() && std::fs::read_dir(_directory.path()).unwrap().next().is_none());
+    let refused = async {
+        while !matches!(client.get("/healthz").await, Err(ClientError::Nobody { .. })) {
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(DEADLINE, refused).await.unwrap();
+    assert!(!Path::new(&socket).exists());
+}
+
+/// Long enough for a busy machine.
+const DEADLINE: Duration = Duration::from_secs(60);

@@ -1,0 +1,241 @@
+//! The responses of the admin API, byte for byte as version 0.2 sends them.
+//!
+//! A new field changes a line of the files beside this one. No field may go, or change its meaning.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use bytes::Bytes;
+use rumormill_endpoint::{Dropped, Message, RecentRefusal, Rejected, TransportSnapshot};
+use rumormill_gossip::{Event, Gap, MemberStatus, RumorEvent, Version};
+use rumormill_identity::SecretKey;
+use rumormill_transport_api::{Histogram, NodeId, json_line};
+
+use super::{DEADLINE, Fixture, member};
+use crate::{
+    Node,
+    admin_api::event_log::{LoggedEvent, LoggedKind, Source},
+    config::{Admission, Config, Difference, Value},
+    node::{JoinAttempt, Metrics},
+};
+
+#[tokio::test]
+async fn responses_have_the_released_bytes() {
+    let mut failed = member(3);
+    (failed.standing, failed.metadata) = (MemberStatus::Failed, Some(Bytes::from_static(b"\xff")));
+    let fixture = Fixture::of([member(0), member(1), member(2), failed].into()).await;
+    let node = &fixture.fake_node.node;
+    node.ready().await;
+    fixture.fake_node.refusal.set(refusal(node).await).unwrap();
+    node.reload_failed();
+    let change = || Difference { key: "a".into(), from: None, to: Some(Value::Number("7".into())) };
+    let mut reloads = fixture.admin.hooks().reloads();
+    tokio::spawn(async move { reloads.recv().await.unwrap().answer.send(Ok(vec![change()])) });
+
+    let mut lines = Vec::new();
+    for path in ["/node", "/members", "/status"] {
+        lines.push(fixture.client.get(path).await.unwrap());
+    }
+    for result in [Ok(vec![change()]), Err("wrong".into())] {
+        fixture.admin.hooks().record_reload(result);
+        lines.push(fixture.client.get("/process").await.unwrap());
+    }
+    let posts = ["/broadcast", "/send?to=member%201", "/forget?node=member%203", "/reload"];
+    for path in posts.into_iter().chain(["/leave"]) {
+        lines.push(fixture.client.post(path, "hello").await.unwrap());
+    }
+    let text = String::from_utf8(lines.concat()).unwrap().replace(&node.id().to_string(), "OWN");
+    // The fake members have low ids, so the node itself is the last one.
+    assert_lines(&masked(&text), include_str!("responses.jsonl"));
+}
+
+#[tokio::test]
+async fn events_have_the_released_bytes() {
+    let mut fixture = Fixture::with(1).await;
+    let own = fixture.fake_node.node.clone();
+    own.ready().await;
+    let mut stream = fixture.client.follow("/events?max_payload=4").await.unwrap();
+    let mut lines = vec![stream.next().await.unwrap()];
+    for event in member_events() {
+        fixture.fake_node.events.send(event).unwrap();
+        lines.push(stream.next().await.unwrap());
+    }
+    for (bytes, question) in [("café".as_bytes(), None), (b"\xff\0\0\0\0", Some(1))] {
+        let via = Arc::new("tcp://10.0.0.1:1".parse().unwrap());
+        let message = Message { from: member(0).node, via, bytes: bytes.into(), question };
+        fixture.admin.hooks().mirror(&message);
+        lines.push(stream.next().await.unwrap());
+    }
+    let other = Node::builder("admin", crate::Admission::Open).listen("tcp://127.0.0.1:0");
+    let other = other.start().await.unwrap();
+    own.join(&other.addresses()[0]).await.unwrap();
+    other.wait_for_members(|members| !members.is_empty()).await;
+    other.broadcast("a rumor").await.unwrap();
+    lines.push(stream.next().await.unwrap());
+    fixture.admin.stop();
+    lines.push(stream.next().await.unwrap());
+
+    let mut text = masked(&(String::from_utf8(lines.join(&b'\n')).unwrap() + "\n"));
+    text = text.replace(&own.id().to_string(), "OWN").replace(&other.id().to_string(), "OTHER");
+    for what in [
+        LoggedKind::Rumor(RumorEvent::Gap(Gap { origin: FIRST, epoch: 1, from: 2, to: 3 })),
+        LoggedKind::Rumor(RumorEvent::Missed(4)),
+        LoggedKind::Missed { source: Source::Members, count: 5 },
+    ] {
+        let event = serde_json::to_value(LoggedEvent { at: time(), what }.json(0));
+        text += &(json_line(&event.unwrap()) + "\n");
+    }
+    assert_lines(&text, include_str!("events.jsonl"));
+}
+
+#[cfg(feature = "broker")]
+#[test]
+fn responses_of_brokers_have_the_released_bytes() {
+    use rumormill_broker::{
+        ConnStats, Stats, StopReport, TopicStats, Traffic, Undelivered, UndeliveredRange,
+        UndeliveredState, wire::RefusedWhy,
+    };
+    use serde_json::to_value;
+
+    use crate::admin_api::broker_json;
+
+    let traffic = |messages| Traffic { messages, bytes: 100 + messages };
+    let topic = TopicStats {
+        subscribers: 1,
+        next: 2,
+        published: traffic(3),
+        delivered: traffic(4),
+        confirmed: 5,
+        redelivered: 6,
+        given_up: 7,
+        dead_lettered: 8,
+        dropped: rumormill_broker::Dropped { oldest: 9, newest: 10, ended: 11, abandoned: 12 },
+        refused: [(RefusedWhy::TooLarge, 13), (RefusedWhy::Full, 0)].into(),
+        queued: traffic(14),
+        deepest: traffic(15),
+        parked: traffic(16),
+        blocked: true,
+        gaps: 17,
+        ..TopicStats::default()
+    };
+    let stats = Stats { topics: [("t".parse().unwrap(), topic)].into(), ..Stats::default() };
+    let [age, silent] = [1000, 2500].map(Duration::from_millis);
+    let conn = ConnStats { label: "c".into(), age, silent, subscriptions: 3, waiting: 4 };
+    let (topic, state) = ("t".parse().unwrap(), UndeliveredState::Unconfirmed);
+    let left = UndeliveredRange { topic, conn: None, from: 1, to: 5, messages: 3, state };
+    let report =
+        StopReport { left: vec![Undelivered { conn: Some("c".into()), left }], aborted: 2 };
+    let values = [
+        to_value(broker_json::topics(&stats)),
+        to_value(broker_json::conns(&[conn])),
+        to_value(broker_json::brokers(&[(FIRST, "tcp://10.0.0.1:1".parse().unwrap())])),
+        to_value(crate::json::StopReport::from(&report)),
+    ];
+    let text = values.map(|value| json_line(&value.unwrap()) + "\n").concat();
+    assert_lines(&text, include_str!("broker.jsonl"));
+}
+
+/// Returns the metrics with a different count in each field that `/status` shows.
+pub(super) fn with_counts(mut metrics: Metrics) -> Metrics {
+    metrics.members.iter_mut().zip(0..).for_each(|((_, count), number)| *count = number);
+    metrics.gossip.rumors_lost = 4;
+    metrics.endpoint.rejected = vec![(Rejected::Forged, 5), (Rejected::Replayed, 0)];
+    metrics.endpoint.classes.iter_mut().for_each(|class| *class = Default::default());
+    let bulk = &mut metrics.endpoint.classes[2];
+    (bulk.sent, bulk.carried, bulk.uncertain) = (100, 6, 7);
+    (bulk.delivered, bulk.overflowed, bulk.dropped) = (8, 9, vec![(Dropped::TooLarge, 10)]);
+    let mut round_trip = Histogram::default();
+    [1, 1, 1, 500].map(Duration::from_millis).into_iter().for_each(|time| round_trip.record(time));
+    let tcp = metrics.endpoint.carriers.drain(..).find(|transport| &*transport.scheme == "tcp");
+    metrics.endpoint.carriers.extend(tcp.map(|tcp| TransportSnapshot {
+        active: 11,
+        dialled: 12,
+        accepted: 13,
+        bytes_in: 14,
+        bytes_out: 15,
+        unopened: tcp.unopened.iter().take(1).map(|(why, _)| (*why, 16)).collect(),
+        round_trip,
+        ..tcp
+    }));
+    metrics
+}
+
+/// Returns a refusal with fixed values. Only an endpoint can make one.
+async fn refusal(node: &Node) -> RecentRefusal {
+    let key = SecretKey::generate();
+    let mut config = Config::new("admin", Admission::Nodes([key.node()].into()));
+    config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
+    let (stranger, _inbox) = Node::start_as(key, config).await.unwrap();
+    node.join(&stranger.addresses()[0]).await.unwrap_err();
+    let recorded = async {
+        loop {
+            match stranger.endpoint().recent_refusals().pop() {
+                Some(refusal) => break refusal,
+                None => tokio::task::yield_now().await,
+            }
+        }
+    };
+    let mut refusal = tokio::time::timeout(DEADLINE, recorded).await.unwrap();
+    (refusal.addr, refusal.node) = ("tcp://10.0.0.1:1".parse().unwrap(), Some(FIRST));
+    (refusal.is_by_peer, refusal.reason) = (true, "no ticket".into());
+    (refusal.count, refusal.age) = (2, Duration::from_secs(3));
+    refusal
+}
+
+pub(super) fn join_attempts() -> Vec<JoinAttempt> {
+    let address = || "tcp://10.0.0.1:1".parse().unwrap();
+    let outcomes = [Ok(FIRST), Err("refused".into())];
+    outcomes.map(|outcome| JoinAttempt { address: address(), at: time(), outcome }).into()
+}
+
+fn member_events() -> Vec<Event> {
+    let (node, by) = (member(0).node, FIRST);
+    vec![
+        Event::Joined(node),
+        Event::Suspected { node, by },
+        Event::Cleared(node),
+        Event::Failed { node, by },
+        Event::Returned(node),
+        Event::Updated(node),
+        Event::Described(node),
+        Event::Left(FIRST),
+        Event::NameConflict { name: "a".into(), holder: node, rival: node },
+        Event::NameConflict { name: "a".into(), holder: node, rival: by },
+        Event::IdentityConflict { version: Version { epoch: 1, n: 2 }, session: u64::MAX },
+    ]
+}
+
+fn time() -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(86_400_007)
+}
+
+/// Replaces the values that differ from run to run by `_`.
+fn masked(text: &str) -> String {
+    let text = text.replace(concat!('"', env!("CARGO_PKG_VERSION"), '"'), "_");
+    VARYING.iter().fold(text, |text, key| {
+        let key = format!("\"{key}\":");
+        let mut parts = text.split(&key);
+        let start = parts.next().unwrap().to_owned();
+        parts.fold(start, |text, part| text + &key + "_" + &part[part.find([',', '}']).unwrap()..])
+    })
+}
+
+fn assert_lines(found: &str, expected: &str) {
+    assert!(found.lines().eq(expected.lines()), "found:\n{found}expected:\n{expected}");
+}
+
+const FIRST: NodeId = NodeId([1; 32]);
+const VARYING: [&str; 10] = [
+    "at_ms",
+    "cpu_seconds",
+    "epoch",
+    "max_descriptors",
+    "open_descriptors",
+    "pid",
+    "resident_memory_bytes",
+    "threads",
+    "time",
+    "uptime_seconds",
+];

@@ -1,0 +1,200 @@
+//! What tokens allow, and what clients without one cannot do.
+
+use std::{fs, io, sync::Arc};
+
+use rumormill_identity::SecretKey;
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
+    sync::{mpsc, watch},
+    time::{Duration, timeout},
+};
+
+use super::{DEADLINE, event};
+use crate::{
+    Admission, Node, NodeBuilder,
+    admin::{
+        AdminAddr, Client, ClientError,
+        conns::{AdminListener, Ingress, serve},
+        server::AdminServer,
+    },
+    admin_api::{event_log::EventLog, handler::Handler},
+    config,
+};
+
+/// The files of tokens.
+struct TokenFiles(TempDir);
+
+impl TokenFiles {
+    fn new() -> Self {
+        let files = Self(tempfile::tempdir().unwrap());
+        for (name, token) in [("token", FULL), ("read_token", READ)] {
+            // The file of a key has the permissions that a token needs, too.
+            SecretKey::generate().save(files.0.path().join(name)).unwrap();
+            files.write(name, token);
+        }
+        files
+    }
+
+    fn write(&self, name: &str, token: &str) {
+        fs::write(self.0.path().join(name), token).unwrap();
+    }
+
+    fn builder(&self) -> NodeBuilder {
+        Node::builder("tokens", Admission::Open)
+            .set("admin.tcp", "127.0.0.1:0")
+            .set("admin.token", self.0.path().join("token").display())
+            .set("admin.read_token", self.0.path().join("read_token").display())
+    }
+
+    async fn replace(&self, node: &Node, name: &str) {
+        self.write(name, "another-token-0123456789");
+        node.reload(&self.builder().load().unwrap()).await.unwrap();
+    }
+}
+
+/// A listener in memory that counts as TCP.
+struct MemoryListener(mpsc::Receiver<DuplexStream>);
+
+impl AdminListener for MemoryListener {
+    type Stream = DuplexStream;
+    const INGRESS: Ingress = Ingress::Tcp;
+
+    async fn accept(&mut self) -> io::Result<DuplexStream> {
+        match self.0.recv().await {
+            Some(stream) => Ok(stream),
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// The admin API of a node at a [`MemoryListener`].
+struct MemoryServer {
+    conns: mpsc::Sender<DuplexStream>,
+    _server: AdminServer,
+    _log: watch::Sender<EventLog>,
+}
+
+impl MemoryServer {
+    async fn of(node: Node) -> Self {
+        let (server, _) = AdminServer::listen(&config::Admin::default()).await.unwrap();
+        let log = watch::Sender::new(EventLog::default());
+        let handler = Handler::new(move || Some(node.clone()), server.hooks(), log.subscribe());
+        let (conns, accepted) = mpsc::channel(1024);
+        tokio::spawn(serve(MemoryListener(accepted), Arc::new(handler), server.shutdown()));
+        Self { conns, _server: server, _log: log }
+    }
+
+    /// Opens a conn that has no room for a whole response, and sends a request.
+    async fn send(&self, request: &str) -> DuplexStream {
+        let (mut client, server) = duplex(request.len());
+        client.write_all(request.as_bytes()).await.unwrap();
+        self.conns.send(server).await.unwrap();
+        client
+    }
+}
+
+async fn status(conn: &mut DuplexStream) -> String {
+    let mut start = [0; 12];
+    conn.read_exact(&mut start).await.unwrap();
+    String::from_utf8_lossy(&start[9..]).into()
+}
+
+fn client(node: &Node, token: &str) -> Client {
+    let addr = AdminAddr::Tcp(node.admin_tcp().unwrap().to_string().into());
+    Client::new(addr).with_deadline(DEADLINE).with_token(token).unwrap()
+}
+
+#[tokio::test]
+async fn the_read_token_changes_nothing_and_sees_no_payloads() {
+    let files = TokenFiles::new();
+    let node = files.builder().start().await.unwrap();
+    let reader = client(&node, READ);
+    for path in ["/metrics", "/members", "/status", "/process"] {
+        reader.get(path).await.unwrap();
+    }
+    for path in ["/leave", "/reload", "/broadcast", "/forget?node=a", "/call?to=a&protocol=b"] {
+        let refused = reader.post(path, "").await.unwrap_err();
+        assert!(matches!(refused, ClientError::Refused { status: 403, .. }), "{path}: {refused}");
+    }
+    for (token, expected) in [(READ, ""), (FULL, "secret")] {
+        let mut lines = client(&node, token).follow("/events").await.unwrap();
+        lines.next().await.unwrap();
+        let (via, bytes) = (Arc::new("tcp://10.0.0.1:1".parse().unwrap()), "secret".into());
+        let message = rumormill_endpoint::Message { from: node.id(), via, bytes, question: None };
+        node.hooks().unwrap().mirror(&message);
+        let shown = event(lines.next().await.unwrap());
+        assert_eq!((&shown["payload"]["text"], &shown["bytes"]), (&expected.into(), &6.into()));
+    }
+}
+
+#[test]
+fn the_two_tokens_have_to_differ() {
+    let files = TokenFiles::new();
+    files.write("read_token", FULL);
+    let error = rumormill_transport_api::with_causes(&files.builder().load().unwrap_err());
+    assert!(error.contains("holds the same token as admin.token"), "{error}");
+}
+
+#[tokio::test]
+async fn a_replaced_token_ends_its_streams_and_no_others() {
+    let files = TokenFiles::new();
+    let node = files.builder().start().await.unwrap();
+    let mut old = client(&node, FULL).follow("/events").await.unwrap();
+    let mut other = client(&node, READ).follow("/events").await.unwrap();
+    for lines in [&mut old, &mut other] {
+        assert_eq!(event(lines.next().await.unwrap())["event"], "node");
+    }
+    files.replace(&node, "token").await;
+    let end = event(timeout(DEADLINE, old.next()).await.unwrap().unwrap());
+    assert_eq!(end["reason"], "the token was replaced");
+    assert_eq!(old.next().await, None);
+    node.leave().await;
+    assert_eq!(event(other.next().await.unwrap())["reason"], "the node has left");
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_of_a_replaced_token_are_cut_off_if_they_are_not_read() {
+    let files = TokenFiles::new();
+    let node = files.builder().start().await.unwrap();
+    let server = MemoryServer::of(node.clone()).await;
+    let follow = |token| format!("GET /events HTTP/1.1\r\nAuthorization: Bearer {token}\r\n\r\n");
+    let mut stalled = Vec::new();
+    while let mut conn = server.send(&follow(READ)).await
+        && status(&mut conn).await == "200"
+    {
+        stalled.push(conn);
+    }
+    files.replace(&node, "read_token").await;
+    let reopened = async {
+        let mut ticks = tokio::time::interval(Duration::from_secs(1));
+        while status(&mut server.send(&follow(FULL)).await).await != "200" {
+            ticks.tick().await;
+        }
+    };
+    timeout(DEADLINE, reopened).await.unwrap();
+    assert_eq!(stalled.len(), 16);
+    for mut conn in stalled {
+        // Unlike a read, a write shows that the conn is closed without letting the stream go on.
+        let written = timeout(DEADLINE, conn.write_all(&vec![0; 64 << 10])).await.unwrap();
+        assert_eq!(written.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_without_a_token_make_room_for_a_health_check() {
+    let node = Node::builder("tokens", Admission::Open).start().await.unwrap();
+    let server = MemoryServer::of(node).await;
+    let mut slow = Vec::new();
+    for _ in 0..Ingress::Tcp.max_conns() {
+        slow.push(server.send("POST /leave HTTP/1.1\r\nContent-Length: 1\r\n\r\n").await);
+    }
+    assert_eq!(status(&mut server.send("GET /healthz HTTP/1.1\r\n\r\n").await).await, "200");
+    // The last one is still served, so the health check has not waited for their timeout.
+    let last = slow.last_mut().unwrap();
+    last.write_all(b"x").await.unwrap();
+    assert_eq!(status(last).await, "401");
+}
+
+const FULL: &str = "full-token-0123456789";
+const READ: &str = "read-token-0123456789";

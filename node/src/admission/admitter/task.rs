@@ -1,0 +1,81 @@
+//! The task that keeps a node admitted. It idles unless the cluster has tickets.
+
+use std::{sync::Arc, time::Duration};
+
+use rumormill_endpoint::Denied;
+use rumormill_gossip::Gossip;
+use rumormill_protocol::Protocols;
+use tokio::{
+    sync::Mutex,
+    time::{MissedTickBehavior, interval},
+};
+use tracing::error;
+
+use super::Admitter;
+use crate::{addresses::OwnProfile, join::JoinStatus};
+
+/// What the parts of the task share. It does not keep the node running.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) admitter: Arc<Admitter>,
+    pub(super) gossip: Arc<Gossip>,
+    pub(super) protocols: Protocols,
+    pub(super) join_status: Arc<JoinStatus>,
+    pub(super) profile: Arc<Mutex<OwnProfile>>,
+}
+
+impl Admitter {
+    /// Serves the protocols of tickets if the cluster has any, and returns the task.
+    pub(crate) fn keep_admitted(
+        self: Arc<Self>,
+        gossip: Arc<Gossip>,
+        protocols: Protocols,
+        join_status: Arc<JoinStatus>,
+        profile: Arc<Mutex<OwnProfile>>,
+    ) -> impl Future<Output = ()> {
+        let context = Context { admitter: self, gossip, protocols, join_status, profile };
+        if context.admitter.policy().tickets().is_some() {
+            context.serve();
+        }
+        Box::pin(context.run())
+    }
+}
+
+impl Context {
+    async fn run(self) {
+        let mut policy = self.admitter.policy.subscribe();
+        if policy.wait_for(|policy| policy.tickets().is_some()).await.is_ok() {
+            self.serve();
+            tokio::join!(biased; self.watch_dates(), self.keep_renewed(), self.spread_revocations());
+        }
+    }
+
+    /// Serves the protocols of tickets, unless they are served already or the node has left.
+    fn serve(&self) {
+        for protocol in [self.tickets_protocol(), self.revocations_protocol()] {
+            self.protocols.serve(protocol.reserved()).unwrap_or_default();
+        }
+    }
+
+    /// Removes the members whose tickets have expired, and logs when that of this node has ended.
+    async fn watch_dates(&self) {
+        let (mut ticks, mut before) = (interval(CHECK_INTERVAL), None);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let denial = self.admitter.own_denial();
+            if let Some(why) = denial.filter(|_| denial != before) {
+                error!("members refuse this node: {why}; it needs a new invitation or ticket");
+            }
+            before = denial;
+            // Otherwise the clock of this machine may be wrong.
+            if denial != Some(Denied::Expired) {
+                self.gossip.recheck_tickets().await;
+                self.admitter.prune();
+            }
+        }
+    }
+}
+
+/// How often the dates of all members are checked. The conns to a member end with its ticket.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);

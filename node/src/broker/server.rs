@@ -1,0 +1,278 @@
+//! A broker with its listeners, key, metrics and admin API, started from a configuration. It is no
+//! member of a cluster; a [`Node`](crate::Node) can host a broker, too.
+
+mod error;
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use rumormill_broker::{Broker, StopReport};
+use rumormill_identity::SecretKey;
+use rumormill_registry::Registry;
+use rumormill_transport_api::{
+    Addr,
+    sync::{Mutex, MutexGuard},
+};
+use tokio::sync::{OnceCell, watch};
+use tracing::warn;
+
+pub use error::{NotListening, ReloadError, StartError};
+
+#[cfg(feature = "admin")]
+use crate::admin::server::AdminHandle;
+use crate::{
+    broker::{
+        metrics::broker_page,
+        running::{keep_publish_window, listen},
+        transports,
+    },
+    config::{
+        AdminTokens, Difference, Token,
+        broker::{Config, Loaded, Settings},
+    },
+    live_certificates::{LiveCertificates, expires, warn_of_expiry},
+    metrics::{AdmissionMetrics, build_page},
+};
+
+/// A broker with its listeners, its key, its metrics and its admin API.
+///
+/// A `BrokerServer` is a handle and cheap to clone. When the last handle is dropped, all conns are
+/// cut off; [`stop`](Self::stop) delivers the queued messages first.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use rumormill::{
+///     broker::TopicConfig,
+///     broker_server::BrokerServer,
+///     config::broker::{Config, Server},
+/// };
+///
+/// # if !rumormill::registry()?.contains("tcp") { return Ok(()) }
+/// let server = Server { listen: vec!["tcp://127.0.0.1:0".parse()?], ..Server::default() };
+/// let mut config = Config { server, ..Config::default() };
+/// config.broker.topics.insert("events".parse()?, TopicConfig::default());
+/// let server = BrokerServer::start(config).await?;
+/// assert_eq!(server.addresses().len(), 1);
+/// assert!(server.stop().await.left.is_empty());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct BrokerServer(Arc<Inner>);
+
+/// A reference to a [`BrokerServer`] that does not keep it running.
+#[cfg(feature = "admin")]
+pub(crate) struct WeakBrokerServer(std::sync::Weak<Inner>);
+
+struct Inner {
+    broker: Broker,
+    /// The certificates with which it listens.
+    certificates: Option<LiveCertificates>,
+    /// Warns before they expire.
+    _expiry_task: tokio::task::JoinSet<()>,
+    settings: Mutex<Settings>,
+    tokens: watch::Sender<AdminTokens>,
+    is_stopping: AtomicBool,
+    report: OnceCell<StopReport>,
+    has_stopped: watch::Sender<bool>,
+    #[cfg(feature = "admin")]
+    admin: AdminHandle,
+}
+
+impl BrokerServer {
+    /// Starts a broker as [`start_with`](Self::start_with) does, but without its admin API.
+    pub(crate) async fn start_without_admin(
+        registry: Registry,
+        loaded: &Loaded,
+    ) -> Result<Self, StartError> {
+        let settings = loaded.to_settings();
+        let (config, files) = (&settings.config, &loaded.files);
+        loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
+        config.configure(&registry)?;
+        if let Some(certificates) = &loaded.certificates {
+            transports::use_certificates(&registry, certificates)?;
+        }
+        // Transports that encrypt need a key, even if the configuration names none.
+        let key = files.key.clone().unwrap_or_else(SecretKey::generate);
+        let registry = Arc::new(registry.with_credentials(key.credentials().into()));
+        let broker = Broker::start(registry, files.key.clone(), config.broker.clone())?;
+        broker.reload_with_groups(broker.config(), settings.broker.groups.clone())?;
+        broker.set_retention(settings.broker.retention.clone());
+        #[cfg(feature = "nats")]
+        crate::broker::running::attach(&broker, &settings.broker).await?;
+        listen(&broker, &config.addresses().map_err(StartError::Address)?).await?;
+        Ok(Self(Arc::new(Inner {
+            broker,
+            certificates: loaded.certificates.clone(),
+            _expiry_task: loaded.certificates.clone().into_iter().map(warn_of_expiry).collect(),
+            settings: Mutex::new(settings),
+            tokens: watch::Sender::new(loaded.admin_tokens()),
+            is_stopping: AtomicBool::new(false),
+            report: OnceCell::new(),
+            has_stopped: watch::Sender::new(false),
+            #[cfg(feature = "admin")]
+            admin: AdminHandle::default(),
+        })))
+    }
+
+    /// The broker itself.
+    pub fn broker(&self) -> &Broker {
+        &self.0.broker
+    }
+
+    /// The addresses at which the broker listens, as bound.
+    pub fn addresses(&self) -> Vec<Addr> {
+        self.0.broker.addresses()
+    }
+
+    /// The settings that are in force.
+    pub fn settings(&self) -> Settings {
+        self.0.settings().clone()
+    }
+
+    /// Those of the [`settings`](Self::settings) that version 0.2 has.
+    pub fn config(&self) -> Config {
+        self.0.settings().to_released()
+    }
+
+    /// The token that clients of the admin API show over TCP, as last read.
+    pub fn token(&self) -> Option<Token> {
+        self.0.tokens.borrow().full.clone()
+    }
+
+    /// Whether the broker takes messages: it listens, and is not stopping.
+    pub fn is_ready(&self) -> bool {
+        !self.0.is_stopping.load(Relaxed)
+    }
+
+    /// Returns all metrics in the text format of Prometheus, version 0.0.4.
+    pub fn prometheus(&self) -> String {
+        let certificate_expires = self.0.certificates.as_ref().map(expires);
+        let admission = AdmissionMetrics { certificate_expires, ..AdmissionMetrics::default() };
+        build_page() + &admission.page() + &broker_page(&self.0.broker)
+    }
+
+    /// Applies another configuration to the running broker: all of it or nothing. Returns the keys
+    /// that have changed.
+    ///
+    /// # Errors
+    /// [`ReloadError`]; nothing has changed.
+    pub fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+        let (mut current, settings) = (self.0.settings(), loaded.to_settings());
+        if !self.is_ready() {
+            return Err(ReloadError::Over);
+        }
+        let change = self.changes(&current, &settings)?;
+        let config = keep_publish_window(&self.0.broker, settings.config.broker.clone())?;
+        self.0.broker.reload_with_groups(config, settings.broker.groups.clone())?;
+        self.0.broker.set_retention(settings.broker.retention.clone());
+        if let (Some(current), Some(new)) = (&self.0.certificates, &loaded.certificates) {
+            current.replace_by(new);
+        }
+        self.0.tokens.send_replace(loaded.admin_tokens());
+        loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
+        *current = settings;
+        Ok(change)
+    }
+
+    /// Returns the keys that [`reload`](Self::reload) would change.
+    ///
+    /// # Errors
+    /// As for [`reload`](Self::reload), as far as they can be known beforehand.
+    pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+        self.changes(&self.settings(), &loaded.to_settings())
+    }
+
+    fn changes(&self, current: &Settings, new: &Settings) -> Result<Vec<Difference>, ReloadError> {
+        let change = current.change_to(new).into_live()?;
+        keep_publish_window(&self.0.broker, new.config.broker.clone())?;
+        Ok(change)
+    }
+
+    /// Stops the broker: takes no new messages, delivers the queued ones, and closes all conns,
+    /// within the configured `server.stop_deadline`. Further calls return the same report.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the broker takes no new messages; the next call continues.
+    pub async fn stop(&self) -> StopReport {
+        let report = self.0.report.get_or_init(async || {
+            self.0.is_stopping.store(true, Relaxed);
+            let deadline = self.0.settings().config.server.stop_deadline;
+            let report = self.0.broker.stop(deadline).await;
+            #[cfg(feature = "admin")]
+            self.0.admin.stop(self.0.has_stopped.clone());
+            #[cfg(not(feature = "admin"))]
+            self.0.has_stopped.send_replace(true);
+            report
+        });
+        report.await.clone()
+    }
+
+    /// Waits until the broker has stopped. Cancel-safe.
+    pub async fn stopped(&self) {
+        let mut has_stopped = self.0.has_stopped.subscribe();
+        if has_stopped.wait_for(|has_stopped| *has_stopped).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Connects the program to the admin API of the broker; `None` if the API is off.
+    #[cfg(feature = "admin")]
+    pub fn hooks(&self) -> Option<crate::admin::server::Hooks> {
+        self.0.admin.hooks()
+    }
+
+    /// The path of the Unix socket that the broker's admin API has made; `None` if there is none,
+    /// or a service manager has opened it.
+    #[cfg(feature = "admin")]
+    pub fn admin_socket(&self) -> Option<std::path::PathBuf> {
+        self.0.admin.socket()
+    }
+
+    /// The TCP address of the broker's admin API, as bound, if it has one.
+    #[cfg(feature = "admin")]
+    pub fn admin_tcp(&self) -> Option<std::net::SocketAddr> {
+        self.0.admin.tcp()
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn admin_tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.0.tokens.subscribe()
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn admin(&self) -> &AdminHandle {
+        &self.0.admin
+    }
+
+    /// Returns a reference that does not keep the broker running.
+    #[cfg(feature = "admin")]
+    pub(crate) fn downgrade(&self) -> WeakBrokerServer {
+        WeakBrokerServer(Arc::downgrade(&self.0))
+    }
+}
+
+#[cfg(feature = "admin")]
+impl WeakBrokerServer {
+    pub(crate) fn upgrade(&self) -> Option<BrokerServer> {
+        self.0.upgrade().map(BrokerServer)
+    }
+}
+
+impl fmt::Debug for BrokerServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("BrokerServer").field(&self.addresses()).finish()
+    }
+}
+
+impl Inner {
+    fn settings(&self) -> MutexGuard<'_, Settings> {
+        self.settings.lock()
+    }
+}

@@ -1,0 +1,309 @@
+//! Keeps a node joined: it joins, joins again whenever no live member is left, and looks for other
+//! parts of the cluster at the addresses to join and at those that its sources find.
+//!
+//! It tries all addresses, not only until one replies, so parts of a cluster that started
+//! separately merge. It ignores the node's own addresses, so the first of many nodes behind one DNS
+//! name is ready although no other replies.
+
+mod dial_order;
+mod look;
+mod lookups;
+mod round;
+mod status;
+
+mod discovery;
+mod remembered;
+mod screen;
+mod source_task;
+
+use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
+
+use rand::{SeedableRng, rngs::StdRng};
+use rumormill_discovery::AnySource;
+use rumormill_endpoint::{Denied, Endpoint, Jitter, Retry};
+use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
+use rumormill_registry::Registry;
+use rumormill_transport_api::{Addr, NodeId, with_causes};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, interval, sleep_until},
+};
+use tracing::debug;
+
+pub(crate) use self::{discovery::Discovery, status::JoinStatus};
+use self::{discovery::Gains, lookups::Lookups, screen::Screen};
+pub use self::{source_task::SourceStatus, status::JoinAttempt};
+use crate::{
+    addresses::OwnAddressReader,
+    config::Settings,
+    member_lookup::{find, member_ids},
+};
+
+/// The task that keeps a node joined.
+pub(crate) struct JoinLoop {
+    endpoint: Arc<Endpoint>,
+    gossip: Arc<Gossip>,
+    lookups: Lookups,
+    pub(crate) discovery: Arc<Discovery>,
+    gains: Gains,
+    /// The addresses of this node, which are not joined.
+    own_addrs: OwnAddressReader,
+    /// Also changes when the sources do.
+    join_addrs: watch::Receiver<Vec<Addr>>,
+    /// Set to true once a member was joined, or there is none to join.
+    ready_sender: watch::Sender<bool>,
+    pub(crate) status: Arc<JoinStatus>,
+    /// The node that was reached last at each address.
+    last_reached: BTreeMap<Addr, NodeId>,
+    rng: StdRng,
+}
+
+/// What came of a round of joining.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum JoinOutcome {
+    /// A member is joined, or no address is configured.
+    Joined,
+    /// Every address is this node's own: it is the first member.
+    OnlyOwnAddrs,
+    /// No member was reached.
+    NoMember,
+    /// No member was joined, and at least one does not admit this node.
+    Refused,
+}
+
+impl JoinLoop {
+    /// Starts the sources of the settings and those of the program, and returns the loop that asks them.
+    pub(crate) fn new(
+        (endpoint, gossip, registry): (&Arc<Endpoint>, &Arc<Gossip>, &Arc<Registry>),
+        own_addrs: OwnAddressReader,
+        (join_addrs, ready_sender): (watch::Receiver<Vec<Addr>>, watch::Sender<bool>),
+        settings: &Settings,
+        (sources, seed): (Vec<(Box<str>, AnySource)>, Option<u64>),
+    ) -> Self {
+        let (status, config) = (Arc::<JoinStatus>::default(), &settings.config);
+        let screen = Screen {
+            node: endpoint.node(),
+            registry: registry.clone(),
+            policy: config.reach.clone(),
+        };
+        let advertised = own_addrs.advertised.clone();
+        let discovery = Discovery::start(screen, gossip, advertised, settings, sources);
+        Self {
+            endpoint: endpoint.clone(),
+            gossip: gossip.clone(),
+            lookups: Lookups::new(registry.clone(), status.clone(), config.endpoint.timeouts.dial),
+            gains: Gains::of(discovery.clone()),
+            discovery,
+            own_addrs,
+            join_addrs,
+            ready_sender,
+            status,
+            last_reached: BTreeMap::new(),
+            rng: seed.map_or_else(rand::make_rng, StdRng::seed_from_u64),
+        }
+    }
+
+    /// Joins now, and again whenever no live member is left. Ends when membership ends.
+    pub(crate) async fn run(mut self) {
+        let mut attempt = 0_u32;
+        while !self.gossip.is_over() {
+            if self.join_addrs.has_changed().unwrap_or(false) {
+                self.status.forget_attempts();
+            }
+            let addrs = self.join_addrs.borrow_and_update().clone();
+            let has_seeds = !addrs.is_empty() || self.discovery.is_configured();
+            let has_any = has_seeds || self.discovery.has_sources();
+            let is_done = !has_any || !self.gossip.read_members(is_alone);
+            // A node that only remembers members does not wait for them.
+            if !has_seeds {
+                self.set_joined();
+            }
+            self.lookups.clear();
+            let mut join_addrs = self.join_addrs.clone();
+            let outcome = if is_done {
+                JoinOutcome::Joined
+            } else {
+                tokio::select! {
+                    biased;
+                    Ok(()) = join_addrs.changed() => continue,
+                    outcome = self.join_round(&addrs) => if has_seeds { outcome } else { JoinOutcome::Joined },
+                }
+            };
+            match outcome {
+                JoinOutcome::Joined => self.set_joined(),
+                // That does not show that members admit it.
+                JoinOutcome::OnlyOwnAddrs => drop(self.ready_sender.send_replace(true)),
+                // It was a member before.
+                JoinOutcome::Refused if *self.ready_sender.borrow() => {
+                    self.status.set_cut_off(true);
+                }
+                JoinOutcome::Refused | JoinOutcome::NoMember => (),
+            }
+            match outcome {
+                JoinOutcome::Joined => {
+                    attempt = 0;
+                    self.wait_until_alone(&addrs, has_seeds).await;
+                }
+                JoinOutcome::OnlyOwnAddrs | JoinOutcome::NoMember | JoinOutcome::Refused => {
+                    attempt = attempt.saturating_add(1);
+                    let wait = RETRY.wait(attempt, &mut self.rng);
+                    debug!(?wait, ?outcome, "no member was joined; trying again");
+                    let (endpoint, gossip, status) =
+                        (self.endpoint.clone(), self.gossip.clone(), self.status.clone());
+                    tokio::select! {
+                        biased;
+                        () = watch_admission(&endpoint, &gossip, &status), if outcome == JoinOutcome::OnlyOwnAddrs => (),
+                        () = self.wait_to_retry(wait) => (),
+                    }
+                }
+            }
+        }
+    }
+
+    fn set_joined(&self) {
+        self.status.set_cut_off(false);
+        self.ready_sender.send_replace(true);
+    }
+
+    /// Notes what came of an attempt to join at a single address.
+    fn record(&mut self, addr: &Addr, joined: Result<NodeId, JoinError>) -> JoinOutcome {
+        let outcome = outcome_of(&joined);
+        match joined {
+            Ok(node) => {
+                self.status.joined(addr, node);
+                self.last_reached.insert(addr.clone(), node);
+                // Now, since addresses that do not answer may take long.
+                self.set_joined();
+            }
+            // Behind a name or a translated address, and not tried again while it is so.
+            Err(error) if outcome == JoinOutcome::OnlyOwnAddrs => {
+                self.status.leads_to_itself(addr, &error.to_string());
+                self.last_reached.insert(addr.clone(), self.endpoint.node());
+            }
+            Err(error) => self.status.failed(addr, &with_causes(&error)),
+        }
+        outcome
+    }
+
+    fn start_join(&self, addr: Addr, joining: &mut JoinSet<(Addr, Result<NodeId, JoinError>)>) {
+        let gossip = self.gossip.clone();
+        joining.spawn(async move {
+            let joined = gossip.join(&addr).await;
+            (addr, joined)
+        });
+    }
+
+    /// Waits until no live member is left, unless there is nothing to join, or until the
+    /// addresses change. Meanwhile looks for other parts of the cluster.
+    async fn wait_until_alone(&mut self, addrs: &[Addr], has_seeds: bool) {
+        let has_any = has_seeds || self.discovery.has_sources();
+        let (gossip, mut join_addrs) = (self.gossip.clone(), self.join_addrs.clone());
+        let (endpoint, status) = (self.endpoint.clone(), self.status.clone());
+        tokio::select! {
+            biased;
+            () = watch_admission(&endpoint, &gossip, &status) => (),
+            _ = gossip.wait_for(|members| has_seeds && is_alone(members)) => (),
+            changed = join_addrs.changed() => if changed.is_err() { pending().await },
+            () = self.look_for_others(addrs), if has_any => (),
+        }
+    }
+
+    /// Waits for `wait`, but no longer than until a member is live or there are other addresses.
+    async fn wait_to_retry(&mut self, wait: Duration) {
+        tokio::select! {
+            biased;
+            () = sleep_until(Instant::now() + wait) => (),
+            _ = self.gossip.wait_for(|members| !is_alone(members)) => (),
+            () = self.gains.next() => (),
+            changed = self.join_addrs.changed() => if changed.is_err() { pending().await },
+        }
+    }
+}
+
+/// Notes when no member admits this node any more, or one does again. Returns only if the runtime ends.
+async fn watch_admission(endpoint: &Endpoint, gossip: &Gossip, status: &JoinStatus) {
+    let (mut ticks, mut last_reached) = (interval(LOOK_INTERVAL), None);
+    // Members that refuse this node soon count as failed here.
+    let counts = |member: &MemberInfo| member.standing != MemberStatus::Left;
+    let is_reached =
+        |node: &NodeId| endpoint.peer_status(*node).is_some_and(|it| it.route.is_some());
+    loop {
+        ticks.tick().await;
+        // Members of version 0.1 do not say why they refuse a node.
+        let own = endpoint.admits(endpoint.node(), &endpoint.ticket());
+        if matches!(own, Err(Denied::Expired | Denied::Revoked)) {
+            status.set_cut_off(true);
+            continue;
+        }
+        // As long as one member is reached, the others need no look.
+        let is_listed =
+            |node: &NodeId| gossip.read_members(|all| find(all, *node).is_some_and(counts));
+        if last_reached.filter(is_listed).filter(is_reached).is_some() {
+            status.set_cut_off(false);
+            continue;
+        }
+        let others = member_ids(gossip, counts);
+        last_reached = others.iter().copied().find(is_reached);
+        let mut peers = others.iter().filter_map(|node| endpoint.peer_status(*node)).peekable();
+        if last_reached.is_some() || peers.peek().is_none() {
+            status.set_cut_off(false);
+        } else if peers.any(|peer| peer.is_refused) {
+            status.set_cut_off(true);
+        }
+    }
+}
+
+impl JoinOutcome {
+    /// Returns the outcome of a round from those of its addresses.
+    fn of_all(outcomes: &[Self]) -> Self {
+        let is_own = |outcome: &Self| *outcome == Self::OnlyOwnAddrs;
+        if outcomes.contains(&Self::Joined) {
+            Self::Joined
+        } else if outcomes.contains(&Self::Refused) {
+            Self::Refused
+        } else if !outcomes.is_empty() && outcomes.iter().all(is_own) {
+            Self::OnlyOwnAddrs
+        } else {
+            Self::NoMember
+        }
+    }
+}
+
+/// Returns what an attempt to join at a single address means.
+fn outcome_of(joined: &Result<NodeId, JoinError>) -> JoinOutcome {
+    match joined {
+        Ok(_) => JoinOutcome::Joined,
+        Err(JoinError::Endpoint(error)) if error.is_own_node() => JoinOutcome::OnlyOwnAddrs,
+        Err(JoinError::Endpoint(error)) if error.is_not_admitted() => JoinOutcome::Refused,
+        Err(_) => JoinOutcome::NoMember,
+    }
+}
+
+fn is_alone(members: &[MemberInfo]) -> bool {
+    !members.iter().any(|member| member.standing.is_live())
+}
+
+/// Whether a live member advertises `addr`.
+fn is_advertised(addr: &Addr, members: &[MemberInfo]) -> bool {
+    let live = members.iter().filter(|member| member.status().is_live());
+    let mut advertised = live.flat_map(|member| &member.addresses);
+    advertised.any(|other| other.scheme() == addr.scheme() && other.rest() == addr.rest())
+}
+
+/// How often one of the addresses to join is dialled while the node has live members.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// Joins at the same time.
+const MAX_CONCURRENT_JOINS: usize = 8;
+/// The delays between rounds. Their number is not limited.
+const RETRY: Retry = Retry {
+    attempts: u32::MAX,
+    base: Duration::from_millis(500),
+    cap: Duration::from_secs(30),
+    jitter: Jitter::Half,
+};
+
+#[cfg(test)]
+mod source_tests;
+#[cfg(test)]
+mod tests;

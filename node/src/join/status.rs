@@ -1,0 +1,183 @@
+//! What became of a node's attempts to join.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::SystemTime,
+};
+
+use rumormill_transport_api::{
+    Addr, LogLimiter, NodeId,
+    sync::{Mutex, MutexGuard},
+};
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+/// What became of the attempts to join. The join loop writes it, and the node's users read it.
+#[derive(Debug)]
+pub(crate) struct JoinStatus {
+    is_cut_off: AtomicBool,
+    attempts: Mutex<Attempts>,
+}
+
+/// An attempt of a node to join a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JoinAttempt {
+    /// The address that was tried. The host name of a configured address is resolved, if it could
+    /// be.
+    pub address: Addr,
+    /// When the attempt ended.
+    pub at: SystemTime,
+    /// The node that was joined there, or the reason why none was.
+    pub outcome: Result<NodeId, Box<str>>,
+}
+
+#[derive(Debug)]
+struct Attempts {
+    /// The last attempt at each address.
+    by_address: BTreeMap<Addr, JoinAttempt>,
+    /// Keeps apart what is wrong at each address.
+    limiter: LogLimiter<(Addr, Box<str>)>,
+}
+
+impl JoinStatus {
+    /// Returns the last attempt at each address, the latest first.
+    pub(crate) fn last_attempts(&self) -> Vec<JoinAttempt> {
+        let mut attempts: Vec<_> = self.attempts().by_address.values().cloned().collect();
+        attempts.sort_by_key(|attempt| std::cmp::Reverse(attempt.at));
+        attempts
+    }
+
+    /// Whether the cluster refuses this node, which was a member before.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Relaxed)
+    }
+
+    /// Notes whether the cluster refuses this node, which was a member before, and logs a change.
+    pub(super) fn set_cut_off(&self, is_cut_off: bool) {
+        match (self.is_cut_off.swap(is_cut_off, Relaxed), is_cut_off) {
+            (false, true) => {
+                warn!(
+                    "the cluster does not admit this node any more; it is not ready until it does"
+                );
+            }
+            (true, false) => warn!("the cluster admits this node again"),
+            _ => (),
+        }
+    }
+
+    /// Notes that a node was joined at `address`.
+    pub(super) fn joined(&self, address: &Addr, node: NodeId) {
+        info!(addr = %address, %node, "joined");
+        self.attempts().record(address, Ok(node));
+    }
+
+    /// Notes why no node was joined at `address`, and warns: once for each reason, and later ever
+    /// more rarely.
+    pub(super) fn failed(&self, address: &Addr, reason: &str) {
+        let reason = &*without_address(reason, address);
+        let mut attempts = self.attempts();
+        attempts.record(address, Err(reason.into()));
+        let kind = (address.clone(), kind_of(reason));
+        match attempts.limiter.admit(kind, Instant::now()) {
+            Some(unlogged) => warn!(addr = %address, reason, "cannot join{unlogged}"),
+            None => debug!(addr = %address, reason, "cannot join"),
+        }
+    }
+
+    /// Forgets why the name in `address` was not resolved before. Its addresses have attempts of their own.
+    pub(super) fn resolved(&self, address: &Addr) {
+        self.attempts().by_address.remove(address);
+    }
+
+    /// Notes that `address` leads to this node itself, which is no fault.
+    pub(super) fn leads_to_itself(&self, address: &Addr, reason: &str) {
+        debug!(addr = %address, "the address leads to this node itself");
+        self.attempts().record(address, Err(reason.into()));
+    }
+
+    /// Forgets the attempts at addresses that are not configured any more.
+    pub(super) fn forget_attempts(&self) {
+        self.attempts().by_address.clear();
+    }
+
+    fn attempts(&self) -> MutexGuard<'_, Attempts> {
+        self.attempts.lock()
+    }
+}
+
+impl Default for JoinStatus {
+    fn default() -> Self {
+        let attempts =
+            Attempts { by_address: BTreeMap::new(), limiter: LogLimiter::new(MAX_ATTEMPTS) };
+        Self { is_cut_off: AtomicBool::new(false), attempts: Mutex::new(attempts) }
+    }
+}
+
+impl Attempts {
+    fn record(&mut self, address: &Addr, outcome: Result<NodeId, Box<str>>) {
+        let attempt = JoinAttempt { address: address.clone(), at: SystemTime::now(), outcome };
+        self.by_address.insert(address.clone(), attempt);
+        while MAX_ATTEMPTS < self.by_address.len() {
+            let oldest = self.by_address.values().min_by_key(|attempt| attempt.at);
+            let Some(oldest) = oldest.map(|attempt| attempt.address.clone()) else { break };
+            self.by_address.remove(&oldest);
+        }
+    }
+}
+
+/// Returns a reason without the address, which is shown beside it.
+fn without_address(reason: &str, address: &Addr) -> String {
+    let reason = reason.strip_prefix(&format!("{address} is no peer: ")).unwrap_or(reason);
+    match reason.strip_prefix(&format!("{address} ")) {
+        Some(rest) => format!("it {rest}"),
+        None => reason.replacen(&format!(" at {address}:"), ":", 1),
+    }
+}
+
+/// Returns the reason without its numbers, such as times, which differ each time.
+fn kind_of(reason: &str) -> Box<str> {
+    reason.chars().filter(|letter| !letter.is_ascii_digit()).collect()
+}
+
+/// The addresses whose last attempt is remembered, and the reasons that are told apart.
+const MAX_ATTEMPTS: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_does_not_repeat_the_address() {
+        let address = "tcp://a:1".parse().unwrap();
+        for (reason, expected) in [
+            ("no peer answers at tcp://a:1: refused", "no peer answers: refused"),
+            ("tcp://a:1 is no peer: it is of another cluster", "it is of another cluster"),
+            ("tcp://a:1 did not answer within 5s", "it did not answer within 5s"),
+            ("no peer answers at tcp://a:12: refused", "no peer answers at tcp://a:12: refused"),
+        ] {
+            assert_eq!(without_address(reason, &address), expected);
+        }
+    }
+
+    #[test]
+    fn the_last_attempt_at_each_address_is_kept_within_bounds() {
+        let status = JoinStatus::default();
+        let addr = |port: usize| -> Addr { format!("tcp://10.0.0.1:{port}").parse().unwrap() };
+        for port in 1..=MAX_ATTEMPTS + 10 {
+            status.attempts().record(&addr(port), Err("no reply".into()));
+        }
+        status.attempts().record(&addr(100), Ok(NodeId([7; 32])));
+        let attempts = status.attempts();
+        assert_eq!(attempts.by_address.len(), MAX_ATTEMPTS);
+        assert_eq!(attempts.by_address[&addr(100)].outcome, Ok(NodeId([7; 32])));
+        assert!(!attempts.by_address.contains_key(&addr(1)), "the oldest is forgotten");
+    }
+
+    #[test]
+    fn reasons_that_differ_in_numbers_are_of_one_kind() {
+        assert_eq!(kind_of("its clock is 25 h ahead"), kind_of("its clock is 26 h ahead"));
+        assert_ne!(kind_of("it has no ticket"), kind_of("its ticket has expired"));
+    }
+}

@@ -1,0 +1,117 @@
+//! Tests of joining, in virtual time, with name servers that are slow or down.
+
+use std::io;
+
+use tokio::time::timeout;
+
+use super::lookups::{Lookup, Resolver};
+use super::*;
+use crate::{
+    Node,
+    config::{Admission, Config, Loaded, Preset},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Never resolves `mem://down`, and resolves `mem://slow` to these addresses after 11 s.
+struct NameServer(Vec<Addr>);
+
+impl Resolver for NameServer {
+    fn look_up(&self, addr: &Addr) -> Option<Lookup> {
+        let (found, at) = (self.0.clone(), Instant::now() + 11 * SECOND);
+        match addr.rest() {
+            "down" => Some(Box::pin(pending())),
+            "slow" => Some(Box::pin(async move {
+                sleep_until(at).await;
+                io::Result::Ok(found)
+            })),
+            _ => None,
+        }
+    }
+}
+
+fn addr(name: &str) -> Addr {
+    format!("mem://{name}").parse().unwrap()
+}
+
+async fn start(name: &str) -> Node {
+    let mut config = Config::preset("join", Admission::Open, Preset::Local);
+    config.listen = vec![addr(name)];
+    let registry: Registry = rumormill::registry().unwrap();
+    let loaded = Loaded::of(config, &registry).unwrap();
+    Node::start_without_admin(registry, &loaded, Default::default()).await.unwrap().0
+}
+
+/// Returns a join loop for a node that has none of its own, and whether it has joined.
+fn join_loop(node: &Node, names: &[&str], slow: Vec<Addr>) -> (JoinLoop, watch::Receiver<bool>) {
+    let (endpoint, gossip, status, discovery) = node.parts_for_joining();
+    let (ready_sender, is_ready) = watch::channel(false);
+    let join_loop = JoinLoop {
+        rng: rand::make_rng(),
+        endpoint,
+        gossip,
+        lookups: Lookups::new(Arc::new(NameServer(slow)), status.clone(), 3 * SECOND),
+        discovery: discovery.clone(),
+        gains: Gains::of(discovery),
+        own_addrs: OwnAddressReader {
+            bound: node.addresses().into(),
+            advertised: watch::channel(node.advertised()).1,
+        },
+        join_addrs: watch::channel(names.iter().copied().map(addr).collect()).1,
+        ready_sender,
+        status,
+        last_reached: BTreeMap::new(),
+    };
+    (join_loop, is_ready)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_is_joined_although_its_look_up_takes_longer_than_a_dial_may() {
+    let (first, second) = (start("slow-first").await, start("slow-second").await);
+    let node = start("slow-joiner").await;
+    let (mut join_loop, _) =
+        join_loop(&node, &[], [first.addresses(), second.addresses()].concat());
+    assert_eq!(join_loop.join_round(&[addr("slow")]).await, JoinOutcome::Joined);
+    assert_eq!(node.live_members().len(), 2, "both addresses are joined");
+    assert!(node.join_attempts().iter().all(|attempt| attempt.outcome.is_ok()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_address_does_not_wait_behind_a_name_not_even_for_its_retries() {
+    let node = start("early-joiner").await;
+    let (join_loop, mut is_ready) = join_loop(&node, &["down", "late-seed"], Vec::new());
+    tokio::spawn(join_loop.run());
+    assert!(timeout(4 * SECOND, is_ready.wait_for(|it| *it)).await.is_err());
+    let is_slow = |attempt: &crate::node::JoinAttempt| {
+        attempt.outcome.as_ref().is_err_and(|why| why.contains("still waiting"))
+    };
+    assert!(node.join_attempts().iter().any(is_slow), "{:?}", node.join_attempts());
+    let _seed = start("late-seed").await;
+    assert!(timeout(16 * SECOND, is_ready.wait_for(|it| *it)).await.is_ok());
+}
+
+#[tokio::test]
+async fn the_addresses_of_a_name_keep_the_name_and_the_options() {
+    let registry = rumormill::registry().unwrap();
+    let named = "tcp://localhost:7946?keepalive=10s".parse().unwrap();
+    let found = registry.look_up(&named).unwrap().await.unwrap();
+    assert!(found.iter().all(|addr| addr.name() == Some("localhost")), "{found:?}");
+    assert!(found.iter().any(|addr| addr.to_string() == "tcp://127.0.0.1:7946?keepalive=10s"));
+    for plain in ["tcp://127.0.0.1:7946", "tcp://[fe80::1%25eth0]:7946", "mem://a:1"] {
+        assert!(registry.look_up(&plain.parse().unwrap()).is_none(), "{plain}");
+    }
+}
+
+#[test]
+fn one_member_is_enough_and_a_refusal_outweighs_silence() {
+    use JoinOutcome::{Joined, NoMember, OnlyOwnAddrs, Refused};
+    for (outcomes, expected) in [
+        (&[Refused, NoMember, Joined][..], Joined),
+        (&[NoMember, Refused, OnlyOwnAddrs], Refused),
+        (&[OnlyOwnAddrs, NoMember], NoMember),
+        (&[OnlyOwnAddrs], OnlyOwnAddrs),
+        (&[], NoMember),
+    ] {
+        assert_eq!(JoinOutcome::of_all(outcomes), expected, "{outcomes:?}");
+    }
+}

@@ -1,0 +1,8 @@
+//! What a build without the admin API has in its place.
+
+/// The configuration turns the admin API on, and this build has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "administration is not part of this build; turn the feature admin on, or admin.socket and admin.tcp off"
+)]
+pub struct NoAdmin;

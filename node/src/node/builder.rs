@@ -1,0 +1,303 @@
+//! The builder of a node.
+
+use std::{
+    env,
+    fmt::{self, Display},
+    path::{Path, PathBuf},
+};
+
+use rumormill_discovery::{AnySource, Source};
+use rumormill_endpoint::{Clock, Inbox};
+use rumormill_protocol::Protocol;
+use rumormill_registry::Registry;
+use rumormill_state::Readiness;
+
+use crate::{
+    admission::Admission,
+    config::{Identity, Loaded, Preset, ProgramValues, Settings, Sources},
+    node::{Node, StartError, StartOptions},
+    tickets::StateDir,
+};
+
+/// Configures and starts a [`Node`]. [`Node::builder`] returns one.
+///
+/// No step fails: [`start`](Self::start) reports all problems at once, each with its key. The steps
+/// override the [environment](Self::environment), which overrides the [file](Self::file).
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use rumormill::{Admission, Node, Preset};
+///
+/// let node = Node::builder("orders", Admission::Open)
+///     .name("first")
+///     .preset(Preset::Local)
+///     .listen("tcp://127.0.0.1:0")
+///     .listen("udp://127.0.0.1:0")
+///     .set("gossip.probe_interval", "2s")
+///     .start()
+///     .await?;
+/// assert_eq!(node.addresses().len(), 2);
+/// # Ok(())
+/// # }
+/// ```
+#[must_use = "a builder starts no node until `start` is awaited"]
+pub struct NodeBuilder {
+    sources: Sources,
+    values: ProgramValues,
+    identity: Option<Identity>,
+    registry: Option<Registry>,
+    edits: Vec<Box<Edit>>,
+    options: StartOptions,
+}
+
+type Edit = dyn Fn(&mut Settings) + Send + Sync;
+
+impl Node {
+    /// Returns a builder of a node in the cluster with this name. Nodes of clusters with different
+    /// names refuse each other.
+    pub fn builder(cluster: impl Into<String>, admission: impl Into<Admission>) -> NodeBuilder {
+        let mut builder = NodeBuilder::empty().set_text("node.cluster", cluster);
+        admission.into().write(&mut builder.values);
+        builder
+    }
+}
+
+impl NodeBuilder {
+    /// Returns a builder that takes the cluster and its admission from a configuration file, too.
+    pub fn from_file(path: impl Into<PathBuf>) -> Self {
+        Self::empty().file(path)
+    }
+
+    /// Returns a builder of the node whose state directory [`StateDir::init`] or [`StateDir::join`] has
+    /// filled.
+    pub fn from_state_dir(dir: &StateDir) -> Self {
+        Self::from_file(dir.config_file()).state_dir(dir.path())
+    }
+
+    /// Adds an address at which the node listens, as in `tcp://0.0.0.0:7946`. A node without one only
+    /// dials.
+    pub fn listen(mut self, addr: impl Display) -> Self {
+        self.values.extend("listen", [addr.to_string()]);
+        self
+    }
+
+    /// Adds an address at which others reach the node. The default is those at which it listens.
+    pub fn advertise(mut self, addr: impl Display) -> Self {
+        self.values.extend("advertise", [addr.to_string()]);
+        self
+    }
+
+    /// Adds the address of a member that the node joins, as in `tcp://10.0.0.1:7946`. The node retries
+    /// until one of them answers; [`Node::ready`] waits for that.
+    pub fn join(self, addr: impl Display) -> Self {
+        self.join_all([addr])
+    }
+
+    /// Calls [`join`](Self::join) for each address.
+    pub fn join_all(mut self, addrs: impl IntoIterator<Item: Display>) -> Self {
+        for addr in addrs {
+            self.values.extend("join", [addr.to_string()]);
+        }
+        self
+    }
+
+    /// Adds a source of addresses to join, by its name. [`Node::sources`] reports what it finds.
+    ///
+    /// ```
+    /// # use rumormill::{Admission, Node};
+    /// let builder = Node::builder("orders", Admission::Open)
+    ///     .listen("tls://0.0.0.0:7946")
+    ///     .discover("kubernetes://app=orders")
+    ///     .discover("file:///etc/orders/peers");
+    /// assert_eq!(builder.load()?.to_settings().discover.len(), 2);
+    /// # Ok::<(), rumormill::StartError>(())
+    /// ```
+    pub fn discover(mut self, source: impl Display) -> Self {
+        self.values.extend("discover", [source.to_string()]);
+        self
+    }
+
+    /// Adds a source that the program has built, such as one that needs its database. Logs and
+    /// [`Node::sources`] call it `name`. A reload keeps it.
+    pub fn discover_with(mut self, name: impl Into<String>, source: impl Source) -> Self {
+        self.options.sources.push((name.into().into(), AnySource::new(source)));
+        self
+    }
+
+    /// Sets the name of the node for humans. The default is none.
+    pub fn name(self, name: impl Into<String>) -> Self {
+        self.set_text("node.name", name)
+    }
+
+    /// Adds a tag, by which [`Node::select`] finds the node on all members.
+    pub fn tag(mut self, name: &str, value: impl Display) -> Self {
+        self.values.extend("node.tags", [format!("{name}={value}")]);
+        self
+    }
+
+    /// Sets whether the node wants work from its start, which is the default. With
+    /// [`Readiness::Starting`] it owns no keys until the program calls `node.state().set_readiness`.
+    pub fn readiness(mut self, readiness: Readiness) -> Self {
+        self.options.readiness = readiness;
+        self
+    }
+
+    /// Sets the kind of network, which decides the defaults of other keys. The default is
+    /// [`Preset::Lan`]; a cluster on one machine needs [`Preset::Local`].
+    pub fn preset(self, preset: Preset) -> Self {
+        self.set_text("node.preset", preset.name())
+    }
+
+    /// Sets the key of the node, or its key and its ticket. The default is a fresh key, and so a new
+    /// node at each start.
+    pub fn identity(mut self, identity: impl Into<Identity>) -> Self {
+        self.identity = Some(identity.into());
+        self
+    }
+
+    /// Reads the key of the node from a file that `rumormill keygen` has written.
+    pub fn identity_file(self, path: impl AsRef<Path>) -> Self {
+        self.set_text("node.identity", path.as_ref().display().to_string())
+    }
+
+    /// Sets the directory in which the node keeps its key and what it learns, so that it is the same node
+    /// after a restart. The start creates it. By default the node writes no files.
+    pub fn state_dir(self, path: impl AsRef<Path>) -> Self {
+        self.set_text("node.state_dir", path.as_ref().display().to_string())
+    }
+
+    /// Sets the transports, none of which may have been built yet. The default is all that the program
+    /// links.
+    pub fn registry(mut self, registry: Registry) -> Self {
+        self.registry = Some(registry);
+        self
+    }
+
+    /// Reads a configuration file, as `rumormill node --config` does. A list that the builder sets
+    /// replaces that of the file. Another kind of admission in the file is an error.
+    pub fn file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.sources.file = Some(path.into());
+        self
+    }
+
+    /// Reads the variables of this process that begin with `RUMORMILL__`: `RUMORMILL__GOSSIP__PACKET`
+    /// sets `gossip.packet`, and `RUMORMILL_SECRET` sets `admission.secrets`. By default the environment is not read.
+    pub fn environment(mut self) -> Self {
+        self.sources.environment = env::vars_os().collect();
+        self
+    }
+
+    /// Sets any key of the configuration, as `rumormill node --set KEY=VALUE` does. A later value
+    /// replaces an earlier one. `rumormill config reference` lists the keys.
+    pub fn set(mut self, key: &str, value: impl Display) -> Self {
+        self.values.set(key, &value.to_string());
+        self
+    }
+
+    /// Changes the typed settings. `edit` runs after all other steps, if they are valid, and its result
+    /// is checked again.
+    ///
+    /// ```
+    /// # use rumormill::{Admission, Node};
+    /// let builder = Node::builder("orders", Admission::Open).settings(|settings| {
+    ///     settings.relay = false;
+    ///     settings.config.endpoint.max_message = 1 << 20;
+    /// });
+    /// assert!(!builder.load()?.to_settings().relay);
+    /// # Ok::<(), rumormill::StartError>(())
+    /// ```
+    pub fn settings(mut self, edit: impl Fn(&mut Settings) + Send + Sync + 'static) -> Self {
+        self.edits.push(Box::new(edit));
+        self
+    }
+
+    /// Adds a protocol that the node serves from its start.
+    pub fn serve(mut self, protocol: Protocol) -> Self {
+        self.options.protocols.push(protocol);
+        self
+    }
+
+    /// Sets the seed of the node's random choices, and its clock. Such a node is not secure.
+    #[doc(hidden)]
+    pub fn simulated(mut self, seed: u64, clock: Clock) -> Self {
+        self.options.simulation = Some((seed, clock));
+        self
+    }
+
+    /// Starts a node that receives no direct messages: those that others send it are dropped and
+    /// counted, and never make their sender wait. Protocols, membership and broadcasts need no inbox.
+    ///
+    /// Returns once the node listens; [`Node::ready`] waits until it has joined. Must be called inside
+    /// a tokio runtime.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left open. [`StartError::Config`] has all problems of the steps, the
+    /// file and the environment.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves nothing open.
+    pub async fn start(self) -> Result<Node, StartError> {
+        self.start_with_inbox().await.map(|(node, _)| node)
+    }
+
+    /// Starts a node like [`start`](Self::start), with an inbox for the messages and requests of other
+    /// nodes. While the inbox is full, their senders wait.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start).
+    ///
+    /// # Cancel safety
+    /// As for [`start`](Self::start).
+    pub async fn start_with_inbox(mut self) -> Result<(Node, Inbox), StartError> {
+        let registry = self.registry.take().map_or_else(Registry::linked, Ok)?;
+        let loaded = self.load_for(&registry)?;
+        Node::start_with_options(registry, &loaded, self.options).await
+    }
+
+    /// Reads and checks the configuration and the files that it names, and starts nothing.
+    /// [`Node::reload`] applies the result to a running node.
+    ///
+    /// # Errors
+    /// [`StartError::Config`] with all problems, or [`StartError::Registry`].
+    pub fn load(&self) -> Result<Loaded, StartError> {
+        match &self.registry {
+            Some(registry) => self.load_for(registry),
+            None => self.load_for(&Registry::linked()?),
+        }
+    }
+
+    fn load_for(&self, registry: &Registry) -> Result<Loaded, StartError> {
+        let loaded = self.sources.load_with(&self.values, self.identity.clone(), registry)?;
+        if self.edits.is_empty() {
+            return Ok(loaded);
+        }
+        let mut settings = loaded.to_settings();
+        self.edits.iter().for_each(|edit| edit(&mut settings));
+        Ok(Loaded::of_settings(self.identity.clone(), settings, registry)?)
+    }
+
+    fn set_text(mut self, key: &str, text: impl Into<String>) -> Self {
+        self.values.set_text(key, text);
+        self
+    }
+
+    fn empty() -> Self {
+        let (sources, values) = (Sources::default(), ProgramValues::default());
+        Self {
+            sources,
+            values,
+            identity: None,
+            registry: None,
+            edits: Vec::new(),
+            options: StartOptions::default(),
+        }
+    }
+}
+
+// The environment and the values may hold secrets.
+impl fmt::Debug for NodeBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeBuilder").field("file", &self.sources.file).finish_non_exhaustive()
+    }
+}
