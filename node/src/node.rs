@@ -10,6 +10,7 @@ pub(crate) mod builder;
 mod deprecated;
 mod error;
 mod expiry;
+mod metrics;
 mod protocols;
 mod reload;
 mod reload_status;
@@ -58,7 +59,6 @@ use crate::{
     admission::Admitter,
     config::{AdminTokens, Config, Settings, Token},
     join::{Discovery, JoinStatus},
-    metrics,
 };
 
 use self::reload_status::ReloadStatus;
@@ -70,10 +70,11 @@ pub use crate::no_admin::NoAdmin;
 pub use crate::{
     admission::{InviteError, RemoveError},
     join::{JoinAttempt, SourceStatus},
-    metrics::{LastReload, Metrics, metrics_reference},
+    metrics::{LastReload, Metrics},
 };
 pub use deprecated::*;
 pub use error::{ReloadError, StartError};
+pub use metrics::metrics_reference;
 pub(crate) use start::StartOptions;
 
 /// A cluster node: its endpoint, its membership, and the task that keeps it joined.
@@ -390,11 +391,7 @@ impl Node {
 
     /// Returns the [`metrics`](Self::metrics) and those of the protocols in the text format of Prometheus.
     pub fn prometheus(&self) -> String {
-        self.metrics().prometheus()
-            + &metrics::broadcast_page(&self.0.gossip)
-            + &metrics::protocols_page(&self.0.protocols.stats())
-            + &metrics::state_page(&self.0.state.stats())
-            + &self.admission_metrics().page()
+        metrics::node_page(self)
     }
 
     /// Ends the node as dropping all of its handles would.

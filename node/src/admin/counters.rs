@@ -7,6 +7,8 @@ use std::sync::{
 
 use hyper::StatusCode;
 
+use crate::metrics::{Family, families, page};
+
 /// The counters and gauges of the admin server.
 #[derive(Debug, Default)]
 pub(crate) struct AdminCounters {
@@ -42,38 +44,52 @@ impl AdminCounters {
 
     /// Returns a page for Prometheus, which follows that of the node.
     pub(crate) fn prometheus(&self, is_ready: bool) -> String {
-        let get = |counter: &AtomicU64| counter.load(Relaxed);
-        let gauge = |guards: &Arc<()>| Arc::strong_count(guards) as u64 - 1;
-        let mut page = family("rumormill_admin_requests_total", "counter", REQUESTS);
-        for (answer, count) in ["2xx", "4xx", "5xx"].iter().zip(&self.responses) {
-            let count = get(count);
-            page += &format!("rumormill_admin_requests_total{{answer=\"{answer}\"}} {count}\n");
-        }
-        for (name, kind, help, value) in [
-            ("rumormill_ready", "gauge", READY, u64::from(is_ready)),
-            ("rumormill_admin_conns", "gauge", CONNS, gauge(&self.conns)),
-            ("rumormill_admin_turned_away_total", "counter", TURNED_AWAY, get(&self.turned_away)),
-            ("rumormill_admin_streams", "gauge", STREAMS, gauge(&self.streams)),
-            ("rumormill_admin_missed_total", "counter", MISSED, get(&self.missed)),
-        ] {
-            page += &format!("{}{name} {value}\n", family(name, kind, help));
-        }
-        page
+        page(REQUESTS, self) + &page(READY, &is_ready) + &page(SERVER, self)
     }
 }
 
-fn family(name: &str, kind: &str, help: &str) -> String {
-    format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
+fn count(guards: &Arc<()>) -> usize {
+    Arc::strong_count(guards) - 1
 }
 
 pub(crate) fn add(counter: &AtomicU64, by: u64) {
     counter.fetch_add(by, Relaxed);
 }
 
-const REQUESTS: &str = "Requests that were answered, by the first digit of their status.";
-const READY: &str = "1 if the node listens, and has joined if it was told to; else 0.";
-const CONNS: &str = "Conns that are open to the administration.";
-const TURNED_AWAY: &str =
-    "Conns that were cut off because they took too long, or others needed their place.";
-const STREAMS: &str = "Streams of events that are open.";
-const MISSED: &str = "Events that readers of streams were too slow to take.";
+const REQUESTS: &[Family<AdminCounters>] = families! { |counters|
+    /// Requests that were answered, by the first digit of their status.
+    Counter "rumormill_admin_requests_total" ["answer"] =>
+        [("2xx", 0), ("4xx", 1), ("5xx", 2)].map(|(name, class)| (name, counters.responses[class].load(Relaxed)));
+};
+
+const READY: &[Family<bool>] = families! { |is_ready|
+    /// 1 if the node listens, and has joined if it was told to; else 0.
+    Gauge "rumormill_ready" => *is_ready;
+};
+
+const SERVER: &[Family<AdminCounters>] = families! { |counters|
+    /// Conns that are open to the administration.
+    Gauge "rumormill_admin_conns" => count(&counters.conns);
+    /// Conns that were cut off because they took too long, or others needed their place.
+    Counter "rumormill_admin_turned_away_total" => counters.turned_away.load(Relaxed);
+    /// Streams of events that are open.
+    Gauge "rumormill_admin_streams" => count(&counters.streams);
+    /// Events that readers of streams were too slow to take.
+    Counter "rumormill_admin_missed_total" => counters.missed.load(Relaxed);
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_has_each_family_with_its_help() {
+        let reference = crate::node::metrics_reference();
+        let page = AdminCounters::default().prometheus(true);
+        for line in page.lines().filter_map(|line| line.strip_prefix("# HELP ")) {
+            let (name, help) = line.trim_end_matches('.').split_once(' ').unwrap();
+            let row = reference.lines().find(|row| row.starts_with(&format!("| `{name}` |")));
+            assert!(row.is_some_and(|row| row.contains(help)), "{line}");
+        }
+    }
+}

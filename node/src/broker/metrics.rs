@@ -1,15 +1,8 @@
 //! The metrics of a broker: a page of its own, or the end of the page of the node that hosts it.
 
-#[cfg(feature = "nats")]
-pub(crate) mod uplink;
-
 use rumormill_broker::{Broker, Discarded, Stats, TopicStats};
 
-use crate::metrics::{
-    Family,
-    MetricType::{Counter, Gauge, Histogram},
-    Series, page, snake,
-};
+use crate::metrics::{Buckets, Family, by_variant, families, page, reference_rows};
 
 /// Returns the metrics in the text format of Prometheus.
 pub(crate) fn broker_page(broker: &Broker) -> String {
@@ -17,258 +10,131 @@ pub(crate) fn broker_page(broker: &Broker) -> String {
         page(BROKER, &broker.stats()),
         page(DISCARDED, &broker.discarded()),
         #[cfg(feature = "nats")]
-        page(uplink::UPLINK, &broker.uplink()),
+        page(UPLINK, &broker.uplink()),
     ]
     .concat()
 }
 
-macro_rules! topic_family {
-    ($name:literal, $kind:ident, $help:literal, $number:expr) => {
-        Family {
-            name: $name,
-            kind: $kind,
-            labels: &["topic"],
-            help: $help,
-            fill: |stats, series| each_topic(stats, series, $number),
-        }
-    };
+/// Returns their rows in the reference.
+pub(crate) fn broker_reference_rows() -> String {
+    [
+        reference_rows(BROKER),
+        reference_rows(DISCARDED),
+        #[cfg(feature = "nats")]
+        reference_rows(UPLINK),
+    ]
+    .concat()
 }
 
-macro_rules! broker_family {
-    ($name:literal, $kind:ident, $help:literal, $number:expr) => {
-        Family {
-            name: $name,
-            kind: $kind,
-            labels: &[],
-            help: $help,
-            fill: |stats, series| series.put(&[], ($number)(stats)),
-        }
-    };
+const BROKER: &[Family<Stats>] = families! { |stats|
+    /// Published messages that were accepted.
+    Counter "rumormill_topic_published_messages_total" ["topic"] =>
+        by_topic(stats, |topic| topic.published.messages);
+    /// Bytes of published messages that were accepted.
+    Counter "rumormill_topic_published_bytes_total" ["topic"] => by_topic(stats, |topic| topic.published.bytes);
+    /// Messages that were sent to subscribers, once for each of them.
+    Counter "rumormill_topic_delivered_messages_total" ["topic"] =>
+        by_topic(stats, |topic| topic.delivered.messages);
+    /// Bytes that were sent to subscribers, once for each of them.
+    Counter "rumormill_topic_delivered_bytes_total" ["topic"] => by_topic(stats, |topic| topic.delivered.bytes);
+    /// Messages that subscribers have acked.
+    Counter "rumormill_topic_confirmed_total" ["topic"] => by_topic(stats, |topic| topic.confirmed);
+    /// Messages of a queue that were delivered again.
+    Counter "rumormill_topic_redelivered_total" ["topic"] => by_topic(stats, |topic| topic.redelivered);
+    /// Messages of a queue that were delivered too often and dropped, since the queue has no topic for dead
+    /// letters.
+    Counter "rumormill_topic_given_up_total" ["topic"] => by_topic(stats, |topic| topic.given_up);
+    /// Messages of a queue that were delivered too often, and went to its topic for dead letters.
+    Counter "rumormill_topic_dead_lettered_total" ["topic"] => by_topic(stats, |topic| topic.dead_lettered);
+    /// Accepted messages that were dropped, once for each subscriber that missed them: the oldest or newest
+    /// because the buffer was full, those of subscriptions that ended, and those of publishers that left
+    /// while they waited.
+    Counter "rumormill_topic_dropped_total" ["topic", "reason"] => by_topic(stats, dropped);
+    /// Published messages that were refused.
+    Counter "rumormill_topic_refused_total" ["topic", "reason"] =>
+        by_topic(stats, |topic| by_variant(&topic.refused));
+    /// Gap events that subscribers got.
+    Counter "rumormill_topic_gaps_total" ["topic"] => by_topic(stats, |topic| topic.gaps);
+    /// Queued messages, once for each subscriber; in a queue also those that are not acked yet.
+    Gauge "rumormill_topic_queued_messages" ["topic"] => by_topic(stats, |topic| topic.queued.messages);
+    /// Bytes of queued messages, once for each subscriber.
+    Gauge "rumormill_topic_queued_bytes" ["topic"] => by_topic(stats, |topic| topic.queued.bytes);
+    /// Queued messages of the subscriber that has the most.
+    Gauge "rumormill_topic_deepest_messages" ["topic"] => by_topic(stats, |topic| topic.deepest.messages);
+    /// Messages of publishers that wait for room, in a topic with the policy `block`.
+    Gauge "rumormill_topic_parked_messages" ["topic"] => by_topic(stats, |topic| topic.parked.messages);
+    /// 1 if publishers wait for room, otherwise 0.
+    Gauge "rumormill_topic_blocked" ["topic"] => by_topic(stats, |topic| topic.blocked);
+    /// Subscriptions.
+    Gauge "rumormill_topic_subscribers" ["topic"] => by_topic(stats, |topic| topic.subscribers);
+    /// Open conns.
+    Gauge "rumormill_broker_conns" => stats.conns;
+    /// Accepted conns.
+    Counter "rumormill_broker_conns_accepted_total" => stats.accepted;
+    /// Conns that were refused because the broker was full.
+    Counter "rumormill_broker_conns_refused_total" => stats.refused;
+    /// Conns that were not accepted because this side lacked a resource.
+    Counter "rumormill_broker_accepts_failed_total" => stats.failed_accepts;
+    /// Conns that ended in order.
+    Counter "rumormill_broker_conns_closed_total" => stats.closed;
+    /// Conns that the broker closed because of an error, or that broke.
+    Counter "rumormill_broker_conns_cut_total" ["reason"] => by_variant(&stats.cut);
+    /// Messages that were given up, and that the topic for dead letters refused.
+    Counter "rumormill_broker_dead_letters_lost_total" => stats.dead_letters_lost;
+    /// Bytes of queued messages, each counted once.
+    Gauge "rumormill_broker_memory_bytes" => stats.memory_used;
+    /// The limit on the bytes of queued messages.
+    Gauge "rumormill_broker_memory_limit_bytes" => stats.memory_limit;
+    /// Time to route a block of messages, measured for one block in 16.
+    Histogram "rumormill_broker_routing_seconds" => Buckets { times: &stats.routing, bounds: ROUTING_BUCKETS };
+};
+
+const DISCARDED: &[Family<Discarded>] = families! { |discarded|
+    /// Published messages that were refused before they reached a topic.
+    Counter "rumormill_broker_without_topic_total" ["reason"] => by_variant(&discarded.without_topic);
+    /// Messages that a fanout topic accepted while it had no subscribers at this broker and kept nothing.
+    Counter "rumormill_broker_without_subscribers_total" => discarded.without_subscribers;
+    /// Messages that were kept for later subscribers, and gave way to new messages or topics.
+    Counter "rumormill_broker_evicted_total" => discarded.evicted;
+    /// Messages that were not published, because they arrived while their conn was being closed.
+    Counter "rumormill_broker_while_closing_total" => discarded.while_closing;
+};
+
+/// Without an uplink, only the two gauges of its state have series.
+#[cfg(feature = "nats")]
+const UPLINK: &[Family<Option<rumormill_broker::nats::UplinkStats>>] = families! { |uplink|
+    /// 1 if the broker has an uplink to a NATS server, otherwise 0.
+    Gauge "rumormill_uplink_configured" => uplink.is_some();
+    /// 1 if the broker is attached to a hub now, otherwise 0.
+    Gauge "rumormill_uplink_attached" => uplink.as_ref().is_some_and(|stats| stats.hub.is_some());
+    /// Attempts to attach that failed, and conns to a hub that were lost.
+    Counter "rumormill_uplink_failures_total" => uplink.as_ref().map(|stats| stats.failures);
+    /// Messages that were written to a hub.
+    Counter "rumormill_uplink_sent_total" => uplink.as_ref().map(|stats| stats.sent);
+    /// Messages that came from a hub.
+    Counter "rumormill_uplink_received_total" => uplink.as_ref().map(|stats| stats.received);
+    /// Messages that could not cross: the hub was away or slow, they were too large for it or denied by it,
+    /// or they came from it and were refused here.
+    Counter "rumormill_uplink_dropped_total" ["reason"] =>
+        uplink.as_ref().map(|stats| Vec::from_iter(stats.dropped.by_reason()));
+    /// Bytes of messages that wait for the hub.
+    Gauge "rumormill_uplink_waiting_bytes" => uplink.as_ref().map(|stats| stats.waiting);
+    /// Subjects and queue groups for which the hub has subscribers.
+    Gauge "rumormill_uplink_subscriptions" => uplink.as_ref().map(|stats| stats.subscriptions);
+};
+
+fn by_topic<'a, S>(stats: &'a Stats, samples: impl Fn(&'a TopicStats) -> S) -> Vec<(&'a str, S)> {
+    stats.topics.iter().map(|(name, topic)| (name.as_str(), samples(topic))).collect()
 }
 
-pub(crate) const BROKER: &[Family<Stats>] = &[
-    topic_family!(
-        "rumormill_topic_published_messages_total",
-        Counter,
-        "Published messages that were accepted.",
-        |topic| topic.published.messages
-    ),
-    topic_family!(
-        "rumormill_topic_published_bytes_total",
-        Counter,
-        "Bytes of published messages that were accepted.",
-        |topic| { topic.published.bytes }
-    ),
-    topic_family!(
-        "rumormill_topic_delivered_messages_total",
-        Counter,
-        "Messages that were sent to subscribers, once for each of them.",
-        |topic| topic.delivered.messages
-    ),
-    topic_family!(
-        "rumormill_topic_delivered_bytes_total",
-        Counter,
-        "Bytes that were sent to subscribers, once for each of them.",
-        |topic| { topic.delivered.bytes }
-    ),
-    topic_family!(
-        "rumormill_topic_confirmed_total",
-        Counter,
-        "Messages that subscribers have acked.",
-        |topic| topic.confirmed
-    ),
-    topic_family!(
-        "rumormill_topic_redelivered_total",
-        Counter,
-        "Messages of a queue that were delivered again.",
-        |topic| topic.redelivered
-    ),
-    topic_family!(
-        "rumormill_topic_given_up_total",
-        Counter,
-        "Messages of a queue that were delivered too often and dropped, since the queue has no topic for dead letters.",
-        |topic| topic.given_up
-    ),
-    topic_family!(
-        "rumormill_topic_dead_lettered_total",
-        Counter,
-        "Messages of a queue that were delivered too often, and went to its topic for dead letters.",
-        |topic| topic.dead_lettered
-    ),
-    Family {
-        name: "rumormill_topic_dropped_total",
-        kind: Counter,
-        labels: &["topic", "reason"],
-        help: "Accepted messages that were dropped, once for each subscriber that missed them: the oldest or newest because the buffer was full, those of subscriptions that ended, and those of publishers that left while they waited.",
-        fill: dropped,
-    },
-    Family {
-        name: "rumormill_topic_refused_total",
-        kind: Counter,
-        labels: &["topic", "reason"],
-        help: "Published messages that were refused.",
-        fill: refused,
-    },
-    topic_family!(
-        "rumormill_topic_gaps_total",
-        Counter,
-        "Gap events that subscribers got.",
-        |topic| topic.gaps
-    ),
-    topic_family!(
-        "rumormill_topic_queued_messages",
-        Gauge,
-        "Queued messages, once for each subscriber; in a queue also those that are not acked yet.",
-        |topic| topic.queued.messages
-    ),
-    topic_family!(
-        "rumormill_topic_queued_bytes",
-        Gauge,
-        "Bytes of queued messages, once for each subscriber.",
-        |topic| topic.queued.bytes
-    ),
-    topic_family!(
-        "rumormill_topic_deepest_messages",
-        Gauge,
-        "Queued messages of the subscriber that has the most.",
-        |topic| topic.deepest.messages
-    ),
-    topic_family!(
-        "rumormill_topic_parked_messages",
-        Gauge,
-        "Messages of publishers that wait for room, in a topic with the policy `block`.",
-        |topic| topic.parked.messages
-    ),
-    topic_family!(
-        "rumormill_topic_blocked",
-        Gauge,
-        "1 if publishers wait for room, otherwise 0.",
-        |topic| u64::from(topic.blocked)
-    ),
-    topic_family!(
-        "rumormill_topic_subscribers",
-        Gauge,
-        "Subscriptions.",
-        |topic| topic.subscribers as u64
-    ),
-    broker_family!("rumormill_broker_conns", Gauge, "Open conns.", |stats: &Stats| stats.conns),
-    broker_family!(
-        "rumormill_broker_conns_accepted_total",
-        Counter,
-        "Accepted conns.",
-        |stats: &Stats| stats.accepted
-    ),
-    broker_family!(
-        "rumormill_broker_conns_refused_total",
-        Counter,
-        "Conns that were refused because the broker was full.",
-        |stats: &Stats| stats.refused
-    ),
-    broker_family!(
-        "rumormill_broker_accepts_failed_total",
-        Counter,
-        "Conns that were not accepted because this side lacked a resource.",
-        |stats: &Stats| stats.failed_accepts
-    ),
-    broker_family!(
-        "rumormill_broker_conns_closed_total",
-        Counter,
-        "Conns that ended in order.",
-        |stats: &Stats| stats.closed
-    ),
-    Family {
-        name: "rumormill_broker_conns_cut_total",
-        kind: Counter,
-        labels: &["reason"],
-        help: "Conns that the broker closed because of an error, or that broke.",
-        fill: |stats, series| {
-            stats.cut.iter().for_each(|(reason, count)| series.put(&[&snake(reason)], count))
-        },
-    },
-    broker_family!(
-        "rumormill_broker_dead_letters_lost_total",
-        Counter,
-        "Messages that were given up, and that the topic for dead letters refused.",
-        |stats: &Stats| stats.dead_letters_lost
-    ),
-    broker_family!(
-        "rumormill_broker_memory_bytes",
-        Gauge,
-        "Bytes of queued messages, each counted once.",
-        |stats: &Stats| stats.memory_used
-    ),
-    broker_family!(
-        "rumormill_broker_memory_limit_bytes",
-        Gauge,
-        "The limit on the bytes of queued messages.",
-        |stats: &Stats| stats.memory_limit
-    ),
-    Family {
-        name: "rumormill_broker_routing_seconds",
-        kind: Histogram,
-        labels: &[],
-        help: "Time to route a block of messages, measured for one block in 16.",
-        fill: |stats, series| series.put_histogram_in(&[], &stats.routing, ROUTING_BUCKETS),
-    },
-];
-
-pub(crate) const DISCARDED: &[Family<Discarded>] = &[
-    Family {
-        name: "rumormill_broker_without_topic_total",
-        kind: Counter,
-        labels: &["reason"],
-        help: "Published messages that were refused before they reached a topic.",
-        fill: |discarded, series| {
-            let refused = discarded.without_topic.iter();
-            refused.for_each(|(reason, count)| series.put(&[&snake(reason)], count));
-        },
-    },
-    broker_family!(
-        "rumormill_broker_without_subscribers_total",
-        Counter,
-        "Messages that a fanout topic accepted while it had no subscribers at this broker and kept nothing.",
-        |discarded: &Discarded| discarded.without_subscribers
-    ),
-    broker_family!(
-        "rumormill_broker_evicted_total",
-        Counter,
-        "Messages that were kept for later subscribers, and gave way to new messages or topics.",
-        |discarded: &Discarded| discarded.evicted
-    ),
-    broker_family!(
-        "rumormill_broker_while_closing_total",
-        Counter,
-        "Messages that were not published, because they arrived while their conn was being closed.",
-        |discarded: &Discarded| discarded.while_closing
-    ),
-];
-
-fn each_topic(stats: &Stats, series: &mut Series<'_>, number: fn(&TopicStats) -> u64) {
-    for (name, topic) in &stats.topics {
-        series.put(&[name.as_str()], number(topic));
-    }
-}
-
-fn dropped(stats: &Stats, series: &mut Series<'_>) {
-    for (name, topic) in &stats.topics {
-        let dropped = topic.dropped;
-        for (reason, count) in [
-            ("oldest", dropped.oldest),
-            ("newest", dropped.newest),
-            ("ended", dropped.ended),
-            ("abandoned", dropped.abandoned),
-        ] {
-            series.put(&[name.as_str(), reason], count);
-        }
-    }
-}
-
-fn refused(stats: &Stats, series: &mut Series<'_>) {
-    for (name, topic) in &stats.topics {
-        for (reason, count) in &topic.refused {
-            series.put(&[name.as_str(), &snake(reason)], count);
-        }
-    }
+fn dropped(topic: &TopicStats) -> [(&'static str, u64); 4] {
+    let dropped = topic.dropped;
+    [
+        ("oldest", dropped.oldest),
+        ("newest", dropped.newest),
+        ("ended", dropped.ended),
+        ("abandoned", dropped.abandoned),
+    ]
 }
 
 /// The bounds in seconds, as text, and in nanoseconds.

@@ -9,11 +9,9 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use super::{
-    Family, LastReload,
-    MetricType::{Counter, Gauge},
-    page,
-};
+use rumormill_transport_api::sync::Mutex;
+
+use super::{Family, families, page};
 
 /// Returns the metrics in the text format of Prometheus.
 ///
@@ -29,6 +27,17 @@ pub fn count_dropped_lines(streams: [(&'static str, &'static AtomicU64); 2]) {
 }
 
 static DROPPED_LINES: OnceLock<[(&str, &AtomicU64); 2]> = OnceLock::new();
+static LAST_RELOAD: Mutex<Option<LastReload>> = Mutex::new(None);
+
+/// A reload of a node's configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LastReload {
+    /// When it ended.
+    pub at: SystemTime,
+    /// Whether the configuration was applied.
+    pub is_applied: bool,
+}
 
 /// The process at one moment.
 #[derive(Debug, Default)]
@@ -44,97 +53,52 @@ pub(crate) struct Process {
     pub(crate) last_reload: Option<LastReload>,
 }
 
-macro_rules! process_family {
-    ($name:literal, $kind:ident, $help:literal, $number:expr) => {
-        Family {
-            name: $name,
-            kind: $kind,
-            labels: &[],
-            help: $help,
-            fill: |process, series| {
-                if let Some(number) = ($number)(process) {
-                    series.put(&[], number);
-                }
-            },
-        }
-    };
-}
-
-pub(super) const PROCESS: &[Family<Process>] = &[
-    process_family!(
-        "process_cpu_seconds_total",
-        Counter,
-        "Processor time that the process has used, in the system included.",
-        |process: &Process| process.cpu.map(|time| time.as_secs_f64())
-    ),
-    process_family!("process_open_fds", Gauge, "Open file descriptors.", |process: &Process| {
-        process.open_descriptors
-    }),
-    process_family!(
-        "process_max_fds",
-        Gauge,
-        "The limit of open file descriptors.",
-        |process: &Process| process.max_descriptors
-    ),
-    process_family!(
-        "process_resident_memory_bytes",
-        Gauge,
-        "Memory of the process that is in RAM.",
-        |process: &Process| process.resident_memory
-    ),
-    process_family!(
-        "process_virtual_memory_bytes",
-        Gauge,
-        "Address space of the process.",
-        |process: &Process| process.virtual_memory
-    ),
-    process_family!("process_threads", Gauge, "Threads of the process.", |process: &Process| {
-        process.threads
-    }),
-    process_family!(
-        "process_start_time_seconds",
-        Gauge,
-        "When the process started, in seconds since 1970.",
-        |process: &Process| process.started.map(unix_seconds)
-    ),
-    process_family!(
-        "process_uptime_seconds",
-        Gauge,
-        "How long the process has run.",
-        |process: &Process| process.uptime.map(|time| time.as_secs_f64())
-    ),
-    process_family!(
-        "rumormill_config_last_reload_successful",
-        Gauge,
-        "1 if the last reload of the configuration in this process was applied; 0 if it was refused, and nothing has changed. No sample before the first reload.",
-        |process: &Process| process.last_reload.map(|last| u8::from(last.is_applied))
-    ),
-    process_family!(
-        "rumormill_config_last_reload_timestamp_seconds",
-        Gauge,
-        "When that reload ended, in seconds since 1970.",
-        |process: &Process| process.last_reload.map(|last| unix_seconds(last.at))
-    ),
-    Family {
-        name: "rumormill_output_lines_dropped_total",
-        kind: Counter,
-        labels: &["stream"],
-        help: "Lines that the program has dropped because stdout or stderr was not read. A node in a program of your own has no such series.",
-        fill: |_, series| {
-            for (stream, count) in DROPPED_LINES.get().into_iter().flatten() {
-                series.put(&[stream], count.load(Relaxed));
-            }
-        },
-    },
-];
+pub(crate) const PROCESS: &[Family<Process>] = families! { |process|
+    /// Processor time that the process has used, in the system included.
+    Counter "process_cpu_seconds_total" => process.cpu.map(|time| time.as_secs_f64());
+    /// Open file descriptors.
+    Gauge "process_open_fds" => process.open_descriptors;
+    /// The limit of open file descriptors.
+    Gauge "process_max_fds" => process.max_descriptors;
+    /// Memory of the process that is in RAM.
+    Gauge "process_resident_memory_bytes" => process.resident_memory;
+    /// Address space of the process.
+    Gauge "process_virtual_memory_bytes" => process.virtual_memory;
+    /// Threads of the process.
+    Gauge "process_threads" => process.threads;
+    /// When the process started, in seconds since 1970.
+    Gauge "process_start_time_seconds" => process.started.map(unix_seconds);
+    /// How long the process has run.
+    Gauge "process_uptime_seconds" => process.uptime.map(|time| time.as_secs_f64());
+    /// 1 if the last reload of the configuration in this process was applied; 0 if it was refused, and
+    /// nothing has changed. No sample before the first reload.
+    Gauge "rumormill_config_last_reload_successful" => process.last_reload.map(|last| last.is_applied);
+    /// When that reload ended, in seconds since 1970.
+    Gauge "rumormill_config_last_reload_timestamp_seconds" =>
+        process.last_reload.map(|last| unix_seconds(last.at));
+    /// Lines that the program has dropped because stdout or stderr was not read. A node in a program of
+    /// your own has no such series.
+    Counter "rumormill_output_lines_dropped_total" ["stream"] =>
+        DROPPED_LINES.get().map(|streams| streams.map(|(stream, count)| (stream, count.load(Relaxed))));
+};
 
 fn unix_seconds(at: SystemTime) -> f64 {
     at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
+impl LastReload {
+    /// Records that a reload has ended now, for the metrics of this process. A [`Node`](crate::Node) does so
+    /// itself; call this for a [`BrokerServer`](crate::broker_server::BrokerServer).
+    pub fn record(is_applied: bool) -> Self {
+        let last = Self { at: SystemTime::now(), is_applied };
+        *LAST_RELOAD.lock() = Some(last);
+        last
+    }
+}
+
 impl Process {
     pub(crate) fn current() -> Self {
-        let last_reload = LastReload::in_process();
+        let last_reload = *LAST_RELOAD.lock();
         #[cfg(target_os = "linux")]
         let process = linux::read();
         #[cfg(not(target_os = "linux"))]
@@ -217,6 +181,7 @@ mod linux {
     /// system's clock is set.
     fn start_time(uptime: Duration) -> Option<SystemTime> {
         static STARTED: OnceLock<Option<SystemTime>> = OnceLock::new();
+        static LAST_RELOAD: Mutex<Option<LastReload>> = Mutex::new(None);
         *STARTED.get_or_init(|| SystemTime::now().checked_sub(uptime))
     }
 

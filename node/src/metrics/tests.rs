@@ -13,6 +13,7 @@ use super::*;
 use crate::{
     Node,
     config::{Admission, Config},
+    node::metrics_reference,
 };
 
 /// Returns the page of a node with some measured latencies.
@@ -69,7 +70,7 @@ async fn every_series_has_a_help_and_a_type_before_it() {
         let has_prefix = ["rumormill_", "process_"].iter().any(|it| name.starts_with(it));
         assert!(has_prefix && is_name(name), "{line}");
     }
-    assert_eq!(known.len(), FAMILIES.len() + PROCESS.len());
+    assert_eq!(known.len(), NODE.len() + PROCESS.len());
     assert!(!page.contains("node1"), "an id is no label");
 }
 

@@ -1,0 +1,78 @@
+//! The page of a node's metrics, and the reference of all metrics.
+
+use super::Node;
+use crate::metrics::{ADMISSION, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page, reference_rows};
+
+/// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
+pub fn metrics_reference() -> String {
+    [
+        HEAD,
+        &reference_rows(NODE),
+        &reference_rows(BROADCAST),
+        &reference_rows(PROTOCOLS),
+        &reference_rows(STATE),
+        &reference_rows(ADMISSION),
+        PROCESS_HEAD,
+        &reference_rows(PROCESS),
+        ADMIN,
+        #[cfg(feature = "broker")]
+        BROKER_HEAD,
+        #[cfg(feature = "broker")]
+        &crate::broker::metrics::broker_reference_rows(),
+    ]
+    .concat()
+}
+
+/// Returns the metrics of a node, without those of its broker and its admin server.
+pub(super) fn node_page(node: &Node) -> String {
+    node.metrics().prometheus()
+        + &page(BROADCAST, &node.0.gossip.broadcast_counters())
+        + &page(PROTOCOLS, &node.0.protocols.stats())
+        + &page(STATE, &node.0.state.stats())
+        + &node.admission_metrics().page()
+}
+
+const HEAD: &str = r#"# Metrics of a node
+
+What `GET /metrics` of a node's administration answers, in the text format of Prometheus, and `rumormill
+status --metrics` prints; in a program of one's own, `Node::prometheus()`. `rumormill status
+--reference` prints this page.
+
+All begin at zero when the node starts. No label holds the name or id of a peer, so the number of series does not
+depend on how many there are: `class` is control, gossip or bulk; `scheme` is that of a transport of this build;
+`direction` is in or out; `standing` is alive, suspected, failed or left; and each `reason` is one of a few,
+which the docs of the crates explain.
+
+| metric | type | labels | meaning |
+|---|---|---|---|
+"#;
+const PROCESS_HEAD: &str = r#"
+The process has metrics by the names that Prometheus' client libraries use. If the system does not tell a value,
+there is no sample of it: only Linux tells all.
+
+| metric | type | labels | meaning |
+|---|---|---|---|
+"#;
+/// The admin server has these tables, and a test compares them. A build without it has the same reference.
+const ADMIN: &str = r#"
+The administration adds what it counts of itself:
+
+| metric | type | labels | meaning |
+|---|---|---|---|
+| `rumormill_ready` | gauge | | 1 if the node listens, and has joined if it was told to; else 0. |
+| `rumormill_admin_requests_total` | counter | `answer` | Requests that were answered, by the first digit of their status: 2xx, 4xx, 5xx. |
+| `rumormill_admin_conns` | gauge | | Conns that are open to the administration. |
+| `rumormill_admin_turned_away_total` | counter | | Conns that were cut off because they took too long, or others needed their place. |
+| `rumormill_admin_streams` | gauge | | Streams of events that are open. |
+| `rumormill_admin_missed_total` | counter | | Events that readers of streams were too slow to take. |
+"#;
+
+#[cfg(feature = "broker")]
+const BROKER_HEAD: &str = r#"
+A broker, and a node that hosts one, have these, too. `topic` is the name of a topic of the configuration, and there
+are no series of others. The page of a broker that is no node has them behind `rumormill_build_info` and what is told
+of the process.
+
+| metric | type | labels | meaning |
+|---|---|---|---|
+"#;
