@@ -1,22 +1,16 @@
 //! A cluster node: endpoint, membership, metrics and admin API, started from a configuration.
 
 mod addresses;
-#[cfg(feature = "admin")]
-mod admin;
-mod admission;
 #[cfg(feature = "broker")]
 mod brokers;
 pub(crate) mod builder;
 mod deprecated;
 mod error;
-mod expiry;
 mod metrics;
-mod protocols;
+mod operator;
 mod reload;
-mod reload_status;
 mod start;
 mod state;
-mod topics;
 
 use std::{
     fmt,
@@ -30,24 +24,22 @@ use std::{
 use bytes::Bytes;
 #[cfg(feature = "broker")]
 use rumormill_broker::{Broker, StopReport};
-use rumormill_endpoint::{
-    Class, CloseReport, Endpoint, Message, PeerSender, RequestError, RequestFailure, SendError,
-};
-#[cfg(feature = "stream")]
-use rumormill_gossip::EventStream;
+use rumormill_endpoint::{Class, Clock, CloseReport, Endpoint, Message, RequestError, SendError};
 use rumormill_gossip::{
-    BroadcastError, Event, Gossip, JoinError, KeyConflict, LeaveReport, MemberInfo, ProfileError,
-    RumorId, RumorReceiver,
+    BroadcastError, Gossip, LeaveReport, MemberInfo, ProfileError, RumorId, RumorReceiver, Topic,
+    TopicError,
 };
-use rumormill_protocol::Protocols;
+#[cfg(feature = "typed")]
+use rumormill_protocol::Call;
+use rumormill_protocol::{PendingCall, PendingOpen, Protocol, Protocols, Query, ServeError};
 use rumormill_registry::Registry;
-use rumormill_state::{ClusterState, Readiness};
+use rumormill_state::{ClusterState, MemberChanges, Owners, Placement, Selector, View};
 use rumormill_transport_api::{
     Addr, NodeId,
     sync::{Mutex, MutexGuard},
 };
 use tokio::{
-    sync::{OnceCell, broadcast, watch},
+    sync::{OnceCell, watch},
     task::{AbortHandle, JoinSet},
     time::Instant,
 };
@@ -56,12 +48,12 @@ use tokio::{
 use crate::admin::server::AdminHandle;
 use crate::{
     addresses::OwnProfile,
-    admission::Admitter,
-    config::{AdminTokens, Config, Settings, Token},
+    admission::{Admission, Admitter},
+    config::{AdminTokens, Settings},
     join::{Discovery, JoinStatus},
 };
 
-use self::reload_status::ReloadStatus;
+use self::{builder::NodeBuilder, operator::ReloadStatus};
 
 #[doc(hidden)]
 pub use crate::metrics::count_dropped_lines;
@@ -75,28 +67,36 @@ pub use crate::{
 pub use deprecated::*;
 pub use error::{ReloadError, StartError};
 pub use metrics::metrics_reference;
+pub use operator::Operator;
 pub(crate) use start::StartOptions;
 
-/// A cluster node: its endpoint, its membership, and the task that keeps it joined.
+/// A member of a cluster.
 ///
 /// A `Node` is a handle and cheap to clone. When the last handle is dropped, the node ends without
 /// telling the other members, as in a crash; [`leave`](Self::leave) tells them.
 ///
+/// | to | use |
+/// |---|---|
+/// | start a node, and to end it | [`builder`](Self::builder), [`ready`](Self::ready), [`leave`](Self::leave) |
+/// | get a reply from a member | [`serve`](Self::serve) and [`call`](#method.call); [`open`](Self::open) for data of any length |
+/// | see the members | [`watch_members`](Self::watch_members), [`state`](Self::state), [`select`](Self::select) |
+/// | spread work over the members | [`owners`](Self::owners) |
+/// | send to all members | [`topic`](Self::topic) |
+/// | reload the configuration, or invite and remove members | [`operator`](Self::operator) |
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use rumormill::{Admission, Node, Preset};
+/// use rumormill::{Admission, Node, Preset, Protocol};
 ///
-/// // Open admission suits one machine. Other clusters list their nodes, or use tickets.
+/// // Open admission suits one machine. Other clusters have a secret, or use tickets.
 /// let builder = || Node::builder("docs", Admission::Open).preset(Preset::Local);
-/// let first = builder().listen("tcp://127.0.0.1:0").start().await?;
+/// let echo = Protocol::bytes("echo/1", (), async |(), _caller, request| Ok(request));
+/// let first = builder().listen("tcp://127.0.0.1:0").serve(echo).start().await?;
 ///
-/// let (second, mut inbox) = builder().join_all(first.addresses()).start_with_inbox().await?;
+/// let second = builder().join_all(first.addresses()).start().await?;
 /// second.ready().await;
-/// first.wait_for_members(|members| !members.is_empty()).await;
-/// first.send(second.id(), "welcome")?;
-/// let message = inbox.recv().await.ok_or("closed")?;
-/// assert_eq!((message.from, &*message.bytes), (first.id(), &b"welcome"[..]));
+/// assert_eq!(second.call_bytes(first.id(), "echo/1", "hello").await?, "hello");
 ///
 /// second.leave().await;
 /// # Ok(())
@@ -163,214 +163,35 @@ struct Inner {
     admin: AdminHandle,
 }
 
+/// # Start and leave
 impl Node {
-    /// The id of the node.
-    pub fn id(&self) -> NodeId {
-        self.0.endpoint.node()
-    }
-
-    /// The configured name of the node; may be empty.
-    pub fn name(&self) -> Box<str> {
-        self.0.settings().config.node.name.clone()
-    }
-
-    /// The name of its cluster.
-    pub fn cluster(&self) -> &str {
-        self.0.endpoint.cluster()
-    }
-
-    /// The addresses at which the node listens, as bound.
-    pub fn addresses(&self) -> Vec<Addr> {
-        self.0.addresses.clone()
-    }
-
-    /// The addresses that the node advertises to the other members now, the best first: the
-    /// configured ones, or else those at which it listens. There, the addresses of this machine
-    /// stand for an unspecified one (`0.0.0.0`, `[::]`), and change with them.
-    pub fn advertised(&self) -> Vec<Addr> {
-        self.0.advertised.borrow().clone()
-    }
-
-    /// The broker that the node hosts, if any.
-    #[cfg(feature = "broker")]
-    pub fn broker(&self) -> Option<&Broker> {
-        self.0.broker.as_ref().map(|hosted| &hosted.broker)
-    }
-
-    /// The addresses at which that broker listens, as bound; empty if there is none.
-    #[cfg(feature = "broker")]
-    pub fn broker_addresses(&self) -> Vec<Addr> {
-        self.0.broker_addresses.clone()
-    }
-
-    /// The settings that are in force.
-    pub fn settings(&self) -> Settings {
-        self.0.settings().clone()
-    }
-
-    /// Those of the [`settings`](Self::settings) that version 0.2 has.
-    pub fn config(&self) -> Config {
-        self.0.settings().to_released()
-    }
-
-    /// All other members that are known, by id, including those that failed or left.
-    pub fn members(&self) -> Vec<MemberInfo> {
-        self.0.gossip.members()
-    }
-
-    /// The other members that are alive, as far as this node knows, by id. Those under suspicion
-    /// count as alive.
-    pub fn live_members(&self) -> Vec<MemberInfo> {
-        self.0.gossip.live_members()
-    }
-
-    /// Waits until the other members satisfy `is_enough`, and returns them. If membership ends
-    /// first, returns those that are known then. Cancel-safe.
-    pub async fn wait_for_members(
-        &self,
-        is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
-    ) -> Vec<MemberInfo> {
-        self.0.gossip.wait_for(is_enough).await
-    }
-
-    /// Subscribes to membership events from now on. A receiver that is too slow misses the oldest
-    /// events, and learns how many.
-    pub fn events(&self) -> broadcast::Receiver<Event> {
-        self.0.gossip.events()
-    }
-
-    /// Subscribes to membership events from now on, as a `Stream`, which ends when the node leaves.
-    #[cfg(feature = "stream")]
-    pub fn event_stream(&self) -> EventStream {
-        self.0.gossip.event_stream()
-    }
-
-    /// Subscribes to the rumors of other nodes from now on.
-    pub fn rumors(&self) -> RumorReceiver {
-        self.0.gossip.rumors()
-    }
-
-    /// Sends a rumor to all members: see [`Gossip::broadcast`].
+    /// Returns a builder of a node in the cluster with this name. Nodes of clusters with different
+    /// names refuse each other.
     ///
-    /// # Errors
-    /// [`BroadcastError`]; nothing was sent.
+    /// ```
+    /// # async fn example(secret: rumormill::Secret) -> Result<(), rumormill::StartError> {
+    /// use rumormill::{Admission, Node};
     ///
-    /// # Cancel safety
-    /// If the future is dropped, the rumor may or may not be sent.
-    pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
-        self.0.gossip.broadcast(bytes).await
-    }
-
-    /// Queues a message to another node, and never waits: see [`Endpoint::send`].
-    ///
-    /// # Errors
-    /// [`SendError`]; the message was not queued.
-    pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Result<(), SendError> {
-        self.0.endpoint.send(to, Class::Bulk, message)
-    }
-
-    /// Returns a sender of messages to another node, which takes many at a time and waits for room.
-    ///
-    /// # Errors
-    /// [`SendError::UnknownPeer`].
-    pub fn sender(&self, to: NodeId) -> Result<PeerSender, SendError> {
-        self.0.endpoint.sender(to)
-    }
-
-    /// Sends a request to another node, and waits for the reply, but no longer than `deadline`. The
-    /// request arrives at most once. The wait ends early if the other node restarts, fails or leaves,
-    /// or if this one leaves.
-    ///
-    /// # Errors
-    /// [`RequestError`].
-    ///
-    /// # Cancel safety
-    /// If the future is dropped, the request may still be sent.
-    pub async fn request(
-        &self,
-        to: NodeId,
-        request: impl Into<Bytes>,
-        deadline: Duration,
-    ) -> Result<Bytes, RequestError> {
-        self.0.endpoint.request(to, request, deadline).await
-    }
-
-    /// Like [`request`](Self::request), with an error that says why no reply came.
-    ///
-    /// # Errors
-    /// [`RequestFailure`].
-    ///
-    /// # Cancel safety
-    /// If the future is dropped, the request may still be sent.
-    pub async fn request_with_reason(
-        &self,
-        to: NodeId,
-        request: impl Into<Bytes>,
-        deadline: Duration,
-    ) -> Result<Bytes, RequestFailure> {
-        self.0.endpoint.request_with_reason(to, request, deadline).await
-    }
-
-    /// Replies to a request. Does nothing if `to` is a message that expects no reply.
-    ///
-    /// # Errors
-    /// [`SendError`]; the reply was not queued.
-    pub fn reply(&self, to: &Message, reply: impl Into<Bytes>) -> Result<(), SendError> {
-        self.0.endpoint.reply(to, reply)
-    }
-
-    /// Replaces the metadata of this node. All members fetch the new metadata.
-    ///
-    /// # Errors
-    /// [`ProfileError::Metadata`]; nothing has changed.
-    ///
-    /// # Cancel safety
-    /// If the future is dropped, the metadata may stay as it was.
-    pub async fn set_metadata(&self, metadata: impl Into<Bytes>) -> Result<(), ProfileError> {
-        let metadata = metadata.into();
-        let mut current = self.0.profile.lock().await;
-        self.0.gossip.set_metadata(metadata.clone()).await?;
-        current.profile.metadata = metadata;
-        Ok(())
-    }
-
-    /// Joins the cluster of the node at `addr`, in addition to the configured addresses: see
-    /// [`Gossip::join`].
-    ///
-    /// # Errors
-    /// [`JoinError`].
-    ///
-    /// # Cancel safety
-    /// If the future is dropped, a conn to the node at `addr` may stay open, and that node may
-    /// still send the members that it knows.
-    pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
-        self.0.gossip.join(addr).await
-    }
-
-    /// The last attempt to join at each address of [`Config::join`], the latest first. At most 256 are
-    /// remembered.
-    pub fn join_attempts(&self) -> Vec<JoinAttempt> {
-        self.0.join_status.last_attempts()
-    }
-
-    /// What each source of [`Settings::discover`] has found. Empty once the node has left.
-    pub fn sources(&self) -> Vec<SourceStatus> {
-        self.0.discovery.statuses()
-    }
-
-    /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
-    /// configuration has addresses to join, and its [`Readiness`] is neither starting nor draining.
-    pub fn is_ready(&self) -> bool {
-        *self.0.is_ready.borrow()
-            && !self.0.join_status.is_cut_off()
-            && self.0.admitter.own_denial().is_none()
-            && !self.0.is_leaving.load(Relaxed)
-            && !self.0.gossip.is_over()
-            && self.readiness() == Readiness::Ready
+    /// let node = Node::builder("orders", Admission::secret(secret))
+    ///     .listen("tcp://0.0.0.0:7946")
+    ///     .join("tcp://10.0.0.1:7946")
+    ///     .start()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn builder(cluster: impl Into<String>, admission: impl Into<Admission>) -> NodeBuilder {
+        NodeBuilder::new(cluster.into(), &admission.into())
     }
 
     /// Waits until the node has joined, if its configuration has addresses to join. Never returns
     /// if the node leaves before that. Cancel-safe.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// node.ready().await;
+    /// println!("{} has joined", node.id());
+    /// # }
+    /// ```
     pub async fn ready(&self) {
         let mut is_ready = self.0.is_ready.clone();
         if is_ready.wait_for(|is_ready| *is_ready).await.is_err() {
@@ -378,35 +199,16 @@ impl Node {
         }
     }
 
-    /// Waits until another process continues with this node's key, and this one has ended because
-    /// of it: see [`Gossip::key_conflict`].
-    pub async fn key_conflict(&self) -> KeyConflict {
-        self.0.gossip.key_conflict().await
-    }
-
-    /// The metrics of the node at this moment.
-    pub fn metrics(&self) -> Metrics {
-        Metrics::of(&self.0.endpoint, &self.0.gossip)
-    }
-
-    /// Returns the [`metrics`](Self::metrics) and those of the protocols in the text format of Prometheus.
-    pub fn prometheus(&self) -> String {
-        metrics::node_page(self)
-    }
-
-    /// Ends the node as dropping all of its handles would.
-    #[doc(hidden)]
-    pub async fn crash(&self) {
-        self.0.is_leaving.store(true, Relaxed);
-        self.0.join_task.abort();
-        self.stop_watching_addresses();
-        self.0.endpoint.close(Duration::ZERO).await;
-        self.0.protocols.close();
-    }
-
     /// Leaves the cluster: stops the hosted broker, tells the members, sends queued messages, and
     /// closes all conns, within the configured `leave.deadline`. Further calls return the same
     /// report.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let left = node.leave().await;
+    /// println!("{} messages were not sent", left.report.unsent);
+    /// # }
+    /// ```
     ///
     /// # Cancel safety
     /// If the future is dropped, the node has left in part; the next call continues the leave.
@@ -424,7 +226,7 @@ impl Node {
             };
             let leave = self.0.gossip.leave(remaining()).await;
             // Only messages of applications are worth the whole deadline; queued gossip is not.
-            let is_idle = self.metrics().endpoint.class(Class::Bulk).in_flight() == 0;
+            let is_idle = self.operator().metrics().endpoint.class(Class::Bulk).in_flight() == 0;
             let timeout = if is_idle { remaining().min(IDLE_CLOSE_TIMEOUT) } else { remaining() };
             let report = self.0.endpoint.close(timeout).await;
             self.0.protocols.close();
@@ -441,38 +243,528 @@ impl Node {
         });
         report.await.clone()
     }
+}
 
-    /// Waits until the node has left. Cancel-safe.
-    pub async fn left(&self) {
-        let mut has_left = self.0.has_left.subscribe();
-        if has_left.wait_for(|has_left| *has_left).await.is_err() {
-            std::future::pending().await
-        }
+/// # Calls and streams
+///
+/// A node serves protocols by name. The module `protocol` describes handlers, errors and limits.
+impl Node {
+    /// Serves a protocol from now on. [`NodeBuilder::serve`] does so before the node joins, so that no member
+    /// finds the protocol missing.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// use rumormill::Protocol;
+    ///
+    /// node.serve(Protocol::bytes("echo/1", (), async |(), _caller, request| Ok(request)))?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ServeError`]; nothing has changed.
+    pub fn serve(&self, protocol: Protocol) -> Result<(), ServeError> {
+        self.protocols().serve(protocol)
     }
 
-    /// The endpoint of the node, for all that has no method here.
-    pub fn endpoint(&self) -> &Endpoint {
-        &self.0.endpoint
+    /// Calls a member or this node, and returns the reply of its handler. The type of the request names the
+    /// protocol: see [`Call`].
+    ///
+    /// ```
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct Greet(String);
+    /// # impl rumormill::Call for Greet { const NAME: &str = "greet/1"; type Reply = String; type Error = rumormill::Never; }
+    /// # use std::time::Duration;
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
+    /// let reply = node.call(member, Greet("Bob".into())).timeout(Duration::from_secs(2)).await?;
+    /// # Ok(()) }
+    /// ```
+    #[cfg(feature = "typed")]
+    pub fn call<C: Call>(&self, to: NodeId, request: C) -> PendingCall<C::Reply, C::Error> {
+        self.protocols().call(to, request)
     }
 
-    /// The membership of the node.
+    /// Calls the protocol `name` of a member or of this node with bytes.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
+    /// let reply = node.call_bytes(member, "echo/1", "hello").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn call_bytes(&self, to: NodeId, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
+        self.protocols().call_bytes(to, name, request)
+    }
+
+    /// Makes the same call to many nodes, and yields the result of each.
+    ///
+    /// ```
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct Load;
+    /// # impl rumormill::Call for Load { const NAME: &str = "load/1"; type Reply = u32; type Error = rumormill::Never; }
+    /// # async fn example(node: rumormill::Node) {
+    /// let mut results = node.query(node.state().view().ids(), Load);
+    /// while let Some((member, load)) = results.next().await {
+    ///     println!("{member}: {load:?}");
+    /// }
+    /// # }
+    /// ```
+    #[cfg(feature = "typed")]
+    pub fn query<C: Call>(
+        &self,
+        nodes: impl IntoIterator<Item = NodeId>,
+        request: C,
+    ) -> Query<C::Reply, C::Error> {
+        self.protocols().query(nodes, request)
+    }
+
+    /// Calls the protocol `name` of many nodes with the same bytes, and yields the result of each.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, replicas: Vec<rumormill::NodeId>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let quorum = node.query_bytes(replicas, "kv/put/1", "a=1").first(2).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn query_bytes(
+        &self,
+        nodes: impl IntoIterator<Item = NodeId>,
+        name: &str,
+        request: impl AsRef<[u8]>,
+    ) -> Query {
+        self.protocols().query_bytes(nodes, name, request)
+    }
+
+    /// Opens a stream of bytes to the protocol `name` of a member or of this node.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
+    /// use tokio::io::AsyncReadExt;
+    ///
+    /// let mut snapshot = Vec::new();
+    /// node.open(member, "snapshot/1").await?.read_to_end(&mut snapshot).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn open(&self, to: NodeId, name: &str) -> PendingOpen {
+        self.protocols().open(to, name)
+    }
+
+    /// The protocols of the node. A handler that makes calls keeps a clone of this in its state, since a
+    /// clone of the `Node` would keep the node running until it leaves.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId) {
+    /// let protocols = node.protocols().clone();
+    /// tokio::spawn(async move { protocols.call_bytes(member, "echo/1", "hello").await });
+    /// # }
+    /// ```
+    pub fn protocols(&self) -> &Protocols {
+        &self.0.protocols
+    }
+}
+
+/// # Members and their state
+///
+/// A view has the live members at one moment, each with its tags and keys. The module `state` describes them.
+impl Node {
+    /// Returns all live members including this node, and all changes since then. Nothing falls between
+    /// the two, and a slow reader gets the present.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let (view, mut changes) = node.watch_members();
+    /// println!("{} members", view.len());
+    /// while let Some(change) = changes.next().await {
+    ///     println!("{change:?}");
+    /// }
+    /// # }
+    /// ```
+    pub fn watch_members(&self) -> (View, MemberChanges) {
+        self.state().watch_members()
+    }
+
+    /// Writes the state of this node, and reads that of all members. A handler keeps a clone of this,
+    /// since a clone of the `Node` would keep the node running until it leaves.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.state().set_tag("role", "search")?;
+    /// println!("{} members", node.state().view().len());
+    /// # Ok(()) }
+    /// ```
+    pub fn state(&self) -> &ClusterState {
+        &self.0.state
+    }
+
+    /// Returns the live members whose tags match a selector. This node may be one of them.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// for member in node.select(&"role=search,zone!=b".parse()?).ready().ids() {
+    ///     println!("{member} can search");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn select(&self, selector: &Selector) -> View {
+        self.state().select(selector)
+    }
+
+    /// Waits until the node has joined and has the state of all live members: see
+    /// [`ClusterState::synced`]. Cancel-safe.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.synced().await;
+    /// let stores = node.select(&"role=store".parse()?);
+    /// # Ok(()) }
+    /// ```
+    pub async fn synced(&self) {
+        self.state().synced().await;
+    }
+
+    /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let mut owners = node.owners(rumormill::Placement::new("carts").replicas(3));
+    /// while let Some(change) = owners.changed().await {
+    ///     println!("cart 42 is at {:?}", change.new.owners("cart/42"));
+    /// }
+    /// # }
+    /// ```
+    pub fn owners(&self, placement: Placement) -> Owners {
+        self.state().owners(placement)
+    }
+
+    /// Waits until the other members satisfy `is_enough`, and returns them. If membership ends
+    /// first, returns those that are known then. Cancel-safe.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let others = node.wait_for_members(|members| members.len() >= 2).await;
+    /// # }
+    /// ```
+    pub async fn wait_for_members(
+        &self,
+        is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
+    ) -> Vec<MemberInfo> {
+        self.0.gossip.wait_for(is_enough).await
+    }
+
+    /// Replaces the metadata of this node: up to 512 bytes, which members of all versions fetch. The
+    /// [`state`](Self::state) has room for more.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.set_metadata("http://10.0.0.7:8080").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ProfileError::Metadata`]; nothing has changed.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the metadata may stay as it was.
+    pub async fn set_metadata(&self, metadata: impl Into<Bytes>) -> Result<(), ProfileError> {
+        let metadata = metadata.into();
+        let mut current = self.0.profile.lock().await;
+        self.0.gossip.set_metadata(metadata.clone()).await?;
+        current.profile.metadata = metadata;
+        Ok(())
+    }
+}
+
+/// # Topics and rumors
+///
+/// Both reach all members, and need no broker. Use a topic, unless members of version 0.1 or 0.2 have to get
+/// the message.
+impl Node {
+    /// Returns the topic with this name: a broadcast that waits for room, and arrives in the order of its
+    /// origin. The handle does not keep the node running.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let topic = node.topic("invalidate")?;
+    /// let mut subscription = topic.subscribe();
+    /// topic.publish("user/42").await?;
+    /// println!("{:?}", subscription.recv().await);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`TopicError::InvalidName`].
+    pub fn topic(&self, name: &str) -> Result<Topic, TopicError> {
+        self.0.gossip.topic(name)
+    }
+
+    /// Sends a rumor to all members: see [`Gossip::broadcast`].
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.broadcast("the index was rebuilt").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`BroadcastError`]; nothing was sent.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the rumor may or may not be sent.
+    pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
+        self.0.gossip.broadcast(bytes).await
+    }
+
+    /// Subscribes to the rumors of other nodes from now on.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let mut rumors = node.rumors();
+    /// while let Some(event) = rumors.recv().await {
+    ///     if let rumormill::RumorEvent::Rumor(rumor) = event {
+    ///         println!("{} broadcasts {:?}", rumor.origin, rumor.bytes);
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub fn rumors(&self) -> RumorReceiver {
+        self.0.gossip.rumors()
+    }
+}
+
+/// # Direct messages
+///
+/// These arrive in the inbox that [`NodeBuilder::start_with_inbox`] returns. Most programs use calls instead.
+impl Node {
+    /// Queues a message to another node, and never waits: see [`Endpoint::send`].
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.send(member, "an order")?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`SendError`]; the message was not queued.
+    pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Result<(), SendError> {
+        self.0.endpoint.send(to, Class::Bulk, message)
+    }
+
+    /// Sends a request to another node, and waits for the reply, but no longer than `deadline`. The
+    /// request arrives at most once. The wait ends early if the other node restarts, fails or leaves,
+    /// or if this one leaves.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
+    /// let reply = node.request(member, "an order", Duration::from_secs(2)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the request may still be sent.
+    pub async fn request(
+        &self,
+        to: NodeId,
+        request: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, RequestError> {
+        self.0.endpoint.request(to, request, deadline).await
+    }
+
+    /// Replies to a request. Does nothing if `to` is a message that expects no reply.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, mut inbox: rumormill::Inbox) -> Result<(), Box<dyn std::error::Error>> {
+    /// while let Some(message) = inbox.recv().await {
+    ///     node.reply(&message, "done")?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`SendError`]; the reply was not queued.
+    pub fn reply(&self, to: &Message, reply: impl Into<Bytes>) -> Result<(), SendError> {
+        self.0.endpoint.reply(to, reply)
+    }
+}
+
+/// # This node
+impl Node {
+    /// The id of the node, which is its public key.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// println!("this is {}", node.id());
+    /// # }
+    /// ```
+    pub fn id(&self) -> NodeId {
+        self.0.endpoint.node()
+    }
+
+    /// The configured name of the node; may be empty.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// println!("{} has the id {}", node.name(), node.id());
+    /// # }
+    /// ```
+    pub fn name(&self) -> Box<str> {
+        self.0.settings().config.node.name.clone()
+    }
+
+    /// The addresses at which the node listens, as bound.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, builder: rumormill::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let second = builder.join_all(node.addresses()).start().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn addresses(&self) -> Vec<Addr> {
+        self.0.addresses.clone()
+    }
+
+    /// The clock of the node, for timestamps. In a `testing::Cluster` it follows the virtual time.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let expires = node.clock().unix_seconds() + 60;
+    /// # }
+    /// ```
+    pub fn clock(&self) -> Clock {
+        self.endpoint().clock()
+    }
+
+    /// Returns a reference that does not keep the node running.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let weak = node.downgrade();
+    /// drop(node);
+    /// if weak.upgrade().is_none() {
+    ///     println!("that was the last handle");
+    /// }
+    /// # }
+    /// ```
+    pub fn downgrade(&self) -> WeakNode {
+        WeakNode(Arc::downgrade(&self.0))
+    }
+}
+
+/// # Brokers
+///
+/// A node hosts a broker if `broker.listen` is set.
+#[cfg(feature = "broker")]
+impl Node {
+    /// The broker that the node hosts, if any.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// if let Some(broker) = node.broker() {
+    ///     println!("{} clients", broker.stats().conns);
+    /// }
+    /// # }
+    /// ```
+    pub fn broker(&self) -> Option<&Broker> {
+        self.0.broker.as_ref().map(|hosted| &hosted.broker)
+    }
+
+    /// The addresses of the brokers that live members host, this node included, each with its member
+    /// and in the order of their ids. Left out are addresses of other members that `reach` in the
+    /// configuration does not allow.
+    ///
+    /// Brokers share messages only through an uplink. Clients that try the addresses in this order meet at the same
+    /// one. Those that begin with `nats://` are for NATS clients.
+    ///
+    /// ```
+    /// # use std::sync::Arc;
+    /// # use rumormill::{Node, broker::{Client, ClientConfig}};
+    /// # async fn connect(node: &Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let addrs = node.brokers().into_iter().map(|(_, addr)| addr);
+    /// let addrs = addrs.filter(|addr| addr.scheme() != "nats");
+    /// let registry = Arc::new(rumormill::registry()?);
+    /// let client = Client::connect(registry, addrs, ClientConfig::default()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn brokers(&self) -> Vec<(NodeId, Addr)> {
+        self.known_brokers()
+    }
+}
+
+/// # Operation and lower layers
+impl Node {
+    /// What an operator does with a node, or a program that runs it for one: reloads, invitations and removals,
+    /// the state of joining, and the admin API.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, builder: rumormill::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let changed = node.operator().reload(&builder.load()?).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn operator(&self) -> Operator<'_> {
+        Operator(self)
+    }
+
+    /// Returns the metrics of the node in the text format of Prometheus.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// let page = node.prometheus();
+    /// assert!(page.contains("rumormill_members"));
+    /// # }
+    /// ```
+    pub fn prometheus(&self) -> String {
+        metrics::node_page(self)
+    }
+
+    /// The membership of the node. It lists members that have failed or left, too, and has the events of
+    /// suspicions and failures.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) {
+    /// for member in node.gossip().members() {
+    ///     println!("{} is {:?}", member.node, member.status());
+    /// }
+    /// # }
+    /// ```
     pub fn gossip(&self) -> &Gossip {
         &self.0.gossip
     }
 
-    /// The transports of the node.
-    pub fn registry(&self) -> &Registry {
-        &self.0.registry
+    /// The endpoint of the node, which sends batches of messages, and knows the routes to its peers.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId, mut batch: rumormill::transport::Batch) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.endpoint().sender(member)?.send_batch(&mut batch).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.0.endpoint
+    }
+}
+
+impl Node {
+    /// Ends the node as dropping all of its handles would.
+    #[doc(hidden)]
+    pub async fn crash(&self) {
+        self.0.is_leaving.store(true, Relaxed);
+        self.0.join_task.abort();
+        self.stop_watching_addresses();
+        self.0.endpoint.close(Duration::ZERO).await;
+        self.0.protocols.close();
     }
 
-    /// The token that clients of the admin API show over TCP, as last read.
-    pub fn token(&self) -> Option<Token> {
-        self.0.tokens.borrow().full.clone()
+    #[cfg(feature = "admin")]
+    pub(crate) fn admin(&self) -> &AdminHandle {
+        &self.0.admin
     }
 
-    /// Returns a reference that does not keep the node running.
-    pub fn downgrade(&self) -> WeakNode {
-        WeakNode(Arc::downgrade(&self.0))
+    #[cfg(feature = "admin")]
+    pub(crate) fn admin_tokens(&self) -> watch::Receiver<AdminTokens> {
+        self.0.tokens.subscribe()
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn admitter(&self) -> &Arc<Admitter> {
+        &self.0.admitter
     }
 
     /// Returns what a test needs to run a join loop of its own.
@@ -482,6 +774,23 @@ impl Node {
     ) -> (Arc<Endpoint>, Arc<Gossip>, Arc<JoinStatus>, Arc<Discovery>) {
         let Inner { endpoint, gossip, join_status, discovery, .. } = &*self.0;
         (endpoint.clone(), gossip.clone(), join_status.clone(), discovery.clone())
+    }
+
+    fn keep_admitted(&self) {
+        let task = self.0.admitter.clone().keep_admitted(
+            self.0.gossip.clone(),
+            self.0.protocols.clone(),
+            self.0.join_status.clone(),
+            self.0.profile.clone(),
+        );
+        self.0.address_tasks.lock().spawn(task);
+        #[cfg(feature = "broker")]
+        if let Some(certificates) = self.0.broker.as_ref().and_then(|it| it.certificates.clone()) {
+            self.0
+                .address_tasks
+                .lock()
+                .spawn(crate::live_certificates::warn_of_expiry(certificates));
+        }
     }
 }
 

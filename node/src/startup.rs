@@ -60,6 +60,7 @@ impl Node {
     ///
     /// # Cancel safety
     /// Dropping the future leaves nothing open.
+    #[doc(hidden)] // Released; `builder` is the way that the docs show.
     pub async fn start_with(
         registry: Registry,
         loaded: &Loaded,

@@ -16,7 +16,7 @@
 //!
 //! cluster.crash("bob").await;
 //! cluster.converged().await;
-//! assert_eq!(alice.members()[0].status(), MemberStatus::Failed);
+//! assert_eq!(alice.gossip().members()[0].status(), MemberStatus::Failed);
 //! # Ok(())
 //! # }
 //! ```
@@ -185,11 +185,15 @@ impl Cluster {
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         let all: BTreeSet<NodeId> = self.running.values().map(Node::id).collect();
         let differs = |node: &Node| {
-            let live = node.live_members().into_iter().map(|member| member.node);
+            let live = node.gossip().live_members().into_iter().map(|member| member.node);
             live.chain([node.id()]).collect::<BTreeSet<_>>() != all
         };
         while let Some((name, node)) = self.running.iter().find(|(_, node)| differs(node)) {
-            assert!(Instant::now() < deadline, "{name} still sees {:?}", node.live_members());
+            assert!(
+                Instant::now() < deadline,
+                "{name} still sees {:?}",
+                node.gossip().live_members()
+            );
             sleep_until(Instant::now() + POLL_INTERVAL).await;
         }
     }

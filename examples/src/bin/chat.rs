@@ -28,7 +28,8 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     let node = builder_from_args(arguments)?.start().await?;
-    let (mut events, mut rumors, mut lines) = (node.events(), node.rumors(), stdin_lines());
+    let (mut events, mut rumors, mut lines) =
+        (node.gossip().events(), node.rumors(), stdin_lines());
     for addr in node.addresses() {
         println!("* listening at {addr}");
     }
@@ -110,7 +111,7 @@ fn print_event(node: &Node, event: &Event) {
 }
 
 fn name(node: &Node, of: NodeId) -> String {
-    let members = node.members();
+    let members = node.gossip().members();
     let member = members.iter().find(|member| member.node == of);
     let name = member.map(|member| &*member.name).filter(|name| !name.is_empty());
     name.map_or_else(|| of.to_string(), |name| name.escape_debug().to_string())

@@ -41,7 +41,7 @@ async fn run(arguments: impl Iterator<Item = String>) -> Outcome<()> {
     }
     for node in &nodes {
         println!("{} sees:", node.name());
-        for member in node.members() {
+        for member in node.gossip().members() {
             let status = member.metadata.unwrap_or_default();
             println!("  {:6} {}", member.name, String::from_utf8_lossy(&status));
         }

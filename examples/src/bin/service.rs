@@ -36,7 +36,7 @@ async fn main() -> Result<()> {
     }
 
     // Metadata tell which member to ask.
-    for member in apples.live_members() {
+    for member in apples.gossip().live_members() {
         let goods = member.metadata.unwrap_or_default();
         let price = apples.request(member.node, "a price", DEADLINE).await?;
         println!("{} sells {goods:?} at {price:?}", member.name);

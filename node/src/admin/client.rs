@@ -46,7 +46,7 @@ use super::unix_socket as socket;
 /// let members: Vec<Member> = client.get_as("/members").await?;
 /// assert_eq!(members[0].node, node.id().to_string());
 /// client.post("/leave", "").await?;
-/// node.left().await;
+/// node.operator().left().await;
 /// # Ok(())
 /// # }
 /// ```

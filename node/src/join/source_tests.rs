@@ -84,25 +84,30 @@ async fn holds_within(seconds: u64, mut condition: impl FnMut() -> bool) -> bool
 }
 
 fn has_problem(node: &Node, text: &str) -> bool {
-    node.sources()[0].problem.as_ref().is_some_and(|problem| problem.contains(text))
+    node.operator().sources()[0].problem.as_ref().is_some_and(|problem| problem.contains(text))
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_is_the_first_member_only_if_its_source_lists_it_alone() {
     let source = Scripted::of(&[]);
     let node = start("first", &source).await;
-    assert!(!holds_within(60, || node.is_ready()).await && has_problem(&node, "is empty"));
+    assert!(
+        !holds_within(60, || node.operator().is_ready()).await && has_problem(&node, "is empty")
+    );
     for answer in [
         Err(Error::failed("down")),
         Err(Error::partial(candidates(&["mem://first"]), "cut short")),
         Ok(candidates(&["mem://first", "mem://first-other"])),
     ] {
         source.change(Some(answer));
-        assert!(!holds_within(60, || node.is_ready()).await);
+        assert!(!holds_within(60, || node.operator().is_ready()).await);
     }
     source.change(Some(Ok(candidates(&["mem://first"]))));
-    assert!(holds_within(90, || node.is_ready()).await);
-    assert_eq!(*source.announced.borrow(), Some(Announcement::new(node.id(), node.advertised())));
+    assert!(holds_within(90, || node.operator().is_ready()).await);
+    assert_eq!(
+        *source.announced.borrow(),
+        Some(Announcement::new(node.id(), node.operator().advertised()))
+    );
     node.leave().await;
     assert!(holds_within(1, || Arc::strong_count(&source.calls) == 1).await, "it is dropped");
 }
@@ -116,11 +121,18 @@ async fn an_empty_failed_or_slow_answer_keeps_the_last_list() {
     ] {
         let source = Scripted::of(&[&format!("mem://{name}-seed")]);
         let node = start(name, &source).await;
-        assert!(holds_within(1, || node.sources()[0].found == 1).await);
+        assert!(holds_within(1, || node.operator().sources()[0].found == 1).await);
         source.change(answer);
-        assert!(holds_within(30, || has_problem(&node, problem)).await, "{:?}", node.sources());
+        assert!(
+            holds_within(30, || has_problem(&node, problem)).await,
+            "{:?}",
+            node.operator().sources()
+        );
         let _seed = builder(&format!("{name}-seed")).start().await.unwrap();
-        assert!(holds_within(60, || node.is_ready()).await && node.sources()[0].found == 1);
+        assert!(
+            holds_within(60, || node.operator().is_ready()).await
+                && node.operator().sources()[0].found == 1
+        );
     }
 }
 
@@ -130,10 +142,10 @@ async fn a_change_is_joined_at_once_and_merges_clusters() {
     let node = start("change", &source).await;
     let mut others = Vec::new();
     for name in ["change-a", "change-b"] {
-        assert!(!holds_within(101, || node.live_members().len() != others.len()).await);
+        assert!(!holds_within(101, || node.gossip().live_members().len() != others.len()).await);
         others.push(builder(name).start().await.unwrap());
         source.change(Some(Ok(candidates(&[&format!("mem://{name}")]))));
-        assert!(holds_within(1, || node.live_members().len() == others.len()).await);
+        assert!(holds_within(1, || node.gossip().live_members().len() == others.len()).await);
     }
     assert!(source.calls.load(Relaxed) < 30, "{:?} calls in 200 s", source.calls);
 }
@@ -144,8 +156,8 @@ async fn the_dial_policy_holds_for_candidates() {
     let source = Scripted::of(&["mem://policy-denied", "stdio://true", "mem://a?b=c", "none://a"]);
     let node = builder("policy").set("reach.local", false).discover_with("scripted", source);
     let node = node.start().await.unwrap();
-    assert!(!holds_within(60, || !node.join_attempts().is_empty()).await);
-    let status = &node.sources()[0];
+    assert!(!holds_within(60, || !node.operator().join_attempts().is_empty()).await);
+    let status = &node.operator().sources()[0];
     assert_eq!((status.found, status.skipped), (4, 4));
     assert!(has_problem(&node, "is not dialled: "), "{status:?}");
 }
@@ -156,11 +168,14 @@ async fn a_joiner_stops_after_a_few_joins() {
     for index in 1..20 {
         members.push(builder(&format!("few-{index}")).join("mem://few-0").start().await.unwrap());
     }
-    assert!(holds_within(60, || members.iter().all(|node| node.live_members().len() == 19)).await);
+    assert!(
+        holds_within(60, || members.iter().all(|node| node.gossip().live_members().len() == 19))
+            .await
+    );
     let addrs: Vec<_> = members.iter().map(|node| node.addresses()[0].to_string()).collect();
     let node = start("few", &Scripted::of(&addrs.iter().map(|it| &**it).collect::<Vec<_>>())).await;
-    assert!(!holds_within(20, || node.join_attempts().len() > 10).await);
-    assert_eq!(node.live_members().len(), 20);
+    assert!(!holds_within(20, || node.operator().join_attempts().len() > 10).await);
+    assert_eq!(node.gossip().live_members().len(), 20);
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,8 +187,11 @@ async fn a_reload_replaces_the_sources() {
     let with = |path: &str| builder("reload").discover(format!("file://{path}"));
     let node = with("missing").start().await.unwrap();
     assert!(holds_within(30, || has_problem(&node, "missing cannot be read")).await);
-    node.reload(&with(path.to_str().unwrap()).load().unwrap()).await.unwrap();
-    assert!(holds_within(30, || node.is_ready()).await && node.sources().len() == 1);
+    node.operator().reload(&with(path.to_str().unwrap()).load().unwrap()).await.unwrap();
+    assert!(
+        holds_within(30, || node.operator().is_ready()).await
+            && node.operator().sources().len() == 1
+    );
 
     let wrong = builder("wrong").discover("fiel:///a").discover("file:///a?prot=1").load();
     let wrong = rumormill_transport_api::with_causes(&wrong.unwrap_err());
@@ -208,8 +226,9 @@ async fn a_cluster_restarts_without_its_seed() {
     nodes.push(start("again-c").await);
     assert!(holds_within(1, || has_problem(&nodes[0], "the file may be deleted")).await);
     nodes.push(start("again-a").await);
-    assert!(holds_within(1, || nodes[1].is_ready()).await);
+    assert!(holds_within(1, || nodes[1].operator().is_ready()).await);
     nodes.push(start("again-b").await);
-    let is_whole = |node: &Node| node.is_ready() && node.live_members().len() == 2;
+    let is_whole =
+        |node: &Node| node.operator().is_ready() && node.gossip().live_members().len() == 2;
     assert!(holds_within(10, || nodes.iter().all(is_whole)).await);
 }

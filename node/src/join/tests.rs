@@ -55,7 +55,7 @@ fn join_loop(node: &Node, names: &[&str], slow: Vec<Addr>) -> (JoinLoop, watch::
         gains: Gains::of(discovery),
         own_addrs: OwnAddressReader {
             bound: node.addresses().into(),
-            advertised: watch::channel(node.advertised()).1,
+            advertised: watch::channel(node.operator().advertised()).1,
         },
         join_addrs: watch::channel(names.iter().copied().map(addr).collect()).1,
         ready_sender,
@@ -72,8 +72,8 @@ async fn a_name_is_joined_although_its_look_up_takes_longer_than_a_dial_may() {
     let (mut join_loop, _) =
         join_loop(&node, &[], [first.addresses(), second.addresses()].concat());
     assert_eq!(join_loop.join_round(&[addr("slow")]).await, JoinOutcome::Joined);
-    assert_eq!(node.live_members().len(), 2, "both addresses are joined");
-    assert!(node.join_attempts().iter().all(|attempt| attempt.outcome.is_ok()));
+    assert_eq!(node.gossip().live_members().len(), 2, "both addresses are joined");
+    assert!(node.operator().join_attempts().iter().all(|attempt| attempt.outcome.is_ok()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,7 +85,11 @@ async fn an_address_does_not_wait_behind_a_name_not_even_for_its_retries() {
     let is_slow = |attempt: &crate::node::JoinAttempt| {
         attempt.outcome.as_ref().is_err_and(|why| why.contains("still waiting"))
     };
-    assert!(node.join_attempts().iter().any(is_slow), "{:?}", node.join_attempts());
+    assert!(
+        node.operator().join_attempts().iter().any(is_slow),
+        "{:?}",
+        node.operator().join_attempts()
+    );
     let _seed = start("late-seed").await;
     assert!(timeout(16 * SECOND, is_ready.wait_for(|it| *it)).await.is_ok());
 }

@@ -19,7 +19,7 @@ use crate::{
 /// Returns the page of a node with some measured latencies.
 async fn page() -> String {
     let (node, _inbox) = Node::start(Config::new("metrics", Admission::Open)).await.unwrap();
-    let mut metrics = node.metrics();
+    let mut metrics = node.operator().metrics();
     let mut times = Histogram::default();
     for micros in [50, 300, 70_000, 20_000_000] {
         times.record(Duration::from_micros(micros));

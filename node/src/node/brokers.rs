@@ -6,25 +6,7 @@ use rumormill_transport_api::{Addr, AddrUse, Caps, NodeId, Transport};
 use super::Node;
 
 impl Node {
-    /// The addresses of the brokers that live members host, this node included, each with its member
-    /// and in the order of their ids. Left out are addresses of other members that `reach` in the
-    /// configuration does not allow.
-    ///
-    /// Brokers share messages only through an uplink. Clients that try the addresses in this order meet at the same
-    /// one. Those that begin with `nats://` are for NATS clients.
-    ///
-    /// ```no_run
-    /// # use std::sync::Arc;
-    /// # use rumormill::{Node, broker::{Client, ClientConfig}};
-    /// # async fn connect(node: &Node) -> Result<(), Box<dyn std::error::Error>> {
-    /// let addrs = node.brokers().into_iter().map(|(_, addr)| addr);
-    /// let addrs = addrs.filter(|addr| addr.scheme() != "nats");
-    /// let registry = Arc::new(rumormill::registry()?);
-    /// let client = Client::connect(registry, addrs, ClientConfig::default()).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn brokers(&self) -> Vec<(NodeId, Addr)> {
+    pub(super) fn known_brokers(&self) -> Vec<(NodeId, Addr)> {
         let policy = DialPolicy { schemes: None, ..self.0.settings().config.reach.clone() };
         let mut brokers = self.0.gossip.brokers().borrow().clone();
         brokers.retain(|(_, addr)| self.may_dial_broker(&policy, addr));

@@ -53,17 +53,13 @@ pub struct NodeBuilder {
 
 type Edit = dyn Fn(&mut Settings) + Send + Sync;
 
-impl Node {
-    /// Returns a builder of a node in the cluster with this name. Nodes of clusters with different
-    /// names refuse each other.
-    pub fn builder(cluster: impl Into<String>, admission: impl Into<Admission>) -> NodeBuilder {
-        let mut builder = NodeBuilder::empty().set_text("node.cluster", cluster);
-        admission.into().write(&mut builder.values);
+impl NodeBuilder {
+    pub(super) fn new(cluster: String, admission: &Admission) -> Self {
+        let mut builder = Self::empty().set_text("node.cluster", cluster);
+        admission.write(&mut builder.values);
         builder
     }
-}
 
-impl NodeBuilder {
     /// Returns a builder that takes the cluster and its admission from a configuration file, too.
     pub fn from_file(path: impl Into<PathBuf>) -> Self {
         Self::empty().file(path)
@@ -102,7 +98,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds a source of addresses to join, by its name. [`Node::sources`] reports what it finds.
+    /// Adds a source of addresses to join, by its name. [`Operator::sources`](super::Operator::sources) reports what it finds.
     ///
     /// ```
     /// # use rumormill::{Admission, Node};
@@ -119,7 +115,7 @@ impl NodeBuilder {
     }
 
     /// Adds a source that the program has built, such as one that needs its database. Logs and
-    /// [`Node::sources`] call it `name`. A reload keeps it.
+    /// [`Operator::sources`](super::Operator::sources) call it `name`. A reload keeps it.
     pub fn discover_with(mut self, name: impl Into<String>, source: impl Source) -> Self {
         self.options.sources.push((name.into().into(), AnySource::new(source)));
         self
@@ -256,7 +252,7 @@ impl NodeBuilder {
     }
 
     /// Reads and checks the configuration and the files that it names, and starts nothing.
-    /// [`Node::reload`] applies the result to a running node.
+    /// [`Operator::reload`](super::Operator::reload) applies the result to a running node.
     ///
     /// # Errors
     /// [`StartError::Config`] with all problems, or [`StartError::Registry`].

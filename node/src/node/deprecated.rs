@@ -1,30 +1,210 @@
-//! Names of version 0.1, for programs that were written with them.
+//! Names of released versions, for programs that were written with them.
 
-use rumormill_gossip::MemberInfo;
+use std::time::Duration;
+#[cfg(feature = "admin")]
+use std::{net::SocketAddr, path::PathBuf};
 
-use super::{Node, ReloadError, ShutdownReport};
-use crate::config::{Difference, Loaded};
+use bytes::Bytes;
+use rumormill_endpoint::{PeerSender, RequestFailure, SendError};
+#[cfg(feature = "stream")]
+use rumormill_gossip::EventStream;
+use rumormill_gossip::{Event, JoinError, KeyConflict, MemberInfo};
+use rumormill_identity::Timestamp;
+use rumormill_registry::Registry;
+use rumormill_transport_api::{Addr, NodeId};
+use tokio::sync::broadcast;
+
+use super::{
+    InviteError, JoinAttempt, LastReload, Metrics, Node, ReloadError, RemoveError, ShutdownReport,
+    SourceStatus,
+};
+#[cfg(feature = "admin")]
+use crate::admin::Hooks;
+use crate::{
+    config::{Config, Difference, Loaded, Settings, Token},
+    tickets::Invitation,
+};
 
 /// [`ShutdownReport`].
 #[deprecated(note = "renamed to `ShutdownReport`")]
 pub type Farewell = ShutdownReport;
 
 impl Node {
-    /// [`check_reload`](Self::check_reload).
+    /// [`Operator::check_reload`](super::Operator::check_reload).
     ///
     /// # Errors
     /// As there.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `check_reload`")]
     pub fn rehearse(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         self.check_reload(loaded)
     }
 
     /// [`wait_for_members`](Self::wait_for_members).
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `wait_for_members`")]
     pub async fn wait_for(
         &self,
         is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
     ) -> Vec<MemberInfo> {
         self.wait_for_members(is_enough).await
+    }
+}
+
+// The docs show these as methods of `Operator`, `Gossip` and `Endpoint`. `config` has become `settings`.
+impl Node {
+    #[doc(hidden)]
+    pub fn cluster(&self) -> &str {
+        self.operator().cluster()
+    }
+
+    #[doc(hidden)]
+    pub fn advertised(&self) -> Vec<Addr> {
+        self.operator().advertised()
+    }
+
+    #[doc(hidden)]
+    #[cfg(feature = "broker")]
+    pub fn broker_addresses(&self) -> Vec<Addr> {
+        self.operator().broker_addresses()
+    }
+
+    #[doc(hidden)]
+    pub fn is_ready(&self) -> bool {
+        self.operator().is_ready()
+    }
+
+    #[doc(hidden)]
+    pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
+        self.operator().join(addr).await
+    }
+
+    #[doc(hidden)]
+    pub fn join_attempts(&self) -> Vec<JoinAttempt> {
+        self.operator().join_attempts()
+    }
+
+    #[doc(hidden)]
+    pub fn sources(&self) -> Vec<SourceStatus> {
+        self.operator().sources()
+    }
+
+    #[doc(hidden)]
+    pub fn settings(&self) -> Settings {
+        self.operator().settings()
+    }
+
+    #[doc(hidden)]
+    pub fn last_reload(&self) -> Option<LastReload> {
+        self.operator().last_reload()
+    }
+
+    #[doc(hidden)]
+    pub fn reload_failed(&self) {
+        self.operator().reload_failed()
+    }
+
+    #[doc(hidden)]
+    pub fn registry(&self) -> &Registry {
+        self.operator().registry()
+    }
+
+    #[doc(hidden)]
+    pub fn invite(&self, valid_for: Duration) -> Result<Invitation, InviteError> {
+        self.operator().invite(valid_for)
+    }
+
+    #[doc(hidden)]
+    pub async fn remove(&self, member: NodeId) -> Result<(), RemoveError> {
+        self.operator().remove(member).await
+    }
+
+    #[doc(hidden)]
+    pub fn ticket_expires(&self) -> Option<Timestamp> {
+        self.operator().ticket_expires()
+    }
+
+    #[doc(hidden)]
+    pub fn certificate_expires(&self) -> Option<Timestamp> {
+        self.operator().certificate_expires()
+    }
+
+    #[doc(hidden)]
+    pub async fn left(&self) {
+        self.operator().left().await
+    }
+
+    #[doc(hidden)]
+    pub async fn key_conflict(&self) -> KeyConflict {
+        self.operator().key_conflict().await
+    }
+
+    #[doc(hidden)]
+    pub fn metrics(&self) -> Metrics {
+        self.operator().metrics()
+    }
+
+    #[doc(hidden)]
+    #[cfg(feature = "admin")]
+    pub fn admin_socket(&self) -> Option<PathBuf> {
+        self.operator().admin_socket()
+    }
+
+    #[doc(hidden)]
+    #[cfg(feature = "admin")]
+    pub fn admin_tcp(&self) -> Option<SocketAddr> {
+        self.operator().admin_tcp()
+    }
+
+    #[doc(hidden)]
+    pub fn token(&self) -> Option<Token> {
+        self.operator().token()
+    }
+
+    #[doc(hidden)]
+    #[cfg(feature = "admin")]
+    pub fn hooks(&self) -> Option<Hooks> {
+        self.operator().hooks()
+    }
+
+    #[doc(hidden)]
+    pub fn members(&self) -> Vec<MemberInfo> {
+        self.0.gossip.members()
+    }
+
+    #[doc(hidden)]
+    pub fn live_members(&self) -> Vec<MemberInfo> {
+        self.0.gossip.live_members()
+    }
+
+    #[doc(hidden)]
+    pub fn events(&self) -> broadcast::Receiver<Event> {
+        self.0.gossip.events()
+    }
+
+    #[doc(hidden)]
+    #[cfg(feature = "stream")]
+    pub fn event_stream(&self) -> EventStream {
+        self.0.gossip.event_stream()
+    }
+
+    #[doc(hidden)]
+    pub fn sender(&self, to: NodeId) -> Result<PeerSender, SendError> {
+        self.0.endpoint.sender(to)
+    }
+
+    #[doc(hidden)]
+    pub async fn request_with_reason(
+        &self,
+        to: NodeId,
+        request: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, RequestFailure> {
+        self.0.endpoint.request_with_reason(to, request, deadline).await
+    }
+
+    #[doc(hidden)]
+    pub fn config(&self) -> Config {
+        self.0.settings().to_released()
     }
 }

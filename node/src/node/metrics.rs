@@ -1,7 +1,9 @@
 //! The page of a node's metrics, and the reference of all metrics.
 
 use super::Node;
-use crate::metrics::{ADMISSION, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page, reference_rows};
+use crate::metrics::{
+    ADMISSION, AdmissionMetrics, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page, reference_rows,
+};
 
 /// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
 pub fn metrics_reference() -> String {
@@ -25,11 +27,17 @@ pub fn metrics_reference() -> String {
 
 /// Returns the metrics of a node, without those of its broker and its admin server.
 pub(super) fn node_page(node: &Node) -> String {
-    node.metrics().prometheus()
+    let operator = node.operator();
+    let admission = AdmissionMetrics {
+        ticket_expires: operator.ticket_expires(),
+        certificate_expires: operator.certificate_expires(),
+        revoked: Some(node.0.admitter.revoked_count()),
+    };
+    operator.metrics().prometheus()
         + &page(BROADCAST, &node.0.gossip.broadcast_counters())
         + &page(PROTOCOLS, &node.0.protocols.stats())
         + &page(STATE, &node.0.state.stats())
-        + &node.admission_metrics().page()
+        + &admission.page()
 }
 
 const HEAD: &str = r#"# Metrics of a node

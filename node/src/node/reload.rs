@@ -14,10 +14,8 @@ use crate::{
 };
 
 impl Node {
-    /// Returns the keys that [`reload`](Self::reload) would change.
-    ///
-    /// # Errors
-    /// As for [`reload`](Self::reload), as far as they can be known beforehand.
+    /// [`Operator::check_reload`](super::Operator::check_reload).
+    #[doc(hidden)]
     pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let settings = loaded.to_settings();
         let (config, files) = (&settings.config, &loaded.files);
@@ -31,18 +29,8 @@ impl Node {
         Ok(change)
     }
 
-    /// Applies another configuration, and the contents of the files that it names, to the running
-    /// node: all of it or nothing. Returns the keys that have changed.
-    ///
-    /// Two keys have no effect here: the program applies `log.level`, and `leave.deadline` is read
-    /// when the node leaves.
-    ///
-    /// # Errors
-    /// [`ReloadError`]; nothing has changed.
-    ///
-    /// # Cancel safety
-    /// If the future is dropped while it waits for another change of the profile, nothing has
-    /// changed. If it is dropped later, some of the configuration may be in force.
+    /// [`Operator::reload`](super::Operator::reload).
+    #[doc(hidden)]
     pub async fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let reloaded = self.try_reload(loaded).await;
         self.0.reload_status.record(reloaded.is_ok());

@@ -24,7 +24,7 @@ use tracing::warn;
 
 #[cfg(feature = "broker")]
 use super::HostedBroker;
-use super::{Inner, Node, StartError, reload_status::ReloadStatus, state};
+use super::{Inner, Node, StartError, operator::ReloadStatus, state};
 use crate::{
     addresses::{
         Bound, OwnAddressReader, OwnProfile,

@@ -10,7 +10,8 @@ use zeroize::Zeroizing;
 
 use super::text::{INVITATION, MAX_BYTES, ParseError};
 
-/// One line of text with which one machine becomes a member. [`Node::invite`](crate::Node::invite) makes
+/// One line of text with which one machine becomes a member. [`Operator::invite`](crate::node::Operator::invite)
+/// makes
 /// it, and [`StateDir::join`](super::StateDir::join) uses it.
 ///
 /// It has a throw-away key, which can do nothing but ask the node that has invited for one ticket. `Debug`

@@ -70,7 +70,7 @@ async fn events_have_the_released_bytes() {
     }
     let other = Node::builder("admin", crate::Admission::Open).listen("tcp://127.0.0.1:0");
     let other = other.start().await.unwrap();
-    own.join(&other.addresses()[0]).await.unwrap();
+    own.operator().join(&other.addresses()[0]).await.unwrap();
     other.wait_for_members(|members| !members.is_empty()).await;
     other.broadcast("a rumor").await.unwrap();
     lines.push(stream.next().await.unwrap());

@@ -49,7 +49,7 @@ impl TokenFiles {
 
     async fn replace(&self, node: &Node, name: &str) {
         self.write(name, "another-token-0123456789");
-        node.reload(&self.builder().load().unwrap()).await.unwrap();
+        node.operator().reload(&self.builder().load().unwrap()).await.unwrap();
     }
 }
 
@@ -101,7 +101,7 @@ async fn status(conn: &mut DuplexStream) -> String {
 }
 
 fn client(node: &Node, token: &str) -> Client {
-    let addr = AdminAddr::Tcp(node.admin_tcp().unwrap().to_string().into());
+    let addr = AdminAddr::Tcp(node.operator().admin_tcp().unwrap().to_string().into());
     Client::new(addr).with_deadline(DEADLINE).with_token(token).unwrap()
 }
 
@@ -122,7 +122,7 @@ async fn the_read_token_changes_nothing_and_sees_no_payloads() {
         lines.next().await.unwrap();
         let (via, bytes) = (Arc::new("tcp://10.0.0.1:1".parse().unwrap()), "secret".into());
         let message = rumormill_endpoint::Message { from: node.id(), via, bytes, question: None };
-        node.hooks().unwrap().mirror(&message);
+        node.operator().hooks().unwrap().mirror(&message);
         let shown = event(lines.next().await.unwrap());
         assert_eq!((&shown["payload"]["text"], &shown["bytes"]), (&expected.into(), &6.into()));
     }

@@ -1,0 +1,273 @@
+//! What an operator does with a running node, or a program that runs it for one.
+
+#[cfg(feature = "admin")]
+use std::{net::SocketAddr, path::PathBuf};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+use rumormill_gossip::{JoinError, KeyConflict};
+use rumormill_identity::Timestamp;
+use rumormill_registry::Registry;
+use rumormill_state::Readiness;
+use rumormill_transport_api::{Addr, Delivery, NodeId, Transport, sync::Mutex};
+use tokio::time::timeout;
+
+use super::{
+    Inner, InviteError, JoinAttempt, LastReload, Metrics, Node, ReloadError, RemoveError,
+    SourceStatus,
+};
+#[cfg(feature = "admin")]
+use crate::admin::Hooks;
+#[cfg(feature = "broker")]
+use crate::live_certificates::expires;
+use crate::{
+    config::{Difference, Loaded, Settings, Token},
+    tickets::Invitation,
+};
+
+/// What an operator does with a running [`Node`], or a program that runs it for one. [`Node::operator`] returns it.
+///
+/// The commands of the program `rumormill` do the same through the admin API.
+///
+/// ```
+/// # use std::time::Duration;
+/// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+/// let operator = node.operator();
+/// if operator.is_ready() {
+///     println!("{}", operator.invite(Duration::from_secs(3600))?.reveal());
+/// } else {
+///     println!("{:#?}", operator.join_attempts());
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct Operator<'a>(pub(super) &'a Node);
+
+/// The last reload of a node.
+#[derive(Debug, Default)]
+pub(super) struct ReloadStatus(Mutex<Option<LastReload>>);
+
+/// # Joining and readiness
+impl<'a> Operator<'a> {
+    /// The name of its cluster.
+    pub fn cluster(self) -> &'a str {
+        self.inner().endpoint.cluster()
+    }
+
+    /// The addresses that the node advertises to the other members now, the best first: the
+    /// configured ones, or else those at which it listens. There, the addresses of this machine
+    /// stand for an unspecified one (`0.0.0.0`, `[::]`), and change with them.
+    pub fn advertised(self) -> Vec<Addr> {
+        self.inner().advertised.borrow().clone()
+    }
+
+    /// The addresses at which the hosted broker listens, as bound; empty if there is none.
+    #[cfg(feature = "broker")]
+    pub fn broker_addresses(self) -> Vec<Addr> {
+        self.inner().broker_addresses.clone()
+    }
+
+    /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
+    /// configuration has addresses to join, and its [`Readiness`] is neither starting nor draining.
+    pub fn is_ready(self) -> bool {
+        *self.inner().is_ready.borrow()
+            && !self.inner().join_status.is_cut_off()
+            && self.inner().admitter.own_denial().is_none()
+            && !self.inner().is_leaving.load(Relaxed)
+            && !self.inner().gossip.is_over()
+            && self.0.state().local().readiness() == Readiness::Ready
+    }
+
+    /// Joins the cluster of the node at `addr`, in addition to the configured addresses: see
+    /// [`Gossip::join`](rumormill_gossip::Gossip::join).
+    ///
+    /// # Errors
+    /// [`JoinError`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, a conn to the node at `addr` may stay open, and that node may
+    /// still send the members that it knows.
+    pub async fn join(self, addr: &Addr) -> Result<NodeId, JoinError> {
+        self.inner().gossip.join(addr).await
+    }
+
+    /// The last attempt to join at each address of [`Config::join`](crate::config::Config::join), the latest first.
+    /// At most 256 are remembered.
+    pub fn join_attempts(self) -> Vec<JoinAttempt> {
+        self.inner().join_status.last_attempts()
+    }
+
+    /// What each source of [`Settings::discover`] has found. Empty once the node has left.
+    pub fn sources(self) -> Vec<SourceStatus> {
+        self.inner().discovery.statuses()
+    }
+}
+
+/// # Configuration
+impl<'a> Operator<'a> {
+    /// The settings that are in force.
+    pub fn settings(self) -> Settings {
+        self.inner().settings().clone()
+    }
+
+    /// Returns the keys that [`reload`](Self::reload) would change.
+    ///
+    /// # Errors
+    /// As for [`reload`](Self::reload), as far as they can be known beforehand.
+    pub fn check_reload(self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+        self.0.check_reload(loaded)
+    }
+
+    /// Applies another configuration, and the contents of the files that it names, to the running
+    /// node: all of it or nothing. Returns the keys that have changed.
+    ///
+    /// Two keys have no effect here: the program applies `log.level`, and `leave.deadline` is read
+    /// when the node leaves.
+    ///
+    /// # Errors
+    /// [`ReloadError`]; nothing has changed.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped while it waits for another change of the profile, nothing has
+    /// changed. If it is dropped later, some of the configuration may be in force.
+    pub async fn reload(self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+        self.0.reload(loaded).await
+    }
+
+    /// The last call of [`reload`](Self::reload) or [`reload_failed`](Self::reload_failed), if
+    /// there was any.
+    pub fn last_reload(self) -> Option<LastReload> {
+        self.inner().reload_status.last()
+    }
+
+    /// Records a reload that has failed before [`reload`](Self::reload) could be called, because
+    /// the configuration could not be read or was invalid.
+    pub fn reload_failed(self) {
+        self.inner().reload_status.record(false);
+    }
+
+    /// The transports of the node.
+    pub fn registry(self) -> &'a Registry {
+        &self.inner().registry
+    }
+}
+
+/// # Admission
+impl Operator<'_> {
+    /// Returns an invitation with which one machine can join, within `valid_for` and at most 30 days. This
+    /// node has to run when it is used.
+    ///
+    /// # Errors
+    /// [`InviteError`].
+    pub fn invite(self, valid_for: Duration) -> Result<Invitation, InviteError> {
+        let preset = self.inner().settings().config.node.preset;
+        self.inner().admitter.invite(valid_for, preset, self.addresses_to_invite())
+    }
+
+    /// Removes a member from the cluster for good, whether it runs or not. This node needs the issuer's
+    /// key or the cluster's secret.
+    ///
+    /// Returns once this node refuses the member. The others follow within a second, and those that are
+    /// away when they return. A machine that has the secret can come back with another key.
+    ///
+    /// # Errors
+    /// [`RemoveError`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future may or may not prevent it.
+    pub async fn remove(self, member: NodeId) -> Result<(), RemoveError> {
+        self.inner().admitter.revoke(member).await?;
+        self.inner().gossip.recheck_tickets().await;
+        let unlisted =
+            self.0.wait_for_members(|members| members.iter().all(|it| it.node != member));
+        drop(timeout(Duration::from_secs(1), unlisted).await);
+        Ok(())
+    }
+
+    /// When the ticket of this node ends, unless it is renewed; `None` if the cluster has no tickets.
+    pub fn ticket_expires(self) -> Option<Timestamp> {
+        self.inner().admitter.own_ticket().map(|ticket| Timestamp(ticket.not_after))
+    }
+
+    /// When the certificate of the hosted broker ends; `None` if there is none.
+    pub fn certificate_expires(self) -> Option<Timestamp> {
+        #[cfg(feature = "broker")]
+        return self.inner().broker.as_ref()?.certificates.as_ref().map(expires);
+        #[cfg(not(feature = "broker"))]
+        None
+    }
+}
+
+/// # The end of the node
+impl Operator<'_> {
+    /// Waits until the node has left. Cancel-safe.
+    pub async fn left(self) {
+        let mut has_left = self.inner().has_left.subscribe();
+        if has_left.wait_for(|has_left| *has_left).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Waits until another process continues with this node's key, and this one has ended because
+    /// of it: see [`Gossip::key_conflict`](rumormill_gossip::Gossip::key_conflict).
+    pub async fn key_conflict(self) -> KeyConflict {
+        self.inner().gossip.key_conflict().await
+    }
+}
+
+/// # Metrics and the admin API
+impl Operator<'_> {
+    /// The metrics of the node at this moment. [`Node::prometheus`] returns them as text, and further ones.
+    pub fn metrics(self) -> Metrics {
+        Metrics::of(&self.inner().endpoint, &self.inner().gossip)
+    }
+
+    /// The path of the Unix socket that the node's admin API has made; `None` if there is none, or
+    /// a service manager has opened it.
+    #[cfg(feature = "admin")]
+    pub fn admin_socket(self) -> Option<PathBuf> {
+        self.inner().admin.socket()
+    }
+
+    /// The TCP address of the node's admin API, as bound, if it has one.
+    #[cfg(feature = "admin")]
+    pub fn admin_tcp(self) -> Option<SocketAddr> {
+        self.inner().admin.tcp()
+    }
+
+    /// The token that clients of the admin API show over TCP, as last read.
+    pub fn token(self) -> Option<Token> {
+        self.inner().tokens.borrow().full.clone()
+    }
+
+    /// Connects the program to the admin API of the node; `None` if the API is off.
+    #[cfg(feature = "admin")]
+    pub fn hooks(self) -> Option<Hooks> {
+        self.inner().admin.hooks()
+    }
+}
+
+impl<'a> Operator<'a> {
+    fn inner(self) -> &'a Inner {
+        &self.0.0
+    }
+
+    /// Returns the advertised addresses of streams, if there are any, since a closed port shows at once there.
+    fn addresses_to_invite(self) -> Vec<Addr> {
+        let is_stream = |addr: &Addr| {
+            let transport = self.registry().transport(addr.scheme());
+            transport.is_ok_and(|transport| transport.caps().delivery != Delivery::Datagram)
+        };
+        let (streams, others): (Vec<_>, _) = self.advertised().into_iter().partition(is_stream);
+        if streams.is_empty() { others } else { streams }
+    }
+}
+
+impl ReloadStatus {
+    pub(super) fn record(&self, is_applied: bool) {
+        *self.0.lock() = Some(LastReload::record(is_applied));
+    }
+
+    fn last(&self) -> Option<LastReload> {
+        *self.0.lock()
+    }
+}
