@@ -1,224 +1,191 @@
-//! Clusters of nodes that find each other by gossip and exchange encrypted messages over several
-//! transports. Programs depend on this crate alone.
+//! Clusters of nodes that find each other by gossip, learn which of them have failed, and exchange encrypted
+//! messages. There is no central server, and programs depend on this crate alone.
 //!
-//! # Nodes
+//! A [`Node`] is a member of a cluster. This program starts two, and one calls the other:
 //!
-//! A [`Node`] is a member of a cluster. It joins by the addresses of other nodes, knows which members
-//! are alive, and sends messages and requests to single members or broadcasts to all. Its feature is
-//! `node`.
+//! ```
+//! # #[cfg(all(feature = "typed", feature = "tcp"))]
+//! use rumormill::{Admission, Call, Never, Node, Protocol, Secret};
+//!
+//! # #[cfg(all(feature = "typed", feature = "tcp"))]
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Greet(String);
+//!
+//! # #[cfg(all(feature = "typed", feature = "tcp"))]
+//! impl Call for Greet {
+//!     const NAME: &str = "greet/1";
+//!     type Reply = String;
+//!     type Error = Never;
+//! }
+//!
+//! # #[cfg(all(feature = "typed", feature = "tcp"))]
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     // Only nodes with the secret may join. A real cluster parses the one that `rumormill secret` prints.
+//!     let secret = Secret::generate();
+//!     let builder = || Node::builder("readme", Admission::secret(secret.clone()));
+//!     let greet = Protocol::calls((), async |(), _caller, Greet(name)| Ok(format!("hello, {name}")));
+//!     let alice = builder().listen("tcp://127.0.0.1:0").serve(greet).start().await?;
+//!     let bob = builder().join_all(alice.addresses()).start().await?;
+//!     bob.ready().await;
+//!
+//!     println!("{}", bob.call(alice.id(), Greet("Bob".into())).await?);
+//!     bob.leave().await;
+//!     Ok(())
+//! }
+//! # #[cfg(not(all(feature = "typed", feature = "tcp")))]
+//! # fn main() {}
+//! ```
+//!
+//! It needs the features `typed` and `tcp`, which are on by default. [`NodeBuilder`] has the further steps of a
+//! start, and [`Admission`] the ways to decide which nodes may join.
+//!
+//! # Calls
+//!
+//! A call asks one member for a reply. The type of its request names the protocol, and the handler is an async
+//! function that gets a clone of some state. A call runs at most once, and its error says whether it is safe to
+//! repeat it.
+//!
+//! ```
+//! # #[cfg(feature = "typed")]
+//! # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
+//! use std::{collections::HashMap, sync::Arc, time::Duration};
+//!
+//! use rumormill::{Call, Caller, Protocol};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Price(String);
+//!
+//! impl Call for Price {
+//!     const NAME: &str = "price/1";
+//!     type Reply = u32;
+//!     type Error = String;
+//! }
+//!
+//! async fn price(prices: Arc<HashMap<String, u32>>, _: Caller, Price(item): Price) -> Result<u32, String> {
+//!     prices.get(&item).copied().ok_or(format!("{item} are not for sale"))
+//! }
+//!
+//! let prices = HashMap::from([("apples".to_owned(), 120)]);
+//! node.serve(Protocol::calls(Arc::new(prices), price))?;
+//!
+//! match node.call(member, Price("apples".into())).timeout(Duration::from_secs(2)).await {
+//!     Ok(cents) => println!("apples cost {cents}"),
+//!     Err(error) if error.may_have_run() => println!("failed: {error}"),
+//!     Err(error) => println!("another member can be asked: {error}"),
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! The module [`protocol`] also has queries, which make one call to many members, and streams of bytes.
+//!
+//! # Views
+//!
+//! A [`View`] has the live members at one moment. Each member publishes tags and keys about itself, and a selector
+//! chooses members by their tags.
 //!
 //! ```
 //! # #[cfg(feature = "node")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use rumormill::{Admission, Node, Preset};
+//! # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+//! use rumormill::MemberChange;
 //!
-//! # if !rumormill::registry()?.contains("tcp") { return Ok(()) }
-//! // Any process on this machine may join. A real cluster lists its nodes, or gives them tickets.
-//! let builder = || Node::builder("example", Admission::Open).preset(Preset::Local);
-//! let (alice, mut inbox) = builder().listen("tcp://127.0.0.1:0").start_with_inbox().await?;
+//! node.state().set_tag("role", "search")?;
+//! let searchers = node.select(&"role=search".parse()?);
 //!
-//! let bob = builder().join_all(alice.addresses()).start().await?;
-//! bob.ready().await;
-//! bob.send(alice.id(), "hello, alice")?;
-//! assert_eq!(inbox.recv().await.ok_or("closed")?.bytes, "hello, alice");
-//! bob.leave().await;
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "node"))]
-//! # fn main() {}
+//! let (view, mut changes) = node.watch_members();
+//! println!("{} of {} members search", searchers.len(), view.len());
+//! while let Some(change) = changes.next().await {
+//!     match change {
+//!         MemberChange::Added(member) => println!("{} has joined", member.name()),
+//!         MemberChange::Removed { member, reason } => println!("{} is gone: {reason:?}", member.name()),
+//!         _ => (),
+//!     }
+//! }
+//! # Ok(()) }
 //! ```
 //!
-//! A node also serves named protocols: calls with handlers, streams and queries, which the module
-//! `protocol` describes. The module `state` has views of the members, their tags and state, and the owners
-//! of keys. The feature `testing` has a cluster in virtual time for the tests of a program.
-//!
-//! The feature `stream` makes `Stream`s of messages, rumors, events and subscriptions, and `serde`
-//! serializes [`NodeId`] and [`Addr`] as strings.
+//! Members agree on a view within seconds, but not on an order of events. The module [`state`] also assigns keys to
+//! owners, and has values that all members write.
 //!
 //! # Topics
 //!
-//! A [`broker::Broker`] routes the messages of a topic to all of its subscribers, or each message to
-//! one of them. A [`broker::Client`] publishes and subscribes over any transport that delivers a
-//! stream. A `broker_server::BrokerServer` is a broker with listeners and an admin API, started
-//! from a configuration, as `rumormill broker` runs it. A `Node` can host a broker, too. The
-//! feature is `broker`; the latter two also need `node`.
+//! A [`Topic`] carries messages to all members, in the order of their origin. It needs no broker and no declaration.
+//! A subscriber that misses messages gets a gap in their place.
 //!
 //! ```
-//! # #[cfg(feature = "broker")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use std::sync::Arc;
+//! # #[cfg(feature = "node")]
+//! # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+//! use rumormill::TopicEvent;
 //!
-//! use rumormill::broker::{Broker, Config, SubscriptionEvent, TopicConfig};
+//! let topic = node.topic("invalidate")?;
+//! let mut subscription = topic.subscribe();
+//! topic.publish("user/42").await?;
 //!
-//! let registry = Arc::new(rumormill::registry()?);
-//! # if !registry.contains("tcp") { return Ok(()) }
-//! let topics = [("news".parse()?, TopicConfig::default())].into();
-//! let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
-//! let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
-//!
-//! let client = rumormill::broker::connect(addr.to_string()).await?;
-//! let mut news = client.subscribe_to("news").await?;
-//! client.publish_to("news", "a headline").await?;
-//! match news.next().await {
-//!     Some(SubscriptionEvent::Message(message)) => assert_eq!(&*message.payload, b"a headline"),
-//!     other => panic!("not a message: {other:?}"),
+//! while let Some(event) = subscription.recv().await {
+//!     match event {
+//!         TopicEvent::Message(message) => println!("{} has changed {:?}", message.origin, message.value),
+//!         TopicEvent::Gap(gap) => println!("{} messages were missed", gap.count),
+//!     }
 //! }
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "broker"))]
-//! # fn main() {}
+//! # Ok(()) }
 //! ```
+//!
+//! # The broker
+//!
+//! Broker topics are for clients that are no members, such as browsers and programs that use NATS, and for queues,
+//! where each message goes to one consumer. The module [`broker`] has the broker and its client. A node can host a
+//! broker, and [`broker_server`] runs one by itself, as `rumormill broker` does.
 //!
 //! # Transports
 //!
-//! Messages travel over transports. The scheme of an address selects one at run time. Each
-//! transport has a cargo feature of this crate. A program can add transports of other crates by
-//! naming them in its code (`use my_transport as _;`).
+//! The scheme of an address selects a transport at run time, and a node may listen on several. Nodes encrypt their
+//! messages over all of them. The last column matters to brokers, and to programs that use a transport directly.
 //!
-//! | feature and scheme | protocol | encrypts and authenticates both sides |
+//! | scheme and feature | carries messages over | encrypts by itself |
 //! |---|---|---|
-//! | `mem` | channels within the process | no |
-//! | `quic` | QUIC, a stream for each connection | yes |
-//! | `stdio` | standard input and output of a program, which a dial starts | no |
 //! | `tcp` | TCP | no |
-//! | `tls` | TLS 1.3 over TCP; brings `tcp` too | yes |
+//! | `tls` | TLS 1.3 over TCP | yes |
+//! | `quic` | QUIC, a stream for each connection | yes |
 //! | `udp` | UDP, a message in a datagram | no |
-//! | `unix` | Unix sockets, on this machine | no |
+//! | `dtls` | DTLS over UDP; needs Rust 1.89 | yes |
 //! | `ws` | WebSocket | no |
-//! | `wss` | WebSocket over TLS 1.3; brings `ws` too | yes |
+//! | `wss` | WebSocket over TLS 1.3 | yes |
+//! | `wt` | WebTransport | yes, if the dialer knows the certificate |
+//! | `unix` | Unix sockets | stays on the machine |
+//! | `pipe` | named pipes of Windows | stays on the machine |
+//! | `stdio` | standard input and output of a program, which a dial starts | stays between two processes |
+//! | `mem` | a simulated network, for tests | stays in the process |
 //!
-//! ```
-//! use rumormill::{
-//!     Addr, Batch, Reader, Writer,
-//!     transport::{Limits, serve},
-//! };
+//! A program adds the transport of another crate by naming it: `use my_transport as _;`. [`registry()`] shows how
+//! to use transports without a node, and the module [`transport`] how to write one.
 //!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = rumormill::registry()?;
-//! for addr in ["mem://echo", "tcp://127.0.0.1:0"] {
-//!     let addr: Addr = addr.parse()?;
-//! #   if !registry.contains(addr.scheme()) { continue }
-//!     let listener = registry.listen(&addr).await?;
-//!     let server = serve(listener, Limits::default(), async |_, message| Some(message));
+//! # Features
 //!
-//!     let mut conn = registry.dial(&server.addr().clone().into()).await?;
-//!     let mut batch = Batch::default();
-//!     batch.push("hello");
-//!     conn.writer.send(&mut batch).await?;
+//! Each transport is a cargo feature, and so is each layer. All but `dtls` and `testing` are on by default, and a
+//! feature that is off is not compiled.
 //!
-//!     let mut replies = Vec::new();
-//!     conn.reader.recv(&mut replies).await?;
-//!     assert_eq!(replies, ["hello"]);
-//! }
-//! # Ok(())
-//! # }
-//! ```
+//! | feature | adds |
+//! |---|---|
+//! | `node` | [`Node`], with the layers below it: `gossip` (membership) and `endpoint` (encrypted messages) |
+//! | `typed`, `tower` | calls and topics with serde types; calls as a `tower::Service` |
+//! | `testing` | the module `testing`: a cluster in virtual time, for the tests of a program |
+//! | `discover-file`, `discover-exec`, `discover-srv`, `discover-kubernetes`, `discover-mdns` | a source of addresses to join: see [`discovery`] |
+//! | `broker`, `nats`, `nats-tls` | the broker; its listener for NATS clients; TLS for that |
+//! | `admin` | the admin API of nodes and brokers, and its client |
+//! | `keys`, `identity` | the module `identity`: keys of nodes; certificates, too |
+//! | `stream`, `serde` | `Stream` for messages, events and subscriptions; serde for [`NodeId`] and [`Addr`] |
+//! | `cli`, `demo` | the program `rumormill`; its command `demo` |
 //!
-//! # Identity
-//!
-//! A transport that encrypts authenticates both sides, so it needs the key of this node.
-//! [`Registry::with_credentials`] gives the key to all transports. The key is the identity of the
-//! node. A program that knows the [`NodeId`] of a peer can require it when it
-//! dials. Otherwise, [`Info::proof`](transport::Info) tells which node the peer is. The module
-//! `identity` has keys and their files, and can use the files of a certificate authority instead.
-//! The feature `keys`, which `endpoint` enables, brings it without all that needs TLS. The feature
-//! `identity`, which `tls` and `quic` enable, brings all of it.
-//!
-//! ```
-//! # #[cfg(feature = "keys")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use rumormill::{
-//!     Addr, Batch, Reader, Target, Writer,
-//!     identity::SecretKey,
-//!     transport::{Expect, Limits, PeerIdentity, serve},
-//! };
-//!
-//! let (alice, bob) = (SecretKey::generate(), SecretKey::generate());
-//! let alice_registry = rumormill::registry()?.with_credentials(alice.credentials().into());
-//! let bob_registry = rumormill::registry()?.with_credentials(bob.credentials().into());
-//!
-//! for addr in ["tls://127.0.0.1:0", "quic://127.0.0.1:0"] {
-//!     let addr: Addr = addr.parse()?;
-//! #   if !alice_registry.contains(addr.scheme()) { continue }
-//!     let listener = alice_registry.listen(&addr).await?;
-//!     let server = serve(listener, Limits::default(), async |peer, _| match &peer.proof {
-//!         Some(PeerIdentity::Node(node)) => Some(format!("you are {node}").into()),
-//!         _ => None,
-//!     });
-//!
-//!     let expect = Expect::Node(alice.node());
-//!     let target = Target { expect, ..Target::new(server.addr().clone()) };
-//!     let mut conn = bob_registry.dial(&target).await?;
-//!     let mut batch = Batch::default();
-//!     batch.push("who am I?");
-//!     conn.writer.send(&mut batch).await?;
-//!
-//!     let mut replies = Vec::new();
-//!     conn.reader.recv(&mut replies).await?;
-//!     assert_eq!(replies, [format!("you are {}", bob.node())]);
-//! }
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "keys"))]
-//! # fn main() {}
-//! ```
-//!
-//! # Messages between nodes
-//!
-//! An [`endpoint::Endpoint`] works over all transports, also over those that authenticate nothing. It
-//! encrypts the messages that it sends, and delivers only those that verifiably come from a node of
-//! its cluster. It dials, retries, and counts what becomes of each message. Its feature is
-//! `endpoint`.
-//!
-//! ```
-//! # #[cfg(feature = "endpoint")]
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use std::{sync::Arc, time::Duration};
-//!
-//! use rumormill::{
-//!     Addr,
-//!     endpoint::{Admission, Class, Config, Endpoint},
-//!     identity::SecretKey,
-//! };
-//!
-//! let start = |key: SecretKey| {
-//!     let registry = rumormill::registry()?.with_credentials(key.credentials().into());
-//!     let config = Config::new("a name that no other cluster has", Admission::Open);
-//!     Ok::<_, Box<dyn std::error::Error>>(Endpoint::start(Arc::new(registry), key, config)?)
-//! };
-//! let (alice, _) = start(SecretKey::generate())?;
-//!
-//! for addr in ["udp://127.0.0.1:0", "quic://127.0.0.1:0"] {
-//!     let addr: Addr = addr.parse()?;
-//! #   if !rumormill::registry()?.contains(addr.scheme()) { continue }
-//!     let (bob, mut inboxes) = start(SecretKey::generate())?;
-//!     alice.set_peer_addrs(bob.node(), vec![bob.listen(&addr).await?])?;
-//!     alice.send(bob.node(), Class::Gossip, "a rumor")?;
-//!
-//!     let message = inboxes.gossip.recv().await.ok_or("closed")?;
-//!     assert_eq!((message.from, &*message.bytes), (alice.node(), &b"a rumor"[..]));
-//! }
-//! alice.close(Duration::from_secs(1)).await;
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "endpoint"))]
-//! # fn main() {}
-//! ```
-//!
-// What a build does not have leads to its section.
-#![cfg_attr(feature = "broker", doc = "[`broker::Broker`]: broker::Broker")]
-#![cfg_attr(feature = "broker", doc = "[`broker::Client`]: broker::Client")]
-#![cfg_attr(not(feature = "broker"), doc = "[`broker::Broker`]: #topics")]
-#![cfg_attr(not(feature = "broker"), doc = "[`broker::Client`]: #topics")]
-#![cfg_attr(feature = "endpoint", doc = "[`endpoint::Endpoint`]: endpoint::Endpoint")]
-#![cfg_attr(not(feature = "endpoint"), doc = "[`endpoint::Endpoint`]: #messages-between-nodes")]
-#![cfg_attr(feature = "node", doc = "[`Node`]: node::Node")]
-#![cfg_attr(not(feature = "node"), doc = "[`Node`]: #nodes")]
+// What a build does not have leads to the list of features.
+#![cfg_attr(not(feature = "node"), doc = "[`Admission`]: #features")]
+#![cfg_attr(not(feature = "node"), doc = "[`Node`]: #features")]
+#![cfg_attr(not(feature = "node"), doc = "[`NodeBuilder`]: #features")]
+#![cfg_attr(not(feature = "node"), doc = "[`Topic`]: #features")]
+#![cfg_attr(not(feature = "node"), doc = "[`View`]: #features")]
+#![cfg_attr(not(feature = "node"), doc = "[`protocol`]: #features")]
+#![cfg_attr(not(feature = "node"), doc = "[`state`]: #features")]
+#![cfg_attr(not(feature = "broker"), doc = "[`broker`]: #features")]
+#![cfg_attr(not(all(feature = "broker", feature = "node")), doc = "[`broker_server`]: #features")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "testing")]
@@ -258,14 +225,14 @@ pub use rumormill_node::admin;
 #[doc(inline)]
 pub use rumormill_node::broker_server;
 #[cfg(all(feature = "broker", feature = "node"))]
+#[doc(hidden)]
 #[expect(deprecated, reason = "programs that were written for 0.1 name it")]
 pub use rumormill_node::hub;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use rumormill_node::{
-    Admission, Event, Inbox, MemberInfo, MemberStatus, Message, Node, NodeBuilder, Preset, Rumor,
-    RumorEvent, Secret, Settings, Setup, SetupError, StartError, Topic, TopicEvent, config, node,
-    tickets,
+    Admission, Inbox, Message, Node, NodeBuilder, Preset, Rumor, RumorEvent, Secret, Setup,
+    SetupError, StartError, Topic, TopicEvent, config, node, tickets,
 };
 #[cfg(feature = "node")]
 #[doc(inline)]
@@ -285,9 +252,14 @@ pub use rumormill_state as state;
 pub use rumormill_state::{Member, MemberChange, Owners, Placement, Readiness, Selector, View};
 #[doc(inline)]
 pub use rumormill_transport_api as transport;
-pub use rumormill_transport_api::{
-    Addr, Batch, Listener, NodeId, Reader, Target, Transport, Writer,
-};
+pub use rumormill_transport_api::{Addr, NodeId};
+
+// Released at the root, too. The docs show them in their modules.
+#[cfg(feature = "node")]
+#[doc(hidden)]
+pub use rumormill_node::{Event, MemberInfo, MemberStatus, Settings};
+#[doc(hidden)]
+pub use rumormill_transport_api::{Batch, Listener, Reader, Target, Transport, Writer};
 
 #[doc(hidden)]
 pub use transports::wait_for_programs;
@@ -295,8 +267,82 @@ pub use transports::wait_for_programs;
 /// Returns the transports of this program: those of the enabled cargo features, and all others that
 /// it links.
 ///
-/// Those that encrypt can be used once the registry has
-/// [credentials](Registry::with_credentials).
+/// A node needs no call of this. A program that uses connections without a node listens and dials with it:
+///
+/// ```
+/// use rumormill::{
+///     Addr,
+///     transport::{Batch, Limits, Reader, Writer, serve},
+/// };
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let registry = rumormill::registry()?;
+/// for addr in ["mem://echo", "tcp://127.0.0.1:0"] {
+///     let addr: Addr = addr.parse()?;
+/// #   if !registry.contains(addr.scheme()) { continue }
+///     let listener = registry.listen(&addr).await?;
+///     let server = serve(listener, Limits::default(), async |_, message| Some(message));
+///
+///     let mut conn = registry.dial(&server.addr().clone().into()).await?;
+///     let mut batch = Batch::default();
+///     batch.push("hello");
+///     conn.writer.send(&mut batch).await?;
+///
+///     let mut replies = Vec::new();
+///     conn.reader.recv(&mut replies).await?;
+///     assert_eq!(replies, ["hello"]);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Transports that encrypt
+///
+/// A transport that encrypts authenticates both sides, so it needs a key, which
+/// [`Registry::with_credentials`] gives to all transports. A program that knows the [`NodeId`] of a peer can
+/// require it when it dials. Otherwise, [`Info::proof`](transport::Info) says which node the peer is. The module
+/// `identity` has keys and their files, and can use the files of a certificate authority instead.
+///
+/// ```
+/// # #[cfg(feature = "keys")]
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use rumormill::{
+///     Addr,
+///     identity::SecretKey,
+///     transport::{Batch, Expect, Limits, PeerIdentity, Reader, Target, Writer, serve},
+/// };
+///
+/// let (alice, bob) = (SecretKey::generate(), SecretKey::generate());
+/// let alice_registry = rumormill::registry()?.with_credentials(alice.credentials().into());
+/// let bob_registry = rumormill::registry()?.with_credentials(bob.credentials().into());
+///
+/// for addr in ["tls://127.0.0.1:0", "quic://127.0.0.1:0"] {
+///     let addr: Addr = addr.parse()?;
+/// #   if !alice_registry.contains(addr.scheme()) { continue }
+///     let listener = alice_registry.listen(&addr).await?;
+///     let server = serve(listener, Limits::default(), async |peer, _| match &peer.proof {
+///         Some(PeerIdentity::Node(node)) => Some(format!("you are {node}").into()),
+///         _ => None,
+///     });
+///
+///     let expect = Expect::Node(alice.node());
+///     let target = Target { expect, ..Target::new(server.addr().clone()) };
+///     let mut conn = bob_registry.dial(&target).await?;
+///     let mut batch = Batch::default();
+///     batch.push("who am I?");
+///     conn.writer.send(&mut batch).await?;
+///
+///     let mut replies = Vec::new();
+///     conn.reader.recv(&mut replies).await?;
+///     assert_eq!(replies, [format!("you are {}", bob.node())]);
+/// }
+/// # Ok(())
+/// # }
+/// # #[cfg(not(feature = "keys"))]
+/// # fn main() {}
+/// ```
 ///
 /// # Errors
 /// [`RegistryError::Duplicate`] and [`RegistryError::Malformed`], which no transport of this crate
