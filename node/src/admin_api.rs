@@ -2,14 +2,9 @@
 //! hold that, while the handlers here use them.
 
 mod handler;
-mod route;
-mod target;
-
-mod admission;
-mod call;
-mod cluster_topics;
+mod query;
 mod resolve;
-mod tags;
+mod routes;
 
 mod event_log;
 mod event_recorder;
@@ -20,30 +15,40 @@ mod status_reports;
 #[cfg(feature = "broker")]
 mod broker_json;
 mod members_json;
-mod node_api;
 mod node_json;
-mod process_json;
 
 use std::sync::Arc;
 
-use rumormill_gossip::MemberInfo;
-use tokio::sync::watch;
+#[cfg(feature = "broker")]
+use rumormill_broker::Broker;
+use rumormill_gossip::{Event, MemberInfo};
+use tokio::sync::{broadcast, watch};
 
 use self::{
     event_log::EventLog,
     event_recorder::{EventRecorder, MemberLookup},
     handler::Handler,
-    node_api::NodeApi,
-    target::AdminTarget,
 };
+#[cfg(feature = "broker")]
+use crate::broker::{metrics::broker_page, server::BrokerServer};
 use crate::{
+    Node,
     admin::{
-        Error, Hooks,
+        Error,
         conns::serve,
         server::{AdminListeners, AdminServer, keep_inherited},
     },
-    config,
+    config::{self, AdminTokens},
 };
+
+/// What an admin server serves.
+#[derive(Clone)]
+pub(crate) enum Target {
+    Node(Node),
+    /// A broker that is no node.
+    #[cfg(feature = "broker")]
+    Broker(BrokerServer),
+}
 
 /// An admin server that listens, and has no node or broker yet. Clients that connect wait for it.
 pub(crate) struct ListeningServer {
@@ -64,15 +69,52 @@ impl ListeningServer {
         Ok(Self { server, listeners })
     }
 
-    /// Serves a node or a broker.
-    pub(crate) fn serve<A: AdminTarget>(
+    /// Serves a node or a broker, which `upgrade` returns until it has ended.
+    pub(crate) fn serve<T: Into<Target>>(
         self,
-        target: impl Fn() -> Option<A> + Send + Sync + 'static,
+        upgrade: impl Fn() -> Option<T> + Send + Sync + 'static,
+    ) -> AdminServer {
+        let upgrade = Arc::new(upgrade);
+        let target = move || -> Option<Target> { upgrade().map(Into::into) };
+        let log = match target().as_ref().and_then(Target::node) {
+            Some(node) => {
+                let target = target.clone();
+                let members = move || Some(target()?.node()?.gossip().members());
+                self.record(node, node.gossip().events(), move || members().unwrap_or_default())
+            }
+            None => watch::channel(EventLog::default()).1,
+        };
+        self.serve_with_log(target, log)
+    }
+
+    /// Records membership events from now on, beside the rumors and messages of the node.
+    fn record(
+        &self,
+        node: &Node,
+        events: broadcast::Receiver<Event>,
+        members: impl Fn() -> Vec<MemberInfo> + Send + 'static,
+    ) -> watch::Receiver<EventLog> {
+        let (log, receiver) = watch::channel(EventLog::default());
+        let recorder = EventRecorder {
+            log,
+            events,
+            rumors: node.rumors(),
+            messages: self.server.hooks().messages(),
+            shutdown: self.server.shutdown(),
+            members: MemberLookup::new(members),
+        };
+        // It ends with `shutdown`, and so with the server.
+        drop(tokio::spawn(recorder.run()));
+        receiver
+    }
+
+    fn serve_with_log(
+        self,
+        target: impl Fn() -> Option<Target> + Send + Sync + 'static,
+        log: watch::Receiver<EventLog>,
     ) -> AdminServer {
         let Self { server, listeners: AdminListeners { socket, tcp } } = self;
-        let target = Arc::new(target);
-        let log = record_events(&target, &server.hooks(), &server.shutdown());
-        let handler = Arc::new(Handler::new(move || target(), server.hooks(), log));
+        let handler = Arc::new(Handler::new(target, server.hooks(), log));
         // These tasks end with the server.
         if let Some(listener) = socket {
             drop(tokio::spawn(serve(listener, handler.clone(), server.shutdown())));
@@ -93,28 +135,75 @@ impl ListeningServer {
     }
 }
 
-/// Records the events of the node from now on, if the target is one.
-fn record_events<A: AdminTarget>(
-    target: &Arc<impl Fn() -> Option<A> + Send + Sync + 'static>,
-    hooks: &Hooks,
-    shutdown: &watch::Receiver<bool>,
-) -> watch::Receiver<EventLog> {
-    let (log, receiver) = watch::channel(EventLog::default());
-    if let Some(node) = target().as_ref().and_then(AdminTarget::node) {
-        let (events, rumors) = (node.events(), node.rumors());
-        let (messages, shutdown) = (hooks.messages(), shutdown.clone());
-        let target = target.clone();
-        let members = MemberLookup::new(move || members(target().as_ref()));
-        let recorder = EventRecorder { log, events, rumors, messages, shutdown, members };
-        // It ends with `shutdown`, and so with the server.
-        drop(tokio::spawn(recorder.run()));
+impl Target {
+    fn node(&self) -> Option<&Node> {
+        match self {
+            Self::Node(node) => Some(node),
+            #[cfg(feature = "broker")]
+            Self::Broker(_) => None,
+        }
     }
-    receiver
+
+    /// The broker itself, or the one that the node hosts.
+    #[cfg(feature = "broker")]
+    fn broker(&self) -> Option<&Broker> {
+        match self {
+            Self::Node(node) => node.broker(),
+            Self::Broker(server) => Some(server.broker()),
+        }
+    }
+
+    /// The tokens that clients show over TCP.
+    fn tokens(&self) -> watch::Receiver<AdminTokens> {
+        match self {
+            Self::Node(node) => node.admin_tokens(),
+            #[cfg(feature = "broker")]
+            Self::Broker(server) => server.admin_tokens(),
+        }
+    }
+
+    /// The origins of web pages that may use the API over TCP.
+    fn origins(&self) -> Vec<Box<str>> {
+        match self {
+            Self::Node(node) => node.operator().settings().admin_origins,
+            #[cfg(feature = "broker")]
+            Self::Broker(server) => server.settings().admin_origins,
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        match self {
+            Self::Node(node) => node.operator().is_ready(),
+            #[cfg(feature = "broker")]
+            Self::Broker(server) => server.is_ready(),
+        }
+    }
+
+    fn prometheus(&self) -> String {
+        match self {
+            #[cfg(not(feature = "broker"))]
+            Self::Node(node) => node.prometheus(),
+            #[cfg(feature = "broker")]
+            Self::Node(node) => {
+                node.prometheus() + &node.broker().map(broker_page).unwrap_or_default()
+            }
+            #[cfg(feature = "broker")]
+            Self::Broker(server) => server.prometheus(),
+        }
+    }
 }
 
-/// Returns the other members by id; none if the node has ended.
-fn members<A: AdminTarget>(target: Option<&A>) -> Vec<MemberInfo> {
-    target.and_then(AdminTarget::node).map(NodeApi::members).unwrap_or_default()
+impl From<Node> for Target {
+    fn from(node: Node) -> Self {
+        Self::Node(node)
+    }
+}
+
+#[cfg(feature = "broker")]
+impl From<BrokerServer> for Target {
+    fn from(server: BrokerServer) -> Self {
+        Self::Broker(server)
+    }
 }
 
 #[cfg(test)]

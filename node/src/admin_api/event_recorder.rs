@@ -19,7 +19,7 @@ use crate::admin::server::MirroredMessage;
 pub(super) struct EventRecorder<F> {
     pub(super) log: watch::Sender<EventLog>,
     pub(super) events: broadcast::Receiver<Event>,
-    pub(super) rumors: Option<RumorReceiver>,
+    pub(super) rumors: RumorReceiver,
     pub(super) messages: broadcast::Receiver<MirroredMessage>,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) members: MemberLookup<F>,
@@ -72,7 +72,7 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
                     LoggedKind::Member { event, member }
                 })
             }
-            rumor = next_rumor(&mut self.rumors) => rumor.map(LoggedKind::Rumor),
+            rumor = self.rumors.recv() => rumor.map(LoggedKind::Rumor),
             message = self.messages.recv() => {
                 logged(message, Source::Messages, LoggedKind::Message)
             }
@@ -107,12 +107,5 @@ fn logged<T>(
         Ok(event) => Some(kind(event)),
         Err(RecvError::Lagged(count)) => Some(LoggedKind::Missed { source, count }),
         Err(RecvError::Closed) => None,
-    }
-}
-
-async fn next_rumor(rumors: &mut Option<RumorReceiver>) -> Option<RumorEvent> {
-    match rumors {
-        Some(rumors) => rumors.recv().await,
-        None => std::future::pending().await,
     }
 }

@@ -10,14 +10,13 @@ use std::{
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
+use rumormill_gossip::{Subscription, TopicError};
 
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
-use super::{
-    cluster_topics::FollowedTopic,
-    event_log::{EventLog, Position},
-};
+use super::event_log::{EventLog, Position};
 use crate::{
+    Node,
     admin::{
         auth::Grant,
         counters::{AdminCounters, GaugeGuard, add},
@@ -49,6 +48,25 @@ pub(super) struct StreamState {
     pub(super) counters: Arc<AdminCounters>,
     pub(super) _permits: (OwnedSemaphorePermit, GaugeGuard),
     pub(super) is_over: bool,
+}
+
+/// The topic that an event stream follows.
+pub(super) struct FollowedTopic {
+    name: String,
+    subscription: Subscription,
+}
+
+impl FollowedTopic {
+    pub(super) fn new(node: &Node, name: String) -> Result<Self, TopicError> {
+        let subscription = node.topic(&name)?.subscribe();
+        Ok(Self { name, subscription })
+    }
+
+    /// Waits for the next event. Returns `None` once membership has ended.
+    async fn next(&mut self, max_payload: usize) -> Option<EventKind> {
+        let event = self.subscription.recv().await?;
+        Some(EventKind::of_topic(&self.name, &event, max_payload))
+    }
 }
 
 impl EventStream {

@@ -5,44 +5,75 @@ use std::{collections::BTreeMap, time::Duration};
 use rumormill_endpoint::PeerStatus;
 use rumormill_gossip::{MemberInfo, MemberStatus};
 use rumormill_state::MemberState;
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, HostPort, NodeId};
+use tokio::sync::watch;
 
-use super::node_api::{MemberReach, NodeInfo};
-use crate::json::{AddressFailure, Member, Payload, texts};
+use super::event_log::EventLog;
+use crate::{
+    Node,
+    json::{AddressFailure, Member, Payload, texts},
+};
+
+/// How the node reaches a member, and for how long the member has had its status.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MemberReach {
+    /// `None` if the endpoint does not know the member.
+    pub(super) peer: Option<PeerStatus>,
+    pub(super) status_age: Option<Duration>,
+    /// The member that has reported the suspicion or the failure of this one.
+    pub(super) reported_by: Option<NodeId>,
+}
+
+impl MemberReach {
+    pub(super) fn of(node: &Node, member: NodeId) -> Self {
+        let peer = node.endpoint().peer_status(member);
+        Self { peer, status_age: node.gossip().status_since(member), reported_by: None }
+    }
+}
+
+/// The members of a node, each with the one that has reported it according to the log.
+pub(super) fn of_node(node: &Node, log: &watch::Receiver<EventLog>) -> Vec<Member> {
+    // Copied, so that no event has to wait.
+    let reports = log.borrow().reports().clone();
+    let reach = |id| MemberReach { reported_by: reports.reporter(id), ..MemberReach::of(node, id) };
+    members(node, &node.gossip().members(), reach)
+}
 
 /// All members by id, including the node itself. All have the same fields.
 pub(super) fn members(
-    info: &NodeInfo,
+    node: &Node,
     others: &[MemberInfo],
     reach: impl Fn(NodeId) -> MemberReach,
 ) -> Vec<Member> {
     let own = Member {
-        node: info.node.to_string(),
-        name: info.name.to_string(),
+        node: node.id().to_string(),
+        name: node.name().into(),
         status: member_status(MemberStatus::Alive),
         is_self: true,
-        addresses: texts(info.addresses()),
-        advertised: Some(texts(&info.advertised)),
+        addresses: texts(&own_addresses(node)),
+        advertised: Some(texts(&node.operator().advertised())),
         ..Member::default()
     };
-    let index = others.partition_point(|member| member.node < info.node);
-    let (before, after) = others.split_at(index);
-    let other = |it: &MemberInfo| member(it, &reach(it.node));
-    let rows = before.iter().map(other).chain([own]).chain(after.iter().map(other));
-    rows.collect()
+    let with_state = |id, row| {
+        let state = node.state().known_state(id);
+        let tags = tags_of(state.as_ref());
+        Member { tags, readiness: state.map(|state| state.readiness().to_string()), ..row }
+    };
+    let other = |other: &MemberInfo| with_state(other.node, member(other, &reach(other.node)));
+    let mut rows: Vec<_> = others.iter().map(other).collect();
+    rows.insert(others.partition_point(|other| other.node < node.id()), with_state(node.id(), own));
+    rows
 }
 
-/// Adds the tags and the readiness to the rows of [`members`].
-pub(super) fn with_states(
-    mut members: Vec<Member>,
-    state_of: impl Fn(NodeId) -> Option<MemberState>,
-) -> Vec<Member> {
-    for member in &mut members {
-        let state = member.node.parse().ok().and_then(&state_of);
-        member.tags = tags_of(state.as_ref());
-        member.readiness = state.map(|state| state.readiness().to_string());
-    }
-    members
+/// The addresses at which the node listens. If one of them is unspecified, such as `0.0.0.0`, no
+/// peer could dial it, so these are the advertised ones.
+pub(super) fn own_addresses(node: &Node) -> Vec<Addr> {
+    let is_unspecified = |addr: &Addr| match HostPort::parse(addr) {
+        Ok(HostPort::Socket(socket)) => socket.ip().is_unspecified(),
+        _ => false,
+    };
+    let listen = node.addresses();
+    if listen.iter().any(is_unspecified) { node.operator().advertised() } else { listen }
 }
 
 pub(super) fn tags_of(state: Option<&MemberState>) -> BTreeMap<String, String> {

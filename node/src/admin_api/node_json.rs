@@ -5,60 +5,56 @@ use std::{collections::BTreeMap, fmt::Debug};
 use rumormill_endpoint::{ClassSnapshot, RecentRefusal, TransportSnapshot};
 use rumormill_transport_api::Histogram;
 
-use super::{
-    members_json::{count_unreachable, member_status},
-    node_api::{NodeApi, NodeInfo},
-};
+use super::members_json::{MemberReach, count_unreachable, member_status, own_addresses};
 use crate::{
     json::{self, texts},
     metrics::snake,
-    node::{JoinAttempt, Node, SourceStatus},
+    node::{JoinAttempt, Metrics, Node, SourceStatus},
 };
 
 /// The node.
-pub(super) fn node(info: &NodeInfo) -> json::NodeInfo {
+pub(super) fn node(node: &Node) -> json::NodeInfo {
+    let operator = node.operator();
     json::NodeInfo {
-        node: info.node.to_string(),
-        name: info.name.to_string(),
-        cluster: info.cluster.to_string(),
-        addresses: texts(info.addresses()),
-        advertised: Some(texts(&info.advertised)),
-        listen: texts(&info.listen),
-        ready: info.is_ready,
+        node: node.id().to_string(),
+        name: node.name().into(),
+        cluster: operator.cluster().into(),
+        addresses: texts(&own_addresses(node)),
+        advertised: Some(texts(&operator.advertised())),
+        listen: texts(&node.addresses()),
+        ready: operator.is_ready(),
         version: env!("CARGO_PKG_VERSION").into(),
     }
 }
 
 /// The node, the number of members by status, and what became of messages.
-pub(super) fn status(api: &impl NodeApi) -> json::Status {
-    let metrics = api.metrics();
+pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
+    let operator = node.operator();
     let members = metrics.members.iter();
     let classes = ["control", "gossip", "bulk"].into_iter().zip(&metrics.endpoint.classes);
     let transports = metrics.endpoint.carriers.iter();
     json::Status {
-        info: node(&api.info()),
+        info: self::node(node),
         members: members.map(|(status, count)| (member_status(*status), *count as u64)).collect(),
-        unreachable: count_unreachable(&api.members(), |id| api.reach(id)) as u64,
+        unreachable: count_unreachable(&node.gossip().members(), |id| MemberReach::of(node, id))
+            as u64,
         messages: classes.map(|(name, class)| (name.into(), messages(class))).collect(),
         transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),
         rejected: total(&metrics.endpoint.rejected),
         rejected_by_reason: by_reason(&metrics.endpoint.rejected),
-        refusals: api.refusals().iter().map(refusal).collect(),
-        ticket_expires: api.as_node().and_then(Node::ticket_expires).map(|end| end.to_string()),
-        certificate_expires: api
-            .as_node()
-            .and_then(Node::certificate_expires)
-            .map(|end| end.to_string()),
+        refusals: node.endpoint().recent_refusals().iter().map(refusal).collect(),
+        ticket_expires: operator.ticket_expires().map(|end| end.to_string()),
+        certificate_expires: operator.certificate_expires().map(|end| end.to_string()),
         rumors_lost: metrics.gossip.rumors_lost,
-        join_attempts: api.join_attempts().iter().map(join_attempt).collect(),
-        sources: api.sources().into_iter().map(source).collect(),
-        last_reload: api
+        join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),
+        sources: operator.sources().into_iter().map(source).collect(),
+        last_reload: operator
             .last_reload()
             .map(|last| json::ReloadOutcome { applied: last.is_applied, at: last.at.into() }),
     }
 }
 
-fn join_attempt(attempt: &JoinAttempt) -> json::JoinAttempt {
+pub(super) fn join_attempt(attempt: &JoinAttempt) -> json::JoinAttempt {
     json::JoinAttempt {
         address: attempt.address.to_string(),
         node: attempt.outcome.as_ref().ok().map(ToString::to_string),
@@ -110,7 +106,7 @@ fn round_trips(times: &Histogram) -> Option<json::RoundTrips> {
     })
 }
 
-fn refusal(refusal: &RecentRefusal) -> json::Refusal {
+pub(super) fn refusal(refusal: &RecentRefusal) -> json::Refusal {
     json::Refusal {
         address: refusal.addr.to_string(),
         node: refusal.node.map(|node| node.to_string()),

@@ -1,7 +1,10 @@
 //! Finds the member that has an id, an id with a given start, or a name.
 
+use hyper::StatusCode;
 use rumormill_gossip::MemberInfo;
 use rumormill_transport_api::{NodeId, excerpt};
+
+use crate::{Node, admin::response::HttpError};
 
 /// Why a text does not identify another member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +26,22 @@ pub(super) enum ResolveError {
     /// Several members.
     #[error("'{text}' may be any of {}; write an id", .which.join(", "))]
     Ambiguous { text: String, which: Vec<String> },
+}
+
+impl From<ResolveError> for HttpError {
+    fn from(error: ResolveError) -> Self {
+        match error {
+            ResolveError::NotFound { .. } => Self::new(StatusCode::NOT_FOUND, error),
+            _ => Self::bad_request(error),
+        }
+    }
+}
+
+/// Finds another member of a node. A name in a ticket counts before one that a member only claims.
+pub(super) fn find_member(node: &Node, text: &str) -> Result<NodeId, ResolveError> {
+    let name_in_ticket = |id| node.admitter().name_in_ticket(id);
+    let others = without_false_claims(text, node.id(), node.gossip().members(), name_in_ticket);
+    find(text, (node.id(), &node.name()), &others)
 }
 
 /// Returns the member with this id, known or not; with this name; or with an id that starts so.
@@ -47,7 +66,7 @@ pub(super) fn find(
 
 /// Removes the members that claim `name` although their ticket has another one, or although it is in the
 /// ticket of another node, which need not be live.
-pub(super) fn without_false_claims(
+fn without_false_claims(
     name: &str,
     us: NodeId,
     mut members: Vec<MemberInfo>,

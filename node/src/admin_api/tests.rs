@@ -1,4 +1,4 @@
-//! The admin API of a fake node, over real sockets.
+//! The admin API of a node, over real sockets.
 
 mod calls;
 mod released_bytes;
@@ -6,181 +6,37 @@ mod tokens;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{PeerStatus, RecentRefusal, RequestFailure, SendError};
-use rumormill_gossip::{
-    BroadcastError, Event, ForgetError, JoinError, MemberInfo, MemberStatus, RumorId,
-    RumorReceiver, Version,
-};
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_endpoint::PeerStatus;
+use rumormill_gossip::{Event, MemberInfo, MemberStatus, Version};
+use rumormill_transport_api::NodeId;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::{
-    sync::{broadcast, watch},
-    task::JoinSet,
-    time::timeout,
-};
+use tokio::{sync::broadcast, task::JoinSet, time::timeout};
 
 use super::{
     ListeningServer,
-    node_api::{MemberReach, NodeApi, NodeInfo},
+    members_json::{self, MemberReach},
 };
 use crate::{
-    Node,
-    admin::{AdminAddr, Client, ClientError, server::AdminServer},
+    Node, NodeBuilder,
+    admin::{AdminAddr, Client, ClientError, response::line, server::AdminServer},
     config,
-    config::{AdminTokens, Admission, Config},
-    node::{JoinAttempt, LastReload, Metrics, ShutdownReport, StartError},
+    config::{Admission, Config},
+    node::StartError,
 };
 
-/// A node without other members, whose members and events are made up.
-#[derive(Clone)]
-struct FakeNode {
+/// A node with its members, its admin server, and a client.
+pub(super) struct Fixture {
     node: Node,
-    members: Arc<Vec<MemberInfo>>,
+    /// They are called `member 0` and so on.
+    peers: Vec<Node>,
+    /// The membership events that the server records. It takes `member(0)` for the only member there.
     events: broadcast::Sender<Event>,
-    refusal: Arc<OnceLock<RecentRefusal>>,
-}
-
-impl NodeApi for FakeNode {
-    fn info(&self) -> NodeInfo {
-        NodeApi::info(&self.node)
-    }
-
-    fn members(&self) -> Vec<MemberInfo> {
-        self.members.to_vec()
-    }
-
-    fn state(&self) -> &rumormill_state::ClusterState {
-        self.node.state()
-    }
-
-    fn reach(&self, member: NodeId) -> MemberReach {
-        let mut peer = PeerStatus::default();
-        let addr = |text: &str| text.parse().unwrap();
-        match self.members.iter().position(|it| it.node == member) {
-            Some(0) => {
-                peer.route = Some(addr("tcp://10.0.0.1:7946"));
-                peer.round_trip = Some(Duration::from_micros(1500));
-            }
-            Some(1) => {
-                peer.route = Some(addr(&format!("relay://{}", self.members[0].node)));
-                peer.is_relayed = true;
-            }
-            Some(2) => {
-                let failures = ["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"];
-                peer.failures = failures.map(|it| (addr(it), "\u{1b}[2J".into())).into();
-            }
-            _ => peer.failures = vec![(addr("tcp://10.0.0.1:7946"), "refused".into())],
-        }
-        MemberReach {
-            peer: Some(peer),
-            status_age: Some(Duration::from_secs(60)),
-            reported_by: None,
-        }
-    }
-
-    fn metrics(&self) -> Metrics {
-        released_bytes::with_counts(self.node.metrics())
-    }
-
-    fn last_reload(&self) -> Option<LastReload> {
-        self.node.last_reload()
-    }
-
-    fn join_attempts(&self) -> Vec<JoinAttempt> {
-        released_bytes::join_attempts()
-    }
-
-    fn refusals(&self) -> Vec<RecentRefusal> {
-        self.refusal.get().cloned().into_iter().collect()
-    }
-
-    fn tokens(&self) -> watch::Receiver<AdminTokens> {
-        self.node.admin_tokens()
-    }
-
-    fn origins(&self) -> Vec<Box<str>> {
-        Vec::new()
-    }
-
-    fn max_message(&self) -> usize {
-        1000
-    }
-
-    fn events(&self) -> broadcast::Receiver<Event> {
-        self.events.subscribe()
-    }
-
-    fn rumors(&self) -> Option<RumorReceiver> {
-        NodeApi::rumors(&self.node)
-    }
-
-    fn topic(&self, name: &str) -> Result<crate::Topic, rumormill_gossip::TopicError> {
-        self.node.topic(name)
-    }
-
-    async fn broadcast(&self, bytes: Bytes) -> Result<RumorId, BroadcastError> {
-        match &*bytes {
-            b"full" => Err(BroadcastError::Full { wait: Duration::from_millis(1500) }),
-            _ => self.node.broadcast(bytes).await,
-        }
-    }
-
-    fn send(&self, to: NodeId, _: Bytes) -> Result<(), SendError> {
-        if self.members.iter().any(|member| member.node == to) {
-            Ok(())
-        } else {
-            Err(SendError::UnknownPeer)
-        }
-    }
-
-    async fn request(
-        &self,
-        _: NodeId,
-        bytes: Bytes,
-        deadline: Duration,
-    ) -> Result<Bytes, RequestFailure> {
-        match &*bytes {
-            b"wait" => timeout(deadline, std::future::pending())
-                .await
-                .unwrap_or(Err(RequestFailure::Timeout)),
-            _ => Ok(bytes),
-        }
-    }
-
-    fn protocols(&self) -> &rumormill_protocol::Protocols {
-        self.node.protocols()
-    }
-
-    fn check_addr(&self, addr: &Addr) -> Result<(), rumormill_registry::Error> {
-        NodeApi::check_addr(&self.node, addr)
-    }
-
-    async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
-        self.node.join(addr).await
-    }
-
-    async fn forget(&self, node: NodeId) -> Result<(), ForgetError> {
-        let member = self.members.iter().find(|member| member.node == node);
-        match member.ok_or(ForgetError::Unknown)?.standing {
-            status if status.is_live() => Err(ForgetError::Live { status }),
-            _ => Ok(()),
-        }
-    }
-
-    async fn leave(&self) -> ShutdownReport {
-        self.node.leave().await
-    }
-}
-
-/// A fake node, its admin server, and a client.
-struct Fixture {
-    fake_node: FakeNode,
     admin: AdminServer,
     client: Client,
     socket: PathBuf,
@@ -188,26 +44,51 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn with(members: usize) -> Self {
-        Self::of((0..members).map(member).collect()).await
-    }
-
-    async fn of(members: Vec<MemberInfo>) -> Self {
+    pub(super) async fn with(peers: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("admin.sock");
-        let (node, _inbox) = Node::start(Config::new("admin", Admission::Open)).await.unwrap();
-        let members = Arc::new(members);
-        let (events, refusal) = (broadcast::Sender::new(64), Arc::default());
-        let fake_node = FakeNode { node, members, events, refusal };
+        let node = builder().start().await.unwrap();
         let config = config::Admin { socket: Some(socket.clone()), ..config::Admin::default() };
-        let target = fake_node.clone();
         let admin = ListeningServer::listen(&config).await.unwrap();
-        let admin = admin.serve(move || Some(target.clone()));
+        let events = broadcast::Sender::new(64);
+        let log = admin.record(&node, events.subscribe(), || vec![member(0)]);
+        let target = node.clone();
+        let admin = admin.serve_with_log(move || Some(target.clone().into()), log);
         let client = Client::new(AdminAddr::Socket(socket.clone())).with_deadline(DEADLINE);
-        Self { fake_node, admin, client, socket, _directory: directory }
+        let mut fixture =
+            Self { node, peers: Vec::new(), events, admin, client, socket, _directory: directory };
+        for number in 0..peers {
+            fixture.add_peer(&format!("member {number}")).await;
+        }
+        fixture
     }
 
-    async fn refused(&self, method: &str, path: &str, body: &str) -> (u16, String) {
+    /// Joins a new node, which replies to each request with its bytes, unless they are `wait`.
+    async fn add_peer(&mut self, name: &str) {
+        let builder = builder().name(name).listen("tcp://127.0.0.1:0");
+        let (peer, mut inbox) = builder.start_with_inbox().await.unwrap();
+        let weak = peer.downgrade();
+        tokio::spawn(async move {
+            while let Some(message) = inbox.recv().await {
+                if let Some(peer) = weak.upgrade().filter(|_| message.bytes != "wait") {
+                    peer.reply(&message, message.bytes.clone()).unwrap();
+                }
+            }
+        });
+        let addr = peer.addresses()[0].to_string().replace(':', "%3A").replace('/', "%2F");
+        let joined = self.client.post_json(&format!("/join?addr={addr}"), "").await.unwrap();
+        assert_eq!(joined["node"], peer.id().to_string());
+        wait_for_status(&self.node, peer.id(), MemberStatus::Alive).await;
+        wait_for_status(&peer, self.node.id(), MemberStatus::Alive).await;
+        self.peers.push(peer);
+    }
+
+    async fn let_leave(&self, peer: usize) {
+        self.peers[peer].leave().await;
+        wait_for_status(&self.node, self.peers[peer].id(), MemberStatus::Left).await;
+    }
+
+    pub(super) async fn refused(&self, method: &str, path: &str, body: &str) -> (u16, String) {
         let body = body.to_owned();
         let response = match method {
             "GET" => self.client.get(path).await,
@@ -220,6 +101,46 @@ impl Fixture {
     }
 }
 
+fn builder() -> NodeBuilder {
+    let builder = Node::builder("admin", crate::Admission::Open);
+    builder.set("reach.loopback", true).set("endpoint.max_message", "64KiB")
+}
+
+async fn wait_for_status(node: &Node, member: NodeId, status: MemberStatus) {
+    let has_status = |other: &MemberInfo| other.node == member && other.standing == status;
+    timeout(DEADLINE, node.wait_for_members(|members| members.iter().any(has_status)))
+        .await
+        .unwrap();
+}
+
+/// Returns how a made-up member is reached: directly, through a relay, not at all, or perhaps.
+fn reach(id: NodeId) -> MemberReach {
+    let mut peer = PeerStatus::default();
+    let addr = |text: &str| text.parse().unwrap();
+    match (0..3).position(|number| member(number).node == id) {
+        Some(0) => {
+            peer.route = Some(addr("tcp://10.0.0.1:7946"));
+            peer.round_trip = Some(Duration::from_micros(1500));
+        }
+        Some(1) => {
+            peer.route = Some(addr(&format!("relay://{}", member(0).node)));
+            peer.is_relayed = true;
+        }
+        Some(2) => {
+            let failures = ["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"];
+            peer.failures = failures.map(|it| (addr(it), "\u{1b}[2J".into())).into();
+        }
+        _ => peer.failures = vec![(addr("tcp://10.0.0.1:7946"), "refused".into())],
+    }
+    MemberReach { peer: Some(peer), status_age: Some(Duration::from_secs(60)), reported_by: None }
+}
+
+/// Returns the response to `/members` of a node that has these made-up members.
+fn members_line(node: &Node, others: &[MemberInfo]) -> String {
+    line(&members_json::members(node, others, reach))
+}
+
+/// Returns a made-up member.
 fn member(number: usize) -> MemberInfo {
     let mut id = [7; 32];
     id[..8].copy_from_slice(&(number as u64).to_be_bytes());
@@ -241,31 +162,36 @@ fn event(lines: Bytes) -> Value {
 
 #[tokio::test]
 async fn every_route_answers() {
-    let fixture = Fixture::with(3).await;
-    let Fixture { client, fake_node, .. } = &fixture;
+    let fixture = Fixture::with(2).await;
+    let Fixture { client, peers, .. } = &fixture;
+    fixture.node.ready().await;
     assert_eq!(client.get("/healthz").await.unwrap(), "ok\n");
-    assert_eq!(client.get("/readyz").await.is_ok(), fake_node.node.is_ready());
+    assert_eq!(client.get("/readyz").await.unwrap(), "ready\n");
     let node = client.get_json("/node").await.unwrap();
     assert_eq!(
         (&node["node"], &node["cluster"]),
-        (&json!(fake_node.node.id().to_string()), &json!("admin"))
+        (&json!(fixture.node.id().to_string()), &json!("admin"))
     );
-    assert_eq!(client.get_json("/status").await.unwrap()["members"]["alive"], 0);
+    assert_eq!(client.get_json("/status").await.unwrap()["members"]["alive"], 2);
     let page = client.get("/metrics").await.unwrap();
     let page = std::str::from_utf8(&page).unwrap();
     assert!(page.contains("\nrumormill_ready ") && page.contains("\nrumormill_admin_conns 1\n"));
     let rumor = client.post_json("/broadcast", "hello").await.unwrap();
     assert_eq!((&rumor["number"], &rumor["origin"]), (&json!(1), &node["node"]));
     let sent = client.post_json("/send?to=member%201", "hello").await.unwrap();
-    assert_eq!((&sent["to"], &sent["bytes"]), (&json!(member(1).node.to_string()), &json!(5)));
+    assert_eq!((&sent["to"], &sent["bytes"]), (&json!(peers[1].id().to_string()), &json!(5)));
     let bytes: &[u8] = b"\0\xff\x1b";
-    assert_eq!(client.post("/request?to=member%202", bytes).await.unwrap(), bytes);
+    assert_eq!(client.post("/request?to=member%200&deadline=1m", bytes).await.unwrap(), bytes);
+    let members = client.get_json("/members").await.unwrap();
+    let first = members.as_array().unwrap().iter().find(|member| member["name"] == "member 0");
+    let reach = ["reachable", "transport"].map(|key| first.unwrap()[key].clone());
+    assert_eq!(reach, [json!(true), json!("tcp")]);
 }
 
 #[tokio::test]
 async fn members_are_listed_by_id_including_the_node_itself() {
-    let fixture = Fixture::with(1000).await;
-    let raw = fixture.client.get("/members").await.unwrap();
+    let node = builder().start().await.unwrap();
+    let raw = members_line(&node, &Vec::from_iter((0..1000).map(member))).into_bytes();
     assert!(!raw[..raw.len() - 1].iter().any(u8::is_ascii_control), "it steers no terminal");
     let members: Value = serde_json::from_slice(&raw).unwrap();
     let ids: Vec<NodeId> = members
@@ -277,25 +203,26 @@ async fn members_are_listed_by_id_including_the_node_itself() {
     assert!(ids.len() == 1001 && ids.is_sorted());
     let own: Vec<_> = members.as_array().unwrap().iter().filter(|it| it["self"] == true).collect();
     assert_eq!(own.len(), 1);
-    assert_eq!(own[0]["node"], fixture.fake_node.node.id().to_string());
+    assert_eq!(own[0]["node"], node.id().to_string());
     let fields = |member: &Value| member.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     assert!(members.as_array().unwrap().iter().all(|member| fields(member) == fields(own[0])));
     assert_eq!(members[0]["metadata"], json!({ "text": "\u{1b}[2J", "base64": null }));
 }
 
 #[tokio::test]
-async fn forget_prefers_the_failed_one_of_two_members_with_a_name() {
-    let mut gone = member(9);
-    (gone.name, gone.standing) = ("member 1".into(), MemberStatus::Failed);
-    let fixture = Fixture::of([member(1), gone.clone()].into()).await;
-    let forgotten = fixture.client.post_json("/forget?node=member%201", "").await.unwrap();
-    assert_eq!(forgotten, json!({ "node": gone.node.to_string(), "name": "member 1" }));
+async fn forget_prefers_the_one_that_is_gone_of_two_members_with_a_name() {
+    let mut fixture = Fixture::with(1).await;
+    fixture.let_leave(0).await;
+    fixture.add_peer("member 0").await;
+    let forgotten = fixture.client.post_json("/forget?node=member%200", "").await.unwrap();
+    assert_eq!(forgotten, json!({ "node": fixture.peers[0].id().to_string(), "name": "member 0" }));
 }
 
 #[tokio::test]
 async fn members_tell_how_they_are_reached_or_why_not() {
-    let fixture = Fixture::with(4).await;
-    let members = fixture.client.get_json("/members").await.unwrap();
+    let node = builder().start().await.unwrap();
+    let made_up = [0, 1, 2, 3].map(member);
+    let members: Value = serde_json::from_str(&members_line(&node, &made_up)).unwrap();
     let others: Vec<_> =
         members.as_array().unwrap().iter().filter(|member| member["self"] == false).collect();
     let fields =
@@ -309,27 +236,41 @@ async fn members_tell_how_they_are_reached_or_why_not() {
     let failure = json!({ "address": "tcp://10.0.0.1:7946", "reason": "\u{1b}[2J" });
     assert_eq!(others[2]["failures"][0], failure);
     assert_eq!(fields(3)[0], Value::Null, "another address may lead to it");
-    assert_eq!(fixture.client.get_json("/status").await.unwrap()["unreachable"], 1);
+    assert_eq!(members_json::count_unreachable(&made_up, reach), 1);
 }
 
 #[tokio::test]
 async fn errors_have_an_http_status_and_a_hint() {
-    let fixture = Fixture::with(3).await;
-    let (unknown, long, huge) = (NodeId([9; 32]), "x".repeat(1001), "x".repeat(8 << 20));
+    let fixture = Fixture::with(2).await;
+    let unknown = NodeId([9; 32]);
+    let long = "x".repeat((64 << 10) + 1);
+    let huge = "x".repeat(8 << 20);
     for (method, path, body, status, expected) in [
         ("GET", "/nothing", "", 404, "there are GET /healthz, "),
         ("POST", "/members", "", 405, "takes GET"),
         ("GET", "/leave", "", 405, "takes POST"),
         ("POST", "/send", "", 400, "to is missing"),
+        ("POST", "/send?to=", "", 400, "to is missing"),
+        ("POST", "/send?to=a&to=b", "", 400, "twice"),
+        ("POST", "/send?to=%FF", "", 400, "not UTF-8"),
+        ("POST", "/send?to=a&%1b[2J=x", "", 400, "'%1b[2J' is not known here"),
+        ("POST", "/request?to=a&deadline=0s", "", 400, "such as"),
+        ("POST", "/request?to=a&deadline=1000000h", "", 400, "such as"),
+        ("POST", "/request?to=a&deadline=5", "", 400, "such as"),
+        ("POST", "/forget", "", 400, "node is missing"),
+        ("POST", "/reload?dry_run=maybe", "", 400, "true or false"),
+        ("POST", "/join?addr=nowhere", "", 400, "addr: "),
+        ("POST", "/invite?seconds=0", "", 400, "1 second to 30 days"),
+        ("GET", "/events?history=", "", 400, "a whole number"),
+        ("GET", "/events?history=-1", "", 400, "a whole number"),
         ("POST", "/send?to=nobody", "", 404, "no member is called 'nobody'"),
         ("POST", &*format!("/send?to={unknown}"), "", 404, "no such member is known"),
-        ("POST", "/request?to=member%200&deadline=1ms", "wait", 504, "no reply came in time"),
+        ("POST", "/request?to=member%200&deadline=200ms", "wait", 504, "no reply came in time"),
         ("POST", "/broadcast?topic=a%20b", "", 400, "is no name of a topic"),
         ("GET", "/events?topic=", "", 400, "is no name of a topic"),
         ("GET", "/events?topic=a&history=1", "", 400, "keeps no history"),
-        ("POST", "/broadcast", "full", 429, "try again in 1.5s"),
-        ("POST", "/broadcast", &long, 413, "1000 bytes, which is the limit"),
-        ("POST", "/broadcast", &huge, 413, "1000 bytes, which is the limit"),
+        ("POST", "/broadcast", &long, 413, "65536 bytes, which is the limit"),
+        ("POST", "/broadcast", &huge, 413, "65536 bytes, which is the limit"),
         ("POST", "/members", &huge, 405, "takes GET"),
         ("POST", "/join?addr=carrier-pigeon://roof", "", 400, "carrier-pigeon"),
         ("POST", "/join?addr=stdio:///bin/sh", "", 400, "stdio"),
@@ -379,12 +320,12 @@ async fn event_stream_starts_with_the_node_and_finishes_with_end() {
     assert_eq!((&head["event"], &head["cluster"]), (&json!("node"), &json!("admin")));
     assert!(head["at_ms"].is_u64());
     assert_eq!(head["members"].as_array().map(Vec::len), Some(2), "one other, and itself");
-    fixture.fake_node.events.send(Event::Joined(member(0).node)).unwrap();
+    fixture.events.send(Event::Joined(member(0).node)).unwrap();
     let joined = event(lines.next().await.unwrap());
     assert_eq!((&joined["event"], &joined["name"]), (&json!("joined"), &json!("member 0")));
     assert_eq!(joined["addresses"], json!(["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"]));
     // The next event is about a node that is no member.
-    fixture.fake_node.events.send(Event::Left(member(1).node)).unwrap();
+    fixture.events.send(Event::Left(member(1).node)).unwrap();
     let left = event(lines.next().await.unwrap());
     let fields = ["event", "name", "addresses"].map(|key| left.get(key).cloned());
     assert_eq!(fields, [json!("left"), Value::Null, Value::Null].map(Some));
@@ -430,7 +371,7 @@ async fn history_begins_with_the_last_events_and_their_times() {
     let node = member(0).node;
     let mut times = Vec::new();
     for sent in [Event::Joined(node), Event::Updated(node), Event::Left(node)] {
-        fixture.fake_node.events.send(sent).unwrap();
+        fixture.events.send(sent).unwrap();
         let received = event(all.next().await.unwrap());
         times.push((
             received["event"].clone(),
@@ -440,7 +381,7 @@ async fn history_begins_with_the_last_events_and_their_times() {
     }
     let mut late = fixture.client.follow("/events?history=2").await.unwrap();
     assert_eq!(event(late.next().await.unwrap())["event"], "node");
-    fixture.fake_node.events.send(Event::Returned(node)).unwrap();
+    fixture.events.send(Event::Returned(node)).unwrap();
     for expected in &times[1..] {
         let received = event(late.next().await.unwrap());
         let received =
@@ -459,7 +400,7 @@ async fn a_slow_client_misses_the_oldest_events_and_learns_how_many() {
     assert_eq!(event(lines.next().await.unwrap())["event"], "node");
     let all = 100_000;
     for _ in 0..all / 50 {
-        (0..50).for_each(|_| _ = fixture.fake_node.events.send(Event::Joined(member(0).node)));
+        (0..50).for_each(|_| _ = fixture.events.send(Event::Joined(member(0).node)));
         tokio::task::yield_now().await;
     }
     let (mut received, mut missed) = (0, 0);
@@ -471,7 +412,7 @@ async fn a_slow_client_misses_the_oldest_events_and_learns_how_many() {
             other => panic!("{other}"),
         }
     }
-    assert!(0 < missed && 0 < received && received + missed == all, "{received} and {missed}");
+    assert!(missed > 0 && received > 0 && received + missed == all, "{received} and {missed}");
     let page = fixture.client.get("/metrics").await.unwrap();
     let counted = format!("\nrumormill_admin_missed_total {missed}\n");
     assert!(std::str::from_utf8(&page).unwrap().contains(&counted));
@@ -497,7 +438,7 @@ async fn event_streams_are_limited_and_permits_are_returned() {
 
 #[tokio::test]
 async fn a_thousand_requests_at_once_are_all_answered() {
-    let fixture = Fixture::with(50).await;
+    let fixture = Fixture::with(2).await;
     let mut requests = JoinSet::new();
     for number in 0..1000 {
         let client = fixture.client.clone();

@@ -82,7 +82,7 @@ async fn an_address_does_not_wait_behind_a_name_not_even_for_its_retries() {
     let (join_loop, mut is_ready) = join_loop(&node, &["down", "late-seed"], Vec::new());
     tokio::spawn(join_loop.run());
     assert!(timeout(4 * SECOND, is_ready.wait_for(|it| *it)).await.is_err());
-    let is_slow = |attempt: &crate::node::JoinAttempt| {
+    let is_slow = |attempt: &JoinAttempt| {
         attempt.outcome.as_ref().is_err_and(|why| why.contains("still waiting"))
     };
     assert!(

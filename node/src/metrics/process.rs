@@ -181,7 +181,6 @@ mod linux {
     /// system's clock is set.
     fn start_time(uptime: Duration) -> Option<SystemTime> {
         static STARTED: OnceLock<Option<SystemTime>> = OnceLock::new();
-        static LAST_RELOAD: Mutex<Option<LastReload>> = Mutex::new(None);
         *STARTED.get_or_init(|| SystemTime::now().checked_sub(uptime))
     }
 

@@ -13,11 +13,17 @@ use rumormill_gossip::{Event, Gap, MemberStatus, RumorEvent, Version};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Histogram, NodeId, json_line};
 
-use super::{DEADLINE, Fixture, member};
+use super::{DEADLINE, Fixture, builder, event, member, members_line, reach};
 use crate::{
     Node,
-    admin_api::event_log::{LoggedEvent, LoggedKind, Source},
+    admin::response::line,
+    admin_api::{
+        event_log::{LoggedEvent, LoggedKind, Source},
+        members_json::count_unreachable,
+        node_json,
+    },
     config::{Admission, Config, Difference, Value},
+    json,
     node::{JoinAttempt, Metrics},
 };
 
@@ -25,41 +31,49 @@ use crate::{
 async fn responses_have_the_released_bytes() {
     let mut failed = member(3);
     (failed.standing, failed.metadata) = (MemberStatus::Failed, Some(Bytes::from_static(b"\xff")));
-    let fixture = Fixture::of([member(0), member(1), member(2), failed].into()).await;
-    let node = &fixture.fake_node.node;
+    let made_up = [member(0), member(1), member(2), failed];
+    let fixture = Fixture::with(0).await;
+    let Fixture { node, client, admin, .. } = &fixture;
     node.ready().await;
-    fixture.fake_node.refusal.set(refusal(node).await).unwrap();
-    node.reload_failed();
+    node.operator().reload_failed();
     let change = || Difference { key: "a".into(), from: None, to: Some(Value::Number("7".into())) };
-    let mut reloads = fixture.admin.hooks().reloads();
+    let mut reloads = admin.hooks().reloads();
     tokio::spawn(async move { reloads.recv().await.unwrap().answer.send(Ok(vec![change()])) });
 
-    let mut lines = Vec::new();
-    for path in ["/node", "/members", "/status"] {
-        lines.push(fixture.client.get(path).await.unwrap());
-    }
+    let status = json::Status {
+        unreachable: count_unreachable(&made_up, reach) as u64,
+        refusals: vec![node_json::refusal(&refusal().await)],
+        join_attempts: join_attempts().iter().map(node_json::join_attempt).collect(),
+        ..node_json::status(node, &with_counts(node.operator().metrics()))
+    };
+    // The made-up members have low ids, so the node itself is the last one.
+    let members = members_line(node, &made_up);
+    let mut lines = vec![client.get("/node").await.unwrap(), members.into(), line(&status).into()];
     for result in [Ok(vec![change()]), Err("wrong".into())] {
-        fixture.admin.hooks().record_reload(result);
-        lines.push(fixture.client.get("/process").await.unwrap());
+        admin.hooks().record_reload(result);
+        lines.push(client.get("/process").await.unwrap());
     }
-    let posts = ["/broadcast", "/send?to=member%201", "/forget?node=member%203", "/reload"];
-    for path in posts.into_iter().chain(["/leave"]) {
-        lines.push(fixture.client.post(path, "hello").await.unwrap());
+    lines.push(client.post("/broadcast", "hello").await.unwrap());
+    lines.push(send_and_forget().await.into());
+    for path in ["/reload", "/leave"] {
+        lines.push(client.post(path, "hello").await.unwrap());
     }
     let text = String::from_utf8(lines.concat()).unwrap().replace(&node.id().to_string(), "OWN");
-    // The fake members have low ids, so the node itself is the last one.
     assert_lines(&masked(&text), include_str!("responses.jsonl"));
 }
 
 #[tokio::test]
 async fn events_have_the_released_bytes() {
-    let mut fixture = Fixture::with(1).await;
-    let own = fixture.fake_node.node.clone();
+    let mut fixture = Fixture::with(0).await;
+    let own = fixture.node.clone();
     own.ready().await;
     let mut stream = fixture.client.follow("/events?max_payload=4").await.unwrap();
-    let mut lines = vec![stream.next().await.unwrap()];
+    let mut head = event(stream.next().await.unwrap());
+    assert_eq!(head["members"], event(members_line(&own, &[]).into()));
+    head["members"] = event(members_line(&own, &[member(0)]).into());
+    let mut lines = vec![Bytes::from(json_line(&head))];
     for event in member_events() {
-        fixture.fake_node.events.send(event).unwrap();
+        fixture.events.send(event).unwrap();
         lines.push(stream.next().await.unwrap());
     }
     for (bytes, question) in [("café".as_bytes(), None), (b"\xff\0\0\0\0", Some(1))] {
@@ -137,8 +151,22 @@ fn responses_of_brokers_have_the_released_bytes() {
     assert_lines(&text, include_str!("broker.jsonl"));
 }
 
+/// Returns the responses to `/send` and `/forget`, with the ids of made-up members for those of the peers.
+async fn send_and_forget() -> String {
+    let mut fixture = Fixture::with(0).await;
+    fixture.add_peer("member 1").await;
+    fixture.add_peer("member 3").await;
+    let sent = fixture.client.post("/send?to=member%201", "hello").await.unwrap();
+    fixture.let_leave(1).await;
+    let forgotten = fixture.client.post("/forget?node=member%203", "").await.unwrap();
+    let text = String::from_utf8([sent, forgotten].concat()).unwrap();
+    fixture.peers.iter().zip([1, 3]).fold(text, |text, (peer, number)| {
+        text.replace(&peer.id().to_string(), &member(number).node.to_string())
+    })
+}
+
 /// Returns the metrics with a different count in each field that `/status` shows.
-pub(super) fn with_counts(mut metrics: Metrics) -> Metrics {
+fn with_counts(mut metrics: Metrics) -> Metrics {
     metrics.members.iter_mut().zip(0..).for_each(|((_, count), number)| *count = number);
     metrics.gossip.rumors_lost = 4;
     metrics.endpoint.rejected = vec![(Rejected::Forged, 5), (Rejected::Replayed, 0)];
@@ -163,28 +191,31 @@ pub(super) fn with_counts(mut metrics: Metrics) -> Metrics {
 }
 
 /// Returns a refusal with fixed values. Only an endpoint can make one.
-async fn refusal(node: &Node) -> RecentRefusal {
+async fn refusal() -> RecentRefusal {
     let key = SecretKey::generate();
     let mut config = Config::new("admin", Admission::Nodes([key.node()].into()));
     config.listen = vec!["tcp://127.0.0.1:0".parse().unwrap()];
     let (stranger, _inbox) = Node::start_as(key, config).await.unwrap();
-    node.join(&stranger.addresses()[0]).await.unwrap_err();
+    let node = builder().join_all(stranger.addresses()).start().await.unwrap();
     let recorded = async {
         loop {
-            match stranger.endpoint().recent_refusals().pop() {
+            let refusal = stranger.endpoint().recent_refusals().pop();
+            match refusal.filter(|_| !node.operator().join_attempts().is_empty()) {
                 Some(refusal) => break refusal,
                 None => tokio::task::yield_now().await,
             }
         }
     };
     let mut refusal = tokio::time::timeout(DEADLINE, recorded).await.unwrap();
+    let status = |node: &Node| node_json::status(node, &node.operator().metrics());
+    assert!(!status(&stranger).refusals.is_empty() && !status(&node).join_attempts.is_empty());
     (refusal.addr, refusal.node) = ("tcp://10.0.0.1:1".parse().unwrap(), Some(FIRST));
     (refusal.is_by_peer, refusal.reason) = (true, "no ticket".into());
     (refusal.count, refusal.age) = (2, Duration::from_secs(3));
     refusal
 }
 
-pub(super) fn join_attempts() -> Vec<JoinAttempt> {
+fn join_attempts() -> Vec<JoinAttempt> {
     let address = || "tcp://10.0.0.1:1".parse().unwrap();
     let outcomes = [Ok(FIRST), Err("refused".into())];
     outcomes.map(|outcome| JoinAttempt { address: address(), at: time(), outcome }).into()

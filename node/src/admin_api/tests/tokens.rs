@@ -79,7 +79,8 @@ impl MemoryServer {
     async fn of(node: Node) -> Self {
         let (server, _) = AdminServer::listen(&config::Admin::default()).await.unwrap();
         let log = watch::Sender::new(EventLog::default());
-        let handler = Handler::new(move || Some(node.clone()), server.hooks(), log.subscribe());
+        let handler =
+            Handler::new(move || Some(node.clone().into()), server.hooks(), log.subscribe());
         let (conns, accepted) = mpsc::channel(1024);
         tokio::spawn(serve(MemoryListener(accepted), Arc::new(handler), server.shutdown()));
         Self { conns, _server: server, _log: log }

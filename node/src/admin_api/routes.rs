@@ -1,0 +1,118 @@
+//! The routes of the admin API: each path with its method and its handler.
+
+#[cfg(feature = "broker")]
+mod broker;
+mod events;
+mod members;
+mod messages;
+mod process;
+
+use std::{future::ready, pin::Pin};
+
+use hyper::{Method, StatusCode};
+
+use super::handler::{Reply, Request};
+use crate::admin::response::HttpError;
+
+/// The handler of a route.
+type Handle = for<'a> fn(Request<'a>) -> Handling<'a>;
+type Handling<'a> = Pin<Box<dyn Future<Output = Reply> + Send + 'a>>;
+
+/// The method, the path, an example of the query, and the handler.
+const ROUTES: &[(&str, &str, &str, Handle)] = &[
+    ("GET", "/healthz", "", |request| at_once(process::health(&request))),
+    ("GET", "/readyz", "", |request| at_once(process::ready(&request))),
+    ("GET", "/node", "", |request| at_once(members::node(&request))),
+    ("GET", "/members", "", |request| Box::pin(members::list(request))),
+    ("GET", "/status", "", |request| Box::pin(members::status(request))),
+    ("GET", "/metrics", "", |request| Box::pin(process::metrics(request))),
+    ("GET", "/process", "", |request| at_once(process::describe(&request))),
+    #[cfg(feature = "broker")]
+    ("GET", "/topics", "", |request| Box::pin(broker::topics(request))),
+    #[cfg(feature = "broker")]
+    ("GET", "/conns", "", |request| Box::pin(broker::conns(request))),
+    #[cfg(feature = "broker")]
+    ("GET", "/brokers", "", |request| Box::pin(broker::list(request))),
+    ("GET", "/events", "?history=0", |request| at_once(events::follow(request))),
+    ("POST", "/broadcast", "", |request| Box::pin(messages::broadcast(request))),
+    ("POST", "/send", "?to=NODE", |request| Box::pin(messages::send(request))),
+    ("POST", "/request", "?to=NODE&deadline=5s", |request| Box::pin(messages::request(request))),
+    ("POST", "/call", "?to=NODE&protocol=NAME&deadline=5s", |request| {
+        Box::pin(messages::call(request))
+    }),
+    ("POST", "/join", "?addr=ADDR", |request| Box::pin(members::join(request))),
+    ("POST", "/forget", "?node=NODE", |request| Box::pin(members::forget(request))),
+    ("POST", "/tags", "", |request| Box::pin(members::tags(request))),
+    ("POST", "/invite", "?seconds=3600", |request| at_once(members::invite(request))),
+    ("POST", "/remove", "?node=NODE", |request| Box::pin(members::remove(request))),
+    ("POST", "/leave", "", |request| Box::pin(process::leave(request))),
+    ("POST", "/reload", "?dry_run=true", |request| Box::pin(process::reload(request))),
+];
+
+/// Returns the handler of a request.
+pub(super) fn find(method: &Method, path: &str) -> Result<Handle, HttpError> {
+    let route = ROUTES.iter().find(|(_, known, ..)| *known == path);
+    let &(allowed, _, _, handle) = route.ok_or_else(no_such_path)?;
+    if method == allowed || (method == Method::HEAD && allowed == "GET") {
+        Ok(handle)
+    } else {
+        Err(HttpError::method_not_allowed(if allowed == "GET" { "GET, HEAD" } else { allowed }))
+    }
+}
+
+/// Whether a path needs no token, since it reveals only that the process runs and is ready.
+pub(super) fn is_open(path: &str) -> bool {
+    matches!(path, "/healthz" | "/readyz")
+}
+
+fn at_once<'a>(reply: Reply) -> Handling<'a> {
+    Box::pin(ready(reply))
+}
+
+fn no_such_path() -> HttpError {
+    let routes: Vec<_> =
+        ROUTES.iter().map(|(method, path, query, _)| format!("{method} {path}{query}")).collect();
+    HttpError::new(StatusCode::NOT_FOUND, format!("no such path; there are {}", routes.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::header::ALLOW;
+
+    use super::*;
+
+    #[test]
+    fn a_path_has_its_method() {
+        assert!(
+            find(&Method::GET, "/members").is_ok() && find(&Method::POST, "/broadcast").is_ok()
+        );
+        assert!(find(&Method::HEAD, "/healthz").is_ok());
+        let allowed = |method, path| {
+            find(&method, path).unwrap_err().into_response().headers()[ALLOW].clone()
+        };
+        assert_eq!(allowed(Method::GET, "/leave"), "POST");
+        assert_eq!(allowed(Method::POST, "/metrics"), "GET, HEAD");
+        assert_eq!(allowed(Method::DELETE, "/leave"), "POST");
+        for unknown in ["/", "", "/members/", "//members", "/MEMBERS", "/metrics/x", "*"] {
+            let listed = format!("{:?}", find(&Method::GET, unknown).unwrap_err());
+            assert!(listed.contains("GET /members,") && listed.contains("POST /send?to=NODE,"));
+        }
+    }
+
+    #[test]
+    fn only_health_checks_need_no_token() {
+        let open: Vec<_> =
+            ROUTES.iter().map(|route| route.1).filter(|path| is_open(path)).collect();
+        assert_eq!(open, ["/healthz", "/readyz"]);
+    }
+
+    #[tokio::test]
+    async fn each_route_refuses_an_unknown_parameter() {
+        let fixture = crate::admin_api::tests::Fixture::with(0).await;
+        for (method, path, query, _) in ROUTES {
+            let query = query.trim_start_matches('?').replace("ADDR", "tcp://127.0.0.1:1");
+            let refused = fixture.refused(method, &format!("{path}?{query}&now"), "").await;
+            assert_eq!(refused, (400, "'now' is not known here".into()), "{path}");
+        }
+    }
+}

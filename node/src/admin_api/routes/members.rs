@@ -1,0 +1,166 @@
+//! The routes that show the node and its members, and that change who is a member.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use hyper::StatusCode;
+use rumormill_gossip::{ForgetError, JoinError, MemberInfo};
+use rumormill_state::StateError;
+use rumormill_transport_api::{Addr, AddrUse, NodeId, excerpt, with_causes};
+use tokio::time::timeout;
+
+use super::{Reply, Request};
+use crate::{
+    admin::response::{HttpError, json_response},
+    admin_api::{
+        members_json, node_json,
+        resolve::{self, ResolveError, find_member},
+    },
+    json,
+    node::{Node, RemoveError},
+};
+
+pub(super) fn node(request: &Request<'_>) -> Reply {
+    Ok(json_response(&node_json::node(&request.node()?)))
+}
+
+pub(super) async fn list(request: Request<'_>) -> Reply {
+    let node = request.node()?;
+    let handler = request.handler;
+    handler.page(|| json_response(&members_json::of_node(&node, &handler.log))).await
+}
+
+pub(super) async fn status(request: Request<'_>) -> Reply {
+    let node = request.node()?;
+    request
+        .handler
+        .page(|| json_response(&node_json::status(&node, &node.operator().metrics())))
+        .await
+}
+
+pub(super) async fn join(mut request: Request<'_>) -> Reply {
+    let addr = request.query.required("addr")?.parse::<Addr>();
+    let addr = addr.map_err(|error| HttpError::bad_request(format!("addr: {error}")))?;
+    let node = request.node()?;
+    let _permit = request.handler.acquire_action().await?;
+    if node.operator().advertised().contains(&addr) || node.addresses().contains(&addr) {
+        let text = format!("{addr} is an address of this very node; choose another node");
+        return Err(HttpError::bad_request(text));
+    }
+    let checked = node.operator().registry().check_addr(&addr, AddrUse::DialReceived);
+    checked.map_err(|error| HttpError::bad_request(with_causes(&error)))?;
+    request.lift_deadline();
+    let joined = timeout(JOIN_TIMEOUT, node.gossip().join(&addr)).await;
+    let joined = joined.map_err(|_| {
+        HttpError::new(StatusCode::GATEWAY_TIMEOUT, format!("no node has answered at {addr}"))
+    })?;
+    match joined {
+        Ok(id) => Ok(json_response(&named(id, &node.gossip().members()))),
+        Err(error @ JoinError::Over) => Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error)),
+        Err(error) => Err(HttpError::new(StatusCode::BAD_GATEWAY, with_causes(&error))),
+    }
+}
+
+/// Forgets a member that has failed or left. A live one with the same name does not matter.
+pub(super) async fn forget(mut request: Request<'_>) -> Reply {
+    let text = request.query.required("node")?;
+    let node = request.node()?;
+    let _permit = request.handler.acquire_action().await?;
+    let members = node.gossip().members();
+    let gone: Vec<_> =
+        members.iter().filter(|member| !member.standing.is_live()).cloned().collect();
+    let id = match resolve::find(&text, (node.id(), ""), &gone) {
+        Err(ResolveError::NotFound { .. }) => find_member(&node, &text)?,
+        found => found?,
+    };
+    node.gossip().forget(id).await.map_err(forget_error)?;
+    Ok(json_response(&named(id, &members)))
+}
+
+/// Applies a JSON merge patch (RFC 7396) to the tags, and returns all of them.
+pub(super) async fn tags(mut request: Request<'_>) -> Reply {
+    let node = request.node()?;
+    let state = node.state();
+    let body = request.read_body(MAX_PATCH).await?;
+    let patch: BTreeMap<String, Option<String>> = serde_json::from_slice(&body).map_err(|_| {
+        HttpError::bad_request(
+            r#"the body is no object of strings and nulls, as in {"role":"db","old":null}"#,
+        )
+    })?;
+    let updated = state.update(|edit| {
+        for (name, value) in &patch {
+            match value {
+                Some(value) => edit.set_tag(name, value),
+                None => edit.remove_tag(name),
+            };
+        }
+    });
+    match updated {
+        Ok(()) => Ok(json_response(&members_json::tags_of(Some(&state.local())))),
+        Err(StateError::Closed) => Err(HttpError::node_ended()),
+        Err(error @ StateError::TooLarge { .. }) => {
+            Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error))
+        }
+        Err(error) => Err(HttpError::bad_request(error)),
+    }
+}
+
+pub(super) fn invite(mut request: Request<'_>) -> Reply {
+    let seconds = request.query.number("seconds", 3600)? as u64;
+    if !(1..=2_592_000).contains(&seconds) {
+        return Err(HttpError::bad_request("an invitation is valid for 1 second to 30 days"));
+    }
+    let invitation = request.node()?.operator().invite(Duration::from_secs(seconds));
+    let invitation = invitation.map_err(|error| HttpError::new(StatusCode::CONFLICT, error))?;
+    let expires = invitation.expires().to_string();
+    Ok(json_response(&json::Invited { invitation: invitation.reveal(), expires }))
+}
+
+pub(super) async fn remove(mut request: Request<'_>) -> Reply {
+    let text = request.query.required("node")?;
+    let node = request.node()?;
+    let _permit = request.handler.acquire_action().await?;
+    let (id, name) = find_to_remove(&node, &text).await?;
+    node.operator().remove(id).await.map_err(|error| remove_error(&error))?;
+    let settings = node.operator().settings();
+    let has_secret = !settings.secrets.is_empty() || settings.secret_file.is_some();
+    Ok(json_response(&json::Removed { node: id.to_string(), name, has_secret }))
+}
+
+/// Finds a member, or a node that the ledger knows by this name: it may have been away for long.
+async fn find_to_remove(node: &Node, text: &str) -> Result<(NodeId, String), HttpError> {
+    let holders = node.admitter().holders_in_ledger(text).await;
+    let holders = holders.map_err(|error| remove_error(&error.into()))?;
+    if let (Some(id), 1) = (holders.first(), holders.len()) {
+        return Ok((*id, text.into()));
+    }
+    match find_member(node, text) {
+        Ok(id) => Ok((id, named(id, &node.gossip().members()).name)),
+        Err(ResolveError::NotFound { .. }) if !holders.is_empty() => {
+            let which = holders.iter().map(NodeId::to_string).collect();
+            Err(ResolveError::Ambiguous { text: excerpt(text), which }.into())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn named(id: NodeId, members: &[MemberInfo]) -> json::NamedNode {
+    let name = members.iter().find(|member| member.node == id).map(|member| &*member.name);
+    json::NamedNode { node: id.to_string(), name: name.unwrap_or_default().into() }
+}
+
+fn forget_error(error: ForgetError) -> HttpError {
+    let status = match error {
+        ForgetError::Live { .. } => StatusCode::CONFLICT,
+        ForgetError::Unknown => StatusCode::NOT_FOUND,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    HttpError::new(status, error)
+}
+
+fn remove_error(error: &RemoveError) -> HttpError {
+    HttpError::new(StatusCode::CONFLICT, with_causes(error))
+}
+
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest patch of tags, which is enough for a state that has nothing but tags.
+const MAX_PATCH: usize = 256 << 10;

@@ -1,0 +1,185 @@
+//! The routes that send: broadcasts, messages, requests and calls.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use rumormill_endpoint::{RequestFailure, SendError};
+use rumormill_gossip::{BroadcastError, TopicError};
+use rumormill_protocol::{CallError, ErrorKind};
+use rumormill_transport_api::excerpt;
+use tokio::time::timeout;
+
+use super::{Reply, Request};
+use crate::{
+    Node,
+    admin::response::{HttpError, bytes_response, json_response},
+    admin_api::{
+        handler::PERMIT_TIMEOUT,
+        resolve::{ResolveError, find_member},
+    },
+    json,
+};
+
+/// Broadcasts a rumor, or publishes on a topic.
+pub(super) async fn broadcast(mut request: Request<'_>) -> Reply {
+    let topic = request.query.optional("topic");
+    let node = request.node()?;
+    let _permit = request.handler.acquire_action().await?;
+    let message = request.read_body(node.endpoint().max_message()).await?;
+    if let Some(topic) = topic {
+        return publish(&node, topic, message).await;
+    }
+    let id = node.broadcast(message).await.map_err(broadcast_error)?;
+    Ok(json_response(&json::RumorId::from(id)))
+}
+
+pub(super) async fn send(mut request: Request<'_>) -> Reply {
+    let to = request.query.required("to")?;
+    let node = request.node()?;
+    let _permit = request.handler.acquire_action().await?;
+    let to = find_member(&node, &to)?;
+    let message = request.read_body(node.endpoint().max_message()).await?;
+    let bytes = message.len() as u64;
+    node.send(to, message).map_err(send_error)?;
+    Ok(json_response(&json::Sent { to: to.to_string(), bytes }))
+}
+
+pub(super) async fn request(mut request: Request<'_>) -> Reply {
+    let to = request.query.required("to")?;
+    let deadline = request.query.deadline()?;
+    let node = request.node()?;
+    let _permit = request.handler.acquire_action().await?;
+    let to = find_member(&node, &to)?;
+    let body = request.read_body(node.endpoint().max_message()).await?;
+    request.lift_deadline();
+    let reply = node.endpoint().request_with_reason(to, body, deadline).await;
+    Ok(bytes_response(StatusCode::OK, BYTES, reply.map_err(request_error)?))
+}
+
+/// Calls a protocol of a member, or of the node itself.
+pub(super) async fn call(mut request: Request<'_>) -> Reply {
+    let to = request.query.required("to")?;
+    let protocol = request.query.required("protocol")?;
+    let deadline = request.query.deadline()?;
+    let node = request.node()?;
+    let _permit = request.handler.acquire_action().await?;
+    let id = match find_member(&node, &to) {
+        Err(ResolveError::Myself { .. }) => node.id(),
+        found => found?,
+    };
+    let body = request.read_body(node.endpoint().max_message()).await?;
+    request.lift_deadline();
+    let reply = node.call_bytes(id, &protocol, body).timeout(deadline).await.map_err(|error| {
+        let reason = call_reason(&error);
+        let text =
+            format!("the call of '{}' at {} failed: {reason}", excerpt(&protocol), excerpt(&to));
+        HttpError::new(call_status(error.kind()), text)
+    })?;
+    Ok(bytes_response(StatusCode::OK, BYTES, reply))
+}
+
+pub(super) fn topic_error(error: TopicError) -> HttpError {
+    match error {
+        TopicError::Ended => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error),
+        TopicError::TooLong { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
+        _ => HttpError::bad_request(error),
+    }
+}
+
+async fn publish(node: &Node, topic: String, message: Bytes) -> Reply {
+    let handle = node.topic(&topic).map_err(topic_error)?;
+    let bytes = message.len() as u64;
+    let published = timeout(PUBLISH_TIMEOUT, handle.publish(message)).await.map_err(|_| {
+        let text = "this node has used up its quota of topic messages; try again";
+        HttpError::retry_later(StatusCode::TOO_MANY_REQUESTS, text, PUBLISH_TIMEOUT)
+    })?;
+    published.map_err(topic_error)?;
+    Ok(json_response(&json::Published { topic, bytes }))
+}
+
+fn broadcast_error(error: BroadcastError) -> HttpError {
+    match error {
+        BroadcastError::Full { wait } => {
+            HttpError::retry_later(StatusCode::TOO_MANY_REQUESTS, error, wait)
+        }
+        BroadcastError::Over => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error),
+        BroadcastError::TooLong { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
+    }
+}
+
+fn send_error(error: SendError) -> HttpError {
+    match error {
+        SendError::Closed => HttpError::node_ended(),
+        SendError::Full => {
+            HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, error, PERMIT_TIMEOUT)
+        }
+        SendError::TooLarge { .. } => HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error),
+        SendError::UnknownPeer => {
+            let text = "no such member is known; `rumormill members` lists all";
+            HttpError::new(StatusCode::NOT_FOUND, text)
+        }
+    }
+}
+
+fn request_error(error: RequestFailure) -> HttpError {
+    match error {
+        RequestFailure::NotSent(error) => send_error(error),
+        RequestFailure::Unreachable => HttpError::new(StatusCode::BAD_GATEWAY, error),
+        _ => HttpError::new(StatusCode::GATEWAY_TIMEOUT, error),
+    }
+}
+
+/// Says why a call has failed, and whether it is safe to repeat it.
+fn call_reason(error: &CallError) -> String {
+    match (error, error.kind()) {
+        (CallError::Failed(bytes), _) => match std::str::from_utf8(bytes) {
+            Ok(text) => {
+                let start: String = text.chars().take(MAX_ERROR_CHARS).collect();
+                let rest = if start.len() < text.len() { "…" } else { "" };
+                format!("the handler returned the error {start:?}{rest}")
+            }
+            Err(_) => format!("the handler returned an error of {} bytes, no text", bytes.len()),
+        },
+        (_, Some(kind @ (ErrorKind::InvalidReply | ErrorKind::Panicked))) => kind.to_string(),
+        (_, Some(kind)) if kind.may_have_run() => format!("{kind} (the handler may have run)"),
+        (_, Some(kind)) => format!("{kind} (no handler has run)"),
+        (_, None) => error.to_string(),
+    }
+}
+
+/// Returns the status for the kind of an error, or for the handler's own error.
+fn call_status(kind: Option<ErrorKind>) -> StatusCode {
+    match kind {
+        None => StatusCode::UNPROCESSABLE_ENTITY,
+        Some(ErrorKind::Busy | ErrorKind::Closed) => StatusCode::SERVICE_UNAVAILABLE,
+        Some(ErrorKind::InvalidRequest) => StatusCode::BAD_REQUEST,
+        Some(ErrorKind::NotSent | ErrorKind::Timeout) => StatusCode::GATEWAY_TIMEOUT,
+        Some(ErrorKind::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
+        Some(ErrorKind::UnknownProtocol) => StatusCode::NOT_FOUND,
+        Some(_) => StatusCode::BAD_GATEWAY,
+    }
+}
+
+/// The characters of a handler's error that a response has.
+const MAX_ERROR_CHARS: usize = 1000;
+/// How long a message waits for the quota of the node.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
+
+const BYTES: &str = "application/octet-stream";
+
+#[cfg(test)]
+mod tests {
+    use hyper::header::RETRY_AFTER;
+
+    use super::*;
+
+    #[test]
+    fn a_used_up_quota_says_when_to_try_again() {
+        let error = broadcast_error(BroadcastError::Full { wait: Duration::from_millis(1500) });
+        assert!(format!("{error:?}").contains("try again in 1.5s"), "{error:?}");
+        let response = error.into_response();
+        assert_eq!(response.status(), 429);
+        assert_eq!(response.headers()[RETRY_AFTER], "2");
+    }
+}
