@@ -7,12 +7,11 @@ mod lost;
 mod own;
 mod profile;
 mod steady;
-mod steady_interfaces;
 
 pub(crate) use self::{
     conflicts::AddressConflicts,
     lost::LostAddresses,
     own::{OwnAddressReader, OwnAddresses},
     profile::{Bound, OwnProfile, packed_addresses},
-    steady_interfaces::SteadyInterfaces,
+    steady::SteadyInterfaces,
 };

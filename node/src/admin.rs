@@ -21,7 +21,6 @@ mod unix_socket;
 
 pub(crate) mod auth;
 pub(crate) mod conns;
-pub(crate) mod cors;
 pub(crate) mod counters;
 pub(crate) mod page;
 pub(crate) mod response;

@@ -1,6 +1,7 @@
 //! What the admin API does for each request. Its server is in [`admin`](crate::admin), since nodes and brokers
 //! hold that, while the handlers here use them.
 
+mod cors;
 mod handler;
 mod query;
 mod resolve;
@@ -9,8 +10,6 @@ mod routes;
 mod event_log;
 mod event_recorder;
 mod event_stream;
-mod known_member;
-mod status_reports;
 
 #[cfg(feature = "broker")]
 mod broker_json;

@@ -5,7 +5,6 @@
 //! separately merge. It ignores the node's own addresses, so the first of many nodes behind one DNS
 //! name is ready although no other replies.
 
-mod dial_order;
 mod look;
 mod lookups;
 mod round;

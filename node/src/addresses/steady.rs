@@ -1,4 +1,24 @@
-//! A value that is polled, without changes that are soon taken back. Pure.
+//! What is polled, such as the IP addresses of this machine, without changes that are soon taken back. Pure.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use super::interfaces::InterfaceAddress;
+
+/// The IP addresses of this machine, as they have been for a while.
+///
+/// It is told at each poll what the machine has. That an address was added or removed, or became
+/// the source of the default route, counts once it is [`Steady`]. So an interface that comes and
+/// goes is not announced to the whole cluster each time.
+#[derive(Debug)]
+pub(crate) struct SteadyInterfaces(BTreeMap<IpAddr, Entry>);
+
+#[derive(Debug)]
+struct Entry {
+    /// As it was seen last.
+    address: InterfaceAddress,
+    is_present: Steady,
+    is_default: Steady,
+}
 
 /// Whether something holds. A change counts once it was seen at some polls in a row. The number of
 /// polls doubles with each change, until the value has been the same for a while.
@@ -11,6 +31,45 @@ pub(super) struct Steady {
     same: u32,
     /// How many polls a change takes.
     patience: u32,
+}
+
+impl SteadyInterfaces {
+    /// Starts with the addresses that the machine has now.
+    pub(crate) fn new(addresses: &[InterfaceAddress]) -> Self {
+        let entry = |address: &InterfaceAddress| Entry {
+            address: *address,
+            is_present: Steady::new(true),
+            is_default: Steady::new(address.is_default),
+        };
+        Self(addresses.iter().map(|address| (address.ip, entry(address))).collect())
+    }
+
+    /// Takes the addresses that the machine has at this poll. Returns the steady ones.
+    pub(crate) fn update(&mut self, addresses: &[InterfaceAddress]) -> Vec<InterfaceAddress> {
+        for address in addresses {
+            let entry = self.0.entry(address.ip).or_insert_with(|| Entry {
+                address: *address,
+                is_present: Steady::new(false),
+                is_default: Steady::new(address.is_default),
+            });
+            entry.address = *address;
+        }
+        for entry in self.0.values_mut() {
+            let seen = addresses.iter().find(|address| address.ip == entry.address.ip);
+            entry.is_present.update(seen.is_some());
+            entry.is_default.update(seen.is_some_and(|address| address.is_default));
+        }
+        self.0.retain(|_, entry| entry.is_present.value() || !entry.is_present.is_settled());
+        self.steady()
+    }
+
+    fn steady(&self) -> Vec<InterfaceAddress> {
+        self.0
+            .values()
+            .filter(|entry| entry.is_present.value())
+            .map(|entry| InterfaceAddress { is_default: entry.is_default.value(), ..entry.address })
+            .collect()
+    }
 }
 
 impl Steady {
@@ -28,14 +87,14 @@ impl Steady {
         if seen == self.value {
             self.differing = 0;
             self.same += 1;
-            if SETTLED <= self.same {
+            if self.same >= SETTLED {
                 self.patience = MIN_PATIENCE;
             }
             None
         } else {
             self.same = 0;
             self.differing += 1;
-            let is_change = self.patience <= self.differing;
+            let is_change = self.differing >= self.patience;
             if is_change {
                 self.value = seen;
                 self.differing = 0;
@@ -52,7 +111,75 @@ impl Steady {
 }
 
 /// Polls that a change takes: the first one, and one of an address that changes all the time.
-pub(super) const MIN_PATIENCE: u32 = 3;
+const MIN_PATIENCE: u32 = 3;
 const MAX_PATIENCE: u32 = 48;
 /// Polls without a change after which the next one is like the first.
-pub(super) const SETTLED: u32 = 60;
+const SETTLED: u32 = 60;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(ip: &str) -> InterfaceAddress {
+        let ip = ip.parse().unwrap();
+        InterfaceAddress { ip, interface: 2, is_default: false, is_temporary: false }
+    }
+
+    /// Returns how many of `polls` change the steady addresses, if each sees what `seen` returns.
+    fn changes(
+        steady: &mut SteadyInterfaces,
+        polls: u32,
+        seen: impl Fn(u32) -> Vec<InterfaceAddress>,
+    ) -> usize {
+        let mut last = steady.steady();
+        let has_changed = |poll| {
+            let now = steady.update(&seen(poll));
+            std::mem::replace(&mut last, now.clone()) != now
+        };
+        (0..polls).map(has_changed).filter(|it| *it).count()
+    }
+
+    #[test]
+    fn short_outage_changes_nothing() {
+        let old = [address("10.0.0.7")];
+        let mut steady = SteadyInterfaces::new(&old);
+        assert_eq!(changes(&mut steady, 2, |_| Vec::new()), 0);
+        assert_eq!(steady.update(&old), old);
+    }
+
+    #[test]
+    fn another_address_replaces_the_old_one_at_once() {
+        let new = [address("10.0.0.8")];
+        let mut steady = SteadyInterfaces::new(&[address("10.0.0.7")]);
+        assert_eq!(changes(&mut steady, MIN_PATIENCE, |_| new.to_vec()), 1);
+        assert_eq!(steady.update(&new), new);
+    }
+
+    #[test]
+    fn default_route_counts_after_some_polls() {
+        let old = [address("10.0.0.7")];
+        let new = [InterfaceAddress { is_default: true, ..old[0] }];
+        let mut steady = SteadyInterfaces::new(&old);
+        assert_eq!(steady.update(&new), old);
+        assert_eq!(changes(&mut steady, MIN_PATIENCE, |_| new.to_vec()), 1);
+        assert_eq!(steady.update(&new), new);
+    }
+
+    #[test]
+    fn address_that_comes_and_goes_does_not_hide_another() {
+        let [flapping, new] = ["172.17.0.1", "10.0.0.8"].map(address);
+        let mut steady = SteadyInterfaces::new(&[flapping]);
+        let blinking = |poll: u32| if poll & 4 == 0 { vec![] } else { vec![flapping] };
+        assert!(changes(&mut steady, 600, blinking) <= 2);
+        let both = |poll| [blinking(poll), vec![new]].concat();
+        assert_eq!(changes(&mut steady, 600, both), 1);
+        assert!(steady.update(&[new]).contains(&new));
+    }
+
+    #[test]
+    fn addresses_that_are_gone_are_forgotten() {
+        let mut steady = SteadyInterfaces::new(&[address("10.0.0.7")]);
+        changes(&mut steady, MIN_PATIENCE + SETTLED, |_| Vec::new());
+        assert!(steady.0.is_empty());
+    }
+}

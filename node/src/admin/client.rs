@@ -382,7 +382,7 @@ impl Lines {
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             let hung_up = |source| ClientError::HungUp { place: self.place.clone(), source };
             let data = frame.map_err(hung_up)?.into_data().unwrap_or_default();
-            if MAX_RESPONSE_BYTES < self.buffer.len() + data.len() {
+            if self.buffer.len() + data.len() > MAX_RESPONSE_BYTES {
                 return Err(ClientError::LongLine { place: self.place.clone() });
             }
             self.buffer.extend_from_slice(&data);

@@ -2,7 +2,6 @@
 //! to.
 
 mod gate;
-mod line_stream;
 mod proxy;
 
 use std::{io, sync::Arc};

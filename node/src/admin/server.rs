@@ -1,19 +1,22 @@
 //! The admin server of a node or a broker, as these hold it: where it listens, and how it stops.
 
-mod error;
-mod handle;
 mod hooks;
 
 #[cfg(windows)]
 mod named_pipe;
 #[cfg(unix)]
-mod socket_activation;
-#[cfg(unix)]
 mod socket_file;
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
-use rumormill_transport_api::bind_error;
+use rumormill_transport_api::{
+    bind_error,
+    sync::{Mutex, MutexGuard},
+};
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -22,8 +25,6 @@ use tokio::{
 
 use crate::config;
 
-pub use error::Error;
-pub(crate) use handle::AdminHandle;
 pub use hooks::{Hooks, Reload};
 pub(crate) use hooks::{MirroredMessage, ReloadRecord};
 #[cfg(windows)]
@@ -31,11 +32,45 @@ pub(crate) use named_pipe::{
     SocketListener, SocketPath, keep_inherited, listen as listen_at_socket,
 };
 #[cfg(unix)]
-pub use socket_activation::inherit;
+pub use socket_file::inherit;
 #[cfg(unix)]
 pub(crate) use socket_file::{
     SocketListener, SocketPath, keep_inherited, listen as listen_at_socket,
 };
+
+/// Why the admin server does not start. Nothing is left open, and no file is left behind.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Another process listens at the socket.
+    #[error("{} is the socket of a running process; end that, or choose another path", .path.display())]
+    InUse {
+        /// The path of the socket.
+        path: Box<Path>,
+    },
+    /// The system reported an error.
+    #[error("{doing} failed")]
+    Io {
+        /// The operation that failed.
+        doing: Box<str>,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The admin API is to listen at TCP, and no token protects it.
+    #[error("administration by TCP needs a token; name its file by admin.token")]
+    NoToken,
+    /// A path cannot be used.
+    #[error("{} {problem}", .path.display())]
+    Path {
+        /// The path.
+        path: Box<Path>,
+        /// The reason, and how to correct it.
+        problem: Box<str>,
+    },
+}
+
+/// Holds the admin server of a node or a broker; empty before the start and after the stop.
+#[derive(Debug, Default)]
+pub(crate) struct AdminHandle(Mutex<Option<AdminServer>>);
 
 /// The admin server of a node or a broker. Dropping it stops it: the socket file is removed at
 /// once, no further conn is accepted, and open requests have a second to get their response.
@@ -52,6 +87,48 @@ pub(crate) struct AdminServer {
 pub(crate) struct AdminListeners {
     pub(crate) socket: Option<SocketListener>,
     pub(crate) tcp: Option<TcpListener>,
+}
+
+impl Error {
+    fn io(doing: impl Into<Box<str>>, source: io::Error) -> Self {
+        Self::Io { doing: doing.into(), source }
+    }
+}
+
+impl AdminHandle {
+    pub(crate) fn set(&self, server: AdminServer) {
+        *self.lock() = Some(server);
+    }
+
+    pub(crate) fn hooks(&self) -> Option<Hooks> {
+        self.lock().as_ref().map(AdminServer::hooks)
+    }
+
+    pub(crate) fn socket(&self) -> Option<PathBuf> {
+        self.lock().as_ref()?.socket().map(Into::into)
+    }
+
+    pub(crate) fn tcp(&self) -> Option<SocketAddr> {
+        self.lock().as_ref()?.tcp()
+    }
+
+    /// Stops the server, and sets `has_stopped` once its open requests have their response: among
+    /// them may be the one that asked for the stop.
+    pub(crate) fn stop(&self, has_stopped: watch::Sender<bool>) {
+        let Some(mut server) = self.lock().take() else {
+            has_stopped.send_replace(true);
+            return;
+        };
+        server.stop();
+        tokio::spawn(async move {
+            server.stopped().await;
+            has_stopped.send_replace(true);
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<AdminServer>> {
+        self.0.lock()
+    }
 }
 
 impl AdminServer {

@@ -1,10 +1,13 @@
 //! The last events of a node, from which all event streams read.
 
-use std::{collections::VecDeque, time::SystemTime};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::SystemTime,
+};
 
 use rumormill_gossip::{Event, RumorEvent};
+use rumormill_transport_api::{Addr, NodeId};
 
-use super::{known_member::KnownMember, status_reports::StatusReports};
 use crate::{
     admin::server::MirroredMessage,
     json::{self, EventKind},
@@ -43,6 +46,13 @@ pub(super) enum LoggedKind {
     Rumor(RumorEvent),
 }
 
+/// The name and the addresses of a member.
+#[derive(Clone, Debug)]
+pub(super) struct KnownMember {
+    pub(super) name: Box<str>,
+    pub(super) addresses: Box<[Addr]>,
+}
+
 /// Where events come from. Each source has a queue of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
@@ -54,6 +64,10 @@ pub(super) enum Source {
 /// How many events a reader has taken from each queue, including those that it has missed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position([u64; 3]);
+
+/// The last report about each suspected or failed member: its id, and that of the reporter.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StatusReports(BTreeMap<NodeId, NodeId>);
 
 /// The last events of a source.
 #[derive(Debug, Default)]
@@ -84,8 +98,8 @@ impl EventLog {
         queue.entries.push_back(Entry { number: queue.end(), order: self.added, event });
         self.added += 1;
         // The newest event stays, however long it is.
-        while 1 < queue.entries.len()
-            && (MAX_ENTRIES < queue.entries.len() || MAX_BYTES < queue.bytes)
+        while queue.entries.len() > 1
+            && (queue.entries.len() > MAX_ENTRIES || queue.bytes > MAX_BYTES)
         {
             queue.evict();
         }
@@ -205,6 +219,31 @@ impl LoggedEvent {
     }
 }
 
+impl StatusReports {
+    /// Records an event. Events can end without one that the member is back, so there is a limit.
+    fn record(&mut self, event: &Event) {
+        match event {
+            Event::Suspected { node, by } | Event::Failed { node, by }
+                if self.0.len() < MAX_REPORTS || self.0.contains_key(node) =>
+            {
+                self.0.insert(*node, *by);
+            }
+            Event::Joined(node)
+            | Event::Cleared(node)
+            | Event::Returned(node)
+            | Event::Left(node) => {
+                self.0.remove(node);
+            }
+            _ => (),
+        }
+    }
+
+    /// Returns the member that has reported this one.
+    pub(super) fn reporter(&self, of: NodeId) -> Option<NodeId> {
+        self.0.get(&of).copied()
+    }
+}
+
 impl Source {
     fn name(self) -> &'static str {
         match self {
@@ -219,11 +258,12 @@ impl Source {
 const MAX_ENTRIES: usize = 4096;
 const MAX_BYTES: usize = 4 << 20;
 
+/// Members whose reports are kept. Reports about further ones are not.
+const MAX_REPORTS: usize = 16_384;
+
 #[cfg(test)]
 mod tests {
     use std::{sync::Arc, time::Duration};
-
-    use rumormill_transport_api::NodeId;
 
     use super::*;
 
@@ -291,5 +331,16 @@ mod tests {
         assert!(log.queues.iter().all(|queue| queue.bytes <= MAX_BYTES));
         log.push(message(3, 2 * MAX_BYTES));
         assert_eq!(take_all(&log, log.last(1)), (vec![3], 0), "the newest one stays");
+    }
+
+    #[test]
+    fn a_report_is_kept_until_the_member_is_back() {
+        let [node, by, other] = [1, 2, 3].map(|byte| NodeId([byte; 32]));
+        let mut reports = StatusReports::default();
+        reports.record(&Event::Suspected { node, by });
+        reports.record(&Event::Failed { node, by: other });
+        assert_eq!((reports.reporter(node), reports.reporter(by)), (Some(other), None));
+        reports.record(&Event::Returned(node));
+        assert_eq!(reports.reporter(node), None);
     }
 }

@@ -9,10 +9,7 @@ use tokio::sync::{
     watch,
 };
 
-use super::{
-    event_log::{EventLog, LoggedEvent, LoggedKind, Source},
-    known_member::KnownMember,
-};
+use super::event_log::{EventLog, KnownMember, LoggedEvent, LoggedKind, Source};
 use crate::admin::server::MirroredMessage;
 
 /// Records the events of a node, from its start until it has left or the admin server stops.
@@ -43,7 +40,8 @@ impl<F: Fn() -> Vec<MemberInfo>> MemberLookup<F> {
     /// events that are queued.
     fn find(&mut self, event: &Event, queued: usize) -> Option<Box<KnownMember>> {
         if self.events == 0 {
-            (self.fetched, self.events) = ((self.fetch)(), queued + 1);
+            self.fetched = (self.fetch)();
+            self.events = queued + 1;
         }
         self.events -= 1;
         let node = subject(event)?;

@@ -15,14 +15,13 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Target, event_log::EventLog, query::Query, routes};
+use super::{Target, cors, event_log::EventLog, query::Query, routes};
 use crate::{
     Node,
     admin::{
         Hooks,
         auth::{Access, Grant},
         conns::{Ingress, RequestHandler},
-        cors,
         counters::AdminCounters,
         page,
         response::{Body, HttpError},

@@ -92,7 +92,7 @@ impl StateDir {
         self.create()?;
         let (issuer, key) = (key_in(&self.issuer_key_file())?, key_in(&self.key_file())?);
         let preset = setup.preset.unwrap_or_default().name();
-        let text = setup.config(cluster, (preset, setup.name()), issuer.node(), &[]);
+        let text = setup.config(cluster, preset, setup.name(), issuer.node(), &[]);
         // Last, since this file says that the directory is complete.
         replace_file(&self.config_file(), text.as_bytes())?;
         Ok(key.node())
@@ -133,7 +133,7 @@ impl StateDir {
         }
         if known.is_none() {
             let preset = setup.preset.map_or(&*invitation.preset, |preset| preset.name());
-            let text = setup.config(&invitation.cluster, (preset, ""), invitation.issuer, &join);
+            let text = setup.config(&invitation.cluster, preset, "", invitation.issuer, &join);
             replace_file(&self.config_file(), text.as_bytes())?;
         }
         Ok(join)
@@ -191,7 +191,8 @@ impl Setup {
     fn config(
         &self,
         cluster: &str,
-        (preset, name): (&str, &str),
+        preset: &str,
+        name: &str,
         issuer: NodeId,
         join: &[Addr],
     ) -> String {

@@ -119,7 +119,7 @@ impl Attempts {
     fn record(&mut self, address: &Addr, outcome: Result<NodeId, Box<str>>) {
         let attempt = JoinAttempt { address: address.clone(), at: SystemTime::now(), outcome };
         self.by_address.insert(address.clone(), attempt);
-        while MAX_ATTEMPTS < self.by_address.len() {
+        while self.by_address.len() > MAX_ATTEMPTS {
             let oldest = self.by_address.values().min_by_key(|attempt| attempt.at);
             let Some(oldest) = oldest.map(|attempt| attempt.address.clone()) else { break };
             self.by_address.remove(&oldest);

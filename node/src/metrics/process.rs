@@ -188,7 +188,7 @@ mod linux {
         let directory = "/proc/self/fd";
         // Linux tells the number as the size of the directory since 6.2, and 0 before.
         let size = fs::metadata(directory).ok()?.len();
-        if 0 < size {
+        if size > 0 {
             return Some(size);
         }
         // One of the entries is that of the directory itself, which is open only now.

@@ -1,11 +1,17 @@
 //! Passes the requests of the page on to the admin API.
 
-use std::time::Duration;
+use std::{
+    convert::Infallible,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
 
+use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::{
     Method, Request, Response, StatusCode,
-    body::{Body as _, Incoming},
+    body::{Body as _, Frame, Incoming},
     header::{HeaderValue, SET_COOKIE},
     http::request::Parts,
 };
@@ -13,12 +19,9 @@ use rumormill_transport_api::with_causes;
 use serde_json::Value;
 use tokio::{sync::watch, time::Instant};
 
-use super::{
-    gate::{Admitted, Gate, Refused},
-    line_stream::LineStream,
-};
+use super::gate::{Admitted, Gate, Refused};
 use crate::admin::{
-    client::{Client, ClientError},
+    client::{Client, ClientError, Lines},
     conns::{Ingress, RequestHandler},
     counters::AdminCounters,
     page,
@@ -148,6 +151,45 @@ fn failure(error: ClientError) -> HttpError {
         _ => None,
     };
     HttpError::new(status.unwrap_or(StatusCode::BAD_GATEWAY), with_causes(&error))
+}
+
+/// Passes on the lines of an event stream, until it ends.
+struct LineStream {
+    /// `None` after the end.
+    next: Option<NextLine>,
+}
+
+type NextLine = Pin<Box<dyn Future<Output = (Option<Bytes>, Lines)> + Send>>;
+
+impl LineStream {
+    fn new(lines: Lines) -> Self {
+        Self { next: Some(Box::pin(next_line(lines))) }
+    }
+}
+
+impl hyper::body::Body for LineStream {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let Some(future) = &mut self.next else { return Poll::Ready(None) };
+        let Poll::Ready((line, lines)) = future.as_mut().poll(context) else {
+            return Poll::Pending;
+        };
+        self.next = line.is_some().then(|| -> NextLine { Box::pin(next_line(lines)) });
+        Poll::Ready(line.map(|line| {
+            let mut bytes = BytesMut::from(line);
+            bytes.extend_from_slice(b"\n");
+            Ok(Frame::data(bytes.freeze()))
+        }))
+    }
+}
+
+async fn next_line(mut lines: Lines) -> (Option<Bytes>, Lines) {
+    (lines.next().await, lines)
 }
 
 /// The JSON that the page reads. Besides events and metrics, it needs nothing else of the admin API.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 pub(crate) use rumormill_named_pipe::PipeListener as SocketListener;
 use rumormill_named_pipe::{Error as PipeError, PipeName};
 
-use super::error::Error;
+use super::Error;
 
 /// The path of a pipe, which exists as long as its listener.
 #[derive(Debug)]

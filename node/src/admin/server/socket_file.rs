@@ -1,22 +1,48 @@
-//! Creates the Unix socket of the admin API.
+//! The Unix socket of the admin API: one that the server creates, or one that a service manager has opened.
 
 use std::{
-    fs::DirBuilder,
+    fs::{self, DirBuilder},
     io,
-    os::unix::{fs::DirBuilderExt, net},
-    path::{self, Path},
+    os::unix::{
+        fs::{DirBuilderExt, PermissionsExt},
+        net,
+    },
+    path::{self, Path, PathBuf},
 };
 
 use rumormill_socket_file::Error as FileError;
 pub(crate) use rumormill_socket_file::SocketFile as SocketPath;
+use rumormill_transport_api::sync::Mutex;
 pub(crate) use tokio::net::UnixListener as SocketListener;
 
-use super::{error::Error, socket_activation};
+use super::Error;
+
+/// Hands over a listening socket that a service manager has opened (socket activation), and returns
+/// its path. The next node in this process whose `admin.socket` is that path serves its admin API
+/// there. It creates no socket of its own, and does not remove the file.
+///
+/// # Errors
+/// [`Error`] if the socket has no file, or other users can open it. The socket is closed then.
+pub fn inherit(listener: net::UnixListener) -> Result<PathBuf, Error> {
+    let failure = |source| Error::io("looking at an inherited socket", source);
+    let addr = listener.local_addr().map_err(failure)?;
+    let no_file =
+        || failure(io::Error::other("it has no file, by which its user alone could open it"));
+    let path = addr.as_pathname().ok_or_else(no_file)?.to_owned();
+    let mode = fs::metadata(&path).map_err(failure)?.permissions().mode() & 0o7777;
+    if mode & 0o077 != 0 {
+        let problem = format!("is open to others (mode {mode:04o}); write SocketMode=0600");
+        return Err(Error::Path { path: path.into(), problem: problem.into() });
+    }
+    listener.set_nonblocking(true).map_err(failure)?;
+    *INHERITED.lock() = Some((path.clone(), listener));
+    Ok(path)
+}
 
 /// Listens at `path`, with a socket that only this user can open, or with the one that
-/// [`inherit`](super::inherit) has handed over, which has no [`SocketPath`].
+/// [`inherit`] has handed over, which has no [`SocketPath`].
 pub(crate) fn listen(path: &Path) -> Result<(Option<SocketPath>, SocketListener), Error> {
-    match socket_activation::take(path)? {
+    match take_inherited(path)? {
         Some(inherited) => Ok((None, inherited)),
         None => create(path).map(|(socket, listener)| (Some(socket), listener)),
     }
@@ -26,7 +52,7 @@ pub(crate) fn listen(path: &Path) -> Result<(Option<SocketPath>, SocketListener)
 pub(crate) fn keep_inherited(listener: SocketListener) {
     if let Ok(listener) = listener.into_std() {
         // It was accepted before. If its mode has changed since, it is closed.
-        socket_activation::inherit(listener).map(drop).unwrap_or_default();
+        inherit(listener).map(drop).unwrap_or_default();
     }
 }
 
@@ -59,6 +85,23 @@ fn make_directory(socket: &Path) -> Result<(), Error> {
 const OWNER: u32 = 0o600;
 /// Conns that the kernel queues. Beyond them, clients have to try again.
 const BACKLOG: i32 = 1024;
+
+/// Takes the socket that was handed over, if it has this path. Must be called inside a tokio
+/// runtime.
+fn take_inherited(path: &Path) -> Result<Option<SocketListener>, Error> {
+    let mut inherited = INHERITED.lock();
+    match inherited.take_if(|(socket, _)| socket == path) {
+        Some((_, listener)) => {
+            let failure = |source| Error::io("taking an inherited socket over", source);
+            SocketListener::from_std(listener).map(Some).map_err(failure)
+        }
+        None => Ok(None),
+    }
+}
+
+/// The socket that was handed over and not taken yet. There is one for the process, as there is one
+/// environment that names it.
+static INHERITED: Mutex<Option<(PathBuf, net::UnixListener)>> = Mutex::new(None);
 
 #[cfg(test)]
 mod tests {

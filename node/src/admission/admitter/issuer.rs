@@ -106,7 +106,7 @@ impl Admitter {
             TicketRequest::Redeem(redeem)
                 if self.endpoint.is_invited(caller) && redeem.is_proven(caller) =>
             {
-                let redeemed = self.redeem((issuer, ledger), gossip, caller, &redeem);
+                let redeemed = self.redeem(issuer, ledger, gossip, caller, &redeem);
                 redeemed
                     .inspect_err(|why| warn!(node = %redeem.node, "refused an invitation: {why}"))?
             }
@@ -131,7 +131,8 @@ impl Admitter {
 
     fn redeem(
         &self,
-        (issuer, ledger): (&IssuerKey, &Ledger),
+        issuer: &IssuerKey,
+        ledger: &Ledger,
         gossip: &Gossip,
         invitation: NodeId,
         redeem: &Redeem,

@@ -9,10 +9,10 @@ use hyper::{
     },
 };
 
-use super::response::{Body, bytes_response};
+use crate::admin::response::{Body, bytes_response};
 
 /// Returns the origin of the page that has sent a request, if it is one of these.
-pub(crate) fn allowed_origin(
+pub(super) fn allowed_origin(
     headers: &HeaderMap,
     origins: impl FnOnce() -> Vec<Box<str>>,
 ) -> Option<HeaderValue> {
@@ -22,7 +22,7 @@ pub(crate) fn allowed_origin(
 }
 
 /// Returns the response to the question of a browser whether a page may send a request.
-pub(crate) fn preflight() -> Response<Body> {
+pub(super) fn preflight() -> Response<Body> {
     let mut response = bytes_response(StatusCode::NO_CONTENT, "text/plain", "");
     let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST"));
@@ -33,7 +33,7 @@ pub(crate) fn preflight() -> Response<Body> {
 }
 
 /// Lets the page of `origin` read a response.
-pub(crate) fn allow(response: &mut Response<Body>, origin: HeaderValue) {
+pub(super) fn allow(response: &mut Response<Body>, origin: HeaderValue) {
     response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     response.headers_mut().insert(VARY, HeaderValue::from_static("origin"));
 }
