@@ -80,7 +80,8 @@ impl JoinLoop {
         settings: &Settings,
         (sources, seed): (Vec<(Box<str>, AnySource)>, Option<u64>),
     ) -> Self {
-        let (status, config) = (Arc::<JoinStatus>::default(), &settings.config);
+        let status = Arc::<JoinStatus>::default();
+        let config = &settings.config;
         let screen = Screen {
             node: endpoint.node(),
             registry: registry.clone(),
@@ -148,8 +149,9 @@ impl JoinLoop {
                     attempt = attempt.saturating_add(1);
                     let wait = RETRY.wait(attempt, &mut self.rng);
                     debug!(?wait, ?outcome, "no member was joined; trying again");
-                    let (endpoint, gossip, status) =
-                        (self.endpoint.clone(), self.gossip.clone(), self.status.clone());
+                    let endpoint = self.endpoint.clone();
+                    let gossip = self.gossip.clone();
+                    let status = self.status.clone();
                     tokio::select! {
                         biased;
                         () = watch_admission(&endpoint, &gossip, &status), if outcome == JoinOutcome::OnlyOwnAddrs => (),
@@ -197,8 +199,10 @@ impl JoinLoop {
     /// addresses change. Meanwhile looks for other parts of the cluster.
     async fn wait_until_alone(&mut self, addrs: &[Addr], has_seeds: bool) {
         let has_any = has_seeds || self.discovery.has_sources();
-        let (gossip, mut join_addrs) = (self.gossip.clone(), self.join_addrs.clone());
-        let (endpoint, status) = (self.endpoint.clone(), self.status.clone());
+        let gossip = self.gossip.clone();
+        let mut join_addrs = self.join_addrs.clone();
+        let endpoint = self.endpoint.clone();
+        let status = self.status.clone();
         tokio::select! {
             biased;
             () = watch_admission(&endpoint, &gossip, &status) => (),
@@ -222,7 +226,8 @@ impl JoinLoop {
 
 /// Notes when no member admits this node any more, or one does again. Returns only if the runtime ends.
 async fn watch_admission(endpoint: &Endpoint, gossip: &Gossip, status: &JoinStatus) {
-    let (mut ticks, mut last_reached) = (interval(LOOK_INTERVAL), None);
+    let mut ticks = interval(LOOK_INTERVAL);
+    let mut last_reached = None;
     // Members that refuse this node soon count as failed here.
     let counts = |member: &MemberInfo| member.standing != MemberStatus::Left;
     let is_reached =

@@ -83,7 +83,8 @@ impl AddressConflicts {
             self.reported.retain(|node| find(all, *node).is_some());
             due.iter().filter_map(|node| find(all, *node)).cloned().collect()
         });
-        let (own_addrs, mut conflicts) = (self.own_addrs.read(), Vec::new());
+        let own_addrs = self.own_addrs.read();
+        let mut conflicts = Vec::new();
         for member in &members {
             if member.standing == MemberStatus::Suspected {
                 self.changed.insert(member.node);
@@ -94,7 +95,9 @@ impl AddressConflicts {
             }
         }
         if let Some((member, addr)) = conflicts.first() {
-            let (node, name, others) = (member.node, &member.name, conflicts.len() - 1);
+            let node = member.node;
+            let name = &member.name;
+            let others = conflicts.len() - 1;
             warn!(%addr, %node, ?name, others, "a member advertises an address of this very node, and cannot be reached there; set advertise on each to an address that only it has");
         }
     }

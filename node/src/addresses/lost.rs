@@ -29,7 +29,8 @@ impl LostAddresses {
             Ok(HostPort::Socket(socket))
                 if !socket.ip().is_unspecified() && !socket.ip().is_loopback() =>
             {
-                let (addr, ip) = (addr.clone(), socket.ip());
+                let addr = addr.clone();
+                let ip = socket.ip();
                 Some(ListeningAddress { addr, ip, is_present: Steady::new(true) })
             }
             _ => None,

@@ -248,7 +248,8 @@ impl Client {
         let opened =
             self.with_timeout(async { self.open(self.request("GET", path, Bytes::new())?).await });
         let (response, conn) = opened.await?;
-        let (place, body) = (self.addr.clone(), response.into_body());
+        let place = self.addr.clone();
+        let body = response.into_body();
         Ok(Lines { place, body, buffer: BytesMut::new(), searched: 0, _conn: conn })
     }
 

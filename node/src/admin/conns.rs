@@ -151,7 +151,8 @@ async fn serve_conn<S: AsyncRead + AsyncWrite + Unpin, H: RequestHandler>(
 ) {
     let _gauge = handler.counters().conn();
     let conn_deadline = watch::Sender::new(Some(Instant::now() + HEADER_TIMEOUT));
-    let (handler, conn_deadline) = (&handler, &conn_deadline);
+    let handler = &handler;
+    let conn_deadline = &conn_deadline;
     let service = service_fn(|request: Request<Incoming>| {
         if handler.is_trusted(ingress, request.headers()) {
             idle_conn.mark_active();

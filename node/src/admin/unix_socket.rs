@@ -47,7 +47,8 @@ pub(super) async fn connect(path: &Path) -> io::Result<(UnixStream, Option<u32>)
             connected => break connected?,
         }
     };
-    let (uid, own_uid) = (stream.peer_cred()?.uid(), geteuid().as_raw());
+    let uid = stream.peer_cred()?.uid();
+    let own_uid = geteuid().as_raw();
     let is_trusted =
         uid == own_uid || uid == ROOT || (own_uid == ROOT && !is_in_shared_directory(path));
     Ok((stream, (!is_trusted).then_some(uid)))

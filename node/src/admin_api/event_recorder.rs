@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use rumormill_gossip::{Event, MemberInfo, RumorEvent, RumorReceiver};
+use rumormill_gossip::{Event, MemberInfo, RumorReceiver};
 use rumormill_transport_api::NodeId;
 use tokio::sync::{
     broadcast::{self, error::RecvError},

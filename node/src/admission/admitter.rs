@@ -81,7 +81,8 @@ impl Admitter {
     /// Applies another configuration. Returns whether the node has another ticket now.
     pub(crate) fn reload(&self, loaded: &Loaded) -> bool {
         self.policy.send_replace(Policy::of(loaded));
-        let (current, configured) = (self.endpoint.ticket(), &loaded.files.ticket);
+        let current = self.endpoint.ticket();
+        let configured = &loaded.files.ticket;
         let ticket = match self.self_issued_ticket() {
             Some(new) if !is_renewal(&new, &current) => new,
             None if !is_renewal(&current, configured) => configured.clone(),
@@ -113,9 +114,11 @@ impl Admitter {
     /// Adds signed lists, and refuses their tickets from now on. A forged one ends them: an honest
     /// sender has verified what it passes on. Returns false if one had no room.
     fn merge<'a>(&self, lists: impl Iterator<Item = &'a [u8]>) -> bool {
-        let (policy, now, mut revoked) = (self.policy(), self.now(), self.revoked.lock());
+        let policy = self.policy();
+        let now = self.now();
+        let mut revoked = self.revoked.lock();
         let Some(tickets) = policy.tickets() else { return true };
-        let results = lists.map(|list| revoked.add(list, (&self.cluster, tickets), now));
+        let results = lists.map(|list| revoked.add(list, &self.cluster, tickets, now));
         let results: Vec<_> = results.take_while(|it| *it != Err(NotAdded::Forged)).collect();
         if results.contains(&Ok(())) {
             self.apply(&revoked);
@@ -132,7 +135,8 @@ impl Admitter {
 
     /// Drops the revocations that are of no use any more.
     fn prune(&self) {
-        let (policy, mut revoked) = (self.policy(), self.revoked.lock());
+        let policy = self.policy();
+        let mut revoked = self.revoked.lock();
         if policy.tickets().is_some_and(|tickets| revoked.prune(tickets, self.now())) {
             self.apply(&revoked);
         }

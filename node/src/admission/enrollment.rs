@@ -90,7 +90,8 @@ impl StateDir {
             return Err(SetupError::Exists { path: self.path().into() });
         }
         self.create()?;
-        let (issuer, key) = (key_in(&self.issuer_key_file())?, key_in(&self.key_file())?);
+        let issuer = key_in(&self.issuer_key_file())?;
+        let key = key_in(&self.key_file())?;
         let preset = setup.preset.unwrap_or_default().name();
         let text = setup.config(cluster, preset, setup.name(), issuer.node(), &[]);
         // Last, since this file says that the directory is complete.
@@ -157,7 +158,8 @@ impl StateDir {
         addresses: &[Addr],
         registry: Registry,
     ) -> Result<Bytes, SetupError> {
-        let (at, now) = (invitation.expires(), Timestamp::now());
+        let at = invitation.expires();
+        let now = Timestamp::now();
         if at < now {
             return Err(SetupError::Expired { at, now });
         }
@@ -199,7 +201,9 @@ impl Setup {
         let text = |text: &str| Value::Text(text.into());
         let list =
             |addrs: &[Addr]| Value::List(addrs.iter().map(|it| text(&it.to_string())).collect());
-        let (listen, advertise, join) = (list(&self.listen), list(&self.advertise), list(join));
+        let listen = list(&self.listen);
+        let advertise = list(&self.advertise);
+        let join = list(join);
         let name = if name.is_empty() { String::new() } else { format!("name = {}\n", text(name)) };
         format!(
             "# `rumormill node` reads this file. `rumormill config reference` lists all keys.\n\
@@ -224,7 +228,8 @@ impl Client {
         addresses: &[Addr],
         registry: Registry,
     ) -> Result<Self, SetupError> {
-        let (key, tickets) = (invitation.key(), Tickets::by(PublicKey::of(invitation.issuer)));
+        let key = invitation.key();
+        let tickets = Tickets::by(PublicKey::of(invitation.issuer));
         let config = endpoint::Config {
             ticket: invitation.ticket.clone(),
             timeouts: Timeouts::wan(),
@@ -235,7 +240,8 @@ impl Client {
         };
         let (endpoint, _) =
             Endpoint::start(registry.into(), key, config).map_err(|it| failed(&it))?;
-        let (endpoint, mut reasons) = (Arc::new(endpoint), Vec::new());
+        let endpoint = Arc::new(endpoint);
+        let mut reasons = Vec::new();
         for addr in addresses {
             match endpoint.connect(addr).await {
                 Ok(inviter) => {

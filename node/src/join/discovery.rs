@@ -46,7 +46,8 @@ impl Discovery {
         settings: &Settings,
         of_program: Vec<(Box<str>, AnySource)>,
     ) -> Arc<Self> {
-        let (screen, gains) = (Arc::new(screen), watch::Sender::new(0));
+        let screen = Arc::new(screen);
+        let gains = watch::Sender::new(0);
         let discovery = Self { screen, advertised, sources: Mutex::new(None), gains };
         let run = |(name, source)| discovery.run(name, Origin::Program, source);
         let mut sources: Vec<_> = of_program.into_iter().map(run).collect();
@@ -121,7 +122,8 @@ impl Discovery {
     fn run(&self, name: Box<str>, origin: Origin, source: AnySource) -> Running {
         let handle =
             Arc::new(SourceHandle::new(name, origin, source.interval(), self.gains.clone()));
-        let (node, mut tasks) = (self.screen.node, JoinSet::new());
+        let node = self.screen.node;
+        let mut tasks = JoinSet::new();
         tasks.spawn(handle.clone().announce(source.clone(), node, self.advertised.clone()));
         tasks.spawn(handle.clone().run(source, self.screen.clone()));
         Running { handle, tasks }

@@ -63,7 +63,9 @@ impl Lookups {
         if !self.running.insert(addr.clone()) {
             return true;
         }
-        let (addr, status, slow_after) = (addr.clone(), self.status.clone(), self.slow_after);
+        let addr = addr.clone();
+        let status = self.status.clone();
+        let slow_after = self.slow_after;
         self.tasks.spawn(async move {
             let mut found = timeout(slow_after, &mut lookup).await;
             if found.is_err() {

@@ -91,8 +91,10 @@ impl Store {
 
     /// Writes the file when the members have changed it: at once at first, and then once a minute at most.
     async fn keep_current(self: Arc<Self>, gossip: Arc<Gossip>, screen: Arc<Screen>) {
-        let (mut events, state) = (gossip.events(), self.state().await);
-        let (mut written, mut debt_until) = (state.lock().members.candidates(), Instant::now());
+        let mut events = gossip.events();
+        let state = self.state().await;
+        let mut written = state.lock().members.candidates();
+        let mut debt_until = Instant::now();
         loop {
             let live = gossip.live_members();
             let mut pause = MIN_PAUSE + PAUSE_PER_MEMBER.saturating_mul(live.len() as u32);

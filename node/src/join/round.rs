@@ -92,7 +92,8 @@ impl JoinLoop {
     /// Adds what the sources have found. While one is asked, that is its last list.
     fn on_answers(&mut self, round: &mut Round) {
         self.gains.mark_seen();
-        let (answers, members) = (self.discovery.answers(), self.gossip.members());
+        let answers = self.discovery.answers();
+        let members = self.gossip.members();
         round.is_asking = answers.iter().any(|answer| answer.is_busy);
         round.is_incomplete = answers.iter().any(|it| it.is_incomplete && !it.is_remembered);
         for answer in &answers {
@@ -112,7 +113,8 @@ impl JoinLoop {
 
     /// Returns the addresses that do not lead to this node, and notes both kinds.
     fn without_own(&self, round: &mut Round, mut addrs: Vec<Addr>) -> Vec<Addr> {
-        let (own, count) = (self.own_addrs.read(), addrs.len());
+        let own = self.own_addrs.read();
+        let count = addrs.len();
         addrs.retain(|addr| !own.contains(addr));
         round.outcomes.extend((addrs.len() < count).then_some(JoinOutcome::OnlyOwnAddrs));
         round.seeds.extend(addrs.iter().cloned());

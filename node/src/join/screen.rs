@@ -52,7 +52,8 @@ impl Screen {
         for candidate in listed {
             let itself = std::slice::from_ref(&candidate.addr);
             let addrs = names.get(&candidate.addr).map_or(itself, Vec::as_slice);
-            let (before, mut reason) = (screened.allowed.len(), String::new());
+            let before = screened.allowed.len();
+            let mut reason = String::new();
             for addr in addrs {
                 // This node is never dialled.
                 match if candidate.node == Some(self.node) { Ok(()) } else { self.check(addr) } {

@@ -165,7 +165,8 @@ impl SourceHandle {
             listed.truncate(MAX_SAMPLE);
         }
         memory.resolved.retain(|name, _| listed.iter().any(|candidate| candidate.addr == *name));
-        let (mut names, deadline) = (screen.look_up(&listed), Instant::now() + source.timeout());
+        let mut names = screen.look_up(&listed);
+        let deadline = Instant::now() + source.timeout();
         // No address waits for the look-up of another.
         while !names.is_done() && Instant::now() < deadline {
             self.publish(screen.apply(&listed, &memory.resolved).allowed);
@@ -224,8 +225,8 @@ impl SourceHandle {
     /// Warns once for each kind of problem, and later ever more rarely.
     fn log(&self, problem: &str) {
         let kind = problem.chars().filter(|c| !c.is_ascii_digit()).collect();
-        let (source, admitted) =
-            (&*self.name, self.state.lock().limiter.admit(kind, Instant::now()));
+        let source = &*self.name;
+        let admitted = self.state.lock().limiter.admit(kind, Instant::now());
         match admitted {
             Some(unlogged) => warn!(source, problem, "discovery has a problem{unlogged}"),
             None => debug!(source, problem, "discovery has a problem"),

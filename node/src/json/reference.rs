@@ -16,7 +16,9 @@ fn the_admin_api_page_is_current() {
 
 /// Returns a section for each public type of a file.
 fn tables(source: &str) -> String {
-    let (mut page, mut doc, mut serde) = (String::new(), Vec::new(), "");
+    let mut page = String::new();
+    let mut doc = Vec::new();
+    let mut serde = "";
     let types = source.lines().map(str::trim).take_while(|line| !line.starts_with("impl"));
     for line in types {
         if let Some(text) = line.strip_prefix("/// ") {

@@ -218,7 +218,8 @@ fn escape_label(value: &str) -> String {
 /// Counts the durations of at most `limit`, of which there are at least `known`. Misses those that
 /// are less than 1/32 below the limit, since the histogram does not tell them from longer ones.
 fn count_at_most(times: &Histogram, limit: Duration, known: u64) -> u64 {
-    let (mut low, mut high) = (known, times.count());
+    let mut low = known;
+    let mut high = times.count();
     while low < high {
         let middle = high - (high - low) / 2;
         if at_rank(times, middle) <= limit { low = middle } else { high = middle - 1 }

@@ -95,7 +95,8 @@ impl Node {
         let profile = Profile { addresses, ..current.profile.clone() };
         match self.change_profile(&mut current, profile).await {
             Ok(()) => {
-                let (from, to) = (list(&from), list(&current.addresses()));
+                let from = list(&from);
+                let to = list(&current.addresses());
                 info!(%from, %to, "the addresses of this machine have changed");
             }
             Err(error) => warn!(%error, "the new addresses of this machine cannot be advertised"),
@@ -106,7 +107,8 @@ impl Node {
 /// Polls the interfaces of this machine, and has the node advertise their addresses. Ends with the
 /// node.
 async fn follow_addresses(node: WeakNode, mut steady: SteadyInterfaces) {
-    let (mut polls, mut is_offline) = (interval(POLL_INTERVAL), false);
+    let mut polls = interval(POLL_INTERVAL);
+    let mut is_offline = false;
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         polls.tick().await;

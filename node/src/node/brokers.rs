@@ -30,7 +30,8 @@ impl Node {
     /// its messages.
     #[cfg(feature = "nats")]
     pub(super) fn follow_brokers(&self) -> impl Future<Output = ()> + use<> {
-        let (mut others, mut own) = (self.0.gossip.brokers(), self.0.announced.subscribe());
+        let mut others = self.0.gossip.brokers();
+        let mut own = self.0.announced.subscribe();
         let mut peers = self.broker().map(|broker| broker.uplink_peers());
         let node = self.downgrade();
         self.set_connect_urls();
@@ -50,7 +51,8 @@ impl Node {
     #[cfg(feature = "nats")]
     fn set_connect_urls(&self) {
         let Some(broker) = self.broker() else { return };
-        let (mut brokers, peers) = (self.brokers(), broker.uplink_peers());
+        let mut brokers = self.brokers();
+        let peers = broker.uplink_peers();
         brokers.retain(|(node, _)| *node == self.id() || peers.borrow().contains(node));
         broker.set_connect_urls(&brokers.into_iter().map(|(_, addr)| addr).collect::<Vec<_>>());
     }

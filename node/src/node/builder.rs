@@ -279,7 +279,8 @@ impl NodeBuilder {
     }
 
     fn empty() -> Self {
-        let (sources, values) = (Sources::default(), ProgramValues::default());
+        let sources = Sources::default();
+        let values = ProgramValues::default();
         Self {
             sources,
             values,

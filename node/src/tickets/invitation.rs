@@ -69,7 +69,8 @@ impl Invitation {
         let names = [self.cluster.to_string(), self.preset.to_string()];
         let lines: Vec<_> =
             names.into_iter().chain(self.addresses.iter().map(Addr::to_string)).collect();
-        let (head, text) = ([VERSION, self.ticket.len() as u8], lines.join("\n"));
+        let head = [VERSION, self.ticket.len() as u8];
+        let text = lines.join("\n");
         Zeroizing::new([&head[..], &self.seed[..], &self.ticket[..], text.as_bytes()].concat())
     }
 
@@ -81,9 +82,11 @@ impl Invitation {
         let mut lines = str::from_utf8(text).ok()?.split('\n');
         let mut name =
             || lines.next().filter(|it| !it.is_empty() && !it.contains(char::is_control));
-        let (cluster, preset) = (name()?.into(), name()?.into());
+        let cluster = name()?.into();
+        let preset = name()?.into();
         let addresses = lines.map(|line| line.parse().ok()).collect::<Option<_>>()?;
-        let (seed, ticket) = (Zeroizing::new(*seed), Bytes::copy_from_slice(ticket));
+        let seed = Zeroizing::new(*seed);
+        let ticket = Bytes::copy_from_slice(ticket);
         Some(Self { seed, ticket, issuer, not_after, cluster, preset, addresses }.shortened())
             .filter(|invitation| invitation.to_bytes().len() <= MAX_BYTES)
     }

@@ -92,8 +92,10 @@ impl Entry {
 
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.splitn(5, ' ');
-        let (serial, node) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        let (not_after, invitation) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok());
+        let serial = fields.next()?.parse().ok()?;
+        let node = fields.next()?.parse().ok()?;
+        let not_after = fields.next()?.parse().ok()?;
+        let invitation = fields.next()?.parse().ok();
         let name = fields.next()?.strip_prefix('"')?.strip_suffix('"')?.into();
         Some(Self { ticket: Ticket { node, name, not_after, serial }, invitation })
     }

@@ -72,7 +72,9 @@ impl TicketRequest {
         let name = str::from_utf8(name).ok();
         let name =
             name.filter(|name| name.len() <= MAX_NAME && !name.contains(char::is_control))?;
-        let (node, name, is_name_default) = (NodeId(*node), name.into(), kind == 2);
+        let node = NodeId(*node);
+        let name = name.into();
+        let is_name_default = kind == 2;
         Some(Self::Redeem(Redeem { node, name, is_name_default, proof: *proof }))
     }
 }

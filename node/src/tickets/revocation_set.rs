@@ -39,7 +39,8 @@ impl RevocationSet {
     pub(crate) fn add(
         &mut self,
         signed: &[u8],
-        (cluster, tickets): (&Cluster, &Tickets),
+        cluster: &Cluster,
+        tickets: &Tickets,
         now: u64,
     ) -> Result<(), NotAdded> {
         if self.0.contains_key(signed) {
@@ -161,7 +162,7 @@ mod tests {
     }
 
     fn add(set: &mut RevocationSet, list: &[u8], now: u64) -> Result<(), NotAdded> {
-        set.add(list, (&Cluster::named("c"), &tickets()), now)
+        set.add(list, &Cluster::named("c"), &tickets(), now)
     }
 
     #[test]

@@ -74,7 +74,8 @@ impl Gate {
     pub(super) fn admit<'a>(
         &self,
         method: &Method,
-        (path, query): (&'a str, &str),
+        path: &'a str,
+        query: &str,
         headers: &HeaderMap,
     ) -> Result<Admitted<'a>, Refused> {
         let header = |name: HeaderName| headers.get(name).map(|value| value.as_bytes());
@@ -136,7 +137,7 @@ mod tests {
         let url = gate.url();
         let (_, query) = url.split_once('?').unwrap();
         let host = headers(&[(HOST, "127.0.0.1:80")]);
-        let open = |query| gate.admit(&Method::GET, ("/open", query), &host);
+        let open = |query| gate.admit(&Method::GET, "/open", query, &host);
         assert_eq!(open("token="), Err(Refused::Secret));
         assert_eq!(open(query), Ok(Admitted::Cookie));
         assert_eq!(open(query), Err(Refused::Secret));
@@ -154,7 +155,7 @@ mod tests {
         let path = gate.path() + "members";
         let (host, own) = ((HOST, "localhost:80"), (ORIGIN, "http://localhost:80"));
         let admit =
-            |method, path, pairs: &[_]| gate.admit(&method, (path, ""), &headers(pairs)).err();
+            |method, path, pairs: &[_]| gate.admit(&method, path, "", &headers(pairs)).err();
         let cookie = (COOKIE, &*cookie);
         assert_eq!(admit(Method::GET, &path, &[host.clone(), cookie.clone()]), None);
         assert_eq!(admit(Method::POST, &path, &[host.clone(), cookie.clone(), own.clone()]), None);

@@ -44,8 +44,9 @@ impl Proxy {
     }
 
     async fn respond(&self, head: &Parts) -> Result<Response<Body>, HttpError> {
-        let (path, query) = (head.uri.path(), head.uri.query().unwrap_or_default());
-        match self.gate.admit(&head.method, (path, query), &head.headers) {
+        let path = head.uri.path();
+        let query = head.uri.query().unwrap_or_default();
+        match self.gate.admit(&head.method, path, query, &head.headers) {
             Ok(Admitted::Cookie) => Ok(self.open_page()),
             Ok(Admitted::Path(path)) if head.method == Method::GET => self.get(path, query).await,
             Ok(Admitted::Path(path)) if head.method == Method::POST => self.post(path, query).await,

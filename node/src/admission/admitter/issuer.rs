@@ -137,8 +137,9 @@ impl Admitter {
         invitation: NodeId,
         redeem: &Redeem,
     ) -> Result<Ticket, IssueRefusal> {
-        let (entries, node, policy) =
-            (ledger.entries().map_err(not_saved)?, redeem.node, self.policy());
+        let entries = ledger.entries().map_err(not_saved)?;
+        let node = redeem.node;
+        let policy = self.policy();
         let mut ticket = IssuerKey::ticket_for(node, "", self.now() + policy.lifetime);
         let is_removed = self.revoked.lock().serials_of(issuer.id()).contains(&ticket.serial);
         match entries.iter().find(|entry| entry.invitation == Some(invitation)) {
@@ -169,7 +170,8 @@ impl Admitter {
         issuer: &IssuerKey,
         tickets: impl Iterator<Item = Ticket>,
     ) -> Vec<Ticket> {
-        let (now, revoked) = (self.now(), self.revoked.lock().serials_of(issuer.id()));
+        let now = self.now();
+        let revoked = self.revoked.lock().serials_of(issuer.id());
         tickets.filter(|it| it.not_after >= now && !revoked.contains(&it.serial)).collect()
     }
 }

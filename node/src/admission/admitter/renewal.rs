@@ -25,11 +25,13 @@ struct Renewal {
 
 impl Context {
     pub(super) async fn keep_renewed(&self) {
-        let (admitter, mut policy) = (&self.admitter, self.admitter.policy.subscribe());
+        let admitter = &self.admitter;
+        let mut policy = self.admitter.policy.subscribe();
         let rng = StdRng::seed_from_u64(admitter.endpoint.session());
         let mut renewal = Renewal { not_before: 0, issuer: None, warned_at: 0, rng };
         loop {
-            let (now, half) = (admitter.now(), admitter.policy().lifetime / 2);
+            let now = admitter.now();
+            let half = admitter.policy().lifetime / 2;
             let end = admitter.own_ticket().map(|ticket| ticket.not_after);
             if let Some(end) = end.filter(|end| *end <= now + half) {
                 match admitter.self_issued_ticket() {

@@ -46,10 +46,12 @@ impl Context {
     }
 
     pub(super) async fn spread_revocations(&self) {
-        let (admitter, mut events) = (&self.admitter, self.gossip.events());
+        let admitter = &self.admitter;
+        let mut events = self.gossip.events();
         let rng = StdRng::seed_from_u64(admitter.endpoint.session());
         let mut exchanges = Exchanges { context: self, running: JoinSet::new(), members: 0, rng };
-        let (mut next_round, mut has_joined) = (Instant::now() + MIN_INTERVAL, false);
+        let mut next_round = Instant::now() + MIN_INTERVAL;
+        let mut has_joined = false;
         loop {
             let has_lists = !admitter.revoked.lock().is_empty();
             let joined =

@@ -59,7 +59,8 @@ impl Context {
 
     /// Removes the members whose tickets have expired, and logs when that of this node has ended.
     async fn watch_dates(&self) {
-        let (mut ticks, mut before) = (interval(CHECK_INTERVAL), None);
+        let mut ticks = interval(CHECK_INTERVAL);
+        let mut before = None;
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
