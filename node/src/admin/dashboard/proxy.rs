@@ -129,7 +129,7 @@ impl RequestHandler for Proxy {
     }
 }
 
-fn json_bytes(bytes: bytes::Bytes) -> Response<Body> {
+fn json_bytes(bytes: Bytes) -> Response<Body> {
     bytes_response(StatusCode::OK, "application/json", bytes)
 }
 

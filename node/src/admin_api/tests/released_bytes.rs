@@ -145,7 +145,7 @@ fn responses_of_brokers_have_the_released_bytes() {
         to_value(broker_json::topics(&stats)),
         to_value(broker_json::conns(&[conn])),
         to_value(broker_json::brokers(&[(FIRST, "tcp://10.0.0.1:1".parse().unwrap())])),
-        to_value(crate::json::StopReport::from(&report)),
+        to_value(json::StopReport::from(&report)),
     ];
     let text = values.map(|value| json_line(&value.unwrap()) + "\n").concat();
     assert_lines(&text, include_str!("broker.jsonl"));
