@@ -5,15 +5,15 @@ use std::pin::Pin;
 use rumormill_endpoint::Inbox;
 use rumormill_registry::Registry;
 
-#[cfg(feature = "admin")]
-use crate::admin::{self, ListeningServer};
 #[cfg(not(feature = "admin"))]
-use crate::node::NoAdmin;
+use crate::no_admin::NoAdmin;
 use crate::{
     Node,
     config::{self, Config, Identity, Loaded},
     node::{StartError, StartOptions},
 };
+#[cfg(feature = "admin")]
+use crate::{admin, admin_api::ListeningServer};
 
 type Starting<'a> = Pin<Box<dyn Future<Output = Result<(Node, Inbox), StartError>> + Send + 'a>>;
 
@@ -60,6 +60,7 @@ impl Node {
     ///
     /// # Cancel safety
     /// Dropping the future leaves nothing open.
+    #[doc(hidden)] // Released; `builder` is the way that the docs show.
     pub async fn start_with(
         registry: Registry,
         loaded: &Loaded,

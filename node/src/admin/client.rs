@@ -46,7 +46,7 @@ use super::unix_socket as socket;
 /// let members: Vec<Member> = client.get_as("/members").await?;
 /// assert_eq!(members[0].node, node.id().to_string());
 /// client.post("/leave", "").await?;
-/// node.left().await;
+/// node.operator().left().await;
 /// # Ok(())
 /// # }
 /// ```
@@ -248,7 +248,8 @@ impl Client {
         let opened =
             self.with_timeout(async { self.open(self.request("GET", path, Bytes::new())?).await });
         let (response, conn) = opened.await?;
-        let (place, body) = (self.addr.clone(), response.into_body());
+        let place = self.addr.clone();
+        let body = response.into_body();
         Ok(Lines { place, body, buffer: BytesMut::new(), searched: 0, _conn: conn })
     }
 
@@ -382,7 +383,7 @@ impl Lines {
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             let hung_up = |source| ClientError::HungUp { place: self.place.clone(), source };
             let data = frame.map_err(hung_up)?.into_data().unwrap_or_default();
-            if MAX_RESPONSE_BYTES < self.buffer.len() + data.len() {
+            if self.buffer.len() + data.len() > MAX_RESPONSE_BYTES {
                 return Err(ClientError::LongLine { place: self.place.clone() });
             }
             self.buffer.extend_from_slice(&data);

@@ -1,212 +1,44 @@
-//! The metrics of a node, as a page for Prometheus, and the reference of that page.
+//! The page of a node's metrics, and the reference of all metrics.
 
-mod admission;
-mod broadcast;
-#[cfg(feature = "broker")]
-mod broker;
-mod families;
-mod histogram;
-mod process;
-mod protocols;
-mod state;
-#[cfg(feature = "nats")]
-mod uplink;
-
-use std::fmt::Display;
-
-use rumormill_endpoint::{Endpoint, Snapshot, pool};
-use rumormill_gossip::{Counters, Gossip, MemberInfo, MemberStatus};
-use rumormill_transport_api::NodeId;
-
-pub(crate) use self::admission::AdmissionMetrics;
-#[cfg(feature = "broker")]
-pub(crate) use self::broker::broker_page;
-#[cfg(feature = "admin")]
-pub(crate) use self::families::snake;
-#[cfg(feature = "admin")]
-pub(crate) use self::process::Process;
-pub use self::process::count_dropped_lines;
-use self::{
-    broadcast::BROADCAST,
-    families::FAMILIES,
-    process::{PROCESS, process_page},
-    protocols::PROTOCOLS,
+use super::Node;
+use crate::metrics::{
+    ADMISSION, AdmissionMetrics, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page, reference_rows,
 };
-
-/// The metrics of a node at one moment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Metrics {
-    /// The node.
-    pub node: NodeId,
-    /// Messages, frames, conns and transports.
-    pub endpoint: Snapshot,
-    /// What gossip refused or dropped.
-    pub gossip: Counters,
-    /// Gossip messages that the endpoint did not take. They are repeated.
-    pub unsent: u64,
-    /// The pool of conns for raw requests.
-    pub pool: pool::Snapshot,
-    /// The number of other members with each status.
-    pub members: [(MemberStatus, usize); 4],
-}
-
-/// A metric: all series with the same name.
-#[derive(Debug)]
-struct Family<T> {
-    name: &'static str,
-    kind: MetricType,
-    /// The names of the labels of each series.
-    labels: &'static [&'static str],
-    help: &'static str,
-    fill: fn(&T, &mut Series<'_>),
-}
-
-/// The type of a metric, as Prometheus has it.
-#[derive(Clone, Copy, Debug)]
-enum MetricType {
-    /// A number that only grows.
-    Counter,
-    /// A number that grows and shrinks.
-    Gauge,
-    /// A distribution of durations.
-    Histogram,
-}
-
-/// Writes the series of one family to a page.
-#[derive(Debug)]
-struct Series<'a> {
-    name: &'static str,
-    labels: &'static [&'static str],
-    text: &'a mut String,
-}
 
 /// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
 pub fn metrics_reference() -> String {
-    let of_node = rows(FAMILIES)
-        + &rows(BROADCAST)
-        + &rows(PROTOCOLS)
-        + &rows(state::STATE)
-        + &rows(admission::ADMISSION);
-    let page = format!("{HEAD}{of_node}{PROCESS_HEAD}{}{TAIL}", rows(PROCESS));
-    #[cfg(feature = "broker")]
-    let page = page + BROKER_HEAD + &rows(broker::BROKER) + &rows(broker::DISCARDED);
-    #[cfg(feature = "nats")]
-    let page = page + &rows(uplink::UPLINK);
-    page
+    [
+        HEAD,
+        &reference_rows(NODE),
+        &reference_rows(BROADCAST),
+        &reference_rows(PROTOCOLS),
+        &reference_rows(STATE),
+        &reference_rows(ADMISSION),
+        PROCESS_HEAD,
+        &reference_rows(PROCESS),
+        ADMIN,
+        #[cfg(feature = "broker")]
+        BROKER_HEAD,
+        #[cfg(feature = "broker")]
+        &crate::broker::metrics::broker_reference_rows(),
+    ]
+    .concat()
 }
 
-fn rows<T>(families: &[Family<T>]) -> String {
-    let rows = families.iter().map(|family| {
-        let Family { name, kind, labels, help, .. } = family;
-        let labels: Vec<_> = labels.iter().map(|label| format!("`{label}`")).collect();
-        format!("| `{name}` | {} | {} | {help} |\n", kind.name(), labels.join(", "))
-    });
-    rows.collect()
+/// Returns the metrics of a node, without those of its broker and its admin server.
+pub(super) fn node_page(node: &Node) -> String {
+    let operator = node.operator();
+    let admission = AdmissionMetrics {
+        ticket_expires: operator.ticket_expires(),
+        certificate_expires: operator.certificate_expires(),
+        revoked: Some(node.0.admitter.revoked_count()),
+    };
+    operator.metrics().prometheus()
+        + &page(BROADCAST, &node.0.gossip.broadcast_counters())
+        + &page(PROTOCOLS, &node.0.protocols.stats())
+        + &page(STATE, &node.0.state.stats())
+        + &admission.page()
 }
-
-/// Returns the page of these families, with the numbers of `source`.
-fn page<T>(families: &[Family<T>], source: &T) -> String {
-    let mut text = String::with_capacity(PAGE_CAPACITY);
-    for Family { name, kind, labels, help, fill } in families {
-        text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.name()));
-        fill(source, &mut Series { name, labels, text: &mut text });
-    }
-    text
-}
-
-/// Returns the start of a broker's page: its version, and the metrics of the process.
-#[cfg(feature = "broker")]
-pub(crate) fn build_page() -> String {
-    const BUILD: &[Family<()>] = &[Family {
-        name: families::BUILD_INFO,
-        kind: MetricType::Gauge,
-        labels: &["version"],
-        help: "Always 1; the label is the version of the broker.",
-        fill: |(), series| families::build_info(series),
-    }];
-    page(BUILD, &()) + &process_page()
-}
-
-pub(super) fn protocols_page(stats: &rumormill_protocol::Stats) -> String {
-    page(PROTOCOLS, stats)
-}
-
-pub(super) fn broadcast_page(gossip: &Gossip) -> String {
-    page(BROADCAST, &gossip.broadcast_counters())
-}
-
-pub(super) fn state_page(stats: &rumormill_state::Stats) -> String {
-    page(state::STATE, stats)
-}
-
-impl Metrics {
-    pub(super) fn of(endpoint: &Endpoint, gossip: &Gossip) -> Self {
-        Self {
-            node: endpoint.node(),
-            endpoint: endpoint.snapshot(),
-            gossip: gossip.counters(),
-            unsent: gossip.unsent(),
-            pool: endpoint.pool().snapshot(),
-            members: gossip.read_members(count_by_status),
-        }
-    }
-
-    /// Returns all metrics in the text format of Prometheus, version 0.0.4.
-    pub fn prometheus(&self) -> String {
-        page(FAMILIES, self) + &process_page()
-    }
-}
-
-impl MetricType {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Counter => "counter",
-            Self::Gauge => "gauge",
-            Self::Histogram => "histogram",
-        }
-    }
-}
-
-impl Series<'_> {
-    /// Writes a sample with these values of the family's labels.
-    fn put(&mut self, labels: &[&str], value: impl Display) {
-        self.put_sample("", labels, None, value);
-    }
-
-    /// Writes a sample whose name has a suffix, and with the label `le` if `bound` is set, as
-    /// histograms need it.
-    fn put_sample(
-        &mut self,
-        suffix: &str,
-        labels: &[&str],
-        bound: Option<&str>,
-        value: impl Display,
-    ) {
-        let named = self.labels.iter().copied().zip(labels.iter().copied());
-        let pairs = named.chain(bound.map(|bound| ("le", bound)));
-        let pairs: Vec<_> =
-            pairs.map(|(name, value)| format!("{name}=\"{}\"", escape_label(value))).collect();
-        self.text.push_str(self.name);
-        self.text.push_str(suffix);
-        if !pairs.is_empty() {
-            self.text.push_str(&format!("{{{}}}", pairs.join(",")));
-        }
-        self.text.push_str(&format!(" {value}\n"));
-    }
-}
-
-/// Escapes the value of a label, as the text format of Prometheus needs it.
-fn escape_label(value: &str) -> String {
-    value.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n")
-}
-
-fn count_by_status(members: &[MemberInfo]) -> [(MemberStatus, usize); 4] {
-    [MemberStatus::Alive, MemberStatus::Suspected, MemberStatus::Failed, MemberStatus::Left]
-        .map(|status| (status, members.iter().filter(|member| member.standing == status).count()))
-}
-
-/// The usual size of a page in bytes.
-const PAGE_CAPACITY: usize = 32 << 10;
 
 const HEAD: &str = r#"# Metrics of a node
 
@@ -229,7 +61,8 @@ there is no sample of it: only Linux tells all.
 | metric | type | labels | meaning |
 |---|---|---|---|
 "#;
-const TAIL: &str = r#"
+/// The admin server has these tables, and a test compares them. A build without it has the same reference.
+const ADMIN: &str = r#"
 The administration adds what it counts of itself:
 
 | metric | type | labels | meaning |
@@ -251,6 +84,3 @@ of the process.
 | metric | type | labels | meaning |
 |---|---|---|---|
 "#;
-
-#[cfg(test)]
-mod tests;

@@ -7,14 +7,15 @@ use tracing::warn;
 
 #[cfg(feature = "broker")]
 use super::HostedBroker;
-use super::{Node, ReloadError, own_profile::OwnProfile, start::metadata};
-use crate::config::{Config, Difference, Files, Loaded};
+use super::{Node, ReloadError, start::metadata};
+use crate::{
+    addresses::OwnProfile,
+    config::{Config, Difference, Files, Loaded},
+};
 
 impl Node {
-    /// Returns the keys that [`reload`](Self::reload) would change.
-    ///
-    /// # Errors
-    /// As for [`reload`](Self::reload), as far as they can be known beforehand.
+    /// [`Operator::check_reload`](super::Operator::check_reload).
+    #[doc(hidden)]
     pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let settings = loaded.to_settings();
         let (config, files) = (&settings.config, &loaded.files);
@@ -23,23 +24,13 @@ impl Node {
         self.state().check(&self.tag_changes(&settings))?;
         #[cfg(feature = "broker")]
         if let Some(broker) = self.broker() {
-            crate::running_broker::keep_publish_window(broker, config.broker.config.clone())?;
+            crate::broker::running::keep_publish_window(broker, config.broker.config.clone())?;
         }
         Ok(change)
     }
 
-    /// Applies another configuration, and the contents of the files that it names, to the running
-    /// node: all of it or nothing. Returns the keys that have changed.
-    ///
-    /// Two keys have no effect here: the program applies `log.level`, and `leave.deadline` is read
-    /// when the node leaves.
-    ///
-    /// # Errors
-    /// [`ReloadError`]; nothing has changed.
-    ///
-    /// # Cancel safety
-    /// If the future is dropped while it waits for another change of the profile, nothing has
-    /// changed. If it is dropped later, some of the configuration may be in force.
+    /// [`Operator::reload`](super::Operator::reload).
+    #[doc(hidden)]
     pub async fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let reloaded = self.try_reload(loaded).await;
         self.0.reload_status.record(reloaded.is_ok());
@@ -65,7 +56,7 @@ impl Node {
         #[cfg(feature = "broker")]
         if let Some(HostedBroker { broker, certificates, .. }) = &self.0.broker {
             let topics =
-                crate::running_broker::keep_publish_window(broker, config.broker.config.clone())?;
+                crate::broker::running::keep_publish_window(broker, config.broker.config.clone())?;
             broker.reload_with_groups(topics, settings.broker.groups.clone())?;
             broker.set_retention(settings.broker.retention.clone());
             if let (Some(current), Some(new)) = (certificates, &loaded.certificates) {

@@ -1,0 +1,263 @@
+//! What all requests of the admin API pass through: tokens, CORS, deadlines and limits.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use hyper::{
+    Method, Response, StatusCode,
+    body::{Body as _, Incoming},
+    header::{EXPECT, HeaderMap, HeaderValue},
+    http::request::Parts,
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch},
+    time::{Instant, timeout},
+};
+
+use super::{Target, cors, event_log::EventLog, query::Query, routes};
+use crate::{
+    Node,
+    admin::{
+        Hooks,
+        auth::{Access, Grant},
+        conns::{Ingress, RequestHandler},
+        counters::AdminCounters,
+        page,
+        response::{Body, HttpError},
+    },
+};
+
+/// Handles the requests of all conns.
+pub(super) struct Handler {
+    /// Returns the node or broker, unless it has ended.
+    target: Box<dyn Fn() -> Option<Target> + Send + Sync>,
+    pub(super) hooks: Hooks,
+    pub(super) counters: Arc<AdminCounters>,
+    /// The events of the node; closed for a broker that is none.
+    pub(super) log: watch::Receiver<EventLog>,
+    streams: Arc<Semaphore>,
+    actions: Semaphore,
+    /// Pages are made one at a time. Making one takes milliseconds, in which its thread runs no
+    /// other task.
+    pages: Semaphore,
+}
+
+/// A request that its token allows, as the handler of its route gets it.
+///
+/// The handler reads its parameters first. [`target`](Self::target) and [`node`](Self::node) refuse all others,
+/// so a request with an unknown parameter has no effect.
+pub(super) struct Request<'a> {
+    pub(super) handler: &'a Handler,
+    pub(super) grant: &'a Grant,
+    pub(super) query: Query<'a>,
+    target: Target,
+    body: &'a mut Incoming,
+    conn_deadline: &'a watch::Sender<Option<Instant>>,
+}
+
+/// What the handler of a route returns.
+pub(super) type Reply = Result<Response<Body>, HttpError>;
+
+impl RequestHandler for Handler {
+    fn counters(&self) -> &AdminCounters {
+        &self.counters
+    }
+
+    fn is_trusted(&self, ingress: Ingress, headers: &HeaderMap) -> bool {
+        self.grant(ingress, headers).access != Access::None
+    }
+
+    async fn handle(
+        &self,
+        ingress: Ingress,
+        request: hyper::Request<Incoming>,
+        conn_deadline: &watch::Sender<Option<Instant>>,
+    ) -> Response<Body> {
+        let (head, mut body) = request.into_parts();
+        conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+        let origin = self.allowed_origin(ingress, &head.headers);
+        let grant = self.grant(ingress, &head.headers);
+        let result = if origin.is_some() && head.method == Method::OPTIONS {
+            Ok(cors::preflight())
+        } else {
+            self.dispatch(&grant, &head, &mut body, conn_deadline).await
+        };
+        if result.is_err() {
+            conn_deadline.send_replace(Some(Instant::now() + BODY_TIMEOUT));
+            drain(&head.headers, &mut body).await;
+        }
+        let mut response = result.unwrap_or_else(HttpError::into_response);
+        if let Some(origin) = origin {
+            cors::allow(&mut response, origin);
+        }
+        self.counters.count_response(response.status());
+        let is_endless = response.body().size_hint().upper().is_none();
+        conn_deadline.send_replace((!is_endless).then(|| Instant::now() + RESPONSE_TIMEOUT));
+        if is_endless {
+            drop(tokio::spawn(close_when_revoked(grant, conn_deadline.clone())));
+        }
+        response
+    }
+}
+
+impl Handler {
+    pub(super) fn new(
+        target: impl Fn() -> Option<Target> + Send + Sync + 'static,
+        hooks: Hooks,
+        log: watch::Receiver<EventLog>,
+    ) -> Self {
+        Self {
+            target: Box::new(target),
+            hooks,
+            counters: Arc::default(),
+            log,
+            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
+            actions: Semaphore::new(MAX_ACTIONS),
+            pages: Semaphore::new(1),
+        }
+    }
+
+    fn grant(&self, ingress: Ingress, headers: &HeaderMap) -> Grant {
+        match ingress {
+            Ingress::Socket => Grant::OWNER,
+            Ingress::Tcp => {
+                (self.target)().map_or(Grant::NONE, |target| Grant::of(headers, target.tokens()))
+            }
+        }
+    }
+
+    /// Returns the origin of the page that sends a request, if it is of another host and may do so.
+    fn allowed_origin(&self, ingress: Ingress, headers: &HeaderMap) -> Option<HeaderValue> {
+        let origins = || (self.target)().as_ref().map(Target::origins).unwrap_or_default();
+        (ingress == Ingress::Tcp).then(|| cors::allowed_origin(headers, origins)).flatten()
+    }
+
+    async fn dispatch(
+        &self,
+        grant: &Grant,
+        head: &Parts,
+        body: &mut Incoming,
+        conn_deadline: &watch::Sender<Option<Instant>>,
+    ) -> Reply {
+        let target = (self.target)().ok_or_else(HttpError::node_ended)?;
+        let path = head.uri.path();
+        if let Some(file) = page::file(path).filter(|_| head.method == Method::GET) {
+            return Ok(file);
+        }
+        if !routes::is_open(path) {
+            grant.check(&head.method)?;
+        }
+        let handle = routes::find(&head.method, path)?;
+        let query = Query::parse(head.uri.query().unwrap_or_default())?;
+        handle(Request { handler: self, grant, query, target, body, conn_deadline }).await
+    }
+
+    /// Acquires the permit for a request that has a body or waits for other nodes.
+    pub(super) async fn acquire_action(&self) -> Result<SemaphorePermit<'_>, HttpError> {
+        let permit = timeout(PERMIT_TIMEOUT, self.actions.acquire()).await;
+        permit.ok().and_then(Result::ok).ok_or_else(|| {
+            let text = format!("{MAX_ACTIONS} others are being served; try again");
+            HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, PERMIT_TIMEOUT)
+        })
+    }
+
+    /// Acquires the permit for an event stream.
+    pub(super) fn acquire_stream(&self) -> Result<OwnedSemaphorePermit, HttpError> {
+        self.streams.clone().try_acquire_owned().map_err(|_| {
+            let text = format!("{MAX_STREAMS} streams are open; end one of them");
+            HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, PERMIT_TIMEOUT)
+        })
+    }
+
+    /// Makes a long response when no other one is being made.
+    pub(super) async fn page(&self, make: impl FnOnce() -> Response<Body>) -> Reply {
+        let _permit = self.pages.acquire().await.map_err(|_| HttpError::node_ended())?;
+        Ok(make())
+    }
+}
+
+impl Request<'_> {
+    /// Returns the node or broker, unless the query has parameters that were not read.
+    pub(super) fn target(&self) -> Result<Target, HttpError> {
+        self.query.refuse_unread()?;
+        Ok(self.target.clone())
+    }
+
+    /// Returns the [`target`](Self::target) if it is a node.
+    pub(super) fn node(&self) -> Result<Node, HttpError> {
+        let text =
+            "this is a broker, and no node of a cluster; `rumormill topics` shows what it does";
+        self.target()?.node().cloned().ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, text))
+    }
+
+    /// Keeps the conn open until the response is made. The handler has a deadline of its own.
+    pub(super) fn lift_deadline(&self) {
+        self.conn_deadline.send_replace(None);
+    }
+
+    /// Reads a body of at most `limit` bytes. Memory grows only with the bytes that have arrived.
+    pub(super) async fn read_body(&mut self, limit: usize) -> Result<Bytes, HttpError> {
+        let too_long = || {
+            let text = format!("a body of more than {limit} bytes, which is the limit");
+            HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+        };
+        if self.body.size_hint().lower() > limit as u64 {
+            return Err(too_long());
+        }
+        let mut bytes = BytesMut::new();
+        while let Some(frame) = self.body.frame().await {
+            let frame =
+                frame.map_err(|_| HttpError::bad_request("the body has not come to its end"))?;
+            let Ok(data) = frame.into_data() else { continue };
+            if data.len() > limit - bytes.len() {
+                return Err(too_long());
+            }
+            bytes.extend_from_slice(&data);
+        }
+        Ok(bytes.freeze())
+    }
+}
+
+/// Cuts off the conn of an event stream soon after its token was replaced. The stream ends by itself, but
+/// only if its client reads. Ends with the conn.
+async fn close_when_revoked(mut grant: Grant, conn_deadline: watch::Sender<Option<Instant>>) {
+    tokio::select! {
+        () = grant.revoked() => {
+            conn_deadline.send_replace(Some(Instant::now() + END_TIMEOUT));
+        }
+        () = conn_deadline.closed() => (),
+    }
+}
+
+/// Reads and discards the rest of a body, up to a limit: closing a conn with unread input can
+/// destroy the response on its way.
+async fn drain(headers: &HeaderMap, body: &mut Incoming) {
+    // The client has not sent the body: it waits for `100 Continue`.
+    if headers.contains_key(EXPECT) {
+        return;
+    }
+    let mut remaining = MAX_DRAIN_BYTES;
+    while let Some(Ok(frame)) = body.frame().await {
+        let length = frame.data_ref().map_or(0, Bytes::len);
+        match remaining.checked_sub(length) {
+            Some(rest) => remaining = rest,
+            None => return,
+        }
+    }
+}
+
+/// Event streams at a time.
+const MAX_STREAMS: usize = 16;
+/// Requests at a time that have a body or wait for other nodes.
+const MAX_ACTIONS: usize = 16;
+/// How long a further such request waits for its permit.
+pub(super) const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the body of a request may take to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the client may take to read a response, unless it is an event stream.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a client whose token was replaced may take to read the end of its stream.
+const END_TIMEOUT: Duration = Duration::from_secs(2);
+/// How much of an unused body is read.
+const MAX_DRAIN_BYTES: usize = 32 << 20;

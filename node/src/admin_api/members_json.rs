@@ -1,0 +1,149 @@
+//! The members and how the node reaches them, as JSON.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rumormill_endpoint::PeerStatus;
+use rumormill_gossip::{MemberInfo, MemberStatus};
+use rumormill_state::MemberState;
+use rumormill_transport_api::{Addr, HostPort, NodeId};
+use tokio::sync::watch;
+
+use super::event_log::EventLog;
+use crate::{
+    Node,
+    json::{AddressFailure, Member, Payload, texts},
+};
+
+/// How the node reaches a member, and for how long the member has had its status.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MemberReach {
+    /// `None` if the endpoint does not know the member.
+    pub(super) peer: Option<PeerStatus>,
+    pub(super) status_age: Option<Duration>,
+    /// The member that has reported the suspicion or the failure of this one.
+    pub(super) reported_by: Option<NodeId>,
+}
+
+impl MemberReach {
+    pub(super) fn of(node: &Node, member: NodeId) -> Self {
+        let peer = node.endpoint().peer_status(member);
+        Self { peer, status_age: node.gossip().status_since(member), reported_by: None }
+    }
+}
+
+/// The members of a node, each with the one that has reported it according to the log.
+pub(super) fn of_node(node: &Node, log: &watch::Receiver<EventLog>) -> Vec<Member> {
+    // Copied, so that no event has to wait.
+    let reports = log.borrow().reports().clone();
+    let reach = |id| MemberReach { reported_by: reports.reporter(id), ..MemberReach::of(node, id) };
+    members(node, &node.gossip().members(), reach)
+}
+
+/// All members by id, including the node itself. All have the same fields.
+pub(super) fn members(
+    node: &Node,
+    others: &[MemberInfo],
+    reach: impl Fn(NodeId) -> MemberReach,
+) -> Vec<Member> {
+    let own = Member {
+        node: node.id().to_string(),
+        name: node.name().into(),
+        status: member_status(MemberStatus::Alive),
+        is_self: true,
+        addresses: texts(&own_addresses(node)),
+        advertised: Some(texts(&node.operator().advertised())),
+        ..Member::default()
+    };
+    let with_state = |id, row| {
+        let state = node.state().known_state(id);
+        let tags = tags_of(state.as_ref());
+        Member { tags, readiness: state.map(|state| state.readiness().to_string()), ..row }
+    };
+    let other = |other: &MemberInfo| with_state(other.node, member(other, &reach(other.node)));
+    let mut rows: Vec<_> = others.iter().map(other).collect();
+    rows.insert(others.partition_point(|other| other.node < node.id()), with_state(node.id(), own));
+    rows
+}
+
+/// The addresses at which the node listens. If one of them is unspecified, such as `0.0.0.0`, no
+/// peer could dial it, so these are the advertised ones.
+pub(super) fn own_addresses(node: &Node) -> Vec<Addr> {
+    let is_unspecified = |addr: &Addr| match HostPort::parse(addr) {
+        Ok(HostPort::Socket(socket)) => socket.ip().is_unspecified(),
+        _ => false,
+    };
+    let listen = node.addresses();
+    if listen.iter().any(is_unspecified) { node.operator().advertised() } else { listen }
+}
+
+pub(super) fn tags_of(state: Option<&MemberState>) -> BTreeMap<String, String> {
+    let tags = state.into_iter().flat_map(MemberState::tags);
+    tags.map(|(name, value)| (name.into(), value.into())).collect()
+}
+
+/// Returns the number of live members that this node cannot reach.
+pub(super) fn count_unreachable(
+    others: &[MemberInfo],
+    reach: impl Fn(NodeId) -> MemberReach,
+) -> usize {
+    let live = others.iter().filter(|member| member.standing.is_live());
+    let is_unreachable = |member: &&MemberInfo| {
+        let peer = reach(member.node).peer.unwrap_or_default();
+        is_reachable(member, &peer) == Some(false)
+    };
+    live.filter(is_unreachable).count()
+}
+
+pub(super) fn member_status(status: MemberStatus) -> String {
+    let name = match status {
+        MemberStatus::Alive => "alive",
+        MemberStatus::Suspected => "suspected",
+        MemberStatus::Failed => "failed",
+        MemberStatus::Left => "left",
+    };
+    name.into()
+}
+
+fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
+    let peer = reach.peer.clone().unwrap_or_default();
+    let failure = |(addr, reason): &(Addr, Box<str>)| AddressFailure {
+        address: addr.to_string(),
+        reason: reason.to_string(),
+    };
+    let route = peer.route.as_ref();
+    let seconds = |duration: Option<Duration>| duration.map(|duration| duration.as_secs_f64());
+    Member {
+        node: member.node.to_string(),
+        name: member.name.to_string(),
+        status: member_status(member.standing),
+        is_self: false,
+        addresses: texts(&member.addresses),
+        advertised: None,
+        metadata: member.metadata.as_deref().map(Payload::new),
+        tags: BTreeMap::new(),
+        readiness: None,
+        started_ms: Some(member.version.epoch),
+        version: Some(member.version.n.into()),
+        status_seconds: seconds(reach.status_age),
+        reported_by: reach.reported_by.map(|node| node.to_string()),
+        reachable: is_reachable(member, &peer),
+        transport: route.map(|route| route.scheme().into()),
+        route: route.map(ToString::to_string),
+        through: route.filter(|_| peer.is_relayed).map(|route| route.rest().into()),
+        round_trip_seconds: seconds(peer.round_trip),
+        silent_seconds: seconds(peer.last_heard),
+        refused: Some(peer.is_refused),
+        failures: peer.failures.iter().map(failure).collect(),
+    }
+}
+
+/// Whether a conn to the member is open. Without one it is known only if no address leads to the
+/// member: those that were not needed yet may do so.
+fn is_reachable(member: &MemberInfo, peer: &PeerStatus) -> Option<bool> {
+    let has_failed = |addr| peer.failures.iter().any(|(failed, _)| failed == addr);
+    if peer.route.is_some() {
+        Some(true)
+    } else {
+        member.addresses.iter().all(has_failed).then_some(false)
+    }
+}
