@@ -190,7 +190,8 @@ impl AnyConfig {
 }
 
 fn check(args: CheckArgs) -> Result<ExitCode> {
-    let (registry, (sources, kind)) = (Registry::linked()?, args.sources.sources());
+    let registry = Registry::linked()?;
+    let (sources, kind) = args.sources.sources();
     let new = match AnyConfig::load(&sources, kind, &registry) {
         Ok(loaded) => loaded,
         Err(error) => return Ok(report(&error, &sources)),
@@ -234,7 +235,8 @@ fn compare(change: &Change) -> Result<ExitCode> {
 }
 
 fn print(args: PrintArgs) -> Result<ExitCode> {
-    let (registry, (sources, kind)) = (Registry::linked()?, args.sources.sources());
+    let registry = Registry::linked()?;
+    let (sources, kind) = args.sources.sources();
     let loaded = match AnyConfig::load(&sources, kind, &registry) {
         Ok(loaded) => loaded,
         Err(error) => return Ok(report(&error, &sources)),

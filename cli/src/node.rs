@@ -26,7 +26,7 @@ pub(crate) async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
-    if node.config().node.identity.is_none() {
+    if node.settings().config.node.identity.is_none() {
         output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
     }
     let printer =

@@ -11,7 +11,7 @@ mod sd_notify;
 #[cfg(all(feature = "admin", unix))]
 mod socket_activation;
 
-use std::{ops::ControlFlow, process::ExitCode, time::Duration};
+use std::{ops::ControlFlow, path::PathBuf, process::ExitCode, time::Duration};
 
 use rumormill_node::config::{self, Difference, Sources};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
@@ -43,8 +43,8 @@ pub(super) trait Service: Sized {
     async fn start(loaded: &Self::Loaded)
     -> std::result::Result<(Self, Self::Inbox), StartFailure>;
     fn hooks(&self) -> Hooks;
-    /// The configuration that is in force.
-    fn config(&self) -> <Self::Loaded as LoadedConfig>::Config;
+    /// The files that the configuration in force names, and that may change.
+    fn watched_files(&self) -> Vec<PathBuf>;
     /// Applies another configuration: all of it, or nothing.
     async fn reload(&self, loaded: &Self::Loaded) -> ReloadResult;
     /// Returns what [`reload`](Self::reload) would change.
@@ -97,8 +97,10 @@ pub(super) async fn start<S: Service>(
     sources: (Sources, FlagNames),
 ) -> Result<ControlFlow<ExitCode, (S, S::Inbox, Supervisor<S::Loaded>)>> {
     // First, so that no signal is lost once peers know of the service.
-    let (mut signals, service_signals) = (Signals::new()?, ServiceSignals::new()?);
-    let mut loader = ConfigLoader::<S::Loaded>::new(sources);
+    let mut signals = Signals::new()?;
+    let service_signals = ServiceSignals::new()?;
+    let (sources, flag_names) = sources;
+    let mut loader = ConfigLoader::<S::Loaded>::new(sources, flag_names);
     let loaded = tokio::select! {
         biased;
         () = signals.next() => return Ok(ControlFlow::Break(ExitCode::SUCCESS)),
@@ -110,7 +112,7 @@ pub(super) async fn start<S: Service>(
     };
     apply(loaded.log());
     let loaded = loader.take_default_socket(loaded);
-    let watcher = FileWatcher::of(loader.fingerprints(loader.files(&loaded.config())).await?);
+    let watcher = FileWatcher::of(loader.fingerprints(loader.files(loaded.watched_files())).await?);
     let started = tokio::select! {
         biased;
         () = signals.next() => return Ok(ControlFlow::Break(ExitCode::SUCCESS)),
@@ -181,10 +183,10 @@ impl<C: LoadedConfig> Supervisor<C> {
     }
 
     /// Looks at files and descriptors, and repeats what the service manager has not taken.
-    pub(super) fn poll(&mut self, config: &C::Config) {
+    pub(super) fn poll(&mut self, service: &impl Service) {
         self.descriptors.poll();
         self.notifier.retry();
-        let files = self.loader.files(config);
+        let files = self.loader.files(service.watched_files());
         self.loader.poll_files(&mut self.watcher, files);
     }
 
@@ -215,12 +217,12 @@ impl<C: LoadedConfig> Supervisor<C> {
 
     /// Loads the configuration and applies it. Nothing has changed if this fails.
     async fn load_and_apply<S: Service<Loaded = C>>(&mut self, service: &S) -> ReloadResult {
-        let before = self.loader.files(&service.config());
+        let before = self.loader.files(service.watched_files());
         let loaded = self.loader.reload(&mut self.watcher, before.clone()).await;
         let loaded = loaded.inspect_err(|_| service.reload_failed())?;
         let changes = service.reload(&loaded).await?;
         apply(loaded.log());
-        let files = self.loader.files(&loaded.config());
+        let files = self.loader.files(loaded.watched_files());
         if files != before {
             self.loader.watch_files(&mut self.watcher, files).await;
         }

@@ -1,6 +1,5 @@
 //! Brokers as a whole: one that a node hosts, and one that stands alone.
 
+pub(crate) mod hosted;
 pub(crate) mod metrics;
-pub(crate) mod running;
 pub mod server;
-pub(crate) mod transports;

@@ -44,8 +44,8 @@ mod origin;
 mod pasted;
 mod toml_file;
 
-mod admin_tokens;
 mod checks;
+mod common;
 mod files;
 mod foreign_ticket;
 mod identity;
@@ -97,8 +97,8 @@ use rumormill_gossip as gossip;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId, Options, Timeouts};
 
-pub(crate) use admin_tokens::AdminTokens;
 pub use change::{Change, NeedsRestart};
+pub(crate) use common::AdminTokens;
 pub use difference::Difference;
 pub use files::{Files, Token};
 pub use identity::Identity;

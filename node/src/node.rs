@@ -53,6 +53,8 @@ use tokio::{
 
 #[cfg(feature = "admin")]
 use crate::admin::server::AdminHandle;
+#[cfg(feature = "broker")]
+use crate::broker::hosted::HostedBroker;
 use crate::{
     addresses::OwnProfile,
     admission::Admitter,
@@ -120,14 +122,6 @@ pub struct ShutdownReport {
     pub broker: Option<StopReport>,
 }
 
-/// A broker that a node hosts.
-#[cfg(feature = "broker")]
-struct HostedBroker {
-    broker: Broker,
-    /// The certificates with which it listens.
-    certificates: Option<crate::live_certificates::LiveCertificates>,
-}
-
 struct Inner {
     endpoint: Arc<Endpoint>,
     gossip: Arc<Gossip>,
@@ -193,7 +187,7 @@ impl Node {
     /// The broker that the node hosts, if any.
     #[cfg(feature = "broker")]
     pub fn broker(&self) -> Option<&Broker> {
-        self.0.broker.as_ref().map(|hosted| &hosted.broker)
+        self.0.broker.as_ref().map(HostedBroker::broker)
     }
 
     /// The addresses at which that broker listens, as bound; empty if there is none.

@@ -34,7 +34,7 @@ impl BrokerLoop {
         self.notify_status();
         self.run_until_stopped().await;
         self.supervisor.notifier.stopping();
-        let deadline = self.server.config().server.stop_deadline;
+        let deadline = self.server.settings().config.server.stop_deadline;
         output::note(format_args!(
             "stopping within {deadline:?}; a second signal ends the broker at once"
         ));
@@ -71,7 +71,7 @@ impl BrokerLoop {
                         ));
                     }
                     Wake::Poll if self.is_finished() => return,
-                    Wake::Poll => self.supervisor.poll(&self.server.settings()),
+                    Wake::Poll => self.supervisor.poll(&self.server),
                     Wake::Reload(request) => self.supervisor.reload(&self.server, request).await,
                 },
             }

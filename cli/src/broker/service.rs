@@ -4,10 +4,7 @@ use std::path::PathBuf;
 
 use rumormill_node::{
     broker_server::BrokerServer,
-    config::{
-        self, Log, Setting, Sources,
-        broker::{Loaded, Settings},
-    },
+    config::{self, Log, Setting, Sources, broker::Loaded},
     node::LastReload,
 };
 use rumormill_registry::Registry;
@@ -20,7 +17,6 @@ impl LoadedConfig for Loaded {
     const NO_FILE: &str = "\
 no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default --broker` writes it, or \
 try `rumormill broker --topic events`";
-    type Config = Settings;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
         sources.load_whole_broker(registry)
@@ -28,10 +24,6 @@ try `rumormill broker --topic events`";
 
     fn settings(&self) -> Vec<Setting> {
         self.settings()
-    }
-
-    fn config(&self) -> Settings {
-        self.to_settings()
     }
 
     fn log(&self) -> &Log {
@@ -47,12 +39,8 @@ try `rumormill broker --topic events`";
         rumormill_node::admin::default_broker_socket()
     }
 
-    fn files(settings: &Settings) -> Vec<PathBuf> {
-        let config = &settings.config;
-        let certificates =
-            settings.broker.certificates.clone().map(|files| [files.ca, files.cert, files.key]);
-        let tokens = config.admin.token.iter().chain(&settings.admin_read_token);
-        tokens.cloned().chain(certificates.into_iter().flatten()).collect()
+    fn watched_files(&self) -> Vec<PathBuf> {
+        self.to_settings().watched_files()
     }
 }
 
@@ -78,8 +66,8 @@ impl Service for BrokerServer {
         Hooks::of_broker(self)
     }
 
-    fn config(&self) -> Settings {
-        self.settings()
+    fn watched_files(&self) -> Vec<PathBuf> {
+        self.settings().watched_files()
     }
 
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {

@@ -50,7 +50,7 @@ impl NodeLoop {
         let reason = self.run_until_stopped().await;
         self.supervisor.notifier.stopping();
         if let StopReason::Signal = reason {
-            let deadline = self.node.config().leave.deadline;
+            let deadline = self.node.settings().config.leave.deadline;
             output::note(format_args!(
                 "leaving the cluster within {deadline:?}; a second signal ends the node at once"
             ));
@@ -174,7 +174,7 @@ impl NodeLoop {
     }
 
     fn on_poll(&mut self) {
-        self.supervisor.poll(&self.node.settings());
+        self.supervisor.poll(&self.node);
         if self.has_changed || self.has_joined != self.node.is_ready() {
             self.notify_status();
         }

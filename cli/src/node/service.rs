@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rumormill_endpoint::Inbox;
 use rumormill_node::{
     Node,
-    config::{self, Loaded, Log, Origin, Preset, Setting, Settings, Sources},
+    config::{self, Loaded, Log, Origin, Preset, Setting, Sources},
     node::StartError,
 };
 use rumormill_registry::Registry;
@@ -21,7 +21,6 @@ impl LoadedConfig for Loaded {
     const NO_FILE: &str = "\
 no file was read: name one by --config or RUMORMILL_CONFIG, as `rumormill config default` writes it; or make a \
 new cluster with `rumormill init NAME`, or join one with the line of `rumormill invite`";
-    type Config = Settings;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
         let mut loaded = sources.load_whole(registry)?;
@@ -38,10 +37,6 @@ new cluster with `rumormill init NAME`, or join one with the line of `rumormill 
         self.settings()
     }
 
-    fn config(&self) -> Settings {
-        self.to_settings()
-    }
-
     fn log(&self) -> &Log {
         &self.config.log
     }
@@ -55,26 +50,8 @@ new cluster with `rumormill init NAME`, or join one with the line of `rumormill 
         rumormill_node::admin::default_socket()
     }
 
-    fn files(settings: &Settings) -> Vec<PathBuf> {
-        let config = &settings.config;
-        let revocations = match &config.admission {
-            config::Admission::Tickets { revocations, .. } => &**revocations,
-            config::Admission::Nodes(_) | config::Admission::Open => &[],
-        };
-        let named = [
-            &config.node.ticket,
-            &config.admin.token,
-            &settings.admin_read_token,
-            &settings.secret_file,
-        ];
-        let named = named.into_iter().flatten().chain(revocations).cloned();
-        #[cfg(feature = "broker")]
-        let named = {
-            let certificates = settings.broker.certificates.clone();
-            let files = certificates.map(|files| [files.ca, files.cert, files.key]);
-            named.chain(files.into_iter().flatten())
-        };
-        named.collect()
+    fn watched_files(&self) -> Vec<PathBuf> {
+        self.to_settings().watched_files()
     }
 }
 
@@ -100,8 +77,8 @@ impl Service for Node {
         Hooks::of_node(self)
     }
 
-    fn config(&self) -> Settings {
-        self.settings()
+    fn watched_files(&self) -> Vec<PathBuf> {
+        self.settings().watched_files()
     }
 
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {

@@ -27,18 +27,16 @@ pub(crate) type LoadResult<K> = std::result::Result<K, config::Error>;
 pub(crate) trait LoadedConfig: Sized + Send + 'static {
     /// The hint for a start that fails without a file.
     const NO_FILE: &str;
-    type Config;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self>;
     fn settings(&self) -> Vec<Setting>;
-    fn config(&self) -> Self::Config;
     fn log(&self) -> &Log;
     fn admin(&mut self) -> &mut config::Admin;
     /// The admin socket, unless the configuration sets one.
     #[cfg(feature = "admin")]
     fn default_socket() -> PathBuf;
-    /// The files that a configuration names and that may change while it is in force.
-    fn files(config: &Self::Config) -> Vec<PathBuf>;
+    /// The files that it names and that may change while it is in force.
+    fn watched_files(&self) -> Vec<PathBuf>;
 }
 
 /// Loads a configuration from its sources.
@@ -53,7 +51,7 @@ pub(super) struct ConfigLoader<K> {
 }
 
 impl<K: LoadedConfig> ConfigLoader<K> {
-    pub(super) fn new((sources, flag_names): (Sources, FlagNames)) -> Self {
+    pub(super) fn new(sources: Sources, flag_names: FlagNames) -> Self {
         let reader = FileReader::with_timeout(READ_TIMEOUT);
         let sources = sources.into();
         Self { sources, flag_names, reader, kind: PhantomData, default_socket: None }
@@ -65,7 +63,8 @@ impl<K: LoadedConfig> ConfigLoader<K> {
     /// The outer error, if this build has no transports or a file is not read in time; the inner
     /// one, if the configuration is invalid.
     pub(super) async fn load(&self) -> Result<LoadResult<K>> {
-        let (registry, sources) = (Registry::linked()?, self.sources.clone());
+        let registry = Registry::linked()?;
+        let sources = self.sources.clone();
         let loaded = self.reader.read(move || K::load(&sources, &registry)).await;
         let loaded = loaded.map_err(|timeout| self.read_timeout(timeout))?;
         Ok(loaded.map(|loaded| self.with_default_socket(loaded)))
@@ -196,7 +195,7 @@ impl<K: LoadedConfig> ConfigLoader<K> {
     pub(super) fn describe(&self, error: &config::Error) -> String {
         let mut lines: Vec<_> =
             error.problems.iter().map(|it| self.flag_names.describe(it)).collect();
-        if 0 < error.more {
+        if error.more > 0 {
             lines.push(format!("and {} more", error.more));
         }
         lines.join("\n")
@@ -214,9 +213,9 @@ impl<K: LoadedConfig> ConfigLoader<K> {
 
     /// Returns the files that are watched for changes: that of the configuration, unless it is a
     /// pipe, and those that it names.
-    pub(super) fn files(&self, config: &K::Config) -> Vec<PathBuf> {
+    pub(super) fn files(&self, named: Vec<PathBuf>) -> Vec<PathBuf> {
         let file = self.sources.file.iter().filter(|_| !self.sources.is_from_pipe());
-        file.cloned().chain(K::files(config)).collect()
+        file.cloned().chain(named).collect()
     }
 }
 

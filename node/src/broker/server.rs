@@ -12,7 +12,6 @@ use std::{
 };
 
 use rumormill_broker::{Broker, StopReport};
-use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr,
@@ -26,16 +25,11 @@ pub use error::{NotListening, ReloadError, StartError};
 #[cfg(feature = "admin")]
 use crate::admin::server::AdminHandle;
 use crate::{
-    broker::{
-        metrics::broker_page,
-        running::{keep_publish_window, listen},
-        transports,
-    },
+    broker::{hosted::HostedBroker, metrics::broker_page},
     config::{
         AdminTokens, Difference, Token,
         broker::{Config, Loaded, Settings},
     },
-    live_certificates::{LiveCertificates, expires, warn_of_expiry},
     metrics::{AdmissionMetrics, build_page},
 };
 
@@ -71,10 +65,8 @@ pub struct BrokerServer(Arc<Inner>);
 pub(crate) struct WeakBrokerServer(std::sync::Weak<Inner>);
 
 struct Inner {
-    broker: Broker,
-    /// The certificates with which it listens.
-    certificates: Option<LiveCertificates>,
-    /// Warns before they expire.
+    hosted: HostedBroker,
+    /// Warns before the certificate expires.
     _expiry_task: tokio::task::JoinSet<()>,
     settings: Mutex<Settings>,
     tokens: watch::Sender<AdminTokens>,
@@ -92,25 +84,13 @@ impl BrokerServer {
         loaded: &Loaded,
     ) -> Result<Self, StartError> {
         let settings = loaded.to_settings();
-        let (config, files) = (&settings.config, &loaded.files);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
-        config.configure(&registry)?;
-        if let Some(certificates) = &loaded.certificates {
-            transports::use_certificates(&registry, certificates)?;
-        }
-        // Transports that encrypt need a key, even if the configuration names none.
-        let key = files.key.clone().unwrap_or_else(SecretKey::generate);
-        let registry = Arc::new(registry.with_credentials(key.credentials().into()));
-        let broker = Broker::start(registry, files.key.clone(), config.broker.clone())?;
-        broker.reload_with_groups(broker.config(), settings.broker.groups.clone())?;
-        broker.set_retention(settings.broker.retention.clone());
-        #[cfg(feature = "nats")]
-        crate::broker::running::attach(&broker, &settings.broker).await?;
-        listen(&broker, &config.addresses().map_err(StartError::Address)?).await?;
+        settings.config.configure(&registry)?;
+        let addrs = settings.config.addresses().map_err(StartError::Address)?;
+        let (hosted, _) = HostedBroker::start(registry, &addrs, loaded.into()).await?;
         Ok(Self(Arc::new(Inner {
-            broker,
-            certificates: loaded.certificates.clone(),
-            _expiry_task: loaded.certificates.clone().into_iter().map(warn_of_expiry).collect(),
+            _expiry_task: hosted.expiry_task().into_iter().collect(),
+            hosted,
             settings: Mutex::new(settings),
             tokens: watch::Sender::new(loaded.admin_tokens()),
             is_stopping: AtomicBool::new(false),
@@ -123,12 +103,12 @@ impl BrokerServer {
 
     /// The broker itself.
     pub fn broker(&self) -> &Broker {
-        &self.0.broker
+        self.0.hosted.broker()
     }
 
     /// The addresses at which the broker listens, as bound.
     pub fn addresses(&self) -> Vec<Addr> {
-        self.0.broker.addresses()
+        self.broker().addresses()
     }
 
     /// The settings that are in force.
@@ -153,9 +133,9 @@ impl BrokerServer {
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     pub fn prometheus(&self) -> String {
-        let certificate_expires = self.0.certificates.as_ref().map(expires);
+        let certificate_expires = self.0.hosted.certificate_expires();
         let admission = AdmissionMetrics { certificate_expires, ..AdmissionMetrics::default() };
-        build_page() + &admission.page() + &broker_page(&self.0.broker)
+        build_page() + &admission.page() + &broker_page(self.broker())
     }
 
     /// Applies another configuration to the running broker: all of it or nothing. Returns the keys
@@ -164,17 +144,13 @@ impl BrokerServer {
     /// # Errors
     /// [`ReloadError`]; nothing has changed.
     pub fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let (mut current, settings) = (self.0.settings(), loaded.to_settings());
+        let mut current = self.0.settings();
         if !self.is_ready() {
             return Err(ReloadError::Over);
         }
-        let change = self.changes(&current, &settings)?;
-        let config = keep_publish_window(&self.0.broker, settings.config.broker.clone())?;
-        self.0.broker.reload_with_groups(config, settings.broker.groups.clone())?;
-        self.0.broker.set_retention(settings.broker.retention.clone());
-        if let (Some(current), Some(new)) = (&self.0.certificates, &loaded.certificates) {
-            current.replace_by(new);
-        }
+        let settings = loaded.to_settings();
+        let change = current.change_to(&settings).into_live()?;
+        self.0.hosted.apply::<ReloadError>(&loaded.into())?;
         self.0.tokens.send_replace(loaded.admin_tokens());
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *current = settings;
@@ -186,12 +162,8 @@ impl BrokerServer {
     /// # Errors
     /// As for [`reload`](Self::reload), as far as they can be known beforehand.
     pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        self.changes(&self.settings(), &loaded.to_settings())
-    }
-
-    fn changes(&self, current: &Settings, new: &Settings) -> Result<Vec<Difference>, ReloadError> {
-        let change = current.change_to(new).into_live()?;
-        keep_publish_window(&self.0.broker, new.config.broker.clone())?;
+        let change = self.settings().change_to(&loaded.to_settings()).into_live()?;
+        self.0.hosted.check(&loaded.into())?;
         Ok(change)
     }
 
@@ -204,7 +176,7 @@ impl BrokerServer {
         let report = self.0.report.get_or_init(async || {
             self.0.is_stopping.store(true, Relaxed);
             let deadline = self.0.settings().config.server.stop_deadline;
-            let report = self.0.broker.stop(deadline).await;
+            let report = self.broker().stop(deadline).await;
             #[cfg(feature = "admin")]
             self.0.admin.stop(self.0.has_stopped.clone());
             #[cfg(not(feature = "admin"))]

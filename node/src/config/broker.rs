@@ -16,7 +16,6 @@
 //! # }
 //! ```
 
-mod checks;
 mod draft;
 mod loaded;
 mod sample;
@@ -26,29 +25,12 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration}
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context, Factory, Options};
 
-use super::{Admin, BrokerSettings, Log, deprecated::is_transport};
+use super::{Admin, Log, deprecated::is_transport};
 
-pub(super) use draft::Draft;
+pub use super::settings::of_broker::Settings;
+pub(super) use draft::{BrokerKeys, Draft, HostedDraft};
 pub use loaded::{Files, Loaded};
 pub use sample::sample;
-
-/// All settings of a broker that is no node. Later versions add fields.
-///
-/// A [`Config`] converts into this with `into`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Settings {
-    /// The settings that version 0.1 has.
-    pub config: Config,
-    /// The origins of web pages that may use the admin API over TCP, with its token, as in
-    /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
-    pub admin_origins: Vec<Box<str>>,
-    /// The file of a second token for the admin API over TCP, which allows only requests that change
-    /// nothing. The default is none.
-    pub admin_read_token: Option<PathBuf>,
-    /// Further settings of the broker.
-    pub broker: BrokerSettings,
-}
 
 /// The settings of a broker that version 0.1 has. [`Settings`] adds the newer ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use rumormill_identity::PkiFiles;
 use rumormill_transport_api::Addr;
 
-use super::{checks::Checks, kind::ConfigKind};
+use super::{broker::BrokerKeys, checks::Checks, kind::ConfigKind};
 
 /// The files of certificates. All of them are needed, or none.
 #[derive(Clone, Debug, Default)]
@@ -18,15 +18,6 @@ pub(super) struct Certificates {
     pub(super) ca: Option<PathBuf>,
     pub(super) cert: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
-}
-
-/// The keys that set the files, and the one that says where the broker listens.
-#[derive(Clone, Copy)]
-pub(super) struct CertificateKeys {
-    pub(super) ca: &'static str,
-    pub(super) cert: &'static str,
-    pub(super) key: &'static str,
-    pub(super) listen: &'static str,
 }
 
 impl Certificates {
@@ -47,13 +38,9 @@ impl From<Option<PkiFiles>> for Certificates {
 
 impl<K: ConfigKind> Checks<'_, K> {
     /// Checks that all of the files are configured, or none, and that a listener needs them.
-    pub(super) fn check_certificates(
-        &mut self,
-        keys: CertificateKeys,
-        files: &Certificates,
-        addrs: &[Addr],
-    ) {
-        let CertificateKeys { ca, cert, key, listen } = keys;
+    pub(super) fn check_certificates(&mut self, addrs: &[Addr]) {
+        let BrokerKeys { ca, cert, key, listen, .. } = K::BROKER_KEYS;
+        let files = self.draft.hosted().certificates.clone();
         let all = [(ca, &files.ca), (cert, &files.cert), (key, &files.key)];
         let Some((set, _)) = all.iter().find(|(_, path)| path.is_some()) else { return };
         if let Some((missing, _)) = all.iter().find(|(_, path)| path.is_none()) {

@@ -3,23 +3,21 @@
 mod address_lists;
 mod addresses;
 mod admission;
+#[cfg(feature = "broker")]
+mod broker;
 mod discovery;
 mod listeners;
 mod transports;
-#[cfg(feature = "nats")]
-mod uplink;
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use rumormill_registry::Registry;
 use rumormill_transport_api::excerpt;
 
-pub(super) use self::{listeners::ListenAddr, transports::Trials};
-#[cfg(feature = "broker")]
-use super::table::certificates::OF_NODE;
-
+use self::listeners::ListenAddr;
+pub(super) use self::transports::Trials;
 use super::{
-    Admin, Endpoint,
+    Endpoint,
     diagnostics::{Diagnostics, Severity},
     draft::Draft,
     key_ref::KeyRef,
@@ -40,15 +38,13 @@ pub(super) struct Checks<'a, K> {
 }
 
 impl Checks<'_, Draft> {
-    pub(super) fn run(&mut self) {
+    pub(super) fn check_node(&mut self) {
         self.check_cluster();
         self.check_admission();
         self.check_gossip();
         self.check_endpoint();
         self.check_members_max();
-        let (admin, settings) = (self.draft.admin.clone(), &self.draft.settings);
-        let read_token = settings.admin_read_token.clone();
-        self.check_admin(&admin, read_token.as_deref(), !settings.admin_origins.is_empty());
+        self.check_common();
         self.check_addresses();
         self.check_discovery();
         self.check_transports();
@@ -62,28 +58,14 @@ impl Checks<'_, Draft> {
         let addrs = self.draft.broker.listen.clone();
         self.check_listen_addresses("broker.listen", &addrs);
         self.check_streams("broker.listen", &addrs);
-        self.check_fits_transports(&addrs);
-        let certificates = self.draft.certificates.clone();
-        self.check_certificates(OF_NODE, &certificates, &addrs);
-        self.check_access(OF_NODE, certificates, &addrs);
-        #[cfg(feature = "nats")]
-        match self.draft.settings.broker.uplink.clone() {
-            hubs if !hubs.is_empty() && addrs.is_empty() => {
-                let problem = "but the node hosts no broker; set broker.listen";
-                self.reject_beside("broker.uplink", "broker.listen", problem);
-            }
-            hubs => self.check_uplink("broker.uplink", &hubs),
-        }
-        self.check_fits_largest_message("broker.publish_window", self.draft.publish_window);
-        let memory = self.draft.broker.config.limits.memory;
-        self.check_fits_largest_message("broker.memory", Some(memory));
+        self.check_broker(Some(&addrs));
         if !addrs.is_empty()
-            && self.draft.topics.is_empty()
+            && self.draft.hosted.topics.is_empty()
             && !self.invalid_keys.contains("topics")
         {
             let problem = "but there are no topics; add tables [[topics]]";
             self.reject("broker.listen", problem);
-        } else if addrs.is_empty() && !self.draft.topics.is_empty() {
+        } else if addrs.is_empty() && !self.draft.hosted.topics.is_empty() {
             let location = self.location_of("topics[0]");
             let fault = Fault::Missing { remedy: "say where the broker of these topics listens" };
             self.diagnostics.push(&location, "broker.listen", None, fault);
@@ -151,36 +133,6 @@ impl Checks<'_, Draft> {
 }
 
 impl<K: ConfigKind> Checks<'_, K> {
-    /// Checks the keys of the admin API. `has_origins` tells whether pages of other origins may use it.
-    pub(super) fn check_admin(
-        &mut self,
-        admin: &Admin,
-        read_token: Option<&Path>,
-        has_origins: bool,
-    ) {
-        let path = admin.socket.as_ref().map(|path| path.as_os_str().len());
-        if admin.tcp.is_some() && admin.token.is_none() && read_token.is_none() {
-            let problem =
-                "where every client could use it; name the file of a token by admin.token";
-            self.reject_beside("admin.tcp", "admin.token", problem);
-        }
-        let tokens = [("admin.token", admin.token.as_deref()), ("admin.read_token", read_token)];
-        for (key, file) in tokens {
-            if file.is_some() && admin.tcp.is_none() {
-                let problem = "but is asked for nowhere; set admin.tcp, or leave it out";
-                self.reject_beside(key, "admin.tcp", problem);
-            }
-        }
-        if has_origins && admin.tcp.is_none() {
-            let problem = "but pages reach no other port; set admin.tcp, or leave it out";
-            self.reject_beside("admin.origins", "admin.tcp", problem);
-        }
-        if path.is_some_and(|length| MAX_SOCKET_PATH_BYTES < length) {
-            let problem = "but the system takes 107 bytes for a socket; choose a shorter path";
-            self.reject("admin.socket", problem);
-        }
-    }
-
     pub(super) fn missing(&mut self, key: &'static str, remedy: &'static str) {
         self.diagnostics.push(&SourceLocation::unset(), key, None, Fault::Missing { remedy });
     }
@@ -237,5 +189,3 @@ impl<K: ConfigKind> Checks<'_, K> {
 const QUEUES: [&str; 2] = ["endpoint.outbox.bytes", "endpoint.inbox.bytes"];
 /// What the endpoint counts for a message in addition to its length.
 const MESSAGE_OVERHEAD_BYTES: usize = 64;
-/// The size of `sun_path` on Linux, without the zero at its end.
-const MAX_SOCKET_PATH_BYTES: usize = 107;

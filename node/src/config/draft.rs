@@ -9,8 +9,10 @@ use std::{
 use rumormill_transport_api::NodeId;
 
 #[cfg(feature = "broker")]
-use super::certificates::Certificates;
-use super::{Admission, Config, Identity, Preset, Settings, origin::KeyLocations, topic_keys};
+use super::broker::HostedDraft;
+#[cfg(not(feature = "broker"))]
+use super::topic_keys::HostedDraft;
+use super::{Admission, Config, Identity, Preset, Settings, origin::KeyLocations};
 use crate::tickets::StateDir;
 
 /// A node's configuration while its sources are merged. Several keys set parts of admission and
@@ -21,14 +23,7 @@ pub(super) struct Draft {
     pub(super) admission: AdmissionDraft,
     /// The key and the ticket, if the program passes them.
     pub(super) identity: Option<Identity>,
-    /// The topics of the hosted broker.
-    pub(super) topics: Vec<topic_keys::Draft>,
-    /// The files of the hosted broker's certificates, of which some may be missing.
-    #[cfg(feature = "broker")]
-    pub(super) certificates: Certificates,
-    /// The publish window of the hosted broker, if it is configured.
-    #[cfg(feature = "broker")]
-    pub(super) publish_window: Option<usize>,
+    pub(super) hosted: HostedDraft,
 }
 
 /// The keys of admission, of which too few or too many may be set.
@@ -71,20 +66,16 @@ impl Draft {
             admission,
             identity: None,
             #[cfg(feature = "broker")]
-            topics: topic_keys::drafts(&config.broker.config.topics, &settings.broker),
+            hosted: HostedDraft::of(&config.broker.config, &settings.broker),
             #[cfg(not(feature = "broker"))]
-            topics: Vec::new(),
-            #[cfg(feature = "broker")]
-            certificates: settings.broker.certificates.clone().into(),
-            #[cfg(feature = "broker")]
-            publish_window: topic_keys::explicit_publish_window(&config.broker.config),
+            hosted: HostedDraft::default(),
             settings,
         }
     }
 
     /// Names the files of the state directory for the keys that no source sets.
-    pub(super) fn with_state_files(mut self, locations: &KeyLocations) -> Self {
-        let Some(dir) = self.settings.state_dir.clone().map(StateDir::new) else { return self };
+    pub(super) fn name_state_files(&mut self, locations: &KeyLocations) {
+        let Some(dir) = self.settings.state_dir.clone().map(StateDir::new) else { return };
         let is_unset = |key: &str| !locations.contains_key(key);
         if is_unset("node.identity") && self.identity.is_none() {
             self.node.identity = Some(dir.key_file());
@@ -95,7 +86,6 @@ impl Draft {
         if is_unset("admission.issuer_key") && self.admission.issuers.is_some() {
             self.settings.issuer_key = Some(dir.issuer_key_file()).filter(|file| file.exists());
         }
-        self
     }
 
     /// Returns the settings, once their checks have found no problem.
@@ -112,12 +102,7 @@ impl Draft {
         };
         #[cfg(feature = "broker")]
         {
-            settings.broker.certificates = self.certificates.files();
-            settings.broker.retention = topic_keys::retention(&self.topics);
-            settings.broker.groups = topic_keys::groups(&self.topics);
-            let broker = &mut settings.config.broker;
-            broker.config =
-                topic_keys::config(broker.config.clone(), self.topics, self.publish_window);
+            (settings.config.broker.config, settings.broker) = self.hosted.finish();
         }
         settings
     }

@@ -81,16 +81,13 @@ impl Debug for Token {
 }
 
 impl Files {
-    /// Reads the files, except for those whose contents are in `identity`. Reports what cannot be
-    /// used, and returns a harmless value in its place.
+    /// Reads the files, except for the token and those whose contents are in `identity`. Reports what
+    /// cannot be used, and returns a harmless value in its place.
     pub(super) fn read(
         config: &Config,
         identity: Option<Identity>,
-        locations: &KeyLocations,
-        invalid_keys: &BTreeSet<String>,
-        diagnostics: &mut Diagnostics,
+        loader: &mut FileLoader<'_>,
     ) -> Self {
-        let mut loader = FileLoader { locations, invalid_keys, diagnostics };
         let (key, ticket) = identity.map(|it| (it.key, it.ticket)).unzip();
         let key =
             key.or_else(|| loader.load("node.identity", config.node.identity.as_deref(), load_key));
@@ -104,8 +101,7 @@ impl Files {
             let path = config.node.ticket.as_deref();
             loader.check_ticket(path, ticket, key, &admission, &config.node.cluster);
         }
-        let token = loader.load("admin.token", config.admin.token.as_deref(), load_token);
-        Self { key: key_or_fresh, ticket: ticket.unwrap_or_default(), admission, token }
+        Self { key: key_or_fresh, ticket: ticket.unwrap_or_default(), admission, token: None }
     }
 }
 

@@ -59,10 +59,9 @@ impl FileLoader<'_> {
         identity: Option<Identity>,
     ) -> (Files, Issuing) {
         let mut issuing = self.issuing(settings);
-        let config = issuing.admitted_in(settings.to_released());
+        let config = issuing.admitted_in(settings.config.clone());
         let identity = identity.or_else(|| first_identity(settings));
-        let mut files =
-            Files::read(&config, identity, self.locations, self.invalid_keys, self.diagnostics);
+        let mut files = Files::read(&config, identity, self);
         issuing.is_self_issued = files.ticket.is_empty();
         if let Admission::Tickets { revocations, .. } = &config.admission {
             let lists =

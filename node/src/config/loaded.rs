@@ -1,25 +1,34 @@
 //! A checked configuration of a node, and where each value comes from.
 
+use std::collections::BTreeMap;
+
+#[cfg(feature = "broker")]
+use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_transport_api::Options;
 use tracing::warn;
 
 #[cfg(feature = "broker")]
-use super::table::certificates::OF_NODE;
+use super::broker::{self, BrokerKeys, HostedDraft};
 use super::{
     AdminTokens, Config, Identity, Preset, ProgramValues, Settings,
-    checks::{Checks, Trials},
-    diagnostics::{Diagnostics, SECRETS},
+    checks::Checks,
+    common::Common,
+    diagnostics::SECRETS,
     draft::Draft,
     entry::Entry,
-    files::{FileLoader, Files, Token},
+    files::{FileLoader, Files},
     issuing::Issuing,
-    merge::{Merger, entries_of, settings},
-    origin::{KeyLocations, Origin},
+    key::Key,
+    kind::{self, Checked, ConfigKind},
+    merge::{entries_of, settings},
+    origin::Origin,
     pasted,
     problem::{Error, Problem},
     rule::{OneOf, Rule},
-    sources::{Completeness, Setting, Sources},
-    table::PRESETS,
+    sources::{Entries, Setting, Sources},
+    table::{self, PRESETS},
+    topic_keys,
 };
 #[cfg(feature = "broker")]
 use crate::live_certificates::LiveCertificates;
@@ -33,15 +42,9 @@ pub struct Loaded {
     /// The contents of the files that it names.
     pub files: Files,
     pub(crate) issuing: Issuing,
-    /// The certificates of the hosted broker, read and checked.
-    #[cfg(feature = "broker")]
-    pub(crate) certificates: Option<LiveCertificates>,
-    /// The token of `admin.read_token`.
-    read_token: Option<Token>,
     /// All settings as they were read. A program may have changed `config` since.
     read: Settings,
-    warnings: Vec<Problem>,
-    locations: KeyLocations,
+    checked: Checked,
 }
 
 impl Sources {
@@ -71,10 +74,9 @@ impl Sources {
         identity: Option<Identity>,
         registry: &Registry,
     ) -> Result<Loaded, Error> {
-        let mut diagnostics = Diagnostics::default();
-        let (mut entries, completeness) = self.entries::<Draft>(&mut diagnostics);
-        entries.extend(values.entries());
-        Loaded::read(entries, completeness, diagnostics, identity, registry)
+        let mut entries = self.entries::<Draft>();
+        entries.list.extend(values.entries());
+        Loaded::read(entries, identity, registry)
     }
 }
 
@@ -113,8 +115,7 @@ impl Loaded {
         secrets.extend(SECRETS, settings.secrets.iter().map(Secret::reveal));
         entries.retain(|entry| entry.path != SECRETS);
         entries.extend(secrets.entries().filter(|_| !settings.secrets.is_empty()));
-        let (completeness, diagnostics) = (Completeness::Whole, Diagnostics::default());
-        let read = Self::read(entries, completeness, diagnostics, identity, registry)?;
+        let read = Self::read(entries.into(), identity, registry)?;
         // The values that were read back may be rounded.
         let mut settings = settings;
         settings.config.node.name.clone_from(&read.config.node.name);
@@ -122,62 +123,21 @@ impl Loaded {
     }
 
     fn read(
-        entries: Vec<Entry>,
-        completeness: Completeness,
-        mut diagnostics: Diagnostics,
+        entries: Entries,
         identity: Option<Identity>,
         registry: &Registry,
     ) -> Result<Self, Error> {
-        let mut merger = Merger::new(Draft::new(preset(&entries)), &mut diagnostics);
-        merger.merge_all(entries);
-        let Merger { draft, locations, invalid_keys, .. } = merger;
-        // Without the file, the checks would miss keys that are set there.
-        if completeness == Completeness::Partial {
-            diagnostics = diagnostics.finish()?;
-        }
-        let mut checks = Checks {
-            draft: Draft { identity, ..draft }.with_state_files(&locations),
-            locations,
-            invalid_keys,
-            diagnostics,
-            registry,
-            trials: Trials::default(),
-        };
-        checks.run();
-        let Checks { draft, locations, invalid_keys, mut diagnostics, .. } = checks;
-        #[cfg(feature = "broker")]
-        let certificates = draft.certificates.clone();
-        let identity = draft.identity.clone();
-        let mut read = draft.finish();
-        let mut loader = FileLoader {
-            locations: &locations,
-            invalid_keys: &invalid_keys,
-            diagnostics: &mut diagnostics,
-        };
-        let (files, issuing) = loader.node_files(&mut read, identity);
-        let read_token = loader.read_token(read.admin_read_token.as_deref(), files.token.as_ref());
-        #[cfg(feature = "broker")]
-        let certificates = loader.certificates(OF_NODE, &certificates, &files.key);
-        let config = read.to_released();
-        let warnings = diagnostics.finish()?.into_warnings();
-        warn_of_names(&config);
-        Ok(Self {
-            config,
-            files,
-            read_token,
-            issuing,
-            read,
-            #[cfg(feature = "broker")]
-            certificates,
-            warnings,
-            locations,
-        })
+        let defaults = Draft { identity, ..Draft::new(preset(&entries.list)) };
+        let (read, (files, issuing), checked) = kind::read(defaults, entries, registry)?;
+        warn_of_names(&read.config);
+        let files = Files { token: checked.tokens.full.clone(), ..files };
+        Ok(Self { config: read.to_released(), files, issuing, read, checked })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
     /// The node starts, and logs them.
     pub fn warnings(&self) -> &[Problem] {
-        &self.warnings
+        &self.checked.warnings
     }
 
     /// Returns all settings, with the present values of [`config`](Self::config).
@@ -187,20 +147,72 @@ impl Loaded {
 
     /// Returns the tokens of the admin API.
     pub(crate) fn admin_tokens(&self) -> AdminTokens {
-        AdminTokens { full: self.files.token.clone(), read: self.read_token.clone() }
+        self.checked.tokens_with(self.files.token.clone())
+    }
+
+    /// Returns the certificates of the broker, read and checked.
+    #[cfg(feature = "broker")]
+    pub(crate) fn certificates(&self) -> Option<&LiveCertificates> {
+        self.checked.certificates.as_ref()
     }
 
     /// Returns all keys with their values, in the order of the table.
     pub fn settings(&self) -> Vec<Setting> {
         let preset = self.config.node.preset;
         let (mut lan, mut presets) = (Draft::new(Preset::default()), Draft::new(preset));
-        settings(&mut Draft::of(self.to_settings()), &self.locations, |key| {
+        settings(&mut Draft::of(self.to_settings()), &self.checked.locations, |key| {
             if key.show(&mut lan) == key.show(&mut presets) {
                 Origin::Default
             } else {
                 Origin::Preset(preset)
             }
         })
+    }
+}
+
+impl ConfigKind for Draft {
+    type Settings = Settings;
+    type Files = (Files, Issuing);
+    #[cfg(feature = "broker")]
+    type Other = broker::Draft;
+    #[cfg(feature = "broker")]
+    const COMMAND: &'static str = "node";
+    #[cfg(feature = "broker")]
+    const BROKER_KEYS: BrokerKeys = table::PATHS_OF_NODE;
+    const SECTIONS: &'static [&'static [Key<Self>]] = table::OF_NODE;
+
+    fn common(&self) -> Common {
+        self.settings.common()
+    }
+
+    fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
+        &mut self.settings.config.transports
+    }
+
+    fn topics(&mut self) -> &mut Vec<topic_keys::Draft> {
+        &mut self.hosted.topics
+    }
+
+    #[cfg(feature = "broker")]
+    fn hosted(&self) -> &HostedDraft {
+        &self.hosted
+    }
+
+    fn check(checks: &mut Checks<'_, Self>) {
+        checks.draft.name_state_files(&checks.locations);
+        checks.check_node();
+    }
+
+    fn read_files(mut self, loader: &mut FileLoader<'_>) -> (Settings, Self::Files) {
+        let identity = self.identity.take();
+        let mut settings = self.finish();
+        let files = loader.node_files(&mut settings, identity);
+        (settings, files)
+    }
+
+    #[cfg(feature = "broker")]
+    fn broker_key((files, _): &Self::Files) -> SecretKey {
+        files.key.clone()
     }
 }
 

@@ -1,13 +1,16 @@
-//! All settings of a node, in types that can grow.
+//! All settings of a node and of a broker, in types that can grow.
 //!
 //! The builder, the file, the environment and the flags fill [`Settings`], and the node reads nothing
 //! else. To add a key:
 //!
-//! 1. Add a field with its default to [`Settings`]; to [`BrokerSettings`] if it concerns hosted and
-//!    standalone brokers; or to `broker::Settings` if it concerns only the latter.
-//! 2. Add a row in `table/` that names it as `c.settings.field`. Reading, printing, the reference and
-//!    the differences of a reload follow from the row.
-//! 3. Apply it where the node or broker starts and, if the key is live, where it reloads.
+//! 1. Add a field with its default: to [`Settings`] for nodes, to `broker::Settings` for brokers that
+//!    are no nodes, or to [`BrokerSettings`] for all brokers. A key of both nodes and brokers is a field of
+//!    the first two and of [`Common`].
+//! 2. Add one row in `table.rs` or below it. Reading, printing, the reference and the differences of a
+//!    reload follow from the row.
+//! 3. If the key needs a check or names a file, add that to `common.rs` for a key of both, and to `checks/`
+//!    and `files.rs` for others.
+//! 4. Apply it where the node starts and reloads, or in `HostedBroker`, which does both for all brokers.
 
 use std::collections::BTreeMap;
 use std::{path::PathBuf, time::Duration};
@@ -19,7 +22,7 @@ use rumormill_discovery::Context;
 use rumormill_identity::PkiFiles;
 use rumormill_transport_api::Addr;
 
-use super::Config;
+use super::{Admission, Config, common::Common};
 use crate::tickets::Secret;
 
 /// All settings of a node. Later versions add fields.
@@ -78,6 +81,28 @@ pub struct BrokerSettings {
 }
 
 impl Settings {
+    /// Returns the files that these settings name, and that a reload reads again.
+    #[doc(hidden)] // For the program, which reloads when one of them changes.
+    pub fn watched_files(&self) -> Vec<PathBuf> {
+        let mut files = Vec::from_iter(self.config.node.ticket.clone());
+        files.extend(self.common().watched_files());
+        files.extend(self.secret_file.clone());
+        if let Admission::Tickets { revocations, .. } = &self.config.admission {
+            files.extend_from_slice(revocations);
+        }
+        #[cfg(feature = "broker")]
+        files.extend(self.broker.watched_files());
+        files
+    }
+
+    pub(super) fn common(&self) -> Common {
+        Common {
+            admin: self.config.admin.clone(),
+            admin_origins: self.admin_origins.clone(),
+            admin_read_token: self.admin_read_token.clone(),
+        }
+    }
+
     /// Whether the node has a key with which it issues tickets.
     pub(super) fn can_issue(&self) -> bool {
         !self.secrets.is_empty() || self.secret_file.is_some() || self.issuer_key.is_some()
@@ -107,6 +132,55 @@ impl Settings {
             admin_read_token: None,
             #[cfg(feature = "broker")]
             broker: BrokerSettings::default(),
+        }
+    }
+}
+
+#[cfg(feature = "broker")]
+impl BrokerSettings {
+    fn watched_files(&self) -> impl Iterator<Item = PathBuf> {
+        self.certificates.clone().into_iter().flat_map(|files| [files.ca, files.cert, files.key])
+    }
+}
+
+/// `config::broker` exports these.
+#[cfg(feature = "broker")]
+pub(super) mod of_broker {
+    use std::path::PathBuf;
+
+    use crate::config::{BrokerSettings, broker::Config, common::Common};
+
+    /// All settings of a broker that is no node. Later versions add fields.
+    ///
+    /// A [`Config`] converts into this with `into`.
+    #[derive(Clone, Debug, Default, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct Settings {
+        /// The settings that version 0.1 has.
+        pub config: Config,
+        /// The origins of web pages that may use the admin API over TCP, with its token, as in
+        /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
+        pub admin_origins: Vec<Box<str>>,
+        /// The file of a second token for the admin API over TCP, which allows only requests that change
+        /// nothing. The default is none.
+        pub admin_read_token: Option<PathBuf>,
+        /// Further settings of the broker.
+        pub broker: BrokerSettings,
+    }
+
+    impl Settings {
+        /// Returns the files that these settings name, and that a reload reads again.
+        #[doc(hidden)] // For the program, which reloads when one of them changes.
+        pub fn watched_files(&self) -> Vec<PathBuf> {
+            self.common().watched_files().chain(self.broker.watched_files()).collect()
+        }
+
+        pub(in crate::config) fn common(&self) -> Common {
+            Common {
+                admin: self.config.admin.clone(),
+                admin_origins: self.admin_origins.clone(),
+                admin_read_token: self.admin_read_token.clone(),
+            }
         }
     }
 }

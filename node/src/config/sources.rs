@@ -37,6 +37,14 @@ pub struct Setting {
     pub origin: Origin,
 }
 
+/// The entries of all sources, each after those that it overrides.
+pub(super) struct Entries {
+    pub(super) list: Vec<Entry>,
+    pub(super) completeness: Completeness,
+    /// The problems of the sources themselves.
+    pub(super) diagnostics: Diagnostics,
+}
+
 /// Whether all sources could be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Completeness {
@@ -51,23 +59,26 @@ impl Sources {
         self.file.as_deref().is_some_and(input::is_pipe)
     }
 
-    /// Returns the entries of all sources, each after those that it overrides, and whether the file
-    /// could be read.
-    pub(super) fn entries<K: ConfigKind>(
-        &self,
-        diagnostics: &mut Diagnostics,
-    ) -> (Vec<Entry>, Completeness) {
+    /// Reads all sources.
+    pub(super) fn entries<K: ConfigKind>(&self) -> Entries {
+        let mut diagnostics = Diagnostics::default();
         let file = match &self.file {
-            Some(path) => TomlFile::read(path, diagnostics)
-                .filter(|file| is_of_kind::<K>(file, diagnostics))
-                .and_then(|file| file.entries::<K>(diagnostics)),
+            Some(path) => TomlFile::read(path, &mut diagnostics)
+                .filter(|file| is_of_kind::<K>(file, &mut diagnostics))
+                .and_then(|file| file.entries::<K>(&mut diagnostics)),
             None => Some(Vec::new()),
         };
         let completeness = if file.is_some() { Completeness::Whole } else { Completeness::Partial };
-        let mut entries = file.unwrap_or_default();
-        entries.extend(entry::from_environment(&self.environment, diagnostics));
-        entries.extend(entry::from_flags(&self.flags, diagnostics));
-        (entries, completeness)
+        let mut list = file.unwrap_or_default();
+        list.extend(entry::from_environment(&self.environment, &mut diagnostics));
+        list.extend(entry::from_flags(&self.flags, &mut diagnostics));
+        Entries { list, completeness, diagnostics }
+    }
+}
+
+impl From<Vec<Entry>> for Entries {
+    fn from(list: Vec<Entry>) -> Self {
+        Self { list, completeness: Completeness::Whole, diagnostics: Diagnostics::default() }
     }
 }
 

@@ -2,72 +2,76 @@
 //! them.
 
 #[cfg(feature = "broker")]
-pub(super) mod certificates;
+mod broker;
 mod endpoint;
 mod gossip;
-#[cfg(feature = "broker")]
-mod hosted_broker;
-#[cfg(feature = "broker")]
-mod limits;
 mod node;
 mod reach;
-#[cfg(feature = "broker")]
-mod server;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-use rumormill_transport_api::Options;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::{
+    Format, Level,
     draft::Draft,
-    key::Key,
-    kind::ConfigKind,
-    rule::{DurationRange, IntegerRange, ListOf, SizeRange, ValueParser},
-    topic_keys,
+    key::{Key, keys},
+    page_origins::page_origin,
+    rule::{
+        DurationRange, IntegerRange, ListOf, OneOf, OrKeyword, SizeRange, ValueParser, file, socket,
+    },
 };
 
+#[cfg(feature = "broker")]
+pub(super) use broker::{OF_BROKER, PATHS_OF_BROKER, PATHS_OF_NODE};
 pub(super) use node::PRESETS;
 
-impl ConfigKind for Draft {
+/// All keys of a node, except for those of topics. Those without a section come first, as TOML requires it.
+pub(super) const OF_NODE: &[&[Key<Draft>]] = &[
+    node::TOP,
+    node::NODE,
+    node::ADMISSION,
+    gossip::GOSSIP,
+    gossip::RUMORS,
+    endpoint::ENDPOINT,
+    reach::REACH,
+    reach::POOL,
     #[cfg(feature = "broker")]
-    type Other = super::broker::Draft;
+    broker::LISTEN,
+    #[cfg(feature = "nats")]
+    broker::UPLINK,
     #[cfg(feature = "broker")]
-    const COMMAND: &'static str = "node";
-    // Those without a section come first, as TOML requires it.
-    const SECTIONS: &'static [&'static [Key<Self>]] = &[
-        node::TOP,
-        node::NODE,
-        node::ADMISSION,
-        gossip::GOSSIP,
-        gossip::RUMORS,
-        endpoint::ENDPOINT,
-        reach::REACH,
-        reach::POOL,
-        #[cfg(feature = "broker")]
-        hosted_broker::LISTEN,
-        #[cfg(feature = "nats")]
-        hosted_broker::UPLINK,
-        #[cfg(feature = "broker")]
-        hosted_broker::CERTIFICATES,
-        #[cfg(feature = "broker")]
-        hosted_broker::LIMITS,
-        #[cfg(feature = "broker")]
-        hosted_broker::PERFORMANCE,
-        node::ADMIN,
-        node::LOG_AND_LEAVE,
-    ];
+    broker::HOSTED,
+    #[cfg(feature = "broker")]
+    broker::PERFORMANCE,
+    COMMON_OF_NODE,
+    node::LEAVE,
+];
 
-    fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
-        &mut self.settings.config.transports
-    }
-
-    fn topics(&mut self) -> &mut Vec<topic_keys::Draft> {
-        &mut self.topics
-    }
+/// The rows that nodes and brokers have in common. The settings of both have these fields.
+macro_rules! common {
+    ($kind:ty) => {
+        keys! {
+            $kind:
+            "admin.socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/admin.sock")), |c| c.settings.config.admin.socket,
+                "The Unix socket of the admin API. Only the user of the process can open it.";
+            "admin.tcp", Restart OrKeyword(OFF, socket()), |c| c.settings.config.admin.tcp,
+                "The address and port at which the admin API listens over TCP, for clients with the token.";
+            "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.settings.config.admin.token,
+                "The file of that token: 16 to 256 letters, digits and signs. Only the user of the process may read it.";
+            "admin.read_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/read.token")), |c| c.settings.admin_read_token,
+                "The file of a second token, for Prometheus for example. It allows only requests that change nothing, and shows no payloads.";
+            "admin.origins", Live list(page_origin()), |c| c.settings.admin_origins,
+                "Web pages of other origins that may use the admin API over TCP, with the token. Empty: only the page that it serves itself.";
+            "log.level", Live OneOf(LEVELS), |c| c.settings.config.log.level,
+                "The lowest level of messages that are logged.";
+            "log.format", Restart OneOf(FORMATS), |c| c.settings.config.log.format,
+                "The format of messages: lines of text, or a JSON object in each line.";
+        }
+    };
 }
+
+const COMMON_OF_NODE: &[Key<Draft>] = common!(Draft);
+#[cfg(feature = "broker")]
+const COMMON_OF_BROKER: &[Key<super::broker::Draft>] = common!(super::broker::Draft);
 
 const fn duration(min: Duration, max: Duration) -> DurationRange {
     DurationRange { min, max }
@@ -92,6 +96,18 @@ const fn set<T>(item: ValueParser<T>) -> ListOf<T, BTreeSet<T>> {
     ListOf { item, max: 16_384, new: BTreeSet::new }
 }
 
+const LEVELS: &[(&str, Level)] = &[
+    ("off", Level::Off),
+    ("error", Level::Error),
+    ("warn", Level::Warn),
+    ("info", Level::Info),
+    ("debug", Level::Debug),
+    ("trace", Level::Trace),
+];
+
+const FORMATS: &[(&str, Format)] = &[("text", Format::Text), ("json", Format::Json)];
+
+const OFF: &str = "off";
 const MS: Duration = Duration::from_millis(1);
 const S: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);

@@ -151,14 +151,14 @@ pub(super) fn groups(drafts: &[Draft]) -> BTreeMap<TopicName, Vec<GroupPermissio
 
 /// Returns the configuration of a broker with these topics, once their checks have found no
 /// problem.
-pub(super) fn config(config: Config, drafts: Vec<Draft>, publish_window: Option<usize>) -> Config {
+pub(super) fn config(limits: Limits, drafts: Vec<Draft>, publish_window: Option<usize>) -> Config {
     let finish = |draft: Draft| {
         let (max_bytes, policy) = (draft.max_bytes(), draft.policy());
         Some((draft.name?, TopicConfig { max_bytes, policy, ..draft.topic }))
     };
     let topics: BTreeMap<_, _> = drafts.into_iter().filter_map(finish).collect();
     let publish_window = publish_window.unwrap_or_else(|| min_publish_window(&topics));
-    Config { topics, limits: Limits { publish_window, ..config.limits } }
+    Config { topics, limits: Limits { publish_window, ..limits } }
 }
 
 /// Returns the publish window; `None` if it is the default.

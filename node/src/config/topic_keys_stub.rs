@@ -6,6 +6,12 @@ use super::key::Key;
 #[derive(Clone, Debug)]
 pub(super) enum Draft {}
 
+/// The broker of a node, of which there is none.
+#[derive(Clone, Debug, Default)]
+pub(super) struct HostedDraft {
+    pub(super) topics: Vec<Draft>,
+}
+
 pub(super) fn is_list(_: &str) -> bool {
     false
 }

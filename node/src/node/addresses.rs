@@ -46,7 +46,7 @@ impl Node {
         let bound = &*self.0.addresses;
         let advertised = self.0.advertised.subscribe();
         let own_addrs = OwnAddressReader { bound: bound.into(), advertised };
-        let probe_interval = self.config().gossip.probe_interval;
+        let probe_interval = self.settings().config.gossip.probe_interval;
         let conflicts = AddressConflicts::new(self.0.gossip.clone(), own_addrs, probe_interval);
         let mut tasks = self.0.address_tasks.lock();
         if !bound.is_empty() {
@@ -82,7 +82,7 @@ impl Node {
         if current.usable_ips == usable_ips {
             return;
         }
-        let addresses = packed_addresses(&self.config(), self.bound(), &usable_ips);
+        let addresses = packed_addresses(&self.settings().config, self.bound(), &usable_ips);
         let before = mem::replace(&mut current.usable_ips, usable_ips);
         let lost: Vec<_> =
             before.into_iter().filter(|ip| !current.usable_ips.contains(ip)).collect();

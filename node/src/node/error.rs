@@ -5,6 +5,8 @@ use rumormill_gossip::ProfileError;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, NodeId};
 
+#[cfg(feature = "broker")]
+use crate::broker::hosted::{HostError, NotListening};
 use crate::config::{Error as ConfigError, NeedsRestart};
 
 /// Why a node did not start. Nothing is left open.
@@ -22,7 +24,7 @@ pub enum StartError {
     /// The broker to host cannot listen.
     #[cfg(feature = "broker")]
     #[error("the broker that it hosts does not start")]
-    BrokerListen(#[from] crate::broker::running::NotListening),
+    BrokerListen(#[from] NotListening),
     /// An address of the hosted broker's uplink, or a file that it names, cannot be used.
     #[cfg(feature = "nats")]
     #[error("the uplink of the broker that it hosts does not start")]
@@ -76,6 +78,19 @@ pub enum StartError {
 impl From<EndpointError> for StartError {
     fn from(error: EndpointError) -> Self {
         Self::Endpoint(error.into())
+    }
+}
+
+#[cfg(feature = "broker")]
+impl From<HostError> for StartError {
+    fn from(error: HostError) -> Self {
+        match error {
+            HostError::Config(error) => Self::Broker(error),
+            HostError::Listen(error) => Self::BrokerListen(error),
+            HostError::Registry(error) => Self::Registry(error),
+            #[cfg(feature = "nats")]
+            HostError::Uplink(error) => Self::BrokerUplink(error),
+        }
     }
 }
 

@@ -3,8 +3,6 @@
 use rumormill_identity::Timestamp;
 
 use super::Node;
-#[cfg(feature = "broker")]
-use crate::live_certificates::{expires, warn_of_expiry};
 use crate::metrics::AdmissionMetrics;
 
 impl Node {
@@ -16,7 +14,7 @@ impl Node {
     /// When the certificate of the hosted broker ends; `None` if there is none.
     pub fn certificate_expires(&self) -> Option<Timestamp> {
         #[cfg(feature = "broker")]
-        return self.0.broker.as_ref()?.certificates.as_ref().map(expires);
+        return self.0.broker.as_ref()?.certificate_expires();
         #[cfg(not(feature = "broker"))]
         None
     }
@@ -30,8 +28,8 @@ impl Node {
 
     #[cfg(feature = "broker")]
     pub(super) fn watch_certificate(&self) {
-        if let Some(certificates) = self.0.broker.as_ref().and_then(|it| it.certificates.clone()) {
-            self.0.address_tasks.lock().spawn(warn_of_expiry(certificates));
+        if let Some(task) = self.0.broker.as_ref().and_then(|hosted| hosted.expiry_task()) {
+            self.0.address_tasks.lock().spawn(task);
         }
     }
 }

@@ -5,8 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use tracing::warn;
 
-#[cfg(feature = "broker")]
-use super::HostedBroker;
 use super::{Node, ReloadError, start::metadata};
 use crate::{
     addresses::OwnProfile,
@@ -25,8 +23,8 @@ impl Node {
         let change = self.settings().change_to(&settings).into_live()?;
         self.state().check(&self.tag_changes(&settings))?;
         #[cfg(feature = "broker")]
-        if let Some(broker) = self.broker() {
-            crate::broker::running::keep_publish_window(broker, config.broker.config.clone())?;
+        if let Some(hosted) = &self.0.broker {
+            hosted.check(&loaded.into())?;
         }
         Ok(change)
     }
@@ -56,7 +54,7 @@ impl Node {
         if self.0.is_leaving.load(Relaxed) {
             return Err(ReloadError::Over);
         }
-        let old = self.config();
+        let old = self.settings().config;
         let change = self.check_reload(loaded)?;
         let metadata = if old.node.metadata == config.node.metadata {
             current.profile.metadata.clone()
@@ -66,14 +64,8 @@ impl Node {
         let ips = current.usable_ips.clone();
         let OwnProfile { profile, .. } = OwnProfile::new(config, self.bound(), ips, metadata)?;
         #[cfg(feature = "broker")]
-        if let Some(HostedBroker { broker, certificates, .. }) = &self.0.broker {
-            let topics =
-                crate::broker::running::keep_publish_window(broker, config.broker.config.clone())?;
-            broker.reload_with_groups(topics, settings.broker.groups.clone())?;
-            broker.set_retention(settings.broker.retention.clone());
-            if let (Some(current), Some(new)) = (certificates, &loaded.certificates) {
-                current.replace_by(new);
-            }
+        if let Some(hosted) = &self.0.broker {
+            hosted.apply::<ReloadError>(&loaded.into())?;
         }
         let tags = self.tag_changes(&settings);
         self.state().update(|edit| *edit = tags)?;

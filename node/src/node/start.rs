@@ -10,8 +10,6 @@ use std::{
 };
 
 use bytes::Bytes;
-#[cfg(feature = "broker")]
-use rumormill_broker::Broker;
 use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
@@ -22,9 +20,9 @@ use rumormill_transport_api::{Addr, HostPort, sync::Mutex};
 use tokio::sync::{OnceCell, watch};
 use tracing::warn;
 
-#[cfg(feature = "broker")]
-use super::HostedBroker;
 use super::{Inner, Node, StartError, reload_status::ReloadStatus, state};
+#[cfg(feature = "broker")]
+use crate::broker::hosted::HostedBroker;
 use crate::{
     addresses::{
         Bound, OwnAddressReader, OwnProfile,
@@ -241,19 +239,18 @@ async fn start_hosted_broker(
     registry: &Registry,
     loaded: &Loaded,
 ) -> Result<(Option<HostedBroker>, Vec<Addr>), StartError> {
-    let (settings, files) = (loaded.to_settings(), &loaded.files);
-    let config = &settings.config;
-    if config.broker.listen.is_empty() {
+    let addrs = &loaded.config.broker.listen;
+    if addrs.is_empty() {
         return Ok((None, Vec::new()));
     }
-    let registry = crate::broker::transports::of_hosted_broker(registry, loaded)?;
-    let broker = Broker::start(registry, Some(files.key.clone()), config.broker.config.clone())?;
-    broker.reload_with_groups(broker.config(), settings.broker.groups.clone())?;
-    broker.set_retention(settings.broker.retention.clone());
-    #[cfg(feature = "nats")]
-    crate::broker::running::attach(&broker, &settings.broker).await?;
-    let addresses = crate::broker::running::listen(&broker, &config.broker.listen).await?;
-    Ok((Some(HostedBroker { broker, certificates: loaded.certificates.clone() }), addresses))
+    // The broker gets further instances of the node's transports, since those of the cluster prove the
+    // node id, and carry no longer messages than the cluster needs.
+    let of_broker = Registry::of(registry.factories().copied())?;
+    for scheme in registry.schemes() {
+        of_broker.configure(scheme, registry.context(scheme)?)?;
+    }
+    let (hosted, bound) = HostedBroker::start(of_broker, addrs, loaded.into()).await?;
+    Ok((Some(hosted), bound))
 }
 
 pub(super) fn metadata(config: &Config) -> &[u8] {

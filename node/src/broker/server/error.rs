@@ -3,8 +3,11 @@
 use rumormill_broker::ConfigError as BrokerConfigError;
 use rumormill_registry::Error as RegistryError;
 
-pub use crate::broker::running::NotListening;
-use crate::config::{Error as ConfigError, NeedsRestart};
+pub use crate::broker::hosted::NotListening;
+use crate::{
+    broker::hosted::HostError,
+    config::{Error as ConfigError, NeedsRestart},
+};
 
 /// Why a broker did not start. Nothing is left open.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +40,18 @@ pub enum StartError {
     #[cfg(feature = "nats")]
     #[error("the uplink does not start")]
     Uplink(#[from] rumormill_broker::nats::AttachError),
+}
+
+impl From<HostError> for StartError {
+    fn from(error: HostError) -> Self {
+        match error {
+            HostError::Config(error) => Self::Broker(error),
+            HostError::Listen(error) => Self::Listen(error),
+            HostError::Registry(error) => Self::Registry(error),
+            #[cfg(feature = "nats")]
+            HostError::Uplink(error) => Self::Uplink(error),
+        }
+    }
 }
 
 impl From<RegistryError> for StartError {

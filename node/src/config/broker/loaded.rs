@@ -1,22 +1,28 @@
 //! A checked configuration of a broker, and where each value comes from.
 
+use std::collections::BTreeMap;
+
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
+use rumormill_transport_api::Options;
 
-use super::{Config, Draft, Settings};
+use super::{BrokerKeys, Config, Draft, HostedDraft, Settings};
 use crate::{
     config::{
         AdminTokens, Change,
-        checks::{Checks, Trials},
+        checks::Checks,
+        common::Common,
         diagnostics::Diagnostics,
-        entry::Entry,
-        files::{self, Token},
-        merge::{self, Merger, entries_of},
-        origin::{KeyLocations, Origin},
+        files::{FileLoader, Token, load_key},
+        key::Key,
+        kind::{self, Checked, ConfigKind},
+        merge::{self, entries_of},
+        origin::Origin,
         problem::{Error, Problem},
-        sources::{Completeness, Setting, Sources},
-        table::certificates::OF_BROKER,
+        sources::{Entries, Setting, Sources},
+        table,
         toml_file::TomlFile,
+        topic_keys,
     },
     live_certificates::LiveCertificates,
 };
@@ -28,14 +34,9 @@ pub struct Loaded {
     pub config: Config,
     /// The contents of the files that it names.
     pub files: Files,
-    /// The certificates, read and checked.
-    pub(crate) certificates: Option<LiveCertificates>,
-    /// The token of `admin.read_token`.
-    read_token: Option<Token>,
     /// All settings as they were read. A program may have changed `config` since.
     read: Settings,
-    warnings: Vec<Problem>,
-    locations: KeyLocations,
+    checked: Checked,
 }
 
 /// The contents of the files that a broker's configuration names, read and checked.
@@ -62,9 +63,7 @@ impl Sources {
     /// warning.
     #[doc(hidden)]
     pub fn load_whole_broker(&self, registry: &Registry) -> Result<Loaded, Error> {
-        let mut diagnostics = Diagnostics::default();
-        let (entries, completeness) = self.entries::<Draft>(&mut diagnostics);
-        Loaded::read(entries, completeness, diagnostics, registry)
+        Loaded::read(self.entries::<Draft>(), registry)
     }
 
     /// Whether the file is that of a broker: it has `[server]` or `[performance]`, or it has topics
@@ -101,9 +100,8 @@ impl Settings {
     /// # Errors
     /// [`Error`] with all problems.
     pub fn load(self, registry: &Registry) -> Result<Loaded, Error> {
-        let (mut draft, mut default) = (Draft::of(self.clone()), Draft::default());
-        let entries = entries_of(&mut draft, &mut default, |_| false);
-        let read = Loaded::read(entries, Completeness::Whole, Diagnostics::default(), registry)?;
+        let entries = entries_of(&mut Draft::of(self.clone()), &mut Draft::default(), |_| false);
+        let read = Loaded::read(entries.into(), registry)?;
         // The values that were read back may be rounded.
         Ok(Loaded { config: self.to_released(), read: self, ..read })
     }
@@ -118,52 +116,16 @@ impl Loaded {
         Settings::from(config).load(registry)
     }
 
-    fn read(
-        entries: Vec<Entry>,
-        completeness: Completeness,
-        mut diagnostics: Diagnostics,
-        registry: &Registry,
-    ) -> Result<Self, Error> {
-        let mut merger = Merger::new(Draft::default(), &mut diagnostics);
-        merger.merge_all(entries);
-        let Merger { draft, locations, invalid_keys, .. } = merger;
-        // Without the file, the checks would miss keys that are set there.
-        if completeness == Completeness::Partial {
-            diagnostics = diagnostics.finish()?;
-        }
-        let mut checks = Checks {
-            draft,
-            locations,
-            invalid_keys,
-            diagnostics,
-            registry,
-            trials: Trials::default(),
-        };
-        checks.run_of_broker();
-        let Checks { draft, locations, invalid_keys, mut diagnostics, .. } = checks;
-        let certificates = draft.certificates.clone();
-        let read = draft.finish();
-        let config = read.to_released();
-        let mut loader = files::FileLoader {
-            locations: &locations,
-            invalid_keys: &invalid_keys,
-            diagnostics: &mut diagnostics,
-        };
-        let key =
-            loader.load("server.identity", config.server.identity.as_deref(), files::load_key);
-        let token = loader.load("admin.token", config.admin.token.as_deref(), files::load_token);
-        let read_token = loader.read_token(read.admin_read_token.as_deref(), token.as_ref());
-        let node = key.clone().unwrap_or_else(SecretKey::generate);
-        let certificates = loader.certificates(OF_BROKER, &certificates, &node);
-        let warnings = diagnostics.finish()?.into_warnings();
-        let files = Files { key, token };
-        Ok(Self { config, files, certificates, read_token, read, warnings, locations })
+    fn read(entries: Entries, registry: &Registry) -> Result<Self, Error> {
+        let (read, key, checked) = kind::read(Draft::default(), entries, registry)?;
+        let files = Files { key, token: checked.tokens.full.clone() };
+        Ok(Self { config: read.to_released(), files, read, checked })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
     /// The broker starts, and logs them.
     pub fn warnings(&self) -> &[Problem] {
-        &self.warnings
+        &self.checked.warnings
     }
 
     /// Returns all settings, with the present values of [`config`](Self::config).
@@ -173,11 +135,56 @@ impl Loaded {
 
     /// Returns the tokens of the admin API.
     pub(crate) fn admin_tokens(&self) -> AdminTokens {
-        AdminTokens { full: self.files.token.clone(), read: self.read_token.clone() }
+        self.checked.tokens_with(self.files.token.clone())
+    }
+
+    /// Returns the certificates of the broker, read and checked.
+    pub(crate) fn certificates(&self) -> Option<&LiveCertificates> {
+        self.checked.certificates.as_ref()
     }
 
     /// Returns all keys with their values, in the order of the table.
     pub fn settings(&self) -> Vec<Setting> {
-        merge::settings(&mut Draft::of(self.to_settings()), &self.locations, |_| Origin::Default)
+        merge::settings(&mut Draft::of(self.to_settings()), &self.checked.locations, |_| {
+            Origin::Default
+        })
+    }
+}
+
+impl ConfigKind for Draft {
+    type Settings = Settings;
+    type Files = Option<SecretKey>;
+    type Other = crate::config::draft::Draft;
+    const COMMAND: &'static str = "broker";
+    const BROKER_KEYS: BrokerKeys = table::PATHS_OF_BROKER;
+    const SECTIONS: &'static [&'static [Key<Self>]] = table::OF_BROKER;
+
+    fn common(&self) -> Common {
+        self.settings.common()
+    }
+
+    fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options> {
+        &mut self.settings.config.transports
+    }
+
+    fn topics(&mut self) -> &mut Vec<topic_keys::Draft> {
+        &mut self.hosted.topics
+    }
+
+    fn hosted(&self) -> &HostedDraft {
+        &self.hosted
+    }
+
+    fn check(checks: &mut Checks<'_, Self>) {
+        checks.check_server();
+    }
+
+    fn read_files(self, loader: &mut FileLoader<'_>) -> (Settings, Self::Files) {
+        let key = loader.load("server.identity", self.config.server.identity.as_deref(), load_key);
+        (self.finish(), key)
+    }
+
+    fn broker_key(key: &Self::Files) -> SecretKey {
+        key.clone().unwrap_or_else(SecretKey::generate)
     }
 }

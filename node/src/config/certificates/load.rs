@@ -7,15 +7,18 @@ use rumormill_identity::{
 };
 use rumormill_transport_api::{Credentials, Error, with_causes};
 
-use super::{CertificateKeys, Certificates};
-use crate::{config::files::FileLoader, live_certificates::LiveCertificates};
+use super::Certificates;
+use crate::{
+    config::{broker::BrokerKeys, files::FileLoader},
+    live_certificates::LiveCertificates,
+};
 
 impl FileLoader<'_> {
     /// Reads the files if all are configured, and checks that they belong together. `node` is the
     /// key by which the broker proves its node id above the transports.
     pub(in crate::config) fn certificates(
         &mut self,
-        keys: CertificateKeys,
+        keys: &BrokerKeys,
         files: &Certificates,
         node: &SecretKey,
     ) -> Option<LiveCertificates> {

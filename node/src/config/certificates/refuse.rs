@@ -2,14 +2,17 @@
 
 use rumormill_identity::SecretKey;
 
-use super::{CertificateKeys, Certificates};
-use crate::{config::files::FileLoader, live_certificates::LiveCertificates};
+use super::Certificates;
+use crate::{
+    config::{broker::BrokerKeys, files::FileLoader},
+    live_certificates::LiveCertificates,
+};
 
 impl FileLoader<'_> {
     /// Reports the certificates, if all of their files are configured.
     pub(in crate::config) fn certificates(
         &mut self,
-        keys: CertificateKeys,
+        keys: &BrokerKeys,
         files: &Certificates,
         _: &SecretKey,
     ) -> Option<LiveCertificates> {

@@ -15,7 +15,7 @@ impl Checks<'_, Draft> {
         self.check_confidential();
         self.check_advertised();
         let listeners = self.listeners();
-        self.check_listeners(&self.draft.admin.clone(), listeners);
+        self.check_listeners(listeners);
     }
 
     fn listeners(&self) -> Vec<ListenAddr> {

@@ -63,7 +63,8 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Checks these listeners, and those of the admin API.
-    pub(in crate::config) fn check_listeners(&mut self, admin: &Admin, others: Vec<ListenAddr>) {
+    pub(in crate::config) fn check_listeners(&mut self, others: Vec<ListenAddr>) {
+        let admin = &self.draft.common().admin;
         self.check_admin_address(admin);
         let all: Vec<_> = others.into_iter().chain(ListenAddr::admin(admin)).collect();
         for (number, listener) in all.iter().enumerate() {

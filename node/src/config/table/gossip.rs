@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rumormill_gossip::MAX_RUMOR;
 
-use super::{DAY, GIB, HOUR, MIB, MS, S, YEAR, duration, integer, size};
+use super::{DAY, GIB, HOUR, MIB, MS, OFF, S, YEAR, duration, integer, size};
 use crate::config::{
     draft::Draft,
     key::{Key, keys},
@@ -82,7 +82,6 @@ pub(in crate::config) const RUMORS: &[Key<Draft>] = keys! {
         "How long a member may take to send a requested rumor before another one is asked.";
 };
 
-const OFF: &str = "off";
 const PERIOD: DurationRange = duration(Duration::from_millis(10), HOUR);
 const SLOW: DurationRange = duration(Duration::from_millis(100), DAY);
 const MULTIPLE: FloatRange = FloatRange { min: 1.0, max: 100.0 };

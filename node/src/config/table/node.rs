@@ -1,15 +1,12 @@
-//! The keys of a node before all sections, and of `[node]`, `[admission]`, `[admin]`, `[log]` and
-//! `[leave]`.
+//! The keys of a node before all sections, and of `[node]`, `[admission]` and `[leave]`.
 
-use super::{DAY, MS, S, YEAR, duration, list, set};
+use super::{DAY, MS, OFF, S, YEAR, duration, list, set};
 use crate::config::{
-    Format, Level, Preset,
+    Preset,
     draft::{Draft, OpenAdmission},
     key::{Key, keys},
-    page_origins::page_origin,
     rule::{
-        Letters, ListOf, NoDefault, OneOf, OrKeyword, Secrets, Text, address, file, node, socket,
-        source,
+        Letters, ListOf, NoDefault, OneOf, OrKeyword, Secrets, Text, address, file, node, source,
     },
     tags::Tags,
 };
@@ -66,26 +63,8 @@ pub(in crate::config) const ADMISSION: &[Key<Draft>] = keys! {
         "The file of an issuer's key. With it this node issues its own ticket, and invites, renews and removes members.";
 };
 
-pub(in crate::config) const ADMIN: &[Key<Draft>] = keys! {
+pub(in crate::config) const LEAVE: &[Key<Draft>] = keys! {
     Draft:
-    "admin.socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/admin.sock")), |c| c.admin.socket,
-        "The Unix socket of the admin API. Only the user of the process can open it.";
-    "admin.tcp", Restart OrKeyword(OFF, socket()), |c| c.admin.tcp,
-        "The address and port at which the admin API listens over TCP, for clients with the token.";
-    "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.admin.token,
-        "The file of that token: 16 to 256 letters, digits and signs. Only the user of the process may read it.";
-    "admin.read_token", Live OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/read.token")), |c| c.settings.admin_read_token,
-        "The file of a second token, for Prometheus for example. It allows only requests that change nothing, and shows no payloads.";
-    "admin.origins", Live list(page_origin()), |c| c.settings.admin_origins,
-        "Web pages of other origins that may use the admin API over TCP, with the token. Empty: only the page that it serves itself.";
-};
-
-pub(in crate::config) const LOG_AND_LEAVE: &[Key<Draft>] = keys! {
-    Draft:
-    "log.level", Live OneOf(LEVELS), |c| c.log.level,
-        "The lowest level of messages that are logged.";
-    "log.format", Restart OneOf(FORMATS), |c| c.log.format,
-        "The format of messages: lines of text, or a JSON object in each line.";
     "leave.deadline", Live duration(MS, DAY), |c| c.leave.deadline,
         "How long a leave may take: members confirm it, and queued messages are sent.";
 };
@@ -97,19 +76,6 @@ pub(in crate::config) const PRESETS: &[(&str, Preset)] = &[
     ("local", Preset::Local),
 ];
 
-pub(in crate::config) const LEVELS: &[(&str, Level)] = &[
-    ("off", Level::Off),
-    ("error", Level::Error),
-    ("warn", Level::Warn),
-    ("info", Level::Info),
-    ("debug", Level::Debug),
-    ("trace", Level::Trace),
-];
-
-pub(in crate::config) const FORMATS: &[(&str, Format)] =
-    &[("text", Format::Text), ("json", Format::Json)];
-
 const CLUSTER: Text = Text { min: 1, max: 255, letters: Letters::Printable };
 const NAME: Text = Text { min: 0, max: rumormill_gossip::MAX_NAME, letters: Letters::Printable };
 const METADATA: Text = Text { min: 0, max: rumormill_gossip::MAX_METADATA, letters: Letters::Any };
-const OFF: &str = "off";

@@ -10,8 +10,7 @@ use rumormill_transport_api::{Addr, Transport, excerpt};
 
 use super::display_name;
 use crate::config::{
-    broker::{MAX_MESSAGE, has_max_message},
-    certificates::{CertificateKeys, Certificates},
+    broker::{BrokerKeys, MAX_MESSAGE, has_max_message},
     checks::Checks,
     diagnostics::Severity,
     kind::ConfigKind,
@@ -117,13 +116,10 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Checks that each client that a topic admits can prove who it is at one of the addresses.
-    pub(in crate::config) fn check_access(
-        &mut self,
-        keys: CertificateKeys,
-        certificates: Certificates,
-        addrs: &[Addr],
-    ) {
-        if self.invalid_keys.contains(keys.listen) {
+    pub(in crate::config) fn check_access(&mut self, addrs: &[Addr]) {
+        let BrokerKeys { ca, cert, key, listen, .. } = K::BROKER_KEYS;
+        let certificates = self.draft.hosted().certificates.clone();
+        if self.invalid_keys.contains(listen) {
             return;
         }
         // A program may have given the transports certificates itself.
@@ -137,7 +133,6 @@ impl<K: ConfigKind> Checks<'_, K> {
         let names = certificates.files().is_some() && self.is_any(addrs, |caps| caps.secure)
             || addrs.iter().any(|addr| has_authorities(addr) == Some(true) || has_users(addr));
         let processes = self.is_any(addrs, |caps| caps.local_only);
-        let CertificateKeys { ca, cert, key, listen } = keys;
         let no_names = format!(
             "which only a certificate proves; set {ca}, {cert} and {key}, and listen over tls or quic"
         );

@@ -1,0 +1,180 @@
+//! How a broker starts and reloads, whether a node hosts it or a `BrokerServer`.
+
+use std::sync::Arc;
+
+#[cfg(feature = "nats")]
+use rumormill_broker::nats::AttachError;
+use rumormill_broker::{Broker, Config, ConfigError, ListenError};
+use rumormill_identity::{SecretKey, Timestamp};
+use rumormill_registry::{Error as RegistryError, Registry};
+use rumormill_transport_api::Addr;
+
+use crate::{
+    config::{self, BrokerSettings, NeedsRestart, broker::carry_frames},
+    live_certificates::{LiveCertificates, expires, warn_of_expiry},
+};
+
+/// A running broker, with the certificates with which it listens.
+pub(crate) struct HostedBroker {
+    broker: Broker,
+    certificates: Option<LiveCertificates>,
+}
+
+/// What the configuration of a node or of a broker server says about its broker.
+pub(crate) struct BrokerSetup {
+    key: Option<SecretKey>,
+    config: Config,
+    settings: BrokerSettings,
+    certificates: Option<LiveCertificates>,
+}
+
+/// Why a broker did not start. The public errors of nodes and of broker servers have a variant for each.
+pub(crate) enum HostError {
+    Config(ConfigError),
+    Listen(NotListening),
+    Registry(Box<RegistryError>),
+    #[cfg(feature = "nats")]
+    Uplink(AttachError),
+}
+
+/// An address at which a broker cannot listen.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen at {addr}")]
+pub struct NotListening {
+    /// The address.
+    pub addr: Addr,
+    /// The cause.
+    pub source: Box<ListenError>,
+}
+
+impl HostedBroker {
+    /// Starts a broker with the transports of `registry`, none of which may have been built. Returns it with
+    /// its addresses as bound.
+    pub(crate) async fn start(
+        registry: Registry,
+        addrs: &[Addr],
+        setup: BrokerSetup,
+    ) -> Result<(Self, Vec<Addr>), HostError> {
+        let registry =
+            prepare(registry, addrs, &setup).map_err(|error| HostError::Registry(error.into()))?;
+        let broker = Broker::start(registry, setup.key, setup.config).map_err(HostError::Config)?;
+        configure(&broker, broker.config(), &setup.settings).map_err(HostError::Config)?;
+        // Before the listeners, so that the first clients find the subscribers of the hub.
+        #[cfg(feature = "nats")]
+        if !setup.settings.uplink.is_empty() {
+            broker.attach(&setup.settings.uplink).await.map_err(HostError::Uplink)?;
+        }
+        let bound = listen(&broker, addrs).await.map_err(HostError::Listen)?;
+        Ok((Self { broker, certificates: setup.certificates }, bound))
+    }
+
+    pub(crate) fn broker(&self) -> &Broker {
+        &self.broker
+    }
+
+    /// Returns the topics and limits that [`apply`](Self::apply) would set. They keep the publish window of
+    /// the running broker, which its clients know.
+    ///
+    /// # Errors
+    /// [`NeedsRestart`] if a topic allows messages that are longer than the window.
+    pub(crate) fn check(&self, setup: &BrokerSetup) -> Result<Config, NeedsRestart> {
+        let window = self.broker.config().limits.publish_window;
+        let mut config = setup.config.clone();
+        let too_long = config.topics.iter().find(|(_, topic)| topic.max_message_size > window);
+        if let Some((name, _)) = too_long {
+            return Err(NeedsRestart {
+                keys: vec![format!("topics.{name}.max_message_size").into()],
+            });
+        }
+        config.limits.publish_window = window;
+        Ok(config)
+    }
+
+    /// Applies another configuration: all of it, or nothing.
+    pub(crate) fn apply<E>(&self, setup: &BrokerSetup) -> Result<(), E>
+    where
+        E: From<NeedsRestart> + From<ConfigError>,
+    {
+        configure(&self.broker, self.check(setup)?, &setup.settings)?;
+        if let (Some(current), Some(new)) = (&self.certificates, &setup.certificates) {
+            current.replace_by(new);
+        }
+        Ok(())
+    }
+
+    /// When the certificate ends; `None` if there is none.
+    pub(crate) fn certificate_expires(&self) -> Option<Timestamp> {
+        self.certificates.as_ref().map(expires)
+    }
+
+    /// Returns a task that warns before the certificate ends, if there is one.
+    pub(crate) fn expiry_task(&self) -> Option<impl Future<Output = ()> + use<>> {
+        self.certificates.clone().map(warn_of_expiry)
+    }
+}
+
+impl From<&config::Loaded> for BrokerSetup {
+    fn from(loaded: &config::Loaded) -> Self {
+        let settings = loaded.to_settings();
+        Self {
+            key: Some(loaded.files.key.clone()),
+            config: settings.config.broker.config,
+            settings: settings.broker,
+            certificates: loaded.certificates().cloned(),
+        }
+    }
+}
+
+impl From<&config::broker::Loaded> for BrokerSetup {
+    fn from(loaded: &config::broker::Loaded) -> Self {
+        let settings = loaded.to_settings();
+        Self {
+            key: loaded.files.key.clone(),
+            config: settings.config.broker,
+            settings: settings.broker,
+            certificates: loaded.certificates().cloned(),
+        }
+    }
+}
+
+/// Gives the transports the key and the certificates of the broker, and room for its longest message.
+fn prepare(
+    registry: Registry,
+    addrs: &[Addr],
+    setup: &BrokerSetup,
+) -> rumormill_registry::Result<Arc<Registry>> {
+    if let Some(certificates) = &setup.certificates {
+        for factory in registry.factories().filter(|factory| factory.caps.secure) {
+            let mut context = registry.context(factory.scheme)?;
+            context.credentials = Some(certificates.credentials());
+            context.extensions.insert(certificates.clone());
+            registry.configure(factory.scheme, context)?;
+        }
+    }
+    carry_frames(&registry, addrs, setup.config.limits.max_frame())?;
+    // Transports that encrypt need a key, even if the configuration names none.
+    let key = setup.key.clone().unwrap_or_else(SecretKey::generate);
+    Ok(registry.with_credentials(key.credentials().into()).into())
+}
+
+/// Sets the topics and limits, and those settings of topics that the released [`Config`] cannot hold.
+fn configure(
+    broker: &Broker,
+    config: Config,
+    settings: &BrokerSettings,
+) -> Result<(), ConfigError> {
+    broker.reload_with_groups(config, settings.groups.clone())?;
+    broker.set_retention(settings.retention.clone());
+    Ok(())
+}
+
+/// Listens at all addresses. Returns them as bound.
+async fn listen(broker: &Broker, addrs: &[Addr]) -> Result<Vec<Addr>, NotListening> {
+    let mut bound = Vec::with_capacity(addrs.len());
+    for addr in addrs {
+        let failed =
+            |source: ListenError| NotListening { addr: addr.clone(), source: source.into() };
+        bound.push(broker.listen(addr).await.map_err(failed)?);
+    }
+    Ok(bound)
+}

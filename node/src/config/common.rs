@@ -1,0 +1,81 @@
+//! The settings that nodes and brokers have in common: their checks, and the files that they name.
+
+use std::path::PathBuf;
+
+use super::{
+    Admin,
+    checks::Checks,
+    files::{FileLoader, Token, load_token},
+    kind::ConfigKind,
+};
+
+/// The settings that nodes and brokers have in common. The settings of each kind convert into this.
+pub(super) struct Common {
+    pub(super) admin: Admin,
+    pub(super) admin_origins: Vec<Box<str>>,
+    pub(super) admin_read_token: Option<PathBuf>,
+}
+
+/// The tokens that clients of the admin API show over TCP.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AdminTokens {
+    /// The token of `admin.token`, which allows all requests.
+    pub(crate) full: Option<Token>,
+    /// The token of `admin.read_token`, which allows those that change nothing.
+    pub(crate) read: Option<Token>,
+}
+
+impl Common {
+    /// Returns the files that a reload reads again.
+    pub(super) fn watched_files(self) -> impl Iterator<Item = PathBuf> {
+        self.admin.token.into_iter().chain(self.admin_read_token)
+    }
+}
+
+impl<K: ConfigKind> Checks<'_, K> {
+    pub(super) fn check_common(&mut self) {
+        let Common { admin, admin_origins, admin_read_token } = self.draft.common();
+        let tokens = [(TOKEN, &admin.token), (READ_TOKEN, &admin_read_token)];
+        if admin.tcp.is_some() && tokens.iter().all(|(_, file)| file.is_none()) {
+            let problem =
+                "where every client could use it; name the file of a token by admin.token";
+            self.reject_beside("admin.tcp", TOKEN, problem);
+        }
+        for (key, file) in tokens {
+            if file.is_some() && admin.tcp.is_none() {
+                let problem = "but is asked for nowhere; set admin.tcp, or leave it out";
+                self.reject_beside(key, "admin.tcp", problem);
+            }
+        }
+        if !admin_origins.is_empty() && admin.tcp.is_none() {
+            let problem = "but pages reach no other port; set admin.tcp, or leave it out";
+            self.reject_beside("admin.origins", "admin.tcp", problem);
+        }
+        if admin.socket.is_some_and(|path| path.as_os_str().len() > MAX_SOCKET_PATH_BYTES) {
+            let problem = "but the system takes 107 bytes for a socket; choose a shorter path";
+            self.reject("admin.socket", problem);
+        }
+    }
+}
+
+impl FileLoader<'_> {
+    /// Reads the tokens. They have to differ, or the holders of the second one could change the node.
+    pub(super) fn admin_tokens(&mut self, common: &Common) -> AdminTokens {
+        let full = self.load(TOKEN, common.admin.token.as_deref(), load_token);
+        let read = self.load(READ_TOKEN, common.admin_read_token.as_deref(), load_token);
+        if let Some(path) = &common.admin_read_token
+            && read.is_some()
+            && read == full
+        {
+            let problem = "holds the same token as admin.token; write another one into it";
+            let location = self.location(READ_TOKEN, None);
+            self.push(&location, READ_TOKEN, path, problem.into());
+        }
+        AdminTokens { full, read }
+    }
+}
+
+const TOKEN: &str = "admin.token";
+const READ_TOKEN: &str = "admin.read_token";
+/// The size of `sun_path` on Linux, without the zero at its end.
+const MAX_SOCKET_PATH_BYTES: usize = 107;
