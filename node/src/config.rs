@@ -31,14 +31,10 @@
 
 mod settings;
 
-mod environment;
 mod loaded;
 mod merge;
-mod program;
 mod sources;
 
-mod diagnostics;
-mod entry;
 mod input;
 mod origin;
 mod pasted;
@@ -47,19 +43,15 @@ mod toml_file;
 mod checks;
 mod common;
 mod files;
-mod foreign_ticket;
-mod identity;
 mod issuing;
 
 mod draft;
 mod key;
-mod key_ref;
-mod key_search;
 mod kind;
-mod page_origins;
 mod rule;
 mod table;
 mod tags;
+mod value;
 
 #[cfg(feature = "broker")]
 pub mod broker;
@@ -67,18 +59,10 @@ pub mod broker;
 mod certificates;
 #[cfg(feature = "broker")]
 mod topic;
-#[cfg(feature = "broker")]
-mod topic_keys;
-#[cfg(not(feature = "broker"))]
-mod topic_keys_stub;
 #[cfg(not(feature = "broker"))]
 mod topic_stub;
 
-mod raw_value;
-mod value;
-
 mod change;
-mod difference;
 mod problem;
 mod reference;
 mod template;
@@ -97,27 +81,25 @@ use rumormill_gossip as gossip;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId, Options, Timeouts};
 
-pub use change::{Change, NeedsRestart};
+pub use change::{Change, Difference, NeedsRestart};
 pub(crate) use common::AdminTokens;
-pub use difference::Difference;
-pub use files::{Files, Token};
-pub use identity::Identity;
+pub use files::{Files, Identity, Token};
 pub(crate) use issuing::Issuing;
 pub use loaded::Loaded;
 pub use origin::Origin;
 pub use problem::{Error, Fault, Problem};
-pub(crate) use program::ProgramValues;
 pub use reference::reference;
 #[cfg(feature = "broker")]
 pub use settings::BrokerSettings;
 pub use settings::Settings;
+pub(crate) use sources::ProgramValues;
 pub use sources::{Setting, Sources};
 pub use template::{sample, sample_without_admission};
 pub use value::Value;
 
 use self::deprecated::is_transport;
 #[cfg(not(feature = "broker"))]
-use self::{topic_keys_stub as topic_keys, topic_stub as topic};
+use self::topic_stub as topic;
 
 /// The settings of a node that version 0.1 has. [`Settings`] adds the newer ones.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,16 +1,18 @@
 //! The certificates by which a broker and its clients prove names to each other.
 
 #[cfg(feature = "identity")]
-mod load;
-#[cfg(not(feature = "identity"))]
-mod refuse;
-
+use std::path::Path;
 use std::path::PathBuf;
 
-use rumormill_identity::PkiFiles;
+use rumormill_identity::{PkiFiles, SecretKey};
+#[cfg(feature = "identity")]
+use rumormill_identity::{Timestamp, read_certificate_key, read_certificates, tls::check_dates};
 use rumormill_transport_api::Addr;
+#[cfg(feature = "identity")]
+use rumormill_transport_api::{Credentials, Error, with_causes};
 
-use super::{broker::BrokerKeys, checks::Checks, kind::ConfigKind};
+use super::{broker::BrokerKeys, checks::Checks, files::FileLoader, kind::ConfigKind};
+use crate::live_certificates::LiveCertificates;
 
 /// The files of certificates. All of them are needed, or none.
 #[derive(Clone, Debug, Default)]
@@ -54,6 +56,67 @@ impl<K: ConfigKind> Checks<'_, K> {
             self.reject_beside(set, listen, &problem);
         }
     }
+}
+
+#[cfg(feature = "identity")]
+impl FileLoader<'_> {
+    /// Reads the files if all are configured, and checks that they belong together. `node` is the
+    /// key by which the broker proves its node id above the transports.
+    pub(super) fn certificates(
+        &mut self,
+        keys: &BrokerKeys,
+        files: &Certificates,
+        node: &SecretKey,
+    ) -> Option<LiveCertificates> {
+        let authorities = self.load(keys.ca, files.ca.as_deref(), load_certificates);
+        let chain = self.load(keys.cert, files.cert.as_deref(), load_certificates);
+        let key = self.load(keys.key, files.key.as_deref(), |path| {
+            read_certificate_key(path).map_err(|error| with_causes(&error))
+        });
+        let (authorities, chain, key) = (authorities?, chain?, key?);
+        let credentials = Credentials { node: node.node(), chain, key, authorities };
+        let checked = LiveCertificates::new(credentials).and_then(|certificates| {
+            check_dates(&certificates.credentials(), Timestamp::now()).map(|()| certificates)
+        });
+        let error = match checked {
+            Ok(certificates) => return Some(certificates),
+            Err(error) => error,
+        };
+        let (option, problem) = match error {
+            Error::Option { key, problem } => (key, problem.into()),
+            error => ("cert".into(), with_causes(&error)),
+        };
+        let (key, path) = match &*option {
+            "ca" | "authorities" => (keys.ca, &files.ca),
+            "key" => (keys.key, &files.key),
+            _ => (keys.cert, &files.cert),
+        };
+        let location = self.location(key, None);
+        self.push(&location, key, path.as_deref()?, problem);
+        None
+    }
+}
+
+#[cfg(not(feature = "identity"))]
+impl FileLoader<'_> {
+    /// Refuses the certificates if all of their files are configured, since this build cannot check them.
+    pub(super) fn certificates(
+        &mut self,
+        keys: &BrokerKeys,
+        files: &Certificates,
+        _: &SecretKey,
+    ) -> Option<LiveCertificates> {
+        let files = files.clone().files()?;
+        let location = self.location(keys.cert, None);
+        let problem = "needs TLS: build the program with the cargo feature `tls` or `quic`";
+        self.push(&location, keys.cert, &files.cert, problem.into());
+        None
+    }
+}
+
+#[cfg(feature = "identity")]
+fn load_certificates(path: &Path) -> Result<Vec<Vec<u8>>, String> {
+    read_certificates(path).map_err(|error| with_causes(&error))
 }
 
 #[cfg(all(test, feature = "identity"))]

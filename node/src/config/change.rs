@@ -7,10 +7,8 @@ use tracing::warn;
 
 use super::{
     Config, Settings,
-    difference::Difference,
     draft::Draft,
     key::{self, ReloadEffect},
-    key_search,
     kind::ConfigKind,
     topic,
     value::Value,
@@ -27,6 +25,17 @@ pub struct Change {
     pub live: Vec<Difference>,
     /// Differences that need a restart.
     pub restart: Vec<Difference>,
+}
+
+/// A key whose value has changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The key.
+    pub key: Box<str>,
+    /// The old value; `None` if there was none.
+    pub from: Option<Value>,
+    /// The new value; `None` if there is none.
+    pub to: Option<Value>,
 }
 
 /// A running node cannot apply a change. Nothing was changed.
@@ -57,7 +66,7 @@ impl Change {
 
     pub(super) fn of<K: ConfigKind>(mut old: K, mut new: K) -> Self {
         let mut change = Self::default();
-        for key in key_search::all() {
+        for key in key::all() {
             let (from, to) = (key.field.show(&mut old), key.field.show(&mut new));
             if from != to {
                 change.add(key.reload, Difference { key: key.path.into(), from, to });

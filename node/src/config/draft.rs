@@ -11,7 +11,7 @@ use rumormill_transport_api::NodeId;
 #[cfg(feature = "broker")]
 use super::broker::HostedDraft;
 #[cfg(not(feature = "broker"))]
-use super::topic_keys::HostedDraft;
+use super::topic::HostedDraft;
 use super::{Admission, Config, Identity, Preset, Settings, origin::KeyLocations};
 use crate::tickets::StateDir;
 

@@ -1,4 +1,4 @@
-//! The contents of the files that a configuration names.
+//! The contents of the files that a configuration names, or what a program passes in their place.
 
 use std::{
     collections::BTreeSet,
@@ -10,18 +10,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{self as endpoint, Denied, SystemClock, Tickets, seal::Cluster};
+use rumormill_endpoint::{self as endpoint, Denied, SystemClock, Ticket, Tickets, seal::Cluster};
 use rumormill_gossip::MAX_TICKET;
 use rumormill_identity::{PublicKey, SecretKey};
-use rumormill_transport_api::with_causes;
+use rumormill_transport_api::{NodeId, with_causes};
 
 use super::{
-    Admission, Config, Identity,
-    diagnostics::Diagnostics,
-    foreign_ticket,
+    Admission, Config,
     input::{self, read_bounded},
     origin::{KeyLocation, KeyLocations, SourceLocation, whole_path},
-    problem::Fault,
+    problem::{Diagnostics, Fault},
 };
 use crate::tickets::{is_ticket_text, ticket_from_text};
 
@@ -36,6 +34,44 @@ pub struct Files {
     pub admission: endpoint::Admission,
     /// The token that clients of the admin API show over TCP.
     pub token: Option<Token>,
+}
+
+/// The key of a node, and its ticket if the cluster has tickets, in memory instead of in files.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use rumormill::{Admission, Node, identity::SecretKey};
+///
+/// // A program may read the text from a store of secrets.
+/// let text = SecretKey::generate().to_pem();
+///
+/// let key = SecretKey::from_pem(&text)?;
+/// let admission = Admission::nodes([key.node()]);
+/// let node = Node::builder("docs", admission).identity(key.clone()).start().await?;
+/// assert_eq!(node.id(), key.node());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Identity {
+    key: SecretKey,
+    pub(super) ticket: Option<Bytes>,
+}
+
+impl Identity {
+    /// Adds the ticket that was issued for the key.
+    #[must_use]
+    pub fn with_ticket(mut self, ticket: impl Into<Bytes>) -> Self {
+        self.ticket = Some(ticket.into());
+        self
+    }
+}
+
+impl From<SecretKey> for Identity {
+    fn from(key: SecretKey) -> Self {
+        Self { key, ticket: None }
+    }
 }
 
 /// A secret token. `Debug` does not print it.
@@ -191,7 +227,7 @@ impl FileLoader<'_> {
                 Denied::Malformed => format!(", {OR_COPY_AGAIN}"),
                 _ => String::new(),
             };
-            let reason = foreign_ticket::explain(ticket, key.node(), admission, name)
+            let reason = explain_foreign(ticket, key.node(), admission, name)
                 .filter(|_| denied == Denied::Foreign)
                 .unwrap_or_else(|| format!("{denied}; have one issued{or_copy}"));
             let problem = format!("members will refuse this node: {reason}");
@@ -225,6 +261,41 @@ pub(super) fn load_key(path: &Path) -> Result<SecretKey, String> {
     SecretKey::load(path).map_err(|error| with_causes(&error))
 }
 
+pub(super) fn load_token(path: &Path) -> Result<Token, String> {
+    let token = Token::parse(read_bounded(path, MAX_TOKEN_FILE_BYTES)?)?;
+    if (MIN_TOKEN_BYTES..=MAX_TOKEN_BYTES).contains(&token.0.len()) {
+        check_permissions(path).map(|()| token)
+    } else {
+        Err("holds no token: write 16 to 256 letters, digits and signs into it".into())
+    }
+}
+
+/// Returns for which of three reasons a ticket is [`Denied::Foreign`] for `node` in `cluster`, and what to do.
+fn explain_foreign(
+    signed: &[u8],
+    node: NodeId,
+    admission: &endpoint::Admission,
+    cluster: &str,
+) -> Option<String> {
+    let (ticket, issuer) = Ticket::unverified(signed).ok()?;
+    // The issuer is checked before the date, and the signature, which covers the cluster, after it.
+    let at_the_end_of_time = admission.admit(&Cluster::named(cluster), node, signed, u64::MAX);
+    Some(if ticket.node != node {
+        format!(
+            "its ticket was issued for {}, but its key is {node}; check node.identity, or have one issued",
+            ticket.node
+        )
+    } else if ticket.not_after < u64::MAX && at_the_end_of_time == Err(Denied::Foreign) {
+        format!(
+            "its ticket was issued by {issuer}; list that key in admission.issuers, or have one issued"
+        )
+    } else {
+        format!(
+            "its ticket was not issued for the cluster {cluster:?}; check the spelling of node.cluster, or have one issued"
+        )
+    })
+}
+
 fn load_ticket(path: &Path) -> Result<Bytes, String> {
     let in_file = || input::decode(read_bounded(path, MAX_TOKEN_FILE_BYTES).ok()?).ok();
     let pasted = path.to_str().map(String::from).filter(|text| is_ticket_text(text));
@@ -234,15 +305,6 @@ fn load_ticket(path: &Path) -> Result<Bytes, String> {
     match read_bounded(path, MAX_TICKET)? {
         ticket if ticket.is_empty() => Err("is empty; have a ticket issued".into()),
         ticket => Ok(ticket.into()),
-    }
-}
-
-pub(super) fn load_token(path: &Path) -> Result<Token, String> {
-    let token = Token::parse(read_bounded(path, MAX_TOKEN_FILE_BYTES)?)?;
-    if (MIN_TOKEN_BYTES..=MAX_TOKEN_BYTES).contains(&token.0.len()) {
-        check_permissions(path).map(|()| token)
-    } else {
-        Err("holds no token: write 16 to 256 letters, digits and signs into it".into())
     }
 }
 
@@ -273,3 +335,26 @@ const OR_COPY_AGAIN: &str = "or copy the file again, unchanged: it is no text";
 const MAX_TOKEN_FILE_BYTES: usize = 4 << 10;
 const MAX_TOKEN_BYTES: usize = 256;
 const MIN_TOKEN_BYTES: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_foreign_ticket_is_of_another_node_issuer_or_cluster() {
+        let (issuer, node, other) = (SecretKey::generate(), NodeId([1; 32]), NodeId([2; 32]));
+        let ticket = Ticket { node, name: "a".into(), not_after: 100, serial: 1 };
+        let signed = ticket.sign(&Cluster::named("orders"), &issuer);
+        let by = |key: &SecretKey| {
+            endpoint::Admission::Tickets(Tickets::by(PublicKey::of(key.node())).into())
+        };
+        for (node, admission, cluster, expected) in [
+            (other, by(&issuer), "orders", "check node.identity"),
+            (node, by(&SecretKey::generate()), "orders", "list that key in admission.issuers"),
+            (node, by(&issuer), "order", "not issued for the cluster \"order\""),
+        ] {
+            let text = explain_foreign(&signed, node, &admission, cluster).unwrap();
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+}

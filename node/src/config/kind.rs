@@ -18,7 +18,7 @@ use super::{
     origin::KeyLocations,
     problem::{Error, Problem},
     sources::{Completeness, Entries},
-    topic_keys,
+    topic,
 };
 #[cfg(feature = "broker")]
 use crate::live_certificates::LiveCertificates;
@@ -43,7 +43,7 @@ pub(super) trait ConfigKind: Sized + 'static {
     /// The options of transports, by scheme.
     fn transports(&mut self) -> &mut BTreeMap<Box<str>, Options>;
     /// The topics, in the order in which they were written.
-    fn topics(&mut self) -> &mut Vec<topic_keys::Draft>;
+    fn topics(&mut self) -> &mut Vec<topic::Draft>;
     #[cfg(feature = "broker")]
     fn hosted(&self) -> &HostedDraft;
     /// Runs all checks, once the sources are merged.

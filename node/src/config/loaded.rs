@@ -14,9 +14,7 @@ use super::{
     AdminTokens, Config, Identity, Preset, ProgramValues, Settings,
     checks::Checks,
     common::Common,
-    diagnostics::SECRETS,
     draft::Draft,
-    entry::Entry,
     files::{FileLoader, Files},
     issuing::Issuing,
     key::Key,
@@ -24,11 +22,11 @@ use super::{
     merge::{entries_of, settings},
     origin::Origin,
     pasted,
-    problem::{Error, Problem},
+    problem::{Error, Problem, SECRETS},
     rule::{OneOf, Rule},
-    sources::{Entries, Setting, Sources},
+    sources::{Entries, Entry, Setting, Sources},
     table::{self, PRESETS},
-    topic_keys,
+    topic,
 };
 #[cfg(feature = "broker")]
 use crate::live_certificates::LiveCertificates;
@@ -189,7 +187,7 @@ impl ConfigKind for Draft {
         &mut self.settings.config.transports
     }
 
-    fn topics(&mut self) -> &mut Vec<topic_keys::Draft> {
+    fn topics(&mut self) -> &mut Vec<topic::Draft> {
         &mut self.hosted.topics
     }
 

@@ -3,20 +3,15 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{
-    diagnostics::Diagnostics,
-    entry::Entry,
-    key,
-    key_ref::KeyRef,
-    key_search,
+    key::{self, KeyRef},
     kind::ConfigKind,
     origin::{KeyLocation, KeyLocations, Layer, Origin, SourceLocation},
     pasted,
-    problem::Fault,
-    raw_value::{RawValue, RawValueKind},
+    problem::{Diagnostics, Fault},
     rule::InvalidValue,
-    sources::Setting,
+    sources::{Entry, Setting},
     tags,
-    value::Value,
+    value::{RawValue, RawValueKind, Value},
 };
 
 /// A draft of a configuration, and what is known of its keys.
@@ -48,7 +43,7 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
 
     fn merge(&mut self, entry: Entry) {
         let Some(mut entry) = self.merge_topic(entry) else { return };
-        if key_search::find::<K>(tags::KEY).is_some() {
+        if key::find::<K>(tags::KEY).is_some() {
             tags::to_list(&mut entry);
         }
         match (KeyRef::find(&entry.path), key::split_option_path(&entry.path)) {
@@ -57,17 +52,16 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
                 let (scheme, option) = (scheme.to_owned(), option.to_owned());
                 self.set_option(&scheme, option, entry);
             }
-            _ if key_search::is_section::<K>(&entry.path) => {
-                let takes =
-                    format!("keys below it, as in {}", key_search::example_in::<K>(&entry.path));
+            _ if key::is_section::<K>(&entry.path) => {
+                let takes = format!("keys below it, as in {}", key::example_in::<K>(&entry.path));
                 self.refuse(&entry, Fault::Malformed { takes: takes.into() });
             }
             _ if self.diagnostics.is_full() => self.diagnostics.count_omitted(),
             _ => {
                 let is_in_file = entry.location.order.0 == Layer::File;
-                let fault = match key_search::top_level::<K>(&entry.path).filter(|_| is_in_file) {
+                let fault = match key::top_level::<K>(&entry.path).filter(|_| is_in_file) {
                     Some(key) => Fault::Misplaced { key },
-                    None => Fault::Unknown { nearest: key_search::nearest_to::<K>(&entry.path) },
+                    None => Fault::Unknown { nearest: key::nearest_to::<K>(&entry.path) },
                 };
                 self.diagnostics.push(&entry.location, key::key_excerpt(&entry.path), None, fault);
             }

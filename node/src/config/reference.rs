@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use super::{
     Admission, Config, Preset,
     draft::Draft,
-    key::{Key, ReloadEffect},
-    key_search,
+    key::{self, Key, ReloadEffect},
     kind::ConfigKind,
     table::PRESETS,
 };
 #[cfg(feature = "broker")]
-use super::{broker, topic_keys};
+use super::{broker, topic};
 
 /// Returns the reference of all keys in Markdown, which is docs/reference/configuration.md.
 pub fn reference() -> String {
@@ -24,8 +23,8 @@ pub fn reference() -> String {
 
 #[cfg(feature = "broker")]
 fn topic_rows() -> String {
-    let mut default = topic_keys::Draft::default();
-    let rows = topic_keys::KEYS.iter().map(|key| {
+    let mut default = topic::Draft::default();
+    let rows = topic::KEYS.iter().map(|key| {
         let default = match (key.path, key.field.show(&mut default)) {
             ("name", _) => "none: choose".into(),
             (_, Some(value)) => format!("`{value}`"),
@@ -46,7 +45,7 @@ fn broker_sections() -> String {
 
 fn sections<K: ConfigKind>(default: impl Fn(&Key<K>) -> String) -> String {
     let (mut text, mut section) = (String::new(), None);
-    for key in key_search::all() {
+    for key in key::all() {
         let top = key.path.split_once('.').map_or("", |(top, _)| top);
         if section != Some(top) {
             section = Some(top);
@@ -176,7 +175,7 @@ mod tests {
     fn reference_has_a_row_for_every_key_with_its_default() {
         let page = reference();
         let mut draft = Draft::of(Config::new("", Admission::Open));
-        for key in key_search::all::<Draft>() {
+        for key in key::all::<Draft>() {
             let start = format!("| `{}` | ", key.path);
             let row = page.lines().find(|line| line.starts_with(&start));
             let row = row.unwrap_or_else(|| panic!("no row for {}", key.path));

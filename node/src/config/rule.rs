@@ -1,28 +1,23 @@
 //! Rules: which values a key takes, and how they are read and shown.
 
-#[cfg(feature = "broker")]
-mod millis;
 mod number;
-mod secrets;
 mod text;
 
 use std::collections::BTreeSet;
 
 use super::{
     problem::Fault,
-    raw_value::{RawValue, RawValueKind},
-    value::Value,
+    value::{RawValue, RawValueKind, Value},
 };
 
 #[cfg(feature = "broker")]
-pub(super) use millis::MillisRange;
+pub(super) use number::MillisRange;
 pub(super) use number::{DurationRange, FloatRange, IntegerRange, SizeRange};
-pub(super) use secrets::{MAX_SECRETS, Secrets};
 #[cfg(feature = "nats")]
 pub(super) use text::hub_address;
 pub(super) use text::{
-    Letters, OneOf, Text, ValueParser, address, directory, file, network, node, scheme, socket,
-    source,
+    Letters, MAX_SECRETS, OneOf, Secrets, Text, ValueParser, address, directory, file, network,
+    node, page_origin, scheme, socket, source,
 };
 
 /// A rule for the values that a key takes.

@@ -3,10 +3,7 @@
 
 #[cfg(feature = "broker")]
 mod broker;
-mod endpoint;
-mod gossip;
 mod node;
-mod reach;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,9 +11,9 @@ use super::{
     Format, Level,
     draft::Draft,
     key::{Key, keys},
-    page_origins::page_origin,
     rule::{
-        DurationRange, IntegerRange, ListOf, OneOf, OrKeyword, SizeRange, ValueParser, file, socket,
+        DurationRange, IntegerRange, ListOf, OneOf, OrKeyword, SizeRange, ValueParser, file,
+        page_origin, socket,
     },
 };
 
@@ -29,11 +26,11 @@ pub(super) const OF_NODE: &[&[Key<Draft>]] = &[
     node::TOP,
     node::NODE,
     node::ADMISSION,
-    gossip::GOSSIP,
-    gossip::RUMORS,
-    endpoint::ENDPOINT,
-    reach::REACH,
-    reach::POOL,
+    node::GOSSIP,
+    node::RUMORS,
+    node::ENDPOINT,
+    node::REACH,
+    node::POOL,
     #[cfg(feature = "broker")]
     broker::LISTEN,
     #[cfg(feature = "nats")]

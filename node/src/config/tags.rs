@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use rumormill_state::{MAX_TAG_NAME, MAX_TAG_VALUE, parse_tag};
 
 use super::{
-    entry::Entry,
-    raw_value::{RawValue, RawValueKind},
     rule::{InvalidValue, Rule},
-    value::Value,
+    sources::Entry,
+    value::{RawValue, RawValueKind, Value},
 };
 
 pub(super) const KEY: &str = "node.tags";

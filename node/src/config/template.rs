@@ -3,8 +3,7 @@
 use super::{
     Admission, Config, Preset,
     draft::Draft,
-    key::{Key, ReloadEffect},
-    key_search,
+    key::{self, Key, ReloadEffect},
     kind::ConfigKind,
 };
 
@@ -39,7 +38,7 @@ pub(super) fn sections<K: ConfigKind>(
     is_chosen: impl Fn(&Key<K>) -> bool,
 ) -> String {
     let (mut text, mut section) = (String::new(), "");
-    for key in key_search::all() {
+    for key in key::all() {
         if key.section() != section {
             section = key.section();
             text.push_str(&headline::<K>(section));
@@ -51,7 +50,7 @@ pub(super) fn sections<K: ConfigKind>(
 }
 
 fn headline<K: ConfigKind>(section: &str) -> String {
-    match key_search::find::<K>(section) {
+    match key::find::<K>(section) {
         // TOML allows either the key of this name, or keys below it.
         Some(key) => format!("\n# In place of {} = …:\n# [{section}]\n", key.path),
         None => format!("\n[{section}]\n"),
@@ -135,7 +134,7 @@ mod tests {
     #[test]
     fn every_key_is_explained_within_the_width() {
         let text = sample("a cluster", Preset::Lan);
-        for key in key_search::all::<Draft>() {
+        for key in key::all::<Draft>() {
             let setting = format!("{} = ", key.name());
             assert!(text.contains(&setting), "{}", key.path);
         }

@@ -63,7 +63,7 @@ fn every_key_can_be_set_by_file_environment_and_flag() {
     let folder = KeyFiles::new();
     let rows: Vec<_> = VALUES.lines().filter_map(|line| line.split_once(" = ")).collect();
     // Secrets are not shown, and have tests of their own.
-    for key in key_search::all::<Draft>().filter(|key| key.path != diagnostics::SECRETS) {
+    for key in key::all::<Draft>().filter(|key| key.path != problem::SECRETS) {
         let row = rows.iter().find(|(path, _)| *path == key.path);
         let (_, row) = row.unwrap_or_else(|| panic!("tests/values.txt lacks {}", key.path));
         let is_missing = |scheme| row.contains(scheme) && !registry().contains(scheme);
@@ -106,8 +106,7 @@ fn check(folder: &KeyFiles, key: &str, value: &str, with: &str, source: &str) {
     let setting = settings.iter().find(|it| &*it.key == key).expect("it is set");
     assert_eq!((setting.value.to_string(), setting.origin.to_string()), (value.into(), origin));
     // Otherwise the test would not show that the value was read.
-    let default =
-        key_search::find(key).and_then(|key| key.field.show(&mut Draft::new(Preset::Lan)));
+    let default = key::find(key).and_then(|key| key.field.show(&mut Draft::new(Preset::Lan)));
     assert_ne!(default.map(|it| it.to_string()), Some(value.into()), "{key} has its default");
 }
 

@@ -8,15 +8,14 @@ use toml::{
 };
 
 use super::{
-    diagnostics::Diagnostics,
-    entry::Entry,
-    input, key, key_search,
+    input, key,
     kind::ConfigKind,
     origin::{Layer, Origin, SourceLocation},
     pasted,
-    problem::Fault,
-    raw_value::{RawValue, RawValueKind},
-    tags, topic_keys,
+    problem::{Diagnostics, Fault},
+    sources::Entry,
+    tags, topic,
+    value::{RawValue, RawValueKind},
 };
 
 /// The text of a TOML file, and the offsets of its lines.
@@ -128,7 +127,7 @@ impl TomlFile {
     #[cfg(feature = "broker")]
     pub(super) fn other_kind<K: ConfigKind>(&self) -> Option<&'static str> {
         let names = self.top_level_keys();
-        let (own, other) = (key_search::is_section::<K>, key_search::is_section::<K::Other>);
+        let (own, other) = (key::is_section::<K>, key::is_section::<K::Other>);
         let is_other = names.iter().any(|name| other(name) && !own(name));
         let is_own = names.iter().any(|name| own(name) && !other(name));
         (is_other && !is_own).then_some(K::Other::COMMAND)
@@ -162,12 +161,10 @@ impl TomlFile {
         for (name, value) in table {
             let path = join(above, name.get_ref());
             match value.get_ref() {
-                DeValue::Table(below)
-                    if key_search::is_section::<K>(&path) || path == tags::KEY =>
-                {
+                DeValue::Table(below) if key::is_section::<K>(&path) || path == tags::KEY => {
                     self.gather::<K>(&path, below, into);
                 }
-                DeValue::Array(items) if topic_keys::is_list(&path) && all_tables(items) => {
+                DeValue::Array(items) if topic::is_list(&path) && all_tables(items) => {
                     for (at, item) in items.iter().enumerate() {
                         self.gather_item::<K>(format!("{path}[{at}]"), item, into);
                     }

@@ -3,9 +3,43 @@
 use std::collections::VecDeque;
 
 use super::{
-    checks::Checks, difference::Difference, entry::Entry, key::ReloadEffect, kind::ConfigKind,
-    merge::Merger, topic_keys::Draft,
+    change::Difference,
+    checks::Checks,
+    key::{Key, ReloadEffect},
+    kind::ConfigKind,
+    merge::Merger,
+    sources::Entry,
 };
+
+/// The draft of a topic, of which there is none.
+#[derive(Clone, Debug)]
+pub(super) enum Draft {}
+
+/// The broker of a node, of which there is none.
+#[derive(Clone, Debug, Default)]
+pub(super) struct HostedDraft {
+    pub(super) topics: Vec<Draft>,
+}
+
+pub(super) fn is_list(_: &str) -> bool {
+    false
+}
+
+pub(super) fn split(_: &str) -> Option<(usize, Option<&str>)> {
+    None
+}
+
+pub(super) fn path(_: usize, name: &str) -> String {
+    name.into()
+}
+
+pub(super) fn canonical(path: String) -> String {
+    path
+}
+
+pub(super) fn find_joined(_: &str) -> Option<String> {
+    None
+}
 
 pub(super) fn differences(_: &mut [Draft], _: &mut [Draft]) -> Vec<(ReloadEffect, Difference)> {
     Vec::new()
@@ -29,3 +63,6 @@ impl<K: ConfigKind> Merger<'_, K> {
 impl<K: ConfigKind> Checks<'_, K> {
     pub(super) fn check_topics(&mut self) {}
 }
+
+pub(super) const KEYS: &[Key<Draft>] = &[];
+pub(super) const LIST: &str = "topics";

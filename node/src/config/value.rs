@@ -1,6 +1,14 @@
-//! The values of keys, as they are shown.
+//! The values of keys: as they are shown, and as a source has them.
 
 use std::fmt::{self, Display, Write};
+
+use rumormill_transport_api::excerpt;
+use toml::{
+    Spanned,
+    de::{DeInteger, DeValue},
+};
+
+use super::pasted;
 
 /// The value of a key. `Display` writes it as TOML.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +54,137 @@ impl Display for Value {
     }
 }
 
+/// A value as its source has it, and the offset at which it begins there.
+#[derive(Clone, Debug)]
+pub(super) struct RawValue {
+    pub(super) offset: usize,
+    pub(super) kind: RawValueKind,
+}
+
+/// The kind of a value, by its syntax.
+#[derive(Clone, Debug)]
+pub(super) enum RawValueKind {
+    Boolean(bool),
+    List(Vec<RawValue>),
+    /// In decimal digits.
+    Number(String),
+    /// An octal number, as in `0o660`: in decimal digits, and as it was written.
+    Octal {
+        digits: String,
+        written: String,
+    },
+    /// A kind of value that no key takes.
+    Other(&'static str),
+    /// The text of a variable or flag, which has no quotes: it may be any kind of value.
+    Unquoted(String),
+    Text(String),
+}
+
+impl RawValue {
+    pub(super) fn unquoted(text: &str) -> Self {
+        Self { offset: 0, kind: RawValueKind::Unquoted(text.into()) }
+    }
+
+    pub(super) fn from_toml(value: &Spanned<DeValue<'_>>) -> Self {
+        let kind = match value.get_ref() {
+            DeValue::Array(values) => {
+                RawValueKind::List(values.iter().map(Self::from_toml).collect())
+            }
+            DeValue::Boolean(value) => RawValueKind::Boolean(*value),
+            DeValue::Datetime(_) => RawValueKind::Other("a date"),
+            DeValue::Float(number) => RawValueKind::Number(number.as_str().into()),
+            DeValue::Integer(number) => decimal(number),
+            DeValue::String(text) => RawValueKind::Text(text.clone().into_owned()),
+            DeValue::Table(_) => RawValueKind::Other("a table"),
+        };
+        Self { offset: value.span().start, kind }
+    }
+
+    /// Returns the raw value that is read as `value`.
+    pub(super) fn from_value(value: &Value) -> Self {
+        let kind = match value {
+            Value::Boolean(value) => RawValueKind::Boolean(*value),
+            Value::List(values) => {
+                RawValueKind::List(values.iter().map(Self::from_value).collect())
+            }
+            Value::Number(digits) => RawValueKind::Number(digits.to_string()),
+            Value::Text(text) => RawValueKind::Text(text.to_string()),
+        };
+        Self { offset: 0, kind }
+    }
+
+    /// Returns the text, if the value can be text.
+    pub(super) fn text(&self) -> Option<&str> {
+        match &self.kind {
+            RawValueKind::Unquoted(text) | RawValueKind::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns the text without spaces and quotes around it, which belong to no keyword and no
+    /// quantity. Some tools pass the quotes of variables on.
+    pub(super) fn unwrapped(&self) -> Option<&str> {
+        self.text().map(pasted::unwrapped)
+    }
+
+    /// Whether the value is this keyword, in any case and perhaps between spaces or quotes.
+    pub(super) fn is_keyword(&self, word: &str) -> bool {
+        self.unwrapped().is_some_and(|text| text.eq_ignore_ascii_case(word))
+    }
+
+    /// Returns the digits, if the value can be a number.
+    pub(super) fn number(&self) -> Option<&str> {
+        match &self.kind {
+            RawValueKind::Number(digits) | RawValueKind::Octal { digits, .. } => Some(digits),
+            RawValueKind::Unquoted(text) => Some(pasted::unwrapped(text)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn boolean(&self) -> Option<bool> {
+        match &self.kind {
+            RawValueKind::Boolean(value) => Some(*value),
+            RawValueKind::Unquoted(text) => {
+                pasted::unwrapped(text).to_ascii_lowercase().parse().ok()
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the items, if the value can be a list. In a variable or flag, commas separate them,
+    /// or the list is written as in TOML.
+    pub(super) fn list(&self) -> Option<Vec<Self>> {
+        let text = match &self.kind {
+            RawValueKind::List(values) => return Some(values.clone()),
+            RawValueKind::Unquoted(text) => pasted::unwrapped(text),
+            _ => return None,
+        };
+        if text.is_empty() {
+            Some(Vec::new())
+        } else if text.starts_with('[') {
+            Self::from_toml(&DeValue::parse(text).ok()?).list()
+        } else {
+            Some(text.split(',').map(str::trim).map(Self::unquoted).collect())
+        }
+    }
+
+    /// Returns the value as errors show it: shortened and escaped.
+    pub(super) fn excerpt(&self) -> Box<str> {
+        match &self.kind {
+            RawValueKind::Boolean(value) => value.to_string().into(),
+            RawValueKind::List(values) if values.is_empty() => "an empty list".into(),
+            RawValueKind::List(_) => "a list".into(),
+            RawValueKind::Number(digits) | RawValueKind::Octal { digits, .. } => {
+                excerpt(digits).into()
+            }
+            RawValueKind::Other(what) => (*what).into(),
+            RawValueKind::Unquoted(text) | RawValueKind::Text(text) => {
+                format!("\"{}\"", excerpt(text)).into()
+            }
+        }
+    }
+}
+
 /// Writes text in quotes. Escapes characters that could control a terminal, as TOML reads them.
 fn quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     f.write_char('"')?;
@@ -58,6 +197,18 @@ fn quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
         }
     }
     f.write_char('"')
+}
+
+/// Converts a number to decimal digits. One that does not fit into an `i128` stays as it was
+/// written, and is out of range for every key.
+fn decimal(number: &DeInteger<'_>) -> RawValueKind {
+    let value = i128::from_str_radix(number.as_str(), number.radix());
+    let digits = value.map_or_else(|_| number.to_string(), |value| value.to_string());
+    if number.radix() == 8 {
+        RawValueKind::Octal { digits, written: format!("0o{}", number.as_str()) }
+    } else {
+        RawValueKind::Number(digits)
+    }
 }
 
 #[cfg(test)]

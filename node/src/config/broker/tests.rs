@@ -6,9 +6,7 @@ use rumormill_broker::{Access, OverflowPolicy, Principal, Routing, TopicConfig, 
 use rumormill_transport_api::Transport;
 
 use super::*;
-use crate::config::{
-    Change, Error, Setting, Sources, key_search, tests::write_certificates, topic_keys,
-};
+use crate::config::{Change, Error, Setting, Sources, key, tests::write_certificates, topic};
 
 /// A file as users have it, which has to load as it is.
 const GIVEN: &str = include_str!("tests/given.toml");
@@ -183,12 +181,12 @@ fn every_key_can_be_set_by_file_environment_and_flag() {
     let rows: Vec<_> = VALUES.lines().filter_map(|line| line.split_once(" = ")).collect();
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    rumormill_identity::SecretKey::generate().save(path("key")).unwrap();
-    rumormill_identity::SecretKey::generate().save(path("token")).unwrap();
+    SecretKey::generate().save(path("key")).unwrap();
+    SecretKey::generate().save(path("token")).unwrap();
     fs::write(path("token"), "0123456789abcdef").unwrap();
     write_certificates(folder.path());
-    let of_topics = topic_keys::KEYS.iter().map(|key| format!("topics[1].{}", key.path));
-    for key in key_search::all::<Draft>().map(|key| key.path.to_owned()).chain(of_topics) {
+    let of_topics = topic::KEYS.iter().map(|key| format!("topics[1].{}", key.path));
+    for key in key::all::<Draft>().map(|key| key.path.to_owned()).chain(of_topics) {
         let row = rows.iter().find(|(path, _)| *path == key);
         let (_, row) = row.unwrap_or_else(|| panic!("tests/values.txt lacks {key}"));
         let (value, with) = row.split_once(" | ").unwrap_or((row, ""));

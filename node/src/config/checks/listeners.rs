@@ -8,7 +8,7 @@ use super::Checks;
 use crate::config::{Admin, kind::ConfigKind, problem::Fault};
 
 /// An address at which the process is to listen, and the key that sets it.
-pub(in crate::config) struct ListenAddr {
+pub(super) struct ListenAddr {
     key: &'static str,
     /// The position in the list, if the key is one.
     index: Option<usize>,
@@ -16,18 +16,18 @@ pub(in crate::config) struct ListenAddr {
 }
 
 impl ListenAddr {
-    pub(in crate::config) fn list(key: &'static str, addrs: &[Addr]) -> Vec<Self> {
+    pub(super) fn list(key: &'static str, addrs: &[Addr]) -> Vec<Self> {
         let item =
             |(index, addr): (usize, &Addr)| Self { key, index: Some(index), addr: addr.clone() };
         addrs.iter().enumerate().map(item).collect()
     }
 
-    pub(in crate::config) fn tcp(key: &'static str, socket: Option<SocketAddr>) -> Option<Self> {
+    pub(super) fn tcp(key: &'static str, socket: Option<SocketAddr>) -> Option<Self> {
         let addr = Addr::new("tcp", &socket?.to_string()).ok()?;
         Some(Self { key, index: None, addr })
     }
 
-    pub(in crate::config) fn unix(key: &'static str, path: Option<&Path>) -> Option<Self> {
+    pub(super) fn unix(key: &'static str, path: Option<&Path>) -> Option<Self> {
         let addr = Addr::new("unix", &path?.to_string_lossy()).ok()?;
         Some(Self { key, index: None, addr })
     }
@@ -41,7 +41,7 @@ impl ListenAddr {
 impl<K: ConfigKind> Checks<'_, K> {
     /// Checks that the transport can listen at the address of a key that is no list.
     #[cfg(feature = "broker")]
-    pub(in crate::config) fn check_listener(&mut self, listener: &ListenAddr) {
+    pub(super) fn check_listener(&mut self, listener: &ListenAddr) {
         let ListenAddr { key, addr, .. } = listener;
         let fault = self.options_fault(addr);
         if let Some(fault) = fault.or_else(|| self.address_fault(addr, AddrUse::Listen)) {
@@ -63,7 +63,7 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Checks these listeners, and those of the admin API.
-    pub(in crate::config) fn check_listeners(&mut self, others: Vec<ListenAddr>) {
+    pub(super) fn check_listeners(&mut self, others: Vec<ListenAddr>) {
         let admin = &self.draft.common().admin;
         self.check_admin_address(admin);
         let all: Vec<_> = others.into_iter().chain(ListenAddr::admin(admin)).collect();

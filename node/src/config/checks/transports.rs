@@ -1,13 +1,14 @@
-//! Checks that transports are in this build, and accept their options.
+//! Checks that transports are in this build, and accept their options and addresses.
 
 use std::{cell::OnceCell, collections::BTreeMap, sync::Arc};
 
 use rumormill_identity::SecretKey;
-#[cfg(feature = "broker")]
-use rumormill_transport_api::{Addr, Caps};
 use rumormill_transport_api::{
-    AnyTransport, Context, Credentials, Factory, Options, Result, excerpt,
+    Addr, AddrUse, AnyTransport, Context, Credentials, Error, Factory, Options, Result, Transport,
+    excerpt,
 };
+#[cfg(feature = "broker")]
+use rumormill_transport_api::{Caps, Delivery};
 
 use super::Checks;
 use crate::config::{
@@ -37,7 +38,7 @@ impl Trials {
 }
 
 impl<K: ConfigKind> Checks<'_, K> {
-    pub(in crate::config) fn check_transports(&mut self) {
+    pub(super) fn check_transports(&mut self) {
         for (scheme, options) in self.draft.transports().clone() {
             if let Some(problem) = self.scheme_problem(&scheme) {
                 let first = options.iter().next().map_or("", |(name, _)| name);
@@ -75,7 +76,7 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Returns why the registry has no such transport.
-    pub(in crate::config) fn scheme_problem(&self, scheme: &str) -> Option<String> {
+    pub(super) fn scheme_problem(&self, scheme: &str) -> Option<String> {
         if self.registry.contains(scheme) {
             None
         } else if scheme == "nats" {
@@ -87,11 +88,7 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Returns why the registry has no such transport, or why the transport refuses these options.
-    pub(in crate::config) fn options_problem(
-        &self,
-        scheme: &str,
-        options: &Options,
-    ) -> Option<String> {
+    fn options_problem(&self, scheme: &str, options: &Options) -> Option<String> {
         let Some(factory) = self.factory(scheme) else { return self.scheme_problem(scheme) };
         if options.is_empty() {
             return None;
@@ -105,11 +102,7 @@ impl<K: ConfigKind> Checks<'_, K> {
     /// Returns an instance of the transport with its configured options and these of an address, to
     /// try addresses. `None` if there is no such transport, or it refuses the options, which other
     /// checks report.
-    pub(in crate::config) fn trial(
-        &mut self,
-        scheme: &str,
-        of_addr: &Options,
-    ) -> Option<AnyTransport> {
+    pub(super) fn trial(&mut self, scheme: &str, of_addr: &Options) -> Option<AnyTransport> {
         if let Some(transport) = self.trials.built.get(scheme).filter(|_| of_addr.is_empty()) {
             return transport.clone();
         }
@@ -135,11 +128,94 @@ impl<K: ConfigKind> Checks<'_, K> {
         addrs.iter().any(|addr| self.factory(addr.scheme()).is_some_and(|it| has(it.caps)))
     }
 
-    pub(in crate::config) fn factory(&self, scheme: &str) -> Option<Factory> {
+    pub(super) fn factory(&self, scheme: &str) -> Option<Factory> {
         self.registry.factories().find(|factory| factory.scheme == scheme).copied()
     }
 
-    pub(in crate::config) fn location_of(&self, path: &str) -> SourceLocation {
-        self.locations.get(path).map_or_else(SourceLocation::unset, |found| found.location.clone())
+    /// Checks that the transports can listen at all addresses of a list.
+    pub(super) fn check_listen_addresses(&mut self, key: &'static str, addrs: &[Addr]) {
+        for (index, addr) in addrs.iter().enumerate() {
+            let fault = if self.is_nats(addr) && key != "listen" {
+                nats_fault(addr)
+            } else {
+                self.options_fault(addr).or_else(|| self.address_fault(addr, AddrUse::Listen))
+            };
+            if let Some(fault) = fault {
+                self.reject_item(key, index, addr, fault);
+            }
+        }
     }
+
+    /// Returns why the registry has no such transport, or why the transport refuses the options of
+    /// the address.
+    pub(super) fn options_fault(&self, addr: &Addr) -> Option<Fault> {
+        if self.is_nats(addr) {
+            let problem = "is for the clients of a broker; write it into broker.listen";
+            return Some(Fault::Refused { problem: problem.into() });
+        }
+        let problem = self.options_problem(addr.scheme(), addr.options())?;
+        Some(Fault::Transport { problem: problem.into() })
+    }
+
+    /// Whether an address is that of a broker's listener for NATS clients, which is no transport.
+    pub(super) fn is_nats(&self, addr: &Addr) -> bool {
+        ["nats", "nats+http", "nats+ws"].contains(&addr.scheme())
+            && !self.registry.contains(addr.scheme())
+    }
+
+    /// Returns why the transport cannot use the address for this purpose.
+    pub(super) fn address_fault(&mut self, addr: &Addr, purpose: AddrUse) -> Option<Fault> {
+        let transport = self.trial(addr.scheme(), &Options::default())?;
+        let checked = transport.check_addr(addr, purpose);
+        Some(match checked.and_then(|()| transport.check_files(addr, purpose)).err()? {
+            Error::Address { problem, .. } => Fault::Refused { problem },
+            error => Fault::Transport { problem: error.to_string().into() },
+        })
+    }
+
+    /// Checks that the transports deliver streams: a broker's messages must arrive, and in order.
+    #[cfg(feature = "broker")]
+    pub(super) fn check_streams(&mut self, key: &'static str, addrs: &[Addr]) {
+        for (index, addr) in addrs.iter().enumerate() {
+            let caps = self.factory(addr.scheme()).map(|factory| factory.caps);
+            if caps.is_some_and(|caps| caps.delivery != Delivery::Stream) {
+                let problem = "may lose messages, and a broker's must arrive; use a \
+                               transport that delivers a stream, such as tcp";
+                let fault = Fault::Refused { problem: problem.into() };
+                self.reject_item(key, index, addr, fault);
+            }
+        }
+    }
+
+    pub(super) fn reject_item(
+        &mut self,
+        key: &'static str,
+        index: usize,
+        addr: &Addr,
+        fault: Fault,
+    ) {
+        let value = format!("\"{}\"", excerpt(&addr.to_string())).into();
+        let location = self.item_location(key, index);
+        self.diagnostics.push(&location, key, Some(value), fault);
+    }
+
+    pub(super) fn item_location(&self, key: &str, index: usize) -> SourceLocation {
+        let found = self.locations.get(key);
+        let location = found.map(|found| found.items.get(index).unwrap_or(&found.location).clone());
+        location.unwrap_or_else(SourceLocation::unset)
+    }
+}
+
+/// Returns why a broker cannot listen for NATS clients at an address.
+#[cfg(feature = "nats")]
+fn nats_fault(addr: &Addr) -> Option<Fault> {
+    Some(match rumormill_broker::nats::check_addr(addr).err()? {
+        Error::Address { problem, .. } => Fault::Refused { problem },
+        error => Fault::Transport { problem: error.to_string().into() },
+    })
+}
+
+#[cfg(not(feature = "nats"))]
+fn nats_fault(_: &Addr) -> Option<Fault> {
+    Some(Fault::Refused { problem: "is for NATS clients; build with the feature nats".into() })
 }

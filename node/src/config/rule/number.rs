@@ -12,7 +12,9 @@ use rumormill_transport_api::{
 };
 
 use super::{InvalidValue, Rule};
-use crate::config::{raw_value::RawValue, value::Value};
+#[cfg(feature = "broker")]
+use crate::config::problem::Fault;
+use crate::config::value::{RawValue, Value};
 
 /// A duration within bounds.
 pub(in crate::config) struct DurationRange {
@@ -152,6 +154,43 @@ impl Rule for FloatRange {
 
     fn show(&self, value: &f64) -> Option<Value> {
         Some(Value::number(value))
+    }
+}
+
+/// A duration as a whole number of milliseconds, for keys that end in `_ms`.
+#[cfg(feature = "broker")]
+pub(in crate::config) struct MillisRange {
+    pub(in crate::config) min: u64,
+    pub(in crate::config) max: u64,
+}
+
+#[cfg(feature = "broker")]
+impl MillisRange {
+    fn integer(&self) -> IntegerRange<u64> {
+        IntegerRange { min: self.min, max: self.max }
+    }
+}
+
+#[cfg(feature = "broker")]
+impl Rule for MillisRange {
+    type Value = Duration;
+
+    fn takes(&self) -> String {
+        format!("a whole number of milliseconds from {} to {}", self.min, self.max)
+    }
+
+    fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Duration> {
+        let mut found = Vec::new();
+        let millis = self.integer().read(from, &mut found);
+        invalid.extend(found.into_iter().map(|found| match found.fault {
+            Fault::OutOfRange { .. } => InvalidValue::out_of_range(from, self),
+            _ => InvalidValue::quoted(from, self),
+        }));
+        millis.map(Duration::from_millis)
+    }
+
+    fn show(&self, value: &Duration) -> Option<Value> {
+        Some(Value::number(value.as_millis()))
     }
 }
 

@@ -11,8 +11,12 @@ use rumormill_transport_api::{self as api, Addr, NodeId};
 
 use super::{InvalidValue, Rule};
 use crate::{
-    config::{pasted, problem::Fault, raw_value::RawValue, value::Value},
-    tickets::has_secret,
+    config::{
+        pasted,
+        problem::Fault,
+        value::{RawValue, Value},
+    },
+    tickets::{Secret, has_secret},
 };
 
 /// One of some keywords in any case, each of which stands for a value.
@@ -252,10 +256,80 @@ pub(in crate::config) const fn socket() -> ValueParser<SocketAddr> {
     }
 }
 
+/// One secret of the cluster, or a list of them. They are read and never shown.
+pub(in crate::config) struct Secrets;
+
+impl Rule for Secrets {
+    type Value = Vec<Secret>;
+
+    fn takes(&self) -> String {
+        format!("a list of up to {MAX_SECRETS} secrets, as in [\"rmsecret1…\"]")
+    }
+
+    fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Vec<Secret>> {
+        let items = from.list().unwrap_or_else(|| vec![from.clone()]);
+        let parse = |item: &RawValue| {
+            let parsed = item.text().unwrap_or_default().parse();
+            parsed.map_err(|error| InvalidValue::refused(from, format!("is invalid: {error}")))
+        };
+        let secrets = if items.len() > MAX_SECRETS {
+            Err(InvalidValue::out_of_range(from, self))
+        } else {
+            items.iter().map(parse).collect()
+        };
+        InvalidValue::ok_or_push(secrets, invalid)
+    }
+
+    fn show(&self, secrets: &Vec<Secret>) -> Option<Value> {
+        let hidden = |secret: &Secret| Value::text(format!("hidden {}", secret.fingerprint()));
+        (!secrets.is_empty()).then(|| Value::List(secrets.iter().map(hidden).collect()))
+    }
+}
+
+/// The origin of a web page, as browsers send it: in lower case, without a path.
+pub(in crate::config) const fn page_origin() -> ValueParser<Box<str>> {
+    ValueParser {
+        one: "the origin of a web page",
+        many: "origins of web pages",
+        example: "https://ops.example.com",
+        parse: |text| {
+            let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+            let is_part = |c: char| {
+                c.is_ascii_lowercase()
+                    || c.is_ascii_digit()
+                    || matches!(c, '.' | ':' | '-' | '[' | ']')
+            };
+            let is_origin = host.is_some_and(|host| !host.is_empty() && host.chars().all(is_part));
+            let problem = "is no origin; write scheme, host and port as browsers send them, in lower \
+                           case and without a path";
+            is_origin.then(|| text.into()).ok_or_else(|| problem.into())
+        },
+        show: |origin| origin.to_string(),
+    }
+}
+
 /// Returns the problem of an error about a text, without the text.
 fn problem(error: api::Error) -> String {
     match error {
         api::Error::Address { problem, .. } | api::Error::Node { problem, .. } => problem.into(),
         error => error.to_string(),
+    }
+}
+
+pub(in crate::config) const MAX_SECRETS: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_origin_has_no_path_and_no_capitals() {
+        let parse = |text| (page_origin().parse)(text).is_ok();
+        assert!(
+            ["https://ops.example.com", "http://[::1]:8080", "http://a"].map(parse) == [true; 3]
+        );
+        for wrong in ["", "*", "null", "https://", "https://a/", "https://A", "ftp://a", "a.com"] {
+            assert!(!parse(wrong), "{wrong}");
+        }
     }
 }

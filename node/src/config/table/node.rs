@@ -1,17 +1,24 @@
-//! The keys of a node before all sections, and of `[node]`, `[admission]` and `[leave]`.
+//! The keys that only a node has.
 
-use super::{DAY, MS, OFF, S, YEAR, duration, list, set};
+use std::time::Duration;
+
+use rumormill_endpoint::{Jitter, Signing};
+use rumormill_gossip::MAX_RUMOR;
+
+use super::{DAY, GIB, HOUR, MIB, MS, OFF, S, YEAR, duration, integer, list, set, size};
 use crate::config::{
     Preset,
     draft::{Draft, OpenAdmission},
     key::{Key, keys},
     rule::{
-        Letters, ListOf, NoDefault, OneOf, OrKeyword, Secrets, Text, address, file, node, source,
+        Boolean, DurationRange, FloatRange, IntegerRange, Letters, ListOf, NoDefault, OneOf,
+        OrKeyword, Secrets, SizeRange, Text, address, directory, file, network, node, scheme,
+        source,
     },
     tags::Tags,
 };
 
-pub(in crate::config) const TOP: &[Key<Draft>] = keys! {
+pub(super) const TOP: &[Key<Draft>] = keys! {
     Draft:
     "listen", Restart list(address()), |c| c.listen,
         "The addresses at which the node accepts conns, over any transports. Empty: it only dials.";
@@ -25,7 +32,7 @@ pub(in crate::config) const TOP: &[Key<Draft>] = keys! {
         "Which nodes may be members; there is no default. \"open\": all that know the cluster's name, for tests and trusted networks. Otherwise set admission.secret_file, admission.nodes or admission.issuers.";
 };
 
-pub(in crate::config) const NODE: &[Key<Draft>] = keys! {
+pub(super) const NODE: &[Key<Draft>] = keys! {
     Draft:
     "node.cluster", Restart CLUSTER, |c| c.node.cluster,
         "The cluster's name; there is no default. No other cluster may have it, or the two may merge when addresses are reused.";
@@ -47,7 +54,7 @@ pub(in crate::config) const NODE: &[Key<Draft>] = keys! {
         "The kind of network, which sets defaults: \"lan\" for a data centre, \"wan\" for several continents, \"satellite\" for round trips of more than half a second, \"local\" for one machine.";
 };
 
-pub(in crate::config) const ADMISSION: &[Key<Draft>] = keys! {
+pub(super) const ADMISSION: &[Key<Draft>] = keys! {
     Draft:
     "admission.secrets", Live Secrets, |c| c.settings.secrets,
         "Secrets from `rumormill secret`: a node that has one of them may be a member. This node uses the first. The variable RUMORMILL_SECRET sets this, too. Only a fingerprint is ever shown.";
@@ -63,10 +70,157 @@ pub(in crate::config) const ADMISSION: &[Key<Draft>] = keys! {
         "The file of an issuer's key. With it this node issues its own ticket, and invites, renews and removes members.";
 };
 
-pub(in crate::config) const LEAVE: &[Key<Draft>] = keys! {
+pub(super) const LEAVE: &[Key<Draft>] = keys! {
     Draft:
     "leave.deadline", Live duration(MS, DAY), |c| c.leave.deadline,
         "How long a leave may take: members confirm it, and queued messages are sent.";
+};
+
+/// All nodes of a cluster should have the same values for these keys and for [`RUMORS`].
+pub(super) const GOSSIP: &[Key<Draft>] = keys! {
+    Draft:
+    "gossip.probe_interval", Restart PERIOD, |c| c.gossip.probe_interval,
+        "How often the node probes a member.";
+    "gossip.probe_timeout", Restart duration(MS, HOUR), |c| c.gossip.probe_timeout,
+        "How long a member may take to reply before others are asked to probe it; less than the interval.";
+    "gossip.indirect_probes", Restart integer(0, 64), |c| c.gossip.indirect_probes,
+        "How many others are asked to probe it.";
+    "gossip.stream_probe", Restart Boolean, |c| c.gossip.stream_probe,
+        "Whether a probe without a reply is also sent over a stream, in case only packets are lost.";
+    "gossip.suspicion_mult", Restart MULTIPLE, |c| c.gossip.suspicion_mult,
+        "The shortest suspicion lasts this many times log10 of the number of members, in probe intervals.";
+    "gossip.suspicion_max_mult", Restart MULTIPLE, |c| c.gossip.suspicion_max_mult,
+        "The longest suspicion lasts this many times the shortest.";
+    "gossip.retransmit_mult", Restart integer(1, 100), |c| c.gossip.retransmit_mult,
+        "Each node sends an update this many times the number of digits of the number of members, at least two.";
+    "gossip.gossip_interval", Restart OrKeyword(OFF, PERIOD), |c| c.gossip.gossip_interval,
+        "How often updates are sent in packets of their own. Probes carry them, too.";
+    "gossip.gossip_fanout", Restart integer(1, 64), |c| c.gossip.gossip_fanout,
+        "To how many members these packets are sent each time.";
+    "gossip.gossip_to_failed", Restart duration(Duration::ZERO, DAY), |c| c.gossip.gossip_to_failed,
+        "How long failed members still get updates, so that a live one learns that it was reported failed.";
+    "gossip.exchange_interval", Restart OrKeyword(OFF, SLOW), |c| c.gossip.exchange_interval,
+        "How often state is exchanged with a random member. With more than 32 members it is less often.";
+    "gossip.heal_interval", Restart OrKeyword(OFF, SLOW), |c| c.gossip.heal_interval,
+        "How often state is exchanged with a random failed member, to heal a partition.";
+    "gossip.second_opinion", Restart Boolean, |c| c.gossip.second_opinion,
+        "Whether this node reports a member failed only after its own suspicion has timed out.";
+    "gossip.packet", Restart integer(960, 65_507), |c| c.gossip.packet,
+        "The longest packet, signature included. 960 bytes hold a record of any length.";
+    "gossip.members_max", Restart integer(1, 1 << 20), |c| c.gossip.members_max,
+        "Members that are known at once; never more than endpoint.max_peers. Beyond that, failed and former members are forgotten first, and then new ones are refused.";
+    "gossip.failed_kept", Restart duration(S, YEAR), |c| c.gossip.failed_kept,
+        "How long members that have failed or left are remembered. Failed ones are looked for until then. Of each kind, the latest 64 are remembered, or as many as were ever alive at once.";
+    "gossip.tombstones_kept", Restart duration(S, YEAR), |c| c.gossip.tombstones_kept,
+        "How long the version of a forgotten member is remembered, so that no replay brings the member back; at least gossip.record_age_max.";
+    "gossip.tombstones_max", Restart integer(1, 1 << 24), |c| c.gossip.tombstones_max,
+        "Forgotten members whose version is remembered. Beyond that, the oldest are dropped.";
+    "gossip.record_age_max", Restart duration(S, YEAR), |c| c.gossip.record_age_max,
+        "The record of an unknown member is refused if it is older than this, or as far in the future.";
+    "gossip.resign_interval", Restart duration(S, YEAR), |c| c.gossip.resign_interval,
+        "How often the node signs its record again; less than gossip.record_age_max.";
+    "gossip.relay", Live Boolean, |c| c.settings.relay,
+        "Whether the node relays conns between members that cannot dial each other.";
+    "gossip.leave_asked", Restart integer(1, 1024), |c| c.gossip.leave_asked,
+        "How many members a leaving node asks to confirm.";
+};
+
+pub(super) const RUMORS: &[Key<Draft>] = keys! {
+    Draft:
+    "gossip.rumors.small", Restart size(0, 64 << 10), |c| c.gossip.rumors.small,
+        "While a member of 0.1 or 0.2 is alive, rumors up to this length are sent in packets with updates of members. Longer ones are announced, and members request them.";
+    "gossip.rumors.longest", Restart size(0, MAX_RUMOR), |c| c.gossip.rumors.longest,
+        "The longest rumor that this node broadcasts. If udp is the only transport, about 65,000 bytes are possible.";
+    "gossip.rumors.per_second", Restart integer(1, 1 << 20), |c| c.gossip.rumors.per_second,
+        "Rumors that a node may broadcast in a second, and as many topic messages. Members accept twice as many from one origin. While a member of 0.1 or 0.2 is alive, the default counts as 100 for rumors.";
+    "gossip.rumors.burst", Restart integer(1, 1 << 20), |c| c.gossip.rumors.burst,
+        "Rumors that a node may broadcast in one burst, and as many topic messages. While a member of 0.1 or 0.2 is alive, the default counts as 200 for rumors.";
+    "gossip.rumors.bytes_per_second", Restart size(1, GIB), |c| c.gossip.rumors.bytes_per_second,
+        "Bytes of rumors that a node may broadcast in a second and in one burst, and as many of topic messages. While a member of 0.1 or 0.2 is alive, the default counts as 1MiB for rumors.";
+    "gossip.rumors.kept", Restart duration(S, DAY), |c| c.gossip.rumors.kept,
+        "How long a rumor is kept for members that have not received it.";
+    "gossip.rumors.kept_bytes", Restart size(MIB, GIB), |c| c.gossip.rumors.kept_bytes,
+        "Bytes of rumors and topic messages that are kept; rumors that are signed singly are kept up to this limit once more. Beyond that, the oldest are dropped.";
+    "gossip.rumors.repair_interval", Restart OrKeyword(OFF, PERIOD), |c| c.gossip.rumors.repair_interval,
+        "How often a node tells a random member which rumors it has, while it keeps any.";
+    "gossip.rumors.pull_timeout", Restart PERIOD, |c| c.gossip.rumors.pull_timeout,
+        "How long a member may take to send a requested rumor before another one is asked.";
+};
+
+pub(super) const ENDPOINT: &[Key<Draft>] = keys! {
+    Draft:
+    "endpoint.signing", Restart OneOf(SIGNING), |c| c.endpoint.signing,
+        "Which frames are signed: \"always\" all, and none is encrypted; \"unless-secure\" only those to peers that cannot agree on a session key, which encrypts them.";
+    "endpoint.confidential", Restart Boolean, |c| c.endpoint.confidential,
+        "Whether to refuse peers whose messages others could read: those that can only sign, over transports that neither encrypt nor stay on this machine.";
+    "endpoint.max_message", Restart size(64 << 10, GIB), |c| c.endpoint.max_message,
+        "The length of the longest message that is sent or received. Raising it needs no other key.";
+    "endpoint.max_peers", Restart COUNT, |c| c.endpoint.max_peers,
+        "Peers that are known at once. Members that have failed or left make room; then a further one is refused. Peers that have only dialled this node get at most half of the places. The default grows with gossip.members_max.";
+    "endpoint.max_conns", Restart COUNT, |c| c.endpoint.max_conns,
+        "Open conns, those of the pool included. Idle ones are closed for new ones; then dials wait. Up to 16 more are open while their peers are authenticated.";
+    "endpoint.max_accepted", Restart COUNT, |c| c.endpoint.max_accepted,
+        "Accepted conns that are open at once. Idle ones are closed for new ones; then further ones wait. One source address gets at most half of them.";
+    "endpoint.idle", Restart duration(Duration::from_millis(100), DAY), |c| c.endpoint.idle,
+        "How long a conn without messages is kept.";
+    "endpoint.outbox.messages", Restart COUNT, |c| c.endpoint.outbox.messages,
+        "Messages of each class that may wait to be sent to one peer.";
+    "endpoint.outbox.bytes", Restart BYTES, |c| c.endpoint.outbox.bytes,
+        "The bytes of these messages, plus 64 for each. There has to be room for the longest one.";
+    "endpoint.inbox.messages", Restart COUNT, |c| c.endpoint.inbox.messages,
+        "Received messages of each class that may wait for the application, for all peers together.";
+    "endpoint.inbox.bytes", Restart BYTES, |c| c.endpoint.inbox.bytes,
+        "The bytes of these messages, plus 64 for each.";
+    "endpoint.timeouts.dial", Restart WAIT, |c| c.endpoint.timeouts.dial,
+        "How long a dial and a handshake may take.";
+    "endpoint.timeouts.read", Restart WAIT, |c| c.endpoint.timeouts.read,
+        "How long a due ack may take before the conn is closed.";
+    "endpoint.timeouts.write", Restart WAIT, |c| c.endpoint.timeouts.write,
+        "How long a transport may take to accept a batch.";
+    "endpoint.retry.attempts", Restart integer(1, 100), |c| c.endpoint.retry.attempts,
+        "How often an operation is tried, the first time included.";
+    "endpoint.retry.base", Restart duration(MS, HOUR), |c| c.endpoint.retry.base,
+        "The wait before the second attempt, without jitter. It doubles with each further attempt.";
+    "endpoint.retry.cap", Restart duration(MS, DAY), |c| c.endpoint.retry.cap,
+        "The longest wait, jitter included; at least endpoint.retry.base.";
+    "endpoint.retry.jitter", Restart OneOf(JITTER), |c| c.endpoint.retry.jitter,
+        "How random a wait w is: \"half\" from w to 1.5 w, \"full\" from 0 to w, \"none\" exactly w.";
+};
+
+pub(super) const REACH: &[Key<Draft>] = keys! {
+    Draft:
+    "reach.schemes", Restart OrKeyword("all", set(scheme())), |c| c.reach.schemes,
+        "The transports over which advertised addresses are dialled. \"all\": all of this build.";
+    "reach.networks", Restart list(network()), |c| c.reach.networks,
+        "The networks in which advertised addresses are dialled. Empty: all.";
+    "reach.denied", Restart list(network()), |c| c.reach.denied,
+        "The networks in which they are never dialled. A list of your own replaces the default one.";
+    "reach.loopback", Restart Boolean, |c| c.reach.loopback,
+        "Whether loopback addresses are dialled, for clusters on one machine.";
+    "reach.names", Restart Boolean, |c| c.reach.names,
+        "Whether names are dialled. A name may resolve to any address.";
+    "reach.directories", Restart list(directory()), |c| c.reach.directories,
+        "The directories whose sockets are dialled, with those below them. Only trusted users may write there.";
+    "reach.local", Restart Boolean, |c| c.reach.local,
+        "Whether other names within this machine are dialled, such as those of nodes in the same process.";
+};
+
+pub(super) const POOL: &[Key<Draft>] = keys! {
+    Draft:
+    "pool.per_target", Restart integer(1, 1 << 20), |c| c.pool.per_target,
+        "Conns that may be checked out for one target at once. Further checkouts wait.";
+    "pool.idle", Restart integer(0, 1 << 20), |c| c.pool.idle,
+        "Idle conns that are kept. If there are more, those that were unused longest are closed.";
+    "pool.warm", Restart duration(Duration::ZERO, HOUR), |c| c.pool.warm,
+        "How long a returned conn does not count as idle.";
+    "pool.idle_for", Restart duration(MS, DAY), |c| c.pool.idle_for,
+        "How long an idle conn is kept.";
+    "pool.queue", Restart integer(0, 1 << 20), |c| c.pool.queue,
+        "Checkouts that may wait at once. A further one fails at once.";
+    "pool.wait", Restart duration(MS, DAY), |c| c.pool.wait,
+        "How long a checkout may take, its dial included.";
+    "pool.dial", Restart duration(MS, DAY), |c| c.pool.dial,
+        "How long that dial may take.";
 };
 
 pub(in crate::config) const PRESETS: &[(&str, Preset)] = &[
@@ -75,7 +229,16 @@ pub(in crate::config) const PRESETS: &[(&str, Preset)] = &[
     ("satellite", Preset::Satellite),
     ("local", Preset::Local),
 ];
-
 const CLUSTER: Text = Text { min: 1, max: 255, letters: Letters::Printable };
 const NAME: Text = Text { min: 0, max: rumormill_gossip::MAX_NAME, letters: Letters::Printable };
 const METADATA: Text = Text { min: 0, max: rumormill_gossip::MAX_METADATA, letters: Letters::Any };
+const PERIOD: DurationRange = duration(Duration::from_millis(10), HOUR);
+const SLOW: DurationRange = duration(Duration::from_millis(100), DAY);
+const MULTIPLE: FloatRange = FloatRange { min: 1.0, max: 100.0 };
+const SIGNING: &[(&str, Signing)] =
+    &[("always", Signing::Always), ("unless-secure", Signing::UnlessSecure)];
+const JITTER: &[(&str, Jitter)] =
+    &[("half", Jitter::Half), ("full", Jitter::Full), ("none", Jitter::None)];
+const COUNT: IntegerRange<usize> = integer(1, 1 << 20);
+const BYTES: SizeRange = size(MIB, 3 * GIB);
+const WAIT: DurationRange = duration(MS, DAY);
