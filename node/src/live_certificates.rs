@@ -17,8 +17,8 @@ pub(crate) fn expires(certificates: &LiveCertificates) -> Timestamp {
     // The verifier compares dates and does not return them, so this bisects. They were valid when read.
     let now = Timestamp::now().0;
     let earlier = (0..32).map(|bit| now.saturating_sub((1 << bit) - 1));
-    let (mut valid, mut expired) =
-        (earlier.into_iter().find(|at| is_valid(*at)).unwrap_or(0), 1_u64 << 38);
+    let mut valid = earlier.into_iter().find(|at| is_valid(*at)).unwrap_or(0);
+    let mut expired = 1_u64 << 38;
     while valid + 1 < expired {
         let middle = valid.midpoint(expired);
         if is_valid(middle) { valid = middle } else { expired = middle }

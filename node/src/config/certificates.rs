@@ -73,7 +73,9 @@ impl FileLoader<'_> {
         let key = self.load(keys.key, files.key.as_deref(), |path| {
             read_certificate_key(path).map_err(|error| with_causes(&error))
         });
-        let (authorities, chain, key) = (authorities?, chain?, key?);
+        let authorities = authorities?;
+        let chain = chain?;
+        let key = key?;
         let credentials = Credentials { node: node.node(), chain, key, authorities };
         let checked = LiveCertificates::new(credentials).and_then(|certificates| {
             check_dates(&certificates.credentials(), Timestamp::now()).map(|()| certificates)

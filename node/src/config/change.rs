@@ -67,7 +67,8 @@ impl Change {
     pub(super) fn of<K: ConfigKind>(mut old: K, mut new: K) -> Self {
         let mut change = Self::default();
         for key in key::all() {
-            let (from, to) = (key.field.show(&mut old), key.field.show(&mut new));
+            let from = key.field.show(&mut old);
+            let to = key.field.show(&mut new);
             if from != to {
                 change.add(key.reload, Difference { key: key.path.into(), from, to });
             }

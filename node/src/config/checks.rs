@@ -70,7 +70,8 @@ impl<K: ConfigKind> Checks<'_, K> {
         if self.invalid_keys.contains(key) || self.invalid_keys.contains(other) {
             return;
         }
-        let (location, value) = (self.location_of(key), self.value_excerpt(key));
+        let location = self.location_of(key);
+        let value = self.value_excerpt(key);
         let fault = Fault::Contradiction { problem: problem.into() };
         self.diagnostics.push(&location, key, value, fault);
     }

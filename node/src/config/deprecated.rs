@@ -46,7 +46,8 @@ impl From<Config> for Settings {
 impl Settings {
     /// Replaces all settings that a [`Config`] holds, and keeps the newer ones.
     pub(super) fn with_released(mut self, mut config: Config) -> Self {
-        (self.relay, self.admin_origins) = (config.relays(), config.admin_origins());
+        self.relay = config.relays();
+        self.admin_origins = config.admin_origins();
         #[cfg(feature = "broker")]
         self.broker.read_released(&config.transports);
         config.transports.retain(|name, _| is_transport(name));
@@ -167,7 +168,8 @@ mod of_brokers {
 
     impl BrokerSettings {
         pub(super) fn read_released(&mut self, from: &Transports) {
-            (self.certificates, self.retention) = (certificates(from), retention(from));
+            self.certificates = certificates(from);
+            self.retention = retention(from);
         }
 
         pub(super) fn write_released(&self, into: &mut Transports) {

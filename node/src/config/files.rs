@@ -198,7 +198,7 @@ impl FileLoader<'_> {
     fn passed_ticket(&mut self, ticket: Bytes) -> Option<Bytes> {
         let problem = match ticket.len() {
             0 => "is empty; have a ticket issued".into(),
-            len if MAX_TICKET < len => format!("{len} bytes are no ticket; have one issued"),
+            len if len > MAX_TICKET => format!("{len} bytes are no ticket; have one issued"),
             _ => return Some(ticket),
         };
         let fault = Fault::File { problem: problem.into() };
@@ -215,7 +215,8 @@ impl FileLoader<'_> {
         admission: &endpoint::Admission,
         cluster: &str,
     ) {
-        let (name, cluster) = (cluster, Cluster::named(cluster));
+        let name = cluster;
+        let cluster = Cluster::named(cluster);
         let now = SystemClock.nanos() / 1_000_000_000;
         let checked = match admission {
             endpoint::Admission::Tickets(_) => admission.admit(&cluster, key.node(), ticket, now),

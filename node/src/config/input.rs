@@ -45,7 +45,7 @@ pub(super) fn read(path: &Path, max: usize) -> Result<Vec<u8>, String> {
     } else {
         open_pipe(path).and_then(|file| read_from(file, max))
     };
-    if MAX_PIPES <= all.len() {
+    if all.len() >= MAX_PIPES {
         drop(all.remove(0));
     }
     all.push(Pipe { path: path.into(), inode, read: read.clone() });
@@ -149,7 +149,7 @@ pub(super) fn read_from(from: impl Read, max: usize) -> Result<Vec<u8>, String> 
     let mut bytes = Vec::new();
     let read = from.take(max as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| format!("cannot be read: {error}"))?;
-    if max < bytes.len() {
+    if bytes.len() > max {
         Err(format!("is longer than {}; name the right file", Options::format_size(max)))
     } else {
         Ok(bytes)

@@ -157,7 +157,8 @@ impl Loaded {
     /// Returns all keys with their values, in the order of the table.
     pub fn settings(&self) -> Vec<Setting> {
         let preset = self.config.node.preset;
-        let (mut lan, mut presets) = (Draft::new(Preset::default()), Draft::new(preset));
+        let mut lan = Draft::new(Preset::default());
+        let mut presets = Draft::new(preset);
         settings(&mut Draft::of(self.to_settings()), &self.checked.locations, |key| {
             if key.show(&mut lan) == key.show(&mut presets) {
                 Origin::Default
@@ -209,8 +210,8 @@ impl ConfigKind for Draft {
     }
 
     #[cfg(feature = "broker")]
-    fn broker_key((files, _): &Self::Files) -> SecretKey {
-        files.key.clone()
+    fn broker_key(files: &Self::Files) -> SecretKey {
+        files.0.key.clone()
     }
 }
 

@@ -49,7 +49,8 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
         match (KeyRef::find(&entry.path), key::split_option_path(&entry.path)) {
             (Some(key), _) => self.set(&key, entry),
             (None, Some((Some(scheme), Some(option)))) if !entry.is_section => {
-                let (scheme, option) = (scheme.to_owned(), option.to_owned());
+                let scheme = scheme.to_owned();
+                let option = option.to_owned();
                 self.set_option(&scheme, option, entry);
             }
             _ if key::is_section::<K>(&entry.path) => {
@@ -125,7 +126,8 @@ pub(super) fn settings<K: ConfigKind>(
     locations: &KeyLocations,
     mut origin: impl FnMut(&KeyRef<K>) -> Origin,
 ) -> Vec<Setting> {
-    let (mut settings, mut of_topics) = (Vec::new(), Vec::new());
+    let mut settings = Vec::new();
+    let mut of_topics = Vec::new();
     for key in KeyRef::all(draft) {
         let Some(value) = key.show(draft) else { continue };
         let path = key.path();
@@ -157,7 +159,8 @@ pub(super) fn entries_of<K: ConfigKind>(
 ) -> Vec<Entry> {
     let mut all = Vec::new();
     for key in KeyRef::all(draft) {
-        let (path, Some(value)) = (key.path(), key.show(draft)) else { continue };
+        let Some(value) = key.show(draft) else { continue };
+        let path = key.path();
         if is_always(&path) || Some(&value) != key.show(default).as_ref() {
             all.push((path, value));
         }

@@ -25,7 +25,9 @@ pub(super) fn problem(line: &str) -> Option<String> {
     if line.contains('\r') {
         return Some("the lines end as on old Macs; save the file with line ends of Unix".into());
     }
-    let (mut open, mut is_escaped, mut last_in_string) = (None, false, None);
+    let mut open = None;
+    let mut is_escaped = false;
+    let mut last_in_string = None;
     for letter in line.chars() {
         match open {
             Some('"') if is_escaped => is_escaped = false,

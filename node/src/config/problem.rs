@@ -162,7 +162,7 @@ impl Diagnostics {
         value: Option<Box<str>>,
         fault: Fault,
     ) {
-        if MAX_PROBLEMS <= self.found.len() {
+        if self.found.len() >= MAX_PROBLEMS {
             self.more += 1;
             return;
         }
@@ -195,7 +195,7 @@ impl Diagnostics {
 
     /// Whether further problems are only counted.
     pub(super) fn is_full(&self) -> bool {
-        MAX_PROBLEMS <= self.found.len()
+        self.found.len() >= MAX_PROBLEMS
     }
 
     /// Counts a problem that is not listed.

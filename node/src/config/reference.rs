@@ -44,7 +44,8 @@ fn broker_sections() -> String {
 }
 
 fn sections<K: ConfigKind>(default: impl Fn(&Key<K>) -> String) -> String {
-    let (mut text, mut section) = (String::new(), None);
+    let mut text = String::new();
+    let mut section = None;
     for key in key::all() {
         let top = key.path.split_once('.').map_or("", |(top, _)| top);
         if section != Some(top) {
@@ -69,7 +70,9 @@ fn row<K>(key: &Key<K>, default: &str) -> String {
         ReloadEffect::Live => "live",
         ReloadEffect::Restart => "restart",
     };
-    let (path, takes, meaning) = (key.path, cell(&key.field.takes()), cell(key.doc));
+    let path = key.path;
+    let takes = cell(&key.field.takes());
+    let meaning = cell(key.doc);
     format!("| `{path}` | {takes} | {} | {change} | {meaning} |\n", cell(default))
 }
 

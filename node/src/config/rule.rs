@@ -207,11 +207,12 @@ where
             invalid.push(InvalidValue::malformed(from, self));
             return None;
         };
-        if self.max < items.len() {
+        if items.len() > self.max {
             invalid.push(InvalidValue::out_of_range(from, self));
             return None;
         }
-        let (mut all, mut seen) = ((self.new)(), BTreeSet::new());
+        let mut all = (self.new)();
+        let mut seen = BTreeSet::new();
         for item in &items {
             let Some(value) = self.item.read(item, invalid) else { continue };
             if seen.insert(value.clone()) {

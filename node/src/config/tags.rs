@@ -52,7 +52,8 @@ pub(super) fn to_list(entry: &mut Entry) {
     let Some(name) = entry.path.strip_prefix(KEY).and_then(|rest| rest.strip_prefix('.')) else {
         return;
     };
-    let (name, raw) = (name.trim_matches('"'), &entry.raw_value);
+    let name = name.trim_matches('"');
+    let raw = &entry.raw_value;
     let value = raw.text().or_else(|| raw.number()).map(str::to_owned);
     let value = value.or_else(|| raw.boolean().map(|value| value.to_string()));
     let kind = match value.filter(|_| !name.contains('=')) {
@@ -60,7 +61,9 @@ pub(super) fn to_list(entry: &mut Entry) {
         None => raw.kind.clone(),
     };
     entry.raw_value.kind = RawValueKind::List(vec![RawValue { offset: raw.offset, kind }]);
-    (entry.path, entry.items, entry.is_section) = (KEY.into(), Vec::new(), false);
+    entry.path = KEY.into();
+    entry.items = Vec::new();
+    entry.is_section = false;
 }
 
 fn problem() -> String {

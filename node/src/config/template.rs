@@ -37,7 +37,8 @@ pub(super) fn sections<K: ConfigKind>(
     draft: &mut K,
     is_chosen: impl Fn(&Key<K>) -> bool,
 ) -> String {
-    let (mut text, mut section) = (String::new(), "");
+    let mut text = String::new();
+    let mut section = "";
     for key in key::all() {
         if key.section() != section {
             section = key.section();
@@ -75,7 +76,7 @@ fn wrapped(text: &str) -> String {
     let mut lines = String::from("#");
     let mut width = 1;
     for word in text.split(' ') {
-        if WIDTH < width + 1 + word.chars().count() {
+        if width + 1 + word.chars().count() > WIDTH {
             lines.push_str("\n#");
             width = 1;
         }

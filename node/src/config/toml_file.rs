@@ -127,7 +127,8 @@ impl TomlFile {
     #[cfg(feature = "broker")]
     pub(super) fn other_kind<K: ConfigKind>(&self) -> Option<&'static str> {
         let names = self.top_level_keys();
-        let (own, other) = (key::is_section::<K>, key::is_section::<K::Other>);
+        let own = key::is_section::<K>;
+        let other = key::is_section::<K::Other>;
         let is_other = names.iter().any(|name| other(name) && !own(name));
         let is_own = names.iter().any(|name| own(name) && !other(name));
         (is_other && !is_own).then_some(K::Other::COMMAND)

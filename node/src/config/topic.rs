@@ -123,7 +123,8 @@ pub(super) fn retention(drafts: &[Draft]) -> BTreeMap<TopicName, Retention> {
     let kept = drafts.iter().filter(|draft| draft.keep_messages != 0);
     let named = kept.filter_map(|draft| {
         let mut retention = Retention::default();
-        (retention.messages, retention.max_age) = (draft.keep_messages, draft.keep_time);
+        retention.messages = draft.keep_messages;
+        retention.max_age = draft.keep_time;
         Some((draft.name.clone()?, retention))
     });
     named.collect()
@@ -139,7 +140,8 @@ pub(super) fn groups(drafts: &[Draft]) -> BTreeMap<TopicName, Vec<GroupPermissio
 /// problem.
 pub(super) fn config(limits: Limits, drafts: Vec<Draft>, publish_window: Option<usize>) -> Config {
     let finish = |draft: Draft| {
-        let (max_bytes, policy) = (draft.max_bytes(), draft.policy());
+        let max_bytes = draft.max_bytes();
+        let policy = draft.policy();
         Some((draft.name?, TopicConfig { max_bytes, policy, ..draft.topic }))
     };
     let topics: BTreeMap<_, _> = drafts.into_iter().filter_map(finish).collect();
@@ -217,11 +219,12 @@ impl Rule for Principals {
         {
             return Some(Access::Anybody);
         }
-        if MAX_PRINCIPALS < items.len() {
+        if items.len() > MAX_PRINCIPALS {
             invalid.push(InvalidValue::out_of_range(from, self));
             return None;
         }
-        let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut all = Vec::new();
+        let mut seen = BTreeSet::new();
         for item in &items {
             if item.text() == Some(ANYBODY) {
                 invalid
@@ -265,7 +268,8 @@ pub(super) fn differences(old: &mut [Draft], new: &mut [Draft]) -> Vec<(ReloadEf
             .filter_map(|(index, draft)| Some((draft.name.clone()?, index)))
             .collect::<BTreeMap<_, _>>()
     };
-    let (before, after) = (names(old), names(new));
+    let before = names(old);
+    let after = names(new);
     let all: BTreeMap<_, ()> = before.keys().chain(after.keys()).map(|name| (name, ())).collect();
     let mut differences = Vec::new();
     for name in all.into_keys() {
@@ -278,7 +282,8 @@ pub(super) fn differences(old: &mut [Draft], new: &mut [Draft]) -> Vec<(ReloadEf
                     draft.map(|draft| Value::text(routing_name(draft.topic.routing)))
                 };
                 let key = format!("{LIST}.{name}").into();
-                let (from, to) = (routing(from), routing(to));
+                let from = routing(from);
+                let to = routing(to);
                 differences.push((ReloadEffect::Live, Difference { key, from, to }));
             }
         }
@@ -457,11 +462,14 @@ fn topic_differences(
     from: &mut Draft,
     to: &mut Draft,
 ) -> Vec<(ReloadEffect, Difference)> {
-    (from.buffer_bytes, to.buffer_bytes) = (Some(from.max_bytes()), Some(to.max_bytes()));
-    (from.policy, to.policy) = (Some(from.policy()), Some(to.policy()));
+    from.buffer_bytes = Some(from.max_bytes());
+    to.buffer_bytes = Some(to.max_bytes());
+    from.policy = Some(from.policy());
+    to.policy = Some(to.policy());
     let mut differences = Vec::new();
     for key in KEYS {
-        let (from, to) = (key.field.show(from), key.field.show(to));
+        let from = key.field.show(from);
+        let to = key.field.show(to);
         if from != to {
             let path = format!("{LIST}.{name}.{}", key.path).into();
             differences.push((key.reload, Difference { key: path, from, to }));

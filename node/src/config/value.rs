@@ -41,7 +41,7 @@ impl Display for Value {
             Self::List(values) => {
                 f.write_char('[')?;
                 for (index, value) in values.iter().enumerate() {
-                    if 0 < index {
+                    if index > 0 {
                         f.write_str(", ")?;
                     }
                     write!(f, "{value}")?;
@@ -192,7 +192,7 @@ fn quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
         match letter {
             '"' | '\\' => write!(f, "\\{letter}")?,
             '\'' => f.write_char(letter)?,
-            _ if 1 < letter.escape_debug().count() => write!(f, "\\U{:08X}", u32::from(letter))?,
+            _ if letter.escape_debug().count() > 1 => write!(f, "\\U{:08X}", u32::from(letter))?,
             _ => f.write_char(letter)?,
         }
     }

@@ -123,7 +123,8 @@ impl<K: ConfigKind> Checks<'_, K> {
             // The size may be a default. The topic itself is set.
             let is_set = self.locations.contains_key(&key);
             let located = if is_set { key.clone() } else { format!("{LIST}[{index}]") };
-            let (location, value) = (self.location_of(&located), self.value_excerpt(&key));
+            let location = self.location_of(&located);
+            let value = self.value_excerpt(&key);
             let severity = if longest < needed { Severity::Error } else { Severity::Warning };
             let fault = Fault::Contradiction { problem: problem.into() };
             self.diagnostics.report(severity, &location, key, value, fault);
@@ -204,7 +205,8 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     fn check_room(&mut self, index: usize, topic: &Draft) {
         let largest = topic.topic.max_message_size;
-        let (size, bytes) = (path(index, "max_message_size"), path(index, "buffer_bytes"));
+        let size = path(index, "max_message_size");
+        let bytes = path(index, "buffer_bytes");
         let is_invalid = self.invalid_keys.contains(&size) || self.invalid_keys.contains(&bytes);
         if !is_invalid && topic.buffer_bytes.is_some_and(|bytes| bytes < largest) {
             let problem = "but one message of max_message_size needs more; make room for it";
@@ -284,7 +286,8 @@ impl<K: ConfigKind> Checks<'_, K> {
                 self.reject_path(&key, problem);
                 continue;
             }
-            let (mut seen, mut following) = (0, Some(target));
+            let mut seen = 0;
+            let mut following = Some(target);
             while let Some(name) = following.filter(|_| seen <= topics.len()) {
                 seen += 1;
                 if Some(&name) == topic.name.as_ref() {
@@ -312,7 +315,8 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Rejects a key of a topic, or of the whole configuration.
     fn reject_path(&mut self, path: &str, problem: &str) {
-        let (location, value) = (self.location_of(path), self.value_excerpt(path));
+        let location = self.location_of(path);
+        let value = self.value_excerpt(path);
         let fault = Fault::Contradiction { problem: problem.into() };
         self.diagnostics.push(&location, path, value, fault);
     }

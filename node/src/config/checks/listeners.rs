@@ -45,7 +45,8 @@ impl<K: ConfigKind> Checks<'_, K> {
         let ListenAddr { key, addr, .. } = listener;
         let fault = self.options_fault(addr);
         if let Some(fault) = fault.or_else(|| self.address_fault(addr, AddrUse::Listen)) {
-            let (location, value) = (self.location_of(key), self.value_excerpt(key));
+            let location = self.location_of(key);
+            let value = self.value_excerpt(key);
             self.diagnostics.push(&location, *key, value, fault);
         }
     }
@@ -56,8 +57,8 @@ impl<K: ConfigKind> Checks<'_, K> {
         let parsed = HostPort::parse_for_stream(&addr, AddrUse::Listen);
         if let Err(Error::Address { problem, .. }) = parsed {
             let fault = Fault::Refused { problem };
-            let (location, value) =
-                (self.location_of("admin.tcp"), self.value_excerpt("admin.tcp"));
+            let location = self.location_of("admin.tcp");
+            let value = self.value_excerpt("admin.tcp");
             self.diagnostics.push(&location, "admin.tcp", value, fault);
         }
     }

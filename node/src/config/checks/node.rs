@@ -74,14 +74,16 @@ impl Checks<'_, Draft> {
     /// Warns if both limits are set, and that of the members cannot be reached. A default follows the
     /// other limit.
     fn check_members_max(&mut self) {
-        let (key, max_peers) = ("gossip.members_max", self.draft.endpoint.max_peers);
+        let key = "gossip.members_max";
+        let max_peers = self.draft.endpoint.max_peers;
         let is_set = |key: &str| self.locations.contains_key(key);
         let is_limited = max_peers != Endpoint::default().max_peers;
         if is_set(key) && is_limited && self.draft.gossip.members_max > max_peers {
             let problem = format!(
                 "but endpoint.max_peers is {max_peers}, and each member is a peer; raise that, too"
             );
-            let (location, value) = (self.location_of(key), self.value_excerpt(key));
+            let location = self.location_of(key);
+            let value = self.value_excerpt(key);
             let fault = Fault::Contradiction { problem: problem.into() };
             self.diagnostics.report(Severity::Warning, &location, key, value, fault);
         }

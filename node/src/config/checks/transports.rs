@@ -63,15 +63,15 @@ impl<K: ConfigKind> Checks<'_, K> {
             are_valid = false;
             self.reject_option(&option_path(scheme, name), problem);
         }
-        let (true, Some((first, _))) = (are_valid, options.iter().next()) else { return };
+        let Some((first, _)) = options.iter().next().filter(|_| are_valid) else { return };
         if let Some(problem) = self.options_problem(scheme, options) {
             self.reject_option(&option_path(scheme, first), problem);
         }
     }
 
     fn reject_option(&mut self, path: &str, problem: String) {
-        let (location, fault) =
-            (self.location_of(path), Fault::Transport { problem: problem.into() });
+        let location = self.location_of(path);
+        let fault = Fault::Transport { problem: problem.into() };
         self.diagnostics.push(&location, excerpt(path), None, fault);
     }
 

@@ -55,7 +55,8 @@ impl Rule for DurationRange {
     type Value = Duration;
 
     fn takes(&self) -> String {
-        let (min, max) = (format_duration(self.min), format_duration(self.max));
+        let min = format_duration(self.min);
+        let max = format_duration(self.max);
         format!("a duration from {min} to {max}, as in \"1m30s\"")
     }
 
@@ -83,7 +84,8 @@ impl Rule for SizeRange {
     type Value = usize;
 
     fn takes(&self) -> String {
-        let (min, max) = (Options::format_size(self.min), Options::format_size(self.max));
+        let min = Options::format_size(self.min);
+        let max = Options::format_size(self.max);
         format!("a size from {min} to {max}, as in \"8MiB\"")
     }
 

@@ -92,7 +92,8 @@ impl Rule for Text {
     type Value = Box<str>;
 
     fn takes(&self) -> String {
-        let (min, max) = (self.min, self.max);
+        let min = self.min;
+        let max = self.max;
         let length = if min == 0 { format!("up to {max}") } else { format!("{min} to {max}") };
         match self.letters {
             Letters::Any => format!("text of {length} bytes"),
