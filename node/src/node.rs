@@ -46,6 +46,8 @@ use tokio::{
 
 #[cfg(feature = "admin")]
 use crate::admin::server::AdminHandle;
+#[cfg(feature = "broker")]
+use crate::broker::hosted::HostedBroker;
 use crate::{
     addresses::OwnProfile,
     admission::{Admission, Admitter},
@@ -119,14 +121,6 @@ pub struct ShutdownReport {
     /// The report of its broker, if it hosted one.
     #[cfg(feature = "broker")]
     pub broker: Option<StopReport>,
-}
-
-/// A broker that a node hosts.
-#[cfg(feature = "broker")]
-struct HostedBroker {
-    broker: Broker,
-    /// The certificates with which it listens.
-    certificates: Option<crate::live_certificates::LiveCertificates>,
 }
 
 struct Inner {
@@ -663,7 +657,7 @@ impl Node {
     /// # }
     /// ```
     pub fn broker(&self) -> Option<&Broker> {
-        self.0.broker.as_ref().map(|hosted| &hosted.broker)
+        self.0.broker.as_ref().map(HostedBroker::broker)
     }
 
     /// The addresses of the brokers that live members host, this node included, each with its member
@@ -785,11 +779,8 @@ impl Node {
         );
         self.0.address_tasks.lock().spawn(task);
         #[cfg(feature = "broker")]
-        if let Some(certificates) = self.0.broker.as_ref().and_then(|it| it.certificates.clone()) {
-            self.0
-                .address_tasks
-                .lock()
-                .spawn(crate::live_certificates::warn_of_expiry(certificates));
+        if let Some(task) = self.0.broker.as_ref().and_then(|hosted| hosted.expiry_task()) {
+            self.0.address_tasks.lock().spawn(task);
         }
     }
 }

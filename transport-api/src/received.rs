@@ -167,7 +167,7 @@ impl<'a> ReceivedMessage<'a> {
 
     /// Returns the message so that it can be kept.
     ///
-    /// It shares the buffer of its neighbours and keeps all of it alive: copy messages that are
+    /// It shares the buffer of adjacent messages and keeps all of it alive: copy messages that are
     /// stored for long.
     pub fn to_bytes(&self) -> Bytes {
         self.block.slice_ref(self.bytes)

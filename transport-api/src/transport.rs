@@ -179,7 +179,7 @@ pub trait Reader: Send + 'static {
     ///
     /// Each message is at most as long as [`Caps::max_message`] of this conn. The memory for it
     /// grows as its bytes arrive, never because of a header alone, and an idle conn holds next to
-    /// nothing. Messages may share a buffer with their neighbours and keep all of it alive: copy
+    /// nothing. Messages may share a buffer with adjacent ones and keep all of it alive: copy
     /// messages that are stored for long.
     ///
     /// On some transports only this method replies to control messages of the protocol and notices

@@ -527,7 +527,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_are_joined() {
+    fn adjacent_ranges_are_joined() {
         let mut ranges = SeqRanges::default();
         assert!(ranges.is_empty());
         assert!([5, 6, 7, 9, 8, 9, u64::MAX, 0].into_iter().all(|seq| ranges.push(seq, 1)));

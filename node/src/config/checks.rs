@@ -1,33 +1,26 @@
 //! Checks of a whole configuration: what single keys cannot check, such as contradictions.
 
-mod address_lists;
-mod addresses;
-mod admission;
-mod discovery;
+#[cfg(feature = "broker")]
+mod broker;
 mod listeners;
+mod node;
 mod transports;
-#[cfg(feature = "nats")]
-mod uplink;
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use rumormill_registry::Registry;
 use rumormill_transport_api::excerpt;
 
-pub(super) use self::{listeners::ListenAddr, transports::Trials};
-#[cfg(feature = "broker")]
-use super::table::certificates::OF_NODE;
-
+use self::listeners::ListenAddr;
 use super::{
-    Admin, Endpoint,
-    diagnostics::{Diagnostics, Severity},
-    draft::Draft,
-    key_ref::KeyRef,
+    key::KeyRef,
     kind::ConfigKind,
     origin::{KeyLocations, SourceLocation},
-    problem::Fault,
+    problem::{Diagnostics, Fault},
     value::Value,
 };
+
+pub(super) use self::transports::Trials;
 
 /// A draft, and the problems that its checks have found.
 pub(super) struct Checks<'a, K> {
@@ -39,148 +32,7 @@ pub(super) struct Checks<'a, K> {
     pub(super) trials: Trials,
 }
 
-impl Checks<'_, Draft> {
-    pub(super) fn run(&mut self) {
-        self.check_cluster();
-        self.check_admission();
-        self.check_gossip();
-        self.check_endpoint();
-        self.check_members_max();
-        let (admin, settings) = (self.draft.admin.clone(), &self.draft.settings);
-        let read_token = settings.admin_read_token.clone();
-        self.check_admin(&admin, read_token.as_deref(), !settings.admin_origins.is_empty());
-        self.check_addresses();
-        self.check_discovery();
-        self.check_transports();
-        self.check_topics();
-        #[cfg(feature = "broker")]
-        self.check_hosted_broker();
-    }
-
-    #[cfg(feature = "broker")]
-    fn check_hosted_broker(&mut self) {
-        let addrs = self.draft.broker.listen.clone();
-        self.check_listen_addresses("broker.listen", &addrs);
-        self.check_streams("broker.listen", &addrs);
-        self.check_fits_transports(&addrs);
-        let certificates = self.draft.certificates.clone();
-        self.check_certificates(OF_NODE, &certificates, &addrs);
-        self.check_access(OF_NODE, certificates, &addrs);
-        #[cfg(feature = "nats")]
-        match self.draft.settings.broker.uplink.clone() {
-            hubs if !hubs.is_empty() && addrs.is_empty() => {
-                let problem = "but the node hosts no broker; set broker.listen";
-                self.reject_beside("broker.uplink", "broker.listen", problem);
-            }
-            hubs => self.check_uplink("broker.uplink", &hubs),
-        }
-        self.check_fits_largest_message("broker.publish_window", self.draft.publish_window);
-        let memory = self.draft.broker.config.limits.memory;
-        self.check_fits_largest_message("broker.memory", Some(memory));
-        if !addrs.is_empty()
-            && self.draft.topics.is_empty()
-            && !self.invalid_keys.contains("topics")
-        {
-            let problem = "but there are no topics; add tables [[topics]]";
-            self.reject("broker.listen", problem);
-        } else if addrs.is_empty() && !self.draft.topics.is_empty() {
-            let location = self.location_of("topics[0]");
-            let fault = Fault::Missing { remedy: "say where the broker of these topics listens" };
-            self.diagnostics.push(&location, "broker.listen", None, fault);
-        }
-    }
-
-    fn check_cluster(&mut self) {
-        if !self.locations.contains_key("node.cluster") {
-            self.missing("node.cluster", "give the cluster a name that no other has");
-        }
-    }
-
-    fn check_gossip(&mut self) {
-        let gossip = &self.draft.gossip;
-        let is_timeout_long = gossip.probe_interval <= gossip.probe_timeout;
-        let is_interval_long = gossip.record_age_max <= gossip.resign_interval;
-        let is_kept_short = gossip.tombstones_kept < gossip.record_age_max;
-        if is_timeout_long {
-            let remedy = "make the timeout shorter than the interval";
-            self.clash("gossip.probe_timeout", "gossip.probe_interval", remedy);
-        }
-        if is_interval_long {
-            let remedy = "make the interval shorter than that age, by half or more";
-            self.clash("gossip.resign_interval", "gossip.record_age_max", remedy);
-        }
-        if is_kept_short {
-            let remedy = "keep tombstones at least for that age, or the dead return by replay";
-            self.clash("gossip.tombstones_kept", "gossip.record_age_max", remedy);
-        }
-    }
-
-    /// Warns if both limits are set, and that of the members cannot be reached. A default follows the
-    /// other limit.
-    fn check_members_max(&mut self) {
-        let (key, max_peers) = ("gossip.members_max", self.draft.endpoint.max_peers);
-        let is_set = |key: &str| self.locations.contains_key(key);
-        let is_limited = max_peers != Endpoint::default().max_peers;
-        if is_set(key) && is_limited && self.draft.gossip.members_max > max_peers {
-            let problem = format!(
-                "but endpoint.max_peers is {max_peers}, and each member is a peer; raise that, too"
-            );
-            let (location, value) = (self.location_of(key), self.value_excerpt(key));
-            let fault = Fault::Contradiction { problem: problem.into() };
-            self.diagnostics.report(Severity::Warning, &location, key, value, fault);
-        }
-    }
-
-    fn check_endpoint(&mut self) {
-        let endpoint = &self.draft.endpoint;
-        let needed = endpoint.max_message.saturating_add(MESSAGE_OVERHEAD_BYTES);
-        let is_cap_low = endpoint.retry.cap < endpoint.retry.base;
-        let queues = [endpoint.outbox.bytes, endpoint.inbox.bytes].map(|bytes| bytes < needed);
-        if is_cap_low {
-            let remedy = "make the longest wait at least the first";
-            self.clash("endpoint.retry.cap", "endpoint.retry.base", remedy);
-        }
-        for (key, is_small) in QUEUES.into_iter().zip(queues) {
-            // A queue whose limit is not set takes one message of any allowed length.
-            if is_small && self.locations.contains_key(key) {
-                let remedy = "make room for one of the longest, and 64 bytes more";
-                self.clash(key, "endpoint.max_message", remedy);
-            }
-        }
-    }
-}
-
 impl<K: ConfigKind> Checks<'_, K> {
-    /// Checks the keys of the admin API. `has_origins` tells whether pages of other origins may use it.
-    pub(super) fn check_admin(
-        &mut self,
-        admin: &Admin,
-        read_token: Option<&Path>,
-        has_origins: bool,
-    ) {
-        let path = admin.socket.as_ref().map(|path| path.as_os_str().len());
-        if admin.tcp.is_some() && admin.token.is_none() && read_token.is_none() {
-            let problem =
-                "where every client could use it; name the file of a token by admin.token";
-            self.reject_beside("admin.tcp", "admin.token", problem);
-        }
-        let tokens = [("admin.token", admin.token.as_deref()), ("admin.read_token", read_token)];
-        for (key, file) in tokens {
-            if file.is_some() && admin.tcp.is_none() {
-                let problem = "but is asked for nowhere; set admin.tcp, or leave it out";
-                self.reject_beside(key, "admin.tcp", problem);
-            }
-        }
-        if has_origins && admin.tcp.is_none() {
-            let problem = "but pages reach no other port; set admin.tcp, or leave it out";
-            self.reject_beside("admin.origins", "admin.tcp", problem);
-        }
-        if path.is_some_and(|length| MAX_SOCKET_PATH_BYTES < length) {
-            let problem = "but the system takes 107 bytes for a socket; choose a shorter path";
-            self.reject("admin.socket", problem);
-        }
-    }
-
     pub(super) fn missing(&mut self, key: &'static str, remedy: &'static str) {
         self.diagnostics.push(&SourceLocation::unset(), key, None, Fault::Missing { remedy });
     }
@@ -218,9 +70,14 @@ impl<K: ConfigKind> Checks<'_, K> {
         if self.invalid_keys.contains(key) || self.invalid_keys.contains(other) {
             return;
         }
-        let (location, value) = (self.location_of(key), self.value_excerpt(key));
+        let location = self.location_of(key);
+        let value = self.value_excerpt(key);
         let fault = Fault::Contradiction { problem: problem.into() };
         self.diagnostics.push(&location, key, value, fault);
+    }
+
+    fn location_of(&self, path: &str) -> SourceLocation {
+        self.locations.get(path).map_or_else(SourceLocation::unset, |found| found.location.clone())
     }
 
     pub(super) fn value_excerpt(&mut self, key: &str) -> Option<Box<str>> {
@@ -233,9 +90,3 @@ impl<K: ConfigKind> Checks<'_, K> {
         })
     }
 }
-
-const QUEUES: [&str; 2] = ["endpoint.outbox.bytes", "endpoint.inbox.bytes"];
-/// What the endpoint counts for a message in addition to its length.
-const MESSAGE_OVERHEAD_BYTES: usize = 64;
-/// The size of `sun_path` on Linux, without the zero at its end.
-const MAX_SOCKET_PATH_BYTES: usize = 107;

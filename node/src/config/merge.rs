@@ -3,20 +3,15 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{
-    diagnostics::Diagnostics,
-    entry::Entry,
-    key,
-    key_ref::KeyRef,
-    key_search,
+    key::{self, KeyRef},
     kind::ConfigKind,
     origin::{KeyLocation, KeyLocations, Layer, Origin, SourceLocation},
     pasted,
-    problem::Fault,
-    raw_value::{RawValue, RawValueKind},
+    problem::{Diagnostics, Fault},
     rule::InvalidValue,
-    sources::Setting,
+    sources::{Entry, Setting},
     tags,
-    value::Value,
+    value::{RawValue, RawValueKind, Value},
 };
 
 /// A draft of a configuration, and what is known of its keys.
@@ -48,26 +43,26 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
 
     fn merge(&mut self, entry: Entry) {
         let Some(mut entry) = self.merge_topic(entry) else { return };
-        if key_search::find::<K>(tags::KEY).is_some() {
+        if key::find::<K>(tags::KEY).is_some() {
             tags::to_list(&mut entry);
         }
         match (KeyRef::find(&entry.path), key::split_option_path(&entry.path)) {
             (Some(key), _) => self.set(&key, entry),
             (None, Some((Some(scheme), Some(option)))) if !entry.is_section => {
-                let (scheme, option) = (scheme.to_owned(), option.to_owned());
+                let scheme = scheme.to_owned();
+                let option = option.to_owned();
                 self.set_option(&scheme, option, entry);
             }
-            _ if key_search::is_section::<K>(&entry.path) => {
-                let takes =
-                    format!("keys below it, as in {}", key_search::example_in::<K>(&entry.path));
+            _ if key::is_section::<K>(&entry.path) => {
+                let takes = format!("keys below it, as in {}", key::example_in::<K>(&entry.path));
                 self.refuse(&entry, Fault::Malformed { takes: takes.into() });
             }
             _ if self.diagnostics.is_full() => self.diagnostics.count_omitted(),
             _ => {
                 let is_in_file = entry.location.order.0 == Layer::File;
-                let fault = match key_search::top_level::<K>(&entry.path).filter(|_| is_in_file) {
+                let fault = match key::top_level::<K>(&entry.path).filter(|_| is_in_file) {
                     Some(key) => Fault::Misplaced { key },
-                    None => Fault::Unknown { nearest: key_search::nearest_to::<K>(&entry.path) },
+                    None => Fault::Unknown { nearest: key::nearest_to::<K>(&entry.path) },
                 };
                 self.diagnostics.push(&entry.location, key::key_excerpt(&entry.path), None, fault);
             }
@@ -131,7 +126,8 @@ pub(super) fn settings<K: ConfigKind>(
     locations: &KeyLocations,
     mut origin: impl FnMut(&KeyRef<K>) -> Origin,
 ) -> Vec<Setting> {
-    let (mut settings, mut of_topics) = (Vec::new(), Vec::new());
+    let mut settings = Vec::new();
+    let mut of_topics = Vec::new();
     for key in KeyRef::all(draft) {
         let Some(value) = key.show(draft) else { continue };
         let path = key.path();
@@ -163,7 +159,8 @@ pub(super) fn entries_of<K: ConfigKind>(
 ) -> Vec<Entry> {
     let mut all = Vec::new();
     for key in KeyRef::all(draft) {
-        let (path, Some(value)) = (key.path(), key.show(draft)) else { continue };
+        let Some(value) = key.show(draft) else { continue };
+        let path = key.path();
         if is_always(&path) || Some(&value) != key.show(default).as_ref() {
             all.push((path, value));
         }

@@ -3,8 +3,7 @@
 use super::{
     Admission, Config, Preset,
     draft::Draft,
-    key::{Key, ReloadEffect},
-    key_search,
+    key::{self, Key, ReloadEffect},
     kind::ConfigKind,
 };
 
@@ -38,8 +37,9 @@ pub(super) fn sections<K: ConfigKind>(
     draft: &mut K,
     is_chosen: impl Fn(&Key<K>) -> bool,
 ) -> String {
-    let (mut text, mut section) = (String::new(), "");
-    for key in key_search::all() {
+    let mut text = String::new();
+    let mut section = "";
+    for key in key::all() {
         if key.section() != section {
             section = key.section();
             text.push_str(&headline::<K>(section));
@@ -51,7 +51,7 @@ pub(super) fn sections<K: ConfigKind>(
 }
 
 fn headline<K: ConfigKind>(section: &str) -> String {
-    match key_search::find::<K>(section) {
+    match key::find::<K>(section) {
         // TOML allows either the key of this name, or keys below it.
         Some(key) => format!("\n# In place of {} = …:\n# [{section}]\n", key.path),
         None => format!("\n[{section}]\n"),
@@ -76,7 +76,7 @@ fn wrapped(text: &str) -> String {
     let mut lines = String::from("#");
     let mut width = 1;
     for word in text.split(' ') {
-        if WIDTH < width + 1 + word.chars().count() {
+        if width + 1 + word.chars().count() > WIDTH {
             lines.push_str("\n#");
             width = 1;
         }
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn every_key_is_explained_within_the_width() {
         let text = sample("a cluster", Preset::Lan);
-        for key in key_search::all::<Draft>() {
+        for key in key::all::<Draft>() {
             let setting = format!("{} = ", key.name());
             assert!(text.contains(&setting), "{}", key.path);
         }

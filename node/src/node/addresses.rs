@@ -82,8 +82,7 @@ impl Node {
         if current.usable_ips == usable_ips {
             return;
         }
-        let addresses =
-            packed_addresses(&self.operator().settings().to_released(), self.bound(), &usable_ips);
+        let addresses = packed_addresses(&self.0.settings().config, self.bound(), &usable_ips);
         let before = mem::replace(&mut current.usable_ips, usable_ips);
         let lost: Vec<_> =
             before.into_iter().filter(|ip| !current.usable_ips.contains(ip)).collect();

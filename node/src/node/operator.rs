@@ -17,8 +17,6 @@ use super::{
 };
 #[cfg(feature = "admin")]
 use crate::admin::Hooks;
-#[cfg(feature = "broker")]
-use crate::live_certificates::expires;
 use crate::{
     config::{Difference, Loaded, Settings, Token},
     tickets::Invitation,
@@ -191,7 +189,7 @@ impl Operator<'_> {
     /// When the certificate of the hosted broker ends; `None` if there is none.
     pub fn certificate_expires(self) -> Option<Timestamp> {
         #[cfg(feature = "broker")]
-        return self.inner().broker.as_ref()?.certificates.as_ref().map(expires);
+        return self.inner().broker.as_ref()?.certificate_expires();
         #[cfg(not(feature = "broker"))]
         None
     }

@@ -12,7 +12,9 @@ use rumormill_transport_api::{
 };
 
 use super::{InvalidValue, Rule};
-use crate::config::{raw_value::RawValue, value::Value};
+#[cfg(feature = "broker")]
+use crate::config::problem::Fault;
+use crate::config::value::{RawValue, Value};
 
 /// A duration within bounds.
 pub(in crate::config) struct DurationRange {
@@ -53,7 +55,8 @@ impl Rule for DurationRange {
     type Value = Duration;
 
     fn takes(&self) -> String {
-        let (min, max) = (format_duration(self.min), format_duration(self.max));
+        let min = format_duration(self.min);
+        let max = format_duration(self.max);
         format!("a duration from {min} to {max}, as in \"1m30s\"")
     }
 
@@ -81,7 +84,8 @@ impl Rule for SizeRange {
     type Value = usize;
 
     fn takes(&self) -> String {
-        let (min, max) = (Options::format_size(self.min), Options::format_size(self.max));
+        let min = Options::format_size(self.min);
+        let max = Options::format_size(self.max);
         format!("a size from {min} to {max}, as in \"8MiB\"")
     }
 
@@ -152,6 +156,43 @@ impl Rule for FloatRange {
 
     fn show(&self, value: &f64) -> Option<Value> {
         Some(Value::number(value))
+    }
+}
+
+/// A duration as a whole number of milliseconds, for keys that end in `_ms`.
+#[cfg(feature = "broker")]
+pub(in crate::config) struct MillisRange {
+    pub(in crate::config) min: u64,
+    pub(in crate::config) max: u64,
+}
+
+#[cfg(feature = "broker")]
+impl MillisRange {
+    fn integer(&self) -> IntegerRange<u64> {
+        IntegerRange { min: self.min, max: self.max }
+    }
+}
+
+#[cfg(feature = "broker")]
+impl Rule for MillisRange {
+    type Value = Duration;
+
+    fn takes(&self) -> String {
+        format!("a whole number of milliseconds from {} to {}", self.min, self.max)
+    }
+
+    fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Duration> {
+        let mut found = Vec::new();
+        let millis = self.integer().read(from, &mut found);
+        invalid.extend(found.into_iter().map(|found| match found.fault {
+            Fault::OutOfRange { .. } => InvalidValue::out_of_range(from, self),
+            _ => InvalidValue::quoted(from, self),
+        }));
+        millis.map(Duration::from_millis)
+    }
+
+    fn show(&self, value: &Duration) -> Option<Value> {
+        Some(Value::number(value.as_millis()))
     }
 }
 

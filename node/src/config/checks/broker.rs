@@ -1,6 +1,6 @@
-//! Checks of topics: each by itself, and together.
+//! Checks of a broker and its topics, whether it stands alone or in a node.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use rumormill_broker::{
     Access, OverflowPolicy, Principal, Routing, TopicName,
@@ -8,19 +8,51 @@ use rumormill_broker::{
 };
 use rumormill_transport_api::{Addr, Transport, excerpt};
 
-use super::display_name;
+use super::{Checks, ListenAddr};
 use crate::config::{
-    broker::{MAX_MESSAGE, has_max_message},
-    certificates::{CertificateKeys, Certificates},
-    checks::Checks,
-    diagnostics::Severity,
+    broker::{self, BrokerKeys, MAX_MESSAGE, Server, has_max_message},
     kind::ConfigKind,
-    problem::Fault,
-    topic_keys::{Draft, KEYS, LIST, access, path, split},
+    origin::SourceLocation,
+    problem::{Fault, Severity},
+    topic::{Draft, KEYS, LIST, path, show_principal, split},
 };
 
 impl<K: ConfigKind> Checks<'_, K> {
-    pub(in crate::config) fn check_topics(&mut self) {
+    /// Checks what all brokers have. `addrs` are those at which it listens; `None` if they are invalid.
+    pub(super) fn check_broker(&mut self, addrs: Option<&[Addr]>) {
+        if let Some(addrs) = addrs {
+            self.check_fits_transports(addrs);
+            self.check_certificates(addrs);
+            self.check_access(addrs);
+        }
+        #[cfg(feature = "nats")]
+        self.check_uplink(addrs);
+        let publish_window = self.draft.hosted().publish_window;
+        self.check_fits_largest_message(K::BROKER_KEYS.publish_window, publish_window);
+        let memory = self.draft.hosted().limits.memory;
+        self.check_fits_largest_message(K::BROKER_KEYS.memory, Some(memory));
+    }
+
+    /// Checks the addresses of the uplink, their options, and the files that these name.
+    #[cfg(feature = "nats")]
+    fn check_uplink(&mut self, addrs: Option<&[Addr]>) {
+        let key = K::BROKER_KEYS.uplink;
+        let hubs = &self.draft.hosted().settings.uplink;
+        if hubs.is_empty() {
+            return;
+        }
+        // A broker that is no node always has an address.
+        if addrs.is_some_and(<[Addr]>::is_empty) {
+            let problem = "but the node hosts no broker; set broker.listen";
+            self.reject_beside(key, "broker.listen", problem);
+        } else if let Err(error) = rumormill_broker::nats::check_uplink(hubs) {
+            // The value is not repeated, since it may have a password.
+            let fault = Fault::Transport { problem: error.to_string().into() };
+            self.diagnostics.push(&self.location_of(key), key, None, fault);
+        }
+    }
+
+    pub(super) fn check_topics(&mut self) {
         let topics = self.draft.topics().clone();
         self.check_names(&topics);
         for (index, topic) in topics.iter().enumerate() {
@@ -55,11 +87,7 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Checks that the largest message of each topic fits into a limit, if the limit is set.
-    pub(in crate::config) fn check_fits_largest_message(
-        &mut self,
-        key: &'static str,
-        max: Option<usize>,
-    ) {
+    fn check_fits_largest_message(&mut self, key: &'static str, max: Option<usize>) {
         let Some(max) = max.filter(|_| !self.invalid_keys.contains(key)) else { return };
         let size = |topic: &Draft| topic.topic.max_message_size;
         let topics = self.draft.topics().clone();
@@ -74,7 +102,7 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Checks that the longest message of each topic fits into a frame of each transport over which
     /// subscribers come. Otherwise the broker refuses them.
-    pub(in crate::config) fn check_fits_transports(&mut self, addrs: &[Addr]) {
+    fn check_fits_transports(&mut self, addrs: &[Addr]) {
         let frames: Vec<_> =
             addrs.iter().filter_map(|addr| Some((self.max_frame(addr)?, addr))).collect();
         let Some((shortest, addr)) = frames.iter().min_by_key(|(max, _)| *max) else { return };
@@ -95,7 +123,8 @@ impl<K: ConfigKind> Checks<'_, K> {
             // The size may be a default. The topic itself is set.
             let is_set = self.locations.contains_key(&key);
             let located = if is_set { key.clone() } else { format!("{LIST}[{index}]") };
-            let (location, value) = (self.location_of(&located), self.value_excerpt(&key));
+            let location = self.location_of(&located);
+            let value = self.value_excerpt(&key);
             let severity = if longest < needed { Severity::Error } else { Severity::Warning };
             let fault = Fault::Contradiction { problem: problem.into() };
             self.diagnostics.report(severity, &location, key, value, fault);
@@ -117,13 +146,10 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Checks that each client that a topic admits can prove who it is at one of the addresses.
-    pub(in crate::config) fn check_access(
-        &mut self,
-        keys: CertificateKeys,
-        certificates: Certificates,
-        addrs: &[Addr],
-    ) {
-        if self.invalid_keys.contains(keys.listen) {
+    fn check_access(&mut self, addrs: &[Addr]) {
+        let BrokerKeys { ca, cert, key, listen, .. } = K::BROKER_KEYS;
+        let certificates = self.draft.hosted().certificates.clone();
+        if self.invalid_keys.contains(listen) {
             return;
         }
         // A program may have given the transports certificates itself.
@@ -137,7 +163,6 @@ impl<K: ConfigKind> Checks<'_, K> {
         let names = certificates.files().is_some() && self.is_any(addrs, |caps| caps.secure)
             || addrs.iter().any(|addr| has_authorities(addr) == Some(true) || has_users(addr));
         let processes = self.is_any(addrs, |caps| caps.local_only);
-        let CertificateKeys { ca, cert, key, listen } = keys;
         let no_names = format!(
             "which only a certificate proves; set {ca}, {cert} and {key}, and listen over tls or quic"
         );
@@ -170,7 +195,7 @@ impl<K: ConfigKind> Checks<'_, K> {
                     let Some(problem) = problem(principal) else { continue };
                     let path = path(index, name);
                     let location = self.item_location(&path, item);
-                    let value = format!("\"{}\"", excerpt(&access::show(principal))).into();
+                    let value = format!("\"{}\"", excerpt(&show_principal(principal))).into();
                     let fault = Fault::Contradiction { problem: problem.into() };
                     self.diagnostics.report(severity, &location, path, Some(value), fault);
                 }
@@ -180,7 +205,8 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     fn check_room(&mut self, index: usize, topic: &Draft) {
         let largest = topic.topic.max_message_size;
-        let (size, bytes) = (path(index, "max_message_size"), path(index, "buffer_bytes"));
+        let size = path(index, "max_message_size");
+        let bytes = path(index, "buffer_bytes");
         let is_invalid = self.invalid_keys.contains(&size) || self.invalid_keys.contains(&bytes);
         if !is_invalid && topic.buffer_bytes.is_some_and(|bytes| bytes < largest) {
             let problem = "but one message of max_message_size needs more; make room for it";
@@ -260,7 +286,8 @@ impl<K: ConfigKind> Checks<'_, K> {
                 self.reject_path(&key, problem);
                 continue;
             }
-            let (mut seen, mut following) = (0, Some(target));
+            let mut seen = 0;
+            let mut following = Some(target);
             while let Some(name) = following.filter(|_| seen <= topics.len()) {
                 seen += 1;
                 if Some(&name) == topic.name.as_ref() {
@@ -287,10 +314,63 @@ impl<K: ConfigKind> Checks<'_, K> {
     }
 
     /// Rejects a key of a topic, or of the whole configuration.
-    pub(in crate::config) fn reject_path(&mut self, path: &str, problem: &str) {
-        let (location, value) = (self.location_of(path), self.value_excerpt(path));
+    fn reject_path(&mut self, path: &str, problem: &str) {
+        let location = self.location_of(path);
+        let value = self.value_excerpt(path);
         let fault = Fault::Contradiction { problem: problem.into() };
         self.diagnostics.push(&location, path, value, fault);
+    }
+}
+
+impl Checks<'_, broker::Draft> {
+    pub(in crate::config) fn check_server(&mut self) {
+        let addrs = self.check_server_addresses();
+        self.check_broker(addrs.as_deref());
+        self.check_topics();
+        self.check_common();
+        self.check_transports();
+        if self.draft.hosted.topics.is_empty() && !self.invalid_keys.contains("topics") {
+            let remedy = "add a table [[topics]] with a name, or --topic NAME";
+            self.diagnostics.push(
+                &SourceLocation::unset(),
+                "topics",
+                None,
+                Fault::Missing { remedy },
+            );
+        }
+    }
+
+    /// Returns all addresses at which the broker listens, unless one of them is invalid.
+    fn check_server_addresses(&mut self) -> Option<Vec<Addr>> {
+        let Server { bind_address, socket_path, listen, .. } = self.draft.config.server.clone();
+        self.check_listen_addresses("server.listen", &listen);
+        self.check_streams("server.listen", &listen);
+        let tcp = ListenAddr::tcp("server.bind_address", bind_address);
+        let unix = ListenAddr::unix("server.socket_path", socket_path.as_deref());
+        let listeners: Vec<_> = tcp.into_iter().chain(unix).collect();
+        if socket_path.is_some_and(|path| !is_socket_path(&path)) {
+            let problem = "but a socket's path begins at the root; write it whole";
+            self.reject("server.socket_path", problem);
+        } else {
+            listeners.iter().for_each(|listener| self.check_listener(listener));
+        }
+        let all = listeners.into_iter().chain(ListenAddr::list("server.listen", &listen)).collect();
+        self.check_listeners(all);
+        let addrs = self.draft.config.addresses();
+        addrs.map_err(|error| self.reject("server.socket_path", &format!("but {error}"))).ok()
+    }
+}
+
+/// Whether the transport `unix` can listen at this path.
+fn is_socket_path(path: &Path) -> bool {
+    path.is_absolute() && path.file_name().is_some()
+}
+
+/// Returns how errors name a topic, which may have no name.
+fn display_name(index: usize, draft: &Draft) -> String {
+    match &draft.name {
+        Some(name) => excerpt(name.as_str()),
+        None => format!("{LIST}[{index}]"),
     }
 }
 
