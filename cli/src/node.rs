@@ -103,13 +103,13 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
-    if node.settings().config.node.identity.is_none() {
+    if node.operator().settings().config.node.identity.is_none() {
         output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
     }
     let printer =
         NonBlockingPrinter::of_stdout(format).map_err(|source| CliError::Start { source })?;
     let node_loop = NodeLoop {
-        events: node.events(),
+        events: node.gossip().events(),
         rumors: node.rumors(),
         node,
         inbox,

@@ -67,7 +67,7 @@ enum End {
 
 async fn run_node(start: ChildConfig, commands: &mut mpsc::Receiver<ChildCommand>) -> Result<End> {
     let (mut child, mut inbox) = ChildNode::start(start).await?;
-    let mut events = child.node.events();
+    let mut events = child.node.gossip().events();
     let mut rumors = child.node.rumors();
     let mut ticks = interval(REQUEST_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -276,7 +276,7 @@ async fn join(node: Node, addrs: Vec<String>) -> ChildEventKind {
     let mut why = "there is no address".to_owned();
     for _ in 0..MAX_JOIN_ATTEMPTS {
         for addr in addrs.iter().filter_map(|addr| addr.parse::<Addr>().ok()) {
-            match node.join(&addr).await {
+            match node.operator().join(&addr).await {
                 Ok(_) => return ChildEventKind::Joined,
                 Err(error) => why = with_causes(&error),
             }

@@ -53,7 +53,7 @@ impl NodeLoop {
         let reason = self.run_until_stopped().await;
         self.supervisor.notifier.stopping();
         if let StopReason::Signal = reason {
-            let deadline = self.node.settings().config.leave.deadline;
+            let deadline = self.node.operator().settings().config.leave.deadline;
             output::note(format_args!(
                 "leaving the cluster within {deadline:?}; a second signal ends the node at once"
             ));
@@ -77,18 +77,18 @@ impl NodeLoop {
 
     fn print_start(&mut self) {
         let node = self.node.id();
-        let config = self.node.config();
+        let config = self.node.operator().settings().config;
         let name = &*config.node.name;
-        let cluster = self.node.cluster();
+        let cluster = self.node.operator().cluster();
         self.printer.print(&PrintedEvent::Started { node, name, cluster });
         for addr in self.node.addresses() {
             self.printer.print(&PrintedEvent::Listening(&addr));
         }
         #[cfg(feature = "broker")]
-        for addr in self.node.broker_addresses() {
+        for addr in self.node.operator().broker_addresses() {
             output::note(format_args!("its broker listens on {addr}"));
         }
-        let members = self.node.members();
+        let members = self.node.gossip().members();
         for member in members.iter().filter(|member| member.standing.is_live()) {
             self.initial_members.insert(member.node);
             self.printer.print(&PrintedEvent::Member(&Event::Joined(member.node), &members));
@@ -111,8 +111,8 @@ impl NodeLoop {
                     }
                 },
                 // Not by its event, which may have come before this loop began to listen.
-                conflict = self.node.key_conflict() => return StopReason::Conflict(conflict),
-                () = self.node.left() => return StopReason::Left,
+                conflict = self.node.operator().key_conflict() => return StopReason::Conflict(conflict),
+                () = self.node.operator().left() => return StopReason::Left,
                 () = self.node.ready(), if !is_ready => {
                     is_ready = true;
                     self.printer.print(&PrintedEvent::Ready);
@@ -131,7 +131,7 @@ impl NodeLoop {
 
     /// Handles all queued events at once, so that members are looked up once.
     fn on_events(&mut self, first: std::result::Result<Event, RecvError>) -> Option<StopReason> {
-        let members = self.node.members();
+        let members = self.node.gossip().members();
         let mut next = match first {
             Ok(event) => Ok(event),
             Err(RecvError::Lagged(count)) => Err(TryRecvError::Lagged(count)),
@@ -180,19 +180,19 @@ impl NodeLoop {
 
     fn on_poll(&mut self) {
         self.supervisor.poll(&self.node);
-        if self.has_changed || self.has_joined != self.node.is_ready() {
+        if self.has_changed || self.has_joined != self.node.operator().is_ready() {
             self.notify_status();
         }
     }
 
     fn notify_status(&mut self) {
         self.has_changed = false;
-        self.has_joined = self.node.is_ready();
+        self.has_joined = self.node.operator().is_ready();
         let notifier = &mut self.supervisor.notifier;
         if !self.has_joined {
             notifier.status("listening, and joining the cluster");
         } else if notifier.is_enabled() {
-            let members = self.node.members();
+            let members = self.node.gossip().members();
             let count = |status| members.iter().filter(|it| it.standing == status).count();
             let [alive, suspected, failed] =
                 [MemberStatus::Alive, MemberStatus::Suspected, MemberStatus::Failed].map(count);

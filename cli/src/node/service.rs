@@ -79,14 +79,14 @@ impl Service for Node {
     }
 
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {
-        self.reload(loaded).await.map_err(|error| with_causes(&error))
+        self.operator().reload(loaded).await.map_err(|error| with_causes(&error))
     }
 
     fn check_reload(&self, loaded: &Loaded) -> ReloadResult {
-        self.check_reload(loaded).map_err(|error| with_causes(&error))
+        self.operator().check_reload(loaded).map_err(|error| with_causes(&error))
     }
 
     fn reload_failed(&self) {
-        self.reload_failed();
+        self.operator().reload_failed();
     }
 }

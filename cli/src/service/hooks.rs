@@ -31,7 +31,7 @@ mod enabled {
 
     impl Hooks {
         pub(crate) fn of_node(node: &Node) -> Self {
-            Self::from_admin(node.hooks())
+            Self::from_admin(node.operator().hooks())
         }
 
         #[cfg(feature = "broker")]

@@ -59,6 +59,16 @@ impl Node {
     }
 
     #[doc(hidden)]
+    pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+        self.operator().check_reload(loaded)
+    }
+
+    #[doc(hidden)]
+    pub async fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+        self.operator().reload(loaded).await
+    }
+
+    #[doc(hidden)]
     pub fn advertised(&self) -> Vec<Addr> {
         self.operator().advertised()
     }

@@ -112,7 +112,7 @@ impl<'a> Operator<'a> {
     /// # Errors
     /// As for [`reload`](Self::reload), as far as they can be known beforehand.
     pub fn check_reload(self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        self.0.check_reload(loaded)
+        self.0.changes_of_reload(loaded)
     }
 
     /// Applies another configuration, and the contents of the files that it names, to the running
@@ -128,7 +128,9 @@ impl<'a> Operator<'a> {
     /// If the future is dropped while it waits for another change of the profile, nothing has
     /// changed. If it is dropped later, some of the configuration may be in force.
     pub async fn reload(self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        self.0.reload(loaded).await
+        let reloaded = self.0.try_reload(loaded).await;
+        self.inner().reload_status.record(reloaded.is_ok());
+        reloaded
     }
 
     /// The last call of [`reload`](Self::reload) or [`reload_failed`](Self::reload_failed), if

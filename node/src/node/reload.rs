@@ -12,13 +12,14 @@ use crate::{
 };
 
 impl Node {
-    /// [`Operator::check_reload`](super::Operator::check_reload).
-    #[doc(hidden)]
-    pub fn check_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+    pub(super) fn changes_of_reload(
+        &self,
+        loaded: &Loaded,
+    ) -> Result<Vec<Difference>, ReloadError> {
         let settings = loaded.to_settings();
         let (config, files) = (&settings.config, &loaded.files);
         self.check_key(config, files)?;
-        let change = self.settings().change_to(&settings).into_live()?;
+        let change = self.operator().settings().change_to(&settings).into_live()?;
         self.state().check(&self.tag_changes(&settings))?;
         #[cfg(feature = "broker")]
         if let Some(hosted) = &self.0.broker {
@@ -27,23 +28,15 @@ impl Node {
         Ok(change)
     }
 
-    /// [`Operator::reload`](super::Operator::reload).
-    #[doc(hidden)]
-    pub async fn reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let reloaded = self.try_reload(loaded).await;
-        self.0.reload_status.record(reloaded.is_ok());
-        reloaded
-    }
-
-    async fn try_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
+    pub(super) async fn try_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
         let settings = loaded.to_settings();
         let config = &settings.config;
         let mut current = self.0.profile.lock().await;
         if self.0.is_leaving.load(Relaxed) {
             return Err(ReloadError::Over);
         }
-        let old = self.settings().config;
-        let change = self.check_reload(loaded)?;
+        let old = self.operator().settings().config;
+        let change = self.changes_of_reload(loaded)?;
         let metadata = if old.node.metadata == config.node.metadata {
             current.profile.metadata.clone()
         } else {
