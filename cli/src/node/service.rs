@@ -75,7 +75,7 @@ impl Service for Node {
     }
 
     fn watched_files(&self) -> Vec<PathBuf> {
-        self.settings().watched_files()
+        self.operator().settings().watched_files()
     }
 
     async fn reload(&self, loaded: &Loaded) -> ReloadResult {
