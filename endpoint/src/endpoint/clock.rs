@@ -24,8 +24,8 @@ pub struct Clock {
 /// Where [`Clock::unix_seconds`] comes from.
 #[derive(Clone, Copy, Debug)]
 enum TimeOfDay {
-    /// The system clock. In virtual time, which parts from that of this moment, the monotonic one.
-    System { created: std::time::Instant },
+    /// The system clock, or in virtual time the monotonic one.
+    System,
     /// The monotonic clock, and the seconds by which a simulation has set the time of day.
     Virtual(Option<&'static AtomicI64>),
 }
@@ -33,13 +33,8 @@ enum TimeOfDay {
 impl Clock {
     /// Creates a clock that starts with the system's time. Later changes of the system clock affect
     /// only [`unix_seconds`](Self::unix_seconds).
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "only real time tells whether tokio's is virtual"
-    )]
     pub fn monotonic() -> Self {
-        let time_of_day = TimeOfDay::System { created: std::time::Instant::now() };
-        Self { time_of_day, ..Self::at(SystemClock.nanos()) }
+        Self { time_of_day: TimeOfDay::System, ..Self::at(SystemClock.nanos()) }
     }
 
     /// Creates a clock that shows `nanos` since 1970 now. For simulations, which must not depend on
@@ -72,7 +67,7 @@ impl Clock {
         let expected = self.epoch + now.saturating_duration_since(self.anchored);
         let unix = match self.time_of_day {
             // While they agree, it makes no difference whether time is virtual.
-            TimeOfDay::System { .. } => Duration::from_nanos(SystemClock.nanos()),
+            TimeOfDay::System => Duration::from_nanos(SystemClock.nanos()),
             TimeOfDay::Virtual(_) => Duration::MAX,
         };
         let has_parted = unix.abs_diff(expected) > MAX_DIFFERENCE;
@@ -83,12 +78,8 @@ impl Clock {
     /// Returns the nanoseconds since 1970, by the clock of [`unix_seconds`](Self::unix_seconds).
     pub fn unix_nanos(&self) -> u64 {
         match self.time_of_day {
-            TimeOfDay::System { created }
-                if created.elapsed().abs_diff(self.anchored.elapsed()) < Duration::from_secs(1) =>
-            {
-                SystemClock.nanos()
-            }
-            TimeOfDay::System { .. } | TimeOfDay::Virtual(None) => self.nanos(),
+            TimeOfDay::System if is_real_time() => SystemClock.nanos(),
+            TimeOfDay::System | TimeOfDay::Virtual(None) => self.nanos(),
             TimeOfDay::Virtual(Some(step)) => {
                 let step = step.load(Relaxed).saturating_mul(1_000_000_000);
                 self.nanos().saturating_add_signed(step)
@@ -115,6 +106,14 @@ impl Clock {
     pub fn seconds(&self) -> u64 {
         self.nanos() / 1_000_000_000
     }
+}
+
+/// Whether tokio's clock is the real one. It then lies between two readings of that, however busy the machine is.
+#[expect(clippy::disallowed_methods, reason = "only real time tells whether tokio's is virtual")]
+fn is_real_time() -> bool {
+    let before = std::time::Instant::now();
+    let now = Instant::now().into_std();
+    (before..=std::time::Instant::now()).contains(&now)
 }
 
 /// Adds a duration of at most ten years, so that the sum cannot overflow.
@@ -171,6 +170,17 @@ mod tests {
         let clock = Clock::monotonic();
         tokio::time::advance(Duration::from_secs(1_000_000)).await;
         assert_eq!(clock.unix_seconds(), clock.seconds());
+    }
+
+    /// Otherwise a session key takes the difference for a sleep of the machine, and ends its conns.
+    #[tokio::test(start_paused = true)]
+    async fn real_time_that_passes_in_virtual_time_does_not_count() {
+        let clock = Clock::monotonic();
+        std::thread::sleep(2 * MAX_DIFFERENCE);
+        let before = clock.moment();
+        let step = Duration::from_millis(1400);
+        tokio::time::advance(step).await;
+        assert_eq!(clock.moment().unix - before.unix, step);
     }
 
     #[tokio::test]
