@@ -1,14 +1,12 @@
 //! Runs the conformance suite on datagrams.
 
 use rumormill_transport_conformance::{Fixture, suite};
-use rumormill_transport_webtransport::WebTransport;
-
-use crate::conformance::settings;
+use rumormill_transport_webtransport::{Settings, WebTransport};
 
 suite!(fixture());
 
 fn fixture() -> Fixture {
     let options = [("datagrams", "true")].into_iter().collect();
-    let settings = settings().with(&options).expect("settings");
+    let settings = Settings::default().with(&options).expect("settings");
     Fixture::new(WebTransport::new(settings), "wt://127.0.0.1:0").without_raw()
 }
