@@ -55,7 +55,7 @@ impl Features {
         let mut index = 0;
         while index < NAMES.len() {
             all = all.union(NAMES[index].0);
-            index = index + 1;
+            index += 1;
         }
         all
     };

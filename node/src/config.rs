@@ -41,9 +41,9 @@ mod pasted;
 mod toml_file;
 
 mod checks;
-mod common;
 mod files;
 mod issuing;
+mod service;
 
 mod draft;
 mod key;
@@ -82,13 +82,13 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId, Options, Timeouts};
 
 pub use change::{Change, Difference, NeedsRestart};
-pub(crate) use common::AdminTokens;
 pub use files::{Files, Identity, Token};
 pub(crate) use issuing::Issuing;
 pub use loaded::Loaded;
 pub use origin::Origin;
 pub use problem::{Error, Fault, Problem};
 pub use reference::reference;
+pub(crate) use service::AdminTokens;
 #[cfg(feature = "broker")]
 pub use settings::BrokerSettings;
 pub use settings::Settings;

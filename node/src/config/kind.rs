@@ -11,12 +11,12 @@ use rumormill_transport_api::Options;
 use super::broker::{BrokerKeys, HostedDraft};
 use super::{
     checks::{Checks, Trials},
-    common::{AdminTokens, Common},
     files::{FileLoader, Token},
     key::Key,
     merge::Merger,
     origin::KeyLocations,
     problem::{Error, Problem},
+    service::{AdminTokens, Common},
     sources::{Completeness, Entries},
     topic,
 };

@@ -13,7 +13,6 @@ use super::broker::{self, BrokerKeys, HostedDraft};
 use super::{
     AdminTokens, Config, Identity, Preset, ProgramValues, Settings,
     checks::Checks,
-    common::Common,
     draft::Draft,
     files::{FileLoader, Files},
     issuing::Issuing,
@@ -24,6 +23,7 @@ use super::{
     pasted,
     problem::{Error, Problem, SECRETS},
     rule::{OneOf, Rule},
+    service::Common,
     sources::{Entries, Entry, Setting, Sources},
     table::{self, PRESETS},
     topic,

@@ -8,7 +8,7 @@
 //!    the first two and of [`Common`].
 //! 2. Add one row in `table.rs` or below it. Reading, printing, the reference and the differences of a
 //!    reload follow from the row.
-//! 3. If the key needs a check or names a file, add that to `common.rs` for a key of both, and to `checks/`
+//! 3. If the key needs a check or names a file, add that to `service.rs` for a key of both, and to `checks/`
 //!    and `files.rs` for others.
 //! 4. Apply it where the node starts and reloads, or in `HostedBroker`, which does both for all brokers.
 
@@ -22,7 +22,7 @@ use rumormill_discovery::Context;
 use rumormill_identity::PkiFiles;
 use rumormill_transport_api::Addr;
 
-use super::{Admission, Config, common::Common};
+use super::{Admission, Config, service::Common};
 use crate::tickets::Secret;
 
 /// All settings of a node. Later versions add fields.
@@ -148,7 +148,7 @@ impl BrokerSettings {
 pub(super) mod of_broker {
     use std::path::PathBuf;
 
-    use crate::config::{BrokerSettings, broker::Config, common::Common};
+    use crate::config::{BrokerSettings, broker::Config, service::Common};
 
     /// All settings of a broker that is no node. Later versions add fields.
     ///

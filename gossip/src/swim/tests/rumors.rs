@@ -2,10 +2,8 @@
 
 use rumormill_endpoint::Features;
 
-use super::{
-    network::{GOSSIP, RUMOR_DIGEST},
-    *,
-};
+use super::network::{GOSSIP, RUMOR_DIGEST};
+use super::*;
 use crate::{
     broadcast::wire::{DigestEntry, Watermark},
     signed::{

@@ -2,7 +2,8 @@
 
 use rumormill_endpoint::Features;
 
-use super::{network::FORWARD, *};
+use super::network::FORWARD;
+use super::*;
 use crate::{
     BroadcastError,
     broadcast::tree::wire::TreeMessage,
