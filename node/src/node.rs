@@ -425,12 +425,12 @@ impl Node {
         self.state().owners(placement)
     }
 
-    /// Waits until the other members satisfy `is_enough`, and returns them. If membership ends
-    /// first, returns those that are known then. Cancel-safe.
+    /// Waits until the other members satisfy `is_enough`, and returns them. They include members that have
+    /// failed or left. If membership ends first, returns those that are known then. Cancel-safe.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) {
-    /// let others = node.wait_for_members(|members| members.len() >= 2).await;
+    /// node.wait_for_members(|members| members.iter().filter(|member| member.status().is_live()).count() >= 2).await;
     /// # }
     /// ```
     pub async fn wait_for_members(

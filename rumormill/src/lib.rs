@@ -1,5 +1,5 @@
 //! Clusters of nodes that find each other by gossip, learn which of them have failed, and exchange encrypted
-//! messages. There is no central server, and programs depend on this crate alone.
+//! messages. There is no central server.
 //!
 //! A [`Node`] is a member of a cluster. This program starts two, and one calls the other:
 //!
@@ -37,7 +37,8 @@
 //! # fn main() {}
 //! ```
 //!
-//! It needs the features `typed` and `tcp`, which are on by default. [`NodeBuilder`] has the further steps of a
+//! It needs the crates `tokio` (features `macros` and `rt`) and `serde` (feature `derive`), and the features
+//! `typed` and `tcp`, which are on by default. [`NodeBuilder`] has the further steps of a
 //! start, and [`Admission`] the ways to decide which nodes may join.
 //!
 //! # Calls

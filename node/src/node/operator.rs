@@ -46,7 +46,7 @@ pub(super) struct ReloadStatus(Mutex<Option<LastReload>>);
 
 /// # Joining and readiness
 impl<'a> Operator<'a> {
-    /// The name of its cluster.
+    /// The name of the node's cluster.
     pub fn cluster(self) -> &'a str {
         self.inner().endpoint.cluster()
     }
@@ -234,7 +234,7 @@ impl Operator<'_> {
         self.inner().admin.tcp()
     }
 
-    /// The token that clients of the admin API show over TCP, as last read.
+    /// The token of `admin.token`, as last read. It allows all requests to the admin API over TCP.
     pub fn token(self) -> Option<Token> {
         self.inner().tokens.borrow().full.clone()
     }
