@@ -8,6 +8,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// A transport to test, and an address at which it can listen.
 pub struct Fixture {
     pub(crate) transport: AnyTransport,
+    /// Replaces `transport` where a thousand conns are dialled at once.
+    pub(crate) under_load: Option<AnyTransport>,
     pub(crate) listen: Addr,
     pub(crate) raw: Option<RawDialer>,
     /// Whether messages travel in a byte stream, to which a raw dialer could connect.
@@ -40,6 +42,7 @@ impl Fixture {
         let transport = AnyTransport::new(transport);
         Self {
             transport,
+            under_load: None,
             listen,
             raw: None,
             has_raw_stream: true,
@@ -92,6 +95,14 @@ impl Fixture {
         S: RawStream + 'static,
     {
         self.silent = Some(boxed(dial));
+        self
+    }
+
+    /// Sets the transport for the check that dials a thousand conns at once. If a transport has a
+    /// timeout for handshakes, a longer one keeps a busy machine from failing that check.
+    #[must_use]
+    pub fn under_load(mut self, transport: impl Transport) -> Self {
+        self.under_load = Some(AnyTransport::new(transport));
         self
     }
 

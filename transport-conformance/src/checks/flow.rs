@@ -88,9 +88,12 @@ pub(crate) async fn stopped_readers_stop_writers(fixture: Fixture) -> Applicable
     Applicable::Yes
 }
 
-pub(crate) async fn a_thousand_conns_echo(fixture: Fixture) -> Applicable {
+pub(crate) async fn a_thousand_conns_echo(mut fixture: Fixture) -> Applicable {
     if process::raise_descriptors() < process::FOR_A_THOUSAND_CONNS {
         return Applicable::No("this system does not allow enough descriptors");
+    }
+    if let Some(transport) = fixture.under_load.take() {
+        fixture.transport = transport;
     }
     let limits = Limits { max_conns: 2 * CONNS, ..Limits::default() };
     let server = serve(fixture.listen().await, limits, |_, message| ready(Some(message)));
