@@ -13,8 +13,10 @@ use rumormill_discovery::{
     AnySource, Candidate, Context, Error, Factory, MAX_CANDIDATES, OptionSpec, SCHEME, Source,
     Template, excerpt, submit,
 };
+use rumormill_transport_api::sync::Mutex;
+use tokio::time::Instant;
 
-use self::client::{Client, Server, read_account_file};
+use self::client::{Client, Response, Server, read_account_file};
 #[doc(hidden)]
 pub use self::page::Page;
 
@@ -49,6 +51,8 @@ struct Kubernetes {
     account: PathBuf,
     port_name: Option<String>,
     template: Template,
+    /// The last refusal that had `Retry-After`, and until when it is repeated instead of a request.
+    back_off: Mutex<Option<(Error, Instant)>>,
 }
 
 /// A kind of object that can be listed.
@@ -85,6 +89,7 @@ fn build(context: &Context) -> Result<AnySource, Error> {
         account: options.get("account").unwrap_or(ACCOUNT).into(),
         port_name,
         template,
+        back_off: Mutex::new(None),
     }))
 }
 
@@ -104,6 +109,10 @@ fn name_option(context: &Context, key: &str) -> Result<Option<String>, Error> {
 
 impl Source for Kubernetes {
     async fn candidates(&self) -> Result<Vec<Candidate>, Error> {
+        let back_off = self.back_off.lock().clone();
+        if let Some((refusal, _)) = back_off.filter(|(_, until)| Instant::now() < *until) {
+            return Err(refusal);
+        }
         let server = self.server.clone().map_or_else(Server::of_environment, Ok)?;
         let namespace = match &self.namespace {
             Some(namespace) => namespace.clone(),
@@ -130,9 +139,13 @@ impl Kubernetes {
         let mut next = String::new();
         let mut problem = None;
         for _ in 0..MAX_PAGES {
-            let (status, body) = client.get(&self.path(namespace, &next)).await?;
+            let Response { status, retry_after, body } =
+                client.get(&self.path(namespace, &next)).await?;
             if status != 200 {
-                return Err(self.refusal(status, &body, namespace));
+                let refusal = self.refusal(status, &body, namespace);
+                let until = retry_after.map(|delay| Instant::now() + delay);
+                *self.back_off.lock() = until.map(|until| (refusal.clone(), until));
+                return Err(refusal);
             }
             let page = Page::parse(&body)?;
             for candidate in page.candidates(&self.template, self.port_name.as_deref()) {
@@ -174,6 +187,10 @@ impl Kubernetes {
                 "the service account may not list {name} (403); bind it to a role in the namespace \
                  {namespace} with the rule {{apiGroups: [\"{group}\"], resources: [\"{name}\"], \
                  verbs: [\"list\"]}}"
+            ),
+            429 | 503 => format!(
+                "the API server is overloaded ({status}), '{}'; if this lasts, raise the option interval",
+                page::message(body)
             ),
             _ => format!(
                 "the API server has replied with {status}, '{}'; check the selector and the server",

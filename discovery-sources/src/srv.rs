@@ -1,14 +1,16 @@
 //! `srv://_rumormill._tcp.example.com`: the targets of SRV records (RFC 2782).
 //!
 //! All targets are candidates, whatever their priority and weight. A target has the addresses that the
-//! reply carries for it; otherwise the node resolves its name.
+//! reply carries for it; otherwise the node resolves its name, which is absolute.
 
+mod config;
 mod reply;
 mod resolver;
 
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use rumormill_discovery::{
@@ -21,13 +23,13 @@ use tokio::task::JoinSet;
 
 #[doc(hidden)]
 pub use self::reply::Reply;
-use self::resolver::Resolver;
+use self::{config::Config, resolver::Resolver};
 
 /// The factory of the source `srv`.
 pub const FACTORY: Factory = Factory::new("srv", crate::PROVIDER, build).with_options(&[
     OptionSpec::new(
         "nameserver",
-        "those of /etc/resolv.conf",
+        "those of the system",
         "The name servers, as IP or IP:PORT, joined by commas.",
     ),
     SCHEME,
@@ -39,7 +41,8 @@ struct Srv {
     /// Empty: those of the system.
     nameservers: Vec<SocketAddr>,
     template: Template,
-    /// The server that has replied last. It is asked first, so that a failed one costs its timeout once.
+    /// Half of the option `timeout`: a server has at least so long to reply.
+    min_query_timeout: Duration,
     preferred: Arc<Mutex<Option<SocketAddr>>>,
 }
 
@@ -52,16 +55,18 @@ fn build(context: &Context) -> Result<AnySource, Error> {
         return Err(Error::config(problem + "; write srv://_rumormill._tcp.example.com"));
     }
     let listed = context.options().get("nameserver").into_iter().flat_map(|list| list.split(','));
+    let timeout = context.options().duration("timeout")?;
     Ok(AnySource::new(Srv {
         name: name.into(),
         nameservers: listed.map(parse_nameserver).collect::<Result<_, _>>()?,
         template: context.template()?,
+        min_query_timeout: timeout.unwrap_or_default() / 2,
         preferred: Arc::new(Mutex::new(None)),
     }))
 }
 
 fn parse_nameserver(text: &str) -> Result<SocketAddr, Error> {
-    let without_port = |_| text.parse::<IpAddr>().map(|ip| (ip, resolver::PORT).into());
+    let without_port = |_| text.parse::<IpAddr>().map(|ip| (ip, config::PORT).into());
     text.parse().or_else(without_port).map_err(|_| {
         Error::config(format!("option 'nameserver' has '{}'; write IP or IP:PORT", excerpt(text)))
     })
@@ -69,7 +74,13 @@ fn parse_nameserver(text: &str) -> Result<SocketAddr, Error> {
 
 impl Source for Srv {
     async fn candidates(&self) -> Result<Vec<Candidate>, Error> {
-        let resolver = Arc::new(Resolver::new(&self.nameservers, self.preferred.clone()).await?);
+        let mut config = if self.nameservers.is_empty() {
+            Config::of_system().await?
+        } else {
+            Config::new(self.nameservers.clone())
+        };
+        config.timeout = config.timeout.max(self.min_query_timeout);
+        let resolver = Arc::new(Resolver { config, preferred: self.preferred.clone() });
         let mut reply = resolver.search(&self.name).await?;
         // The system does not know the name servers of the option.
         if !self.nameservers.is_empty() {

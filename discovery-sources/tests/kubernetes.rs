@@ -1,6 +1,11 @@
 //! The source `kubernetes`, against an API server in the test.
 
-use rumormill_discovery::testing::check;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
+
+use rumormill_discovery::{Context, testing::check};
 use serde_json::json;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -19,8 +24,10 @@ async fn serve(respond: fn(&str) -> (u16, String)) -> String {
             let (mut stream, mut head) = (BufReader::new(stream), String::new());
             while stream.read_line(&mut head).await.is_ok_and(|len| len > 2) {}
             let (status, body) = respond(head.lines().next().unwrap_or_default());
+            let retry = if status == 429 { "retry-after: 300\r\n" } else { "" };
+            let len = body.len();
             let response =
-                format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                format!("HTTP/1.1 {status} X\r\n{retry}content-length: {len}\r\n\r\n{body}");
             // The client may have gone.
             stream.write_all(response.as_bytes()).await.unwrap_or_default();
         }
@@ -87,4 +94,23 @@ async fn failures_name_their_cause() {
     assert_fails(&endless, "the list is too long").await;
     assert_fails("kubernetes://", "write either").await;
     assert_fails("kubernetes://a=b?namespace=../x", "lower-case letters").await;
+}
+
+#[tokio::test]
+async fn an_overloaded_server_is_not_asked_before_the_time_that_it_names() {
+    static REQUESTS: AtomicUsize = AtomicUsize::new(0);
+    let options = serve(|_| {
+        REQUESTS.fetch_add(1, Relaxed);
+        (429, String::new())
+    });
+    let source = format!("kubernetes://?service=orders&{}", options.await);
+    let source = Context::new(&source).unwrap().build().unwrap();
+    for (seconds, requests) in [(0, 1), (0, 1), (200, 1), (100, 2)] {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        tokio::time::resume();
+        let error = source.candidates().await.unwrap_err().to_string();
+        assert!(error.contains("overloaded (429)"), "{error}");
+        assert_eq!(REQUESTS.load(Relaxed), requests);
+    }
 }

@@ -1,6 +1,9 @@
 //! The source `srv`, against a name server in the test.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 
 use rumormill_discovery::testing::check;
 use simple_dns::{
@@ -10,6 +13,7 @@ use simple_dns::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, UdpSocket},
+    time::{Instant, sleep_until},
 };
 
 use crate::{ask, assert_fails};
@@ -48,7 +52,7 @@ async fn serve(reply: fn(&[u8]) -> Vec<u8>) -> SocketAddr {
     addr
 }
 
-/// `_two.test` has three targets, `_many.test` has 200, and only the host `late.test` has an A record.
+/// `_one.test` has one target, `_two.test` three and `_many.test` 200, and only the host `late.test` has an A record.
 fn zone(query: &[u8]) -> Vec<u8> {
     let mut packet = Packet::parse(query).unwrap().into_reply();
     packet.set_flags(PacketFlag::RESPONSE);
@@ -63,6 +67,7 @@ fn zone(query: &[u8]) -> Vec<u8> {
     };
     packet.additional_records.push(a("GLUE.test", 1));
     match &*name.to_string() {
+        "_one.test" => packet.answers = vec![srv("glue.test", 1)],
         "_two.test" => {
             packet.answers = vec![srv("glue.test", 1), srv("late.test", 2), srv("other.test", 3)];
         }
@@ -82,7 +87,7 @@ fn failing(query: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn records_keep_the_contract() {
     let source = format!("srv://_two.test.?scheme=tls&timeout=1m&nameserver={}", serve(zone).await);
-    check(&source, &["tls://10.0.0.1:1", "tls://10.0.0.2:2", "tls://other.test:3"]).await;
+    check(&source, &["tls://10.0.0.1:1", "tls://10.0.0.2:2", "tls://other.test.:3"]).await;
 }
 
 #[tokio::test]
@@ -90,6 +95,24 @@ async fn a_truncated_reply_is_fetched_over_tcp_from_the_server_that_works() {
     let (first, second) = (serve(failing).await, serve(zone).await);
     let found = ask(&format!("srv://_many.test?timeout=1m&nameserver={first},{second}")).await;
     assert_eq!(found.unwrap().len(), 200);
+}
+
+#[tokio::test]
+async fn a_slow_server_is_heard_although_another_one_is_silent() {
+    let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let slow = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let servers = format!("{},{}", slow.local_addr().unwrap(), silent.local_addr().unwrap());
+    // It replies to the first query alone, and only after the other server has been asked.
+    tokio::spawn(async move {
+        let mut query = [0; 512];
+        let (len, from) = slow.recv_from(&mut query).await.unwrap();
+        silent.recv(&mut [0; 512]).await.unwrap();
+        sleep_until(Instant::now() + Duration::from_millis(1500)).await;
+        slow.send_to(&zone(&query[..len]), from).await.unwrap();
+        std::future::pending::<()>().await;
+    });
+    let found = ask(&format!("srv://_one.test?timeout=1m&nameserver={servers}")).await;
+    assert_eq!(found.unwrap(), ["tcp://10.0.0.1:1"]);
 }
 
 #[tokio::test]

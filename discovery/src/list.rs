@@ -9,10 +9,11 @@ use crate::{Candidate, Error, MAX_CANDIDATES, Template};
 /// The length of a list. Read one byte more, so that [`parse_list`] notices a longer one.
 pub const MAX_LIST_BYTES: usize = 1 << 20;
 
-/// Parses a list of candidates in UTF-8, or in UTF-16 with a byte order mark.
+/// Parses a list of candidates in UTF-8 or UTF-16, with any line ends.
 ///
-/// White space separates the candidates, and a word that begins with `#` starts a comment. A candidate is
-/// an address, `host:port`, an IP address, or a name with a dot; a node id may follow it.
+/// White space, commas and semicolons separate the candidates, and `#` starts a comment. Quotes, the brackets
+/// of a JSON list and the dashes of a YAML list are skipped. A candidate is an address, `host:port`, an IP
+/// address, or a name with a dot; a node id may follow it.
 ///
 /// ```
 /// use rumormill_discovery::{Template, parse_list};
@@ -33,7 +34,8 @@ pub fn parse_list(bytes: &[u8], template: &Template) -> Result<Vec<Candidate>, E
         text.truncate(text.rfind(char::is_whitespace).unwrap_or(0));
         problem = Some("the list is longer than 1 MiB; list only some members".to_owned());
     }
-    for (number, line) in (1_usize..).zip(text.lines()) {
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    for (number, line) in (1_usize..).zip(lines) {
         match parse_line(line, template) {
             Ok(candidates) => found.extend(candidates),
             Err(error) => problem = problem.or_else(|| Some(format!("line {number}: {error}"))),
@@ -58,20 +60,44 @@ fn decode(bytes: &[u8]) -> String {
     match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
+        [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
+        [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
+        _ => String::from_utf8_lossy(bytes).into_owned(),
     }
 }
 
 fn parse_line(line: &str, template: &Template) -> Result<Vec<Candidate>, Error> {
     let mut found: Vec<Candidate> = Vec::new();
-    let words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
-    for word in words.take(2 * MAX_CANDIDATES + 1) {
+    for word in words(line).take(2 * MAX_CANDIDATES + 1) {
         match (found.last_mut(), word.parse::<NodeId>()) {
             (Some(last), Ok(node)) => last.node = Some(node),
             _ => found.push(parse_word(word, template)?),
         }
     }
     Ok(found)
+}
+
+/// Returns the words of a line without its comment and its punctuation.
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    // Files that were joined have byte order marks within, and those of DOS end with 0x1a.
+    let is_space = |c: char| c.is_whitespace() || "\u{feff}\u{200b}\u{1a}".contains(c);
+    let mut has_ended = false;
+    let words = line.split(is_space).map_while(move |word| {
+        if has_ended {
+            return None;
+        }
+        // In an address without a port, and in options, punctuation is a part of the address.
+        let is_literal = word.starts_with(|c: char| c.is_ascii_lowercase())
+            && word
+                .split_once("://")
+                .is_some_and(|(_, rest)| !rest.contains(':') || rest.contains('?'));
+        let comment = word.find('#').filter(|_| !is_literal);
+        has_ended = comment.is_some();
+        let is_punctuation =
+            move |c| !is_literal && ",;\"'\u{2018}\u{2019}\u{201c}\u{201d}".contains(c);
+        Some(word[..comment.unwrap_or(word.len())].split(is_punctuation))
+    });
+    words.flatten().filter(|word| !matches!(*word, "" | "-" | "---" | "[" | "]" | "[]"))
 }
 
 fn parse_word(word: &str, template: &Template) -> Result<Candidate, Error> {
@@ -115,6 +141,28 @@ mod tests {
             let utf16: Vec<_> = text.encode_utf16().flat_map(unit).collect();
             assert_eq!(parse(&utf16).unwrap(), expected);
         }
+    }
+
+    #[test]
+    fn lists_are_read_as_people_save_them() {
+        let expected = ["tcp://a:1", "tcp://[::2]:2"];
+        for text in [
+            "# seeds\ra:1\r[::2]:2\r",
+            "a:1, [::2]:2;",
+            "tcp://a:1,tcp://[::2]:2",
+            r#"["a:1","[::2]:2"]"#,
+            "[\n  \"a:1\",\n  '[::2]:2'\n]",
+            "---\n- a:1\n- \u{201c}[::2]:2\u{201d}",
+            "a:1#first c:3\n\u{feff}[::2]:2\u{200b}\r\n\u{1a}",
+        ] {
+            assert_eq!(parse(text.as_bytes()).unwrap(), expected, "{text}");
+            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+                let utf16: Vec<_> = text.encode_utf16().flat_map(unit).collect();
+                assert_eq!(parse(&utf16).unwrap(), expected, "{text}");
+            }
+        }
+        let path = parse_list(b"unix:///a,b", &Template::default()).unwrap();
+        assert_eq!(path[0].addr.rest(), "/a,b");
     }
 
     #[test]

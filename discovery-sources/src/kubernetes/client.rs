@@ -1,13 +1,18 @@
 //! GET requests to the API server, with the credentials of a service account.
 
-use std::{env, error, path::Path, sync::Arc};
+use std::{
+    env, error,
+    path::Path,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
 use hyper::{
     Request, Uri,
     body::Bytes,
     client::conn::http1,
-    header::{ACCEPT, AUTHORIZATION, HOST, USER_AGENT},
+    header::{ACCEPT, AUTHORIZATION, HOST, RETRY_AFTER, USER_AGENT},
 };
 use hyper_util::rt::TokioIo;
 use rumormill_discovery::{Error, excerpt};
@@ -36,6 +41,13 @@ pub(super) struct Client {
     server: Server,
     /// The TLS configuration and the token, which is never sent without TLS.
     credentials: Option<(TlsConnector, String)>,
+}
+
+/// A response of the API server.
+pub(super) struct Response {
+    pub(super) status: u16,
+    pub(super) retry_after: Option<Duration>,
+    pub(super) body: Bytes,
 }
 
 type AnyError = Box<dyn error::Error + Send + Sync>;
@@ -90,8 +102,7 @@ impl Client {
         Ok(Self { server, credentials: Some((connector, token)) })
     }
 
-    /// Returns the status and the body of the response.
-    pub(super) async fn get(&self, path: &str) -> Result<(u16, Bytes), Error> {
+    pub(super) async fn get(&self, path: &str) -> Result<Response, Error> {
         self.try_get(path).await.map_err(|error| {
             if error.is::<LengthLimitError>() {
                 return Error::failed("a page is longer than 16 MiB; use the option service");
@@ -105,7 +116,7 @@ impl Client {
         })
     }
 
-    async fn try_get(&self, path: &str) -> Result<(u16, Bytes), AnyError> {
+    async fn try_get(&self, path: &str) -> Result<Response, AnyError> {
         let request = Request::get(path).header(HOST, self.server.authority());
         let request = request.header(ACCEPT, "application/json").header(USER_AGENT, AGENT);
         let stream = TcpStream::connect((&*self.server.host, self.server.port)).await?;
@@ -144,12 +155,17 @@ fn connector(authorities: &str) -> Option<TlsConnector> {
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     request: Request<Empty<Bytes>>,
-) -> Result<(u16, Bytes), AnyError> {
+) -> Result<Response, AnyError> {
     let (mut sender, conn) = http1::handshake(TokioIo::new(stream)).await?;
     let response = async {
         let (head, body) = sender.send_request(request).await?.into_parts();
         let body = Limited::new(body, MAX_PAGE_BYTES).collect().await?;
-        Ok((head.status.as_u16(), body.to_bytes()))
+        let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        Ok(Response {
+            status: head.status.as_u16(),
+            retry_after: retry_after.and_then(parse_retry_after),
+            body: body.to_bytes(),
+        })
     };
     // The response reports the errors of the conn, and may be read after its end.
     let drive = async {
@@ -162,6 +178,16 @@ async fn exchange(
     }
 }
 
+/// Parses seconds or a date (RFC 9110, section 10.2.3).
+fn parse_retry_after(text: &str) -> Option<Duration> {
+    let until_date =
+        || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
+    let delay = text.parse().ok().map(Duration::from_secs).or_else(until_date)?;
+    Some(delay.min(MAX_RETRY_AFTER))
+}
+
+/// A longer delay is shortened to this, so that one response cannot end discovery.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
 const AGENT: &str = concat!("rumormill/", env!("CARGO_PKG_VERSION"));
 /// The length of a response. A longer one is an error.
 const MAX_PAGE_BYTES: usize = 16 << 20;

@@ -57,7 +57,8 @@ impl Reply {
         for (target, port) in &self.targets {
             let hosts = match self.ips.get(target) {
                 Some(ips) => ips.iter().map(ToString::to_string).collect(),
-                None => vec![target.clone()],
+                // With the dot, no search domain is appended (RFC 2782).
+                None => vec![format!("{target}.")],
             };
             for host in hosts {
                 match template.candidate(&host, Some(*port)) {
