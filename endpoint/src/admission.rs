@@ -194,7 +194,7 @@ impl Tickets {
 
 impl Ticket {
     /// Returns the ticket in the form that the node presents, signed with a key of the cluster; at
-    /// most [`MAX_TICKET`] bytes. A name that is too long is truncated.
+    /// most 512 bytes. A name that is too long is truncated.
     pub fn sign(&self, cluster: &Cluster, key: &SecretKey) -> Bytes {
         let mut into = BytesMut::with_capacity(MAX_TICKET);
         into.put_u8(VERSION);

@@ -13,7 +13,7 @@ use rumormill::{
     Node,
     config::{Admission, Config, Preset},
 };
-use rumormill_testkit::in_namespaces;
+use rumormill_testkit::{in_namespaces, soon};
 use tokio::time::{interval, timeout};
 
 use crate::program::{
@@ -112,6 +112,35 @@ fn lost_listening_address_is_reported() {
         let warning = node.wait_for_stderr(|line| line.contains("lost the address"));
         assert!(warning.contains(addr), "{warning}");
     });
+}
+
+#[test]
+fn the_first_node_is_ready_if_its_source_lists_it_with_both_families() {
+    in_namespaces(SET_UP, || {
+        ip("link add eth0 up type veth peer name far0");
+        ip("link set far0 up");
+        ip("addr add 10.77.0.2/24 dev eth0");
+        ip("addr add fd77::2/64 dev eth0 nodad");
+        let peers = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&peers, "10.77.0.2 fd77::2").expect("it is written");
+        tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+            for listen in ["tcp://0.0.0.0:7946", "tcp://[::]:7947", "tcp://10.77.0.2:7948"] {
+                let source = format!("file://{}", peers.path().display());
+                let builder = Node::builder("c", Admission::Open).listen(listen).discover(source);
+                let node = builder.start().await.expect("it starts");
+                soon(node.ready()).await;
+            }
+        });
+    });
+}
+
+#[tokio::test]
+async fn a_dial_by_tcp_to_a_listener_for_tls_names_the_cause() {
+    let node = start(&["tls://127.0.0.1:0"]).await;
+    let addr = format!("tcp://{}", node.addresses()[0].rest()).parse().expect("an address");
+    let dialer = start(&["tcp://127.0.0.1:0"]).await;
+    let error = dialer.endpoint().connect(&addr).await.expect_err("it speaks TLS").to_string();
+    assert!(error.contains("it speaks TLS; dial it by tls://"), "{error}");
 }
 
 fn text(output: &Output) -> String {

@@ -10,13 +10,21 @@ use rumormill_node::{
     tickets::{ParseError, StateDir},
 };
 use rumormill_registry::Registry;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, HostPort};
 
 use crate::error::CommandError;
 
 /// The addresses that one value of an option stands for.
 #[derive(Clone, Debug)]
 pub(crate) struct Addrs(Vec<Addr>);
+
+/// One value of `--advertise`.
+#[derive(Clone, Debug)]
+pub(crate) struct Advertised {
+    text: String,
+    /// What it stands for without `--listen`.
+    addrs: Addrs,
+}
 
 /// Why a state directory was not found or filled.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +74,39 @@ pub(crate) fn listen(text: &str) -> Result<Addrs, String> {
     addrs.collect::<Result<_, _>>().map(Addrs).map_err(|error| error.to_string())
 }
 
+/// Parses what to advertise.
+pub(crate) fn advertise(text: &str) -> Result<Advertised, String> {
+    Ok(Advertised { text: text.into(), addrs: listen(text)? })
+}
+
+/// Returns the addresses to advertise. A host without a scheme stands for each listener that has a port.
+pub(crate) fn advertised(values: &[Advertised], listen: &[Addrs]) -> Vec<Addr> {
+    let mut all = Vec::new();
+    for value in values {
+        let listeners = flatten(listen).into_iter().filter(|_| !value.text.contains("://"));
+        let found: Vec<_> = listeners.filter_map(|listener| value.of(&listener)).collect();
+        for addr in if found.is_empty() { &value.addrs.0 } else { &found } {
+            if !all.contains(addr) {
+                all.push(addr.clone());
+            }
+        }
+    }
+    all
+}
+
+impl Advertised {
+    /// Returns the address at which `listener` is reached by this host.
+    fn of(&self, listener: &Addr) -> Option<Addr> {
+        let own_port = HostPort::parse(listener).ok()?.port();
+        let given = self.addrs.0.first()?.rest();
+        let has_port = given == self.text;
+        let keeps_given = has_port || own_port == 0 || matches!(listener.scheme(), "tcp" | "udp");
+        let (host, _) = given.rsplit_once(':')?;
+        let host_port = if keeps_given { given.into() } else { format!("{host}:{own_port}") };
+        listener.for_peers().with_host(&host_port).ok()
+    }
+}
+
 /// Returns an address to dial, which is over tcp unless it has a scheme.
 pub(crate) fn with_scheme(text: &str) -> String {
     if text.contains("://") { text.into() } else { format!("tcp://{}", with_port(text)) }
@@ -79,7 +120,7 @@ pub(crate) fn flatten(values: &[Addrs]) -> Vec<Addr> {
 pub(crate) fn setup(
     name: Option<String>,
     listen: &[Addrs],
-    advertise: &[Addrs],
+    advertise: &[Advertised],
     preset: Option<&str>,
 ) -> Result<Setup, Error> {
     let mut setup = Setup::default();
@@ -87,7 +128,7 @@ pub(crate) fn setup(
     setup.default_name = host_name();
     let default = self::listen(&format!(":{PORT}")).ok().filter(|_| listen.is_empty());
     setup.listen = default.map_or_else(|| flatten(listen), |addrs| addrs.0);
-    setup.advertise = flatten(advertise);
+    setup.advertise = advertised(advertise, listen);
     setup.preset = preset.map(parse_preset).transpose()?;
     // Now, since they are saved. Transports that encrypt check nothing without a key.
     let registry = Registry::linked()?.with_credentials(SecretKey::generate().credentials().into());
@@ -156,6 +197,23 @@ const PORT: u16 = 7946;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_advertised_host_has_the_transports_of_the_listeners() {
+        for (listeners, host, expected) in [
+            ("", "10.0.0.1", "tcp://10.0.0.1:7946 udp://10.0.0.1:7946"),
+            (":1", "10.0.0.1", "tcp://10.0.0.1:7946 udp://10.0.0.1:7946"),
+            ("tls://0.0.0.0:1 quic://[::]:2", "fd00::1", "tls://[fd00::1]:1 quic://[fd00::1]:2"),
+            ("tls://0.0.0.0:1 tls://[::]:1 unix:///a", "a.example:9", "tls://a.example:9"),
+            ("ws://0.0.0.0:1/gossip", "10.0.0.1", "ws://10.0.0.1:1/gossip"),
+            ("ws://0.0.0.0:1", "wss://a.example:443", "wss://a.example:443"),
+        ] {
+            let listeners: Vec<_> =
+                listeners.split_whitespace().map(|text| listen(text).unwrap()).collect();
+            let addrs = advertised(&[advertise(host).unwrap()], &listeners);
+            assert_eq!(addrs.iter().map(Addr::to_string).collect::<Vec<_>>().join(" "), expected);
+        }
+    }
 
     #[test]
     fn an_address_needs_neither_scheme_nor_port() {

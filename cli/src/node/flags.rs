@@ -77,9 +77,10 @@ struct KeyFlags {
     /// An address to listen at (listen); repeatable. Without a scheme, as in :7946, over tcp and udp
     #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
     listen: Vec<Addrs>,
-    /// An address at which others reach the node (advertise); repeatable [default: those of --listen]
-    #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
-    advertise: Vec<Addrs>,
+    /// An address at which others reach the node (advertise); repeatable. Without a scheme, over the
+    /// transports of --listen [default: those of --listen]
+    #[arg(long, value_name = "ADDR", value_parser = defaults::advertise)]
+    advertise: Vec<defaults::Advertised>,
     /// The address of a member to join (join); repeatable. tcp and port 7946 may be left out. Or an invitation,
     /// which - reads from standard input [default: RUMORMILL_INVITATION]
     #[arg(long, value_name = "ADDR")]
@@ -154,7 +155,11 @@ impl KeyFlags {
             ("--allow", "admission.nodes", list(&self.allow)),
             ("--issuer", "admission.issuers", list(&self.issuer)),
             ("--listen", "listen", list(&flatten(&self.listen))),
-            ("--advertise", "advertise", list(&flatten(&self.advertise))),
+            (
+                "--advertise",
+                "advertise",
+                list(&defaults::advertised(&self.advertise, &self.listen)),
+            ),
             ("--join", "join", list(&join)),
             ("--discover", "discover", list(&self.discover)),
             ("--preset", "node.preset", self.preset),

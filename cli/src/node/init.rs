@@ -23,8 +23,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
     listen: Vec<Addrs>,
     /// An address at which others reach the node; repeatable [default: those of --listen]
-    #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
-    advertise: Vec<Addrs>,
+    #[arg(long, value_name = "ADDR", value_parser = defaults::advertise)]
+    advertise: Vec<defaults::Advertised>,
     /// The kind of network: lan, wan, satellite, local [default: lan]
     #[arg(long, value_name = "PRESET")]
     preset: Option<String>,

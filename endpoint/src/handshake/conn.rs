@@ -59,6 +59,8 @@ pub(crate) struct HandshakeConn<'a> {
 pub(crate) enum HandshakeError {
     /// The peer or the transport has closed the conn.
     Ended,
+    /// The peer has sent a record of TLS where a message should begin.
+    Tls,
     /// The peer did not reply in time, or it was sent a challenge and the conn is not kept.
     Silent,
     /// The peer has sent an invalid or unexpected message.
@@ -221,6 +223,12 @@ impl<'a> HandshakeConn<'a> {
             match timeout_at(deadline, self.reader.recv(&mut self.arrived)).await {
                 Ok(Ok(())) => (),
                 Ok(Err(_)) if !self.arrived.is_empty() => (),
+                // The length is the beginning of an alert: its type 21, and the version 3.
+                Ok(Err(rumormill_transport_api::Error::TooLarge { len, .. }))
+                    if len >> 16 == 0x1503 =>
+                {
+                    return Err(HandshakeError::Tls);
+                }
                 Ok(Err(_)) => return Err(HandshakeError::Ended),
                 Err(_) => return Err(HandshakeError::Silent),
             }

@@ -85,6 +85,7 @@ fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
         HandshakeError::Denied(node, why) => return Error::Denied { node, why },
         HandshakeError::NoRoom(error) => return error,
         HandshakeError::Ended => HUNG_UP,
+        HandshakeError::Tls => SPEAKS_TLS,
         HandshakeError::Forgotten => "it was forgotten meanwhile",
         HandshakeError::Unencrypted => UNENCRYPTED,
         HandshakeError::Refused(refusal) => match refusal.why {
@@ -265,6 +266,8 @@ impl EndpointInner {
 /// The possible reasons why a listener has hung up without sending one.
 const HUNG_UP: &str =
     "it hung up: it may be of another cluster, or not admit this node, or be full; see its log";
+const SPEAKS_TLS: &str =
+    "it speaks TLS; dial it by tls://, or give the source the option scheme=tls";
 const OTHER_CLUSTER: &str = "it is of another cluster; compare the names of both clusters";
 const SAME_KEY: &str = "another process uses the key of this node; give each node its own";
 const UNENCRYPTED: &str = "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic";

@@ -96,7 +96,10 @@ async fn authenticate_dialer(
         Err(error) => conn.with_refusal(error),
     };
     let why = match &error {
-        HandshakeError::Silent | HandshakeError::Ended | HandshakeError::Forgotten => {
+        HandshakeError::Silent
+        | HandshakeError::Ended
+        | HandshakeError::Tls
+        | HandshakeError::Forgotten => {
             trace!(from = %conn.info.remote, "the dialer did not complete the handshake");
             return None;
         }

@@ -5,8 +5,6 @@ use std::{net::IpAddr, sync::Arc};
 use rumormill_transport_api::{Addr, HostPort};
 use tokio::sync::watch;
 
-use super::advertise::unspecified;
-
 /// Finds out which addresses lead to this node, which changes with the machine's interfaces.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnAddressReader {
@@ -27,7 +25,8 @@ pub(crate) struct OwnAddresses {
 impl OwnAddressReader {
     /// Reads the addresses that this node has now.
     pub(crate) fn read(&self) -> OwnAddresses {
-        let interfaces = if self.bound.iter().any(|addr| unspecified(addr).is_some()) {
+        let has_ip = |addr| matches!(HostPort::parse(addr), Ok(HostPort::Socket(_)));
+        let interfaces = if self.bound.iter().any(has_ip) {
             if_addrs::get_if_addrs().unwrap_or_default()
         } else {
             Vec::new()
@@ -49,18 +48,31 @@ impl OwnAddresses {
         all.any(|own| is_same(own) || self.is_accepted(own, addr))
     }
 
-    /// Whether `own` is an unspecified address that accepts conns to `addr`: the ports are equal,
-    /// and this machine has the IP address. A socket at `[::]` accepts no IPv4.
+    /// Whether `addr` would lead to this node if it listened at the other family of IP addresses, too.
+    /// Names and services list both addresses of a machine.
+    pub(crate) fn has_in_other_family(&self, addr: &Addr) -> bool {
+        self.bound.iter().any(|own| {
+            self.at_same_port(own, addr).is_some_and(|(own, ip)| own.is_ipv4() != ip.is_ipv4())
+        })
+    }
+
+    /// Whether `own` is an unspecified address that accepts conns to `addr`. A socket at `[::]` accepts no IPv4.
     fn is_accepted(&self, own: &Addr, addr: &Addr) -> bool {
-        let (Some(own_socket), Ok(HostPort::Socket(socket))) =
-            (unspecified(own), HostPort::parse(addr))
+        self.at_same_port(own, addr)
+            .is_some_and(|(own, ip)| own.is_unspecified() && own.is_ipv4() == ip.is_ipv4())
+    }
+
+    /// Returns the IP addresses of both, if scheme and port are equal and this machine has that of `addr`.
+    fn at_same_port(&self, own: &Addr, addr: &Addr) -> Option<(IpAddr, IpAddr)> {
+        let (Ok(HostPort::Socket(own_socket)), Ok(HostPort::Socket(socket))) =
+            (HostPort::parse(own), HostPort::parse(addr))
         else {
-            return false;
+            return None;
         };
-        own.scheme() == addr.scheme()
+        let is_here = own.scheme() == addr.scheme()
             && own_socket.port() == socket.port()
-            && own_socket.is_ipv4() == socket.is_ipv4()
-            && (socket.ip().is_loopback() || self.ips.contains(&socket.ip()))
+            && (socket.ip().is_loopback() || self.ips.contains(&socket.ip()));
+        is_here.then(|| (own_socket.ip(), socket.ip()))
     }
 }
 

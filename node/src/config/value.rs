@@ -164,7 +164,7 @@ impl RawValue {
         } else if text.starts_with('[') {
             Self::from_toml(&DeValue::parse(text).ok()?).list()
         } else {
-            Some(text.split(',').map(str::trim).map(Self::unquoted).collect())
+            Some(split_items(text).iter().map(|item| Self::unquoted(item.trim())).collect())
         }
     }
 
@@ -183,6 +183,33 @@ impl RawValue {
             }
         }
     }
+}
+
+/// Splits a list at its commas, except for those within a selector or the options of an address.
+fn split_items(text: &str) -> Vec<String> {
+    let after_scheme = |text: &str| {
+        let (scheme, rest) = text.trim_start().split_once("://")?;
+        scheme
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+            .then(|| rest.to_owned())
+    };
+    let mut items: Vec<String> = Vec::new();
+    for piece in text.split(',') {
+        // A single word is a source, such as `mdns`.
+        let is_item =
+            after_scheme(piece).is_some() || piece.trim().chars().all(char::is_alphanumeric);
+        // With an `@`, the `=` is in a password.
+        let is_open = |rest: String| rest.contains(['=', '(']) && !rest.contains('@');
+        match items.last_mut() {
+            Some(last) if !is_item && after_scheme(last).is_some_and(is_open) => {
+                last.push(',');
+                last.push_str(piece);
+            }
+            _ => items.push(piece.into()),
+        }
+    }
+    items
 }
 
 /// Writes text in quotes. Escapes characters that could control a terminal, as TOML reads them.
@@ -223,5 +250,18 @@ mod tests {
         check(Value::Boolean(true), "true");
         let list = Value::List(vec![Value::text("it's"), Value::text("a\n\"\\\u{202e}é")]);
         check(list, r#"["it's", "a\U0000000A\"\\\U0000202Eé"]"#);
+    }
+
+    #[test]
+    fn commas_within_a_source_do_not_split_a_list() {
+        for items in [
+            &["kubernetes://app=orders,tier=cache?server=http://a:1", "mdns"][..],
+            &["kubernetes://tier in (a, b)", "srv://a?nameserver=10.0.0.1,10.0.0.2", "file:///a"],
+            &["tcp://a:1?nodelay=true", "tcp://b:2", "c:3"],
+            &["url=http://a", "role=b"],
+            &["nats://user:a=@b", "c:1"],
+        ] {
+            assert_eq!(split_items(&items.join(",")), items);
+        }
     }
 }

@@ -116,7 +116,10 @@ impl JoinLoop {
         let own = self.own_addrs.read();
         let count = addrs.len();
         addrs.retain(|addr| !own.contains(addr));
-        round.outcomes.extend((addrs.len() < count).then_some(JoinOutcome::OnlyOwnAddrs));
+        if addrs.len() < count {
+            round.outcomes.push(JoinOutcome::OnlyOwnAddrs);
+            addrs.retain(|addr| !own.has_in_other_family(addr));
+        }
         round.seeds.extend(addrs.iter().cloned());
         addrs
     }

@@ -286,6 +286,25 @@ impl Checks<'_, Draft> {
         if let Some(error) = too_many(&addrs) {
             self.reject("advertise", &format!("but that is too much for a record: {error}"));
         }
+        self.check_advertised_schemes(&addrs);
+    }
+
+    /// Warns of an advertised transport at which the node does not listen.
+    fn check_advertised_schemes(&mut self, addrs: &[Addr]) {
+        // A proxy may end the TLS of a WebSocket.
+        let serves = |own: &Addr, addr: &Addr| {
+            own.scheme() == addr.scheme() || own.scheme() == "ws" && addr.scheme() == "wss"
+        };
+        let is_served = |addr: &&Addr| self.draft.listen.iter().any(|own| serves(own, addr));
+        let Some(addr) = addrs.iter().find(|addr| !is_served(addr)) else { return };
+        let scheme = addr.scheme();
+        let problem = format!(
+            "but the node does not listen at {scheme}; advertise the schemes of listen, or add {scheme} there"
+        );
+        let location = self.location_of("advertise");
+        let value = Some(format!("\"{}\"", excerpt(&addr.to_string())).into());
+        let fault = Fault::Contradiction { problem: problem.into() };
+        self.diagnostics.report(Severity::Warning, &location, "advertise", value, fault);
     }
 
     fn check_discovery(&mut self) {
