@@ -1,19 +1,16 @@
-# The program `rumormill` alone: static, without a shell, and as a user that is not root.
+# The program `rumormill` and the C libraries that it needs: without a shell, and as a user that is not root.
 #
 #   docker build -f Containerfile -t rumormill .     # or podman, or buildah
 #
-# `--build-context build=DIR` takes a program that is built already: DIR/out has `rumormill` and the
-# directory `empty`.
+# `--build-context build=DIR` takes a program that is built already: deploy/image-files.sh fills DIR.
 FROM docker.io/library/rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo rustc --locked --profile dist -p rumormill --bin rumormill -- -C target-feature=+crt-static -C strip=symbols \
-    && mkdir -p /out/empty \
-    && cp target/dist/rumormill /out/
+RUN cargo build --locked --profile dist -p rumormill && deploy/image-files.sh target/dist/rumormill /
 
 FROM scratch
 LABEL org.opencontainers.image.title="rumormill" org.opencontainers.image.licenses="MIT OR Apache-2.0"
-COPY --from=build /out/rumormill /usr/local/bin/rumormill
+COPY --from=build /out/root /
 # For the admin socket, and for --state-dir.
 COPY --from=build --chown=65532:65532 /out/empty /tmp
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/rumormill

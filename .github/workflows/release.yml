@@ -16,12 +16,14 @@ jobs:
   program:
     name: program for ${{ matrix.name }}
     runs-on: ${{ matrix.os }}
+    container: ${{ matrix.container }}
     timeout-minutes: 60
     strategy:
       matrix:
         include:
-          - { name: linux-amd64, os: ubuntu-24.04, flags: -C target-feature=+crt-static }
-          - { name: linux-arm64, os: ubuntu-24.04-arm, flags: -C target-feature=+crt-static }
+          # glibc does not support static programs that look up names. Linked on Debian 12, the program needs 2.34.
+          - { name: linux-amd64, os: ubuntu-24.04, container: "rust:1-bookworm" }
+          - { name: linux-arm64, os: ubuntu-24.04-arm, container: "rust:1-bookworm" }
           - { name: macos-arm64, os: macos-latest }
           - { name: windows-amd64, os: windows-latest, suffix: .exe }
     env:
@@ -32,7 +34,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: cargo rustc --locked --profile dist -p rumormill --bin rumormill -- -C strip=symbols ${{ matrix.flags }}
+      - run: cargo rustc --locked --profile dist -p rumormill --bin rumormill -- -C strip=symbols
       - name: Check the program
         run: |
           test "$("$PROGRAM" --version)" = "rumormill ${GITHUB_REF_NAME#v}"
@@ -45,6 +47,16 @@ jobs:
         with:
           name: ${{ matrix.name }}
           path: ${{ env.NAME }}.tar.gz
+          if-no-files-found: error
+      - if: matrix.container
+        run: |
+          deploy/image-files.sh "$PROGRAM" "${{ matrix.name }}"
+          tar -cf "${{ matrix.name }}.tar" "${{ matrix.name }}"
+      - if: matrix.container
+        uses: actions/upload-artifact@v4
+        with:
+          name: files-${{ runner.arch }}
+          path: ${{ matrix.name }}.tar
           if-no-files-found: error
 
   image:
@@ -60,14 +72,13 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
-          pattern: linux-*
+          pattern: files-*
           merge-multiple: true
       - name: Build the image from the programs for Linux
         run: |
           for arch in amd64 arm64; do
-            mkdir -p "$arch/out/empty"
-            tar -xzf rumormill-*-"linux-$arch.tar.gz" --strip-components 1 -C "$arch/out"
-            buildah build --platform "linux/$arch" --build-context "build=$arch" --manifest rumormill -f Containerfile .
+            tar -xf "linux-$arch.tar"
+            buildah build --platform "linux/$arch" --build-context "build=linux-$arch" --manifest rumormill -f Containerfile .
           done
       - name: Push it
         env:
@@ -88,6 +99,7 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
+          pattern: "{linux,macos,windows}-*"
           path: assets
           merge-multiple: true
       - name: Package the chart with that image

@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Collects the files of the image in DIR/out: the program, and the libraries of this machine that it needs.
+#
+#   deploy/image-files.sh PROGRAM DIR
+set -euo pipefail
+
+program=$1
+out=$2/out
+mkdir -p "$out/empty" "$out/root/usr/local/bin"
+strip -o "$out/root/usr/local/bin/rumormill" "$program"
+ldd "$program" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory "$out/root"
