@@ -66,7 +66,7 @@ pub enum Denied {
     #[error("its ticket has expired")]
     Expired,
     /// The ticket is not signed by a key of this cluster, or belongs to another node.
-    #[error("its ticket is from an unknown issuer, or for another node or cluster name")]
+    #[error("its ticket is from an unknown issuer or secret, or for another node or cluster name")]
     Foreign,
     /// The ticket cannot be read.
     #[error("its ticket cannot be read")]

@@ -28,6 +28,8 @@ pub mod tickets;
 
 mod deprecated;
 
+#[doc(hidden)]
+pub use addresses::advertise::has_only_ipv6;
 pub use admission::{Admission, Setup, SetupError};
 #[cfg(feature = "broker")]
 #[doc(inline)]

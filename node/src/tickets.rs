@@ -7,6 +7,7 @@ mod secret;
 mod text;
 
 mod issuer_key;
+mod key_origin;
 mod ledger;
 mod request;
 pub(crate) mod revocation_set;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 
 pub use invitation::Invitation;
 pub(crate) use issuer_key::IssuerKey;
+pub(crate) use key_origin::KeyOrigin;
 pub(crate) use ledger::Entry;
 pub use ledger::Ledger;
 pub use request::IssueRefusal;
@@ -23,7 +25,7 @@ pub(crate) use request::{Redeem, TicketRequest};
 pub use secret::Secret;
 pub use state_dir::{StateDir, StateError};
 pub(crate) use state_dir::{read_file, replace_file, replace_key};
-pub use text::{ParseError, ticket_from_text, ticket_to_text};
+pub use text::{ParseError, hide_secrets, ticket_from_text, ticket_to_text};
 pub(crate) use text::{has_secret, is_ticket_text};
 
 /// Runs all decoders of this module, for the fuzzer.

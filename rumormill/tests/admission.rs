@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod invitations;
+mod joining;
+mod moves;
 mod years;
 
 use std::{

@@ -74,7 +74,7 @@ impl RefusalReason {
         match self {
             Self::Denied(Denied::Expired) => "have a new one issued",
             Self::Denied(Denied::Foreign | Denied::Malformed | Denied::NoTicket) => {
-                "have one issued for its id by a key of the cluster"
+                "give it the cluster's secret, or a ticket of the cluster's issuer"
             }
             Self::Denied(Denied::NotListed) => "add its id to the list there",
             Self::Denied(Denied::Revoked) => "have a new one issued if it is to come back",

@@ -66,6 +66,13 @@ pub(crate) fn usable(addresses: &[InterfaceAddress]) -> Vec<IpAddr> {
     usable.iter().map(|address| address.ip).collect()
 }
 
+/// Whether other machines can reach this one over IPv6, and not over IPv4.
+#[doc(hidden)] // For the program, whose `--listen :PORT` means IPv4 on other machines.
+pub fn has_only_ipv6() -> bool {
+    let ips = usable(&super::interfaces::read().unwrap_or_default());
+    !ips.is_empty() && ips.iter().all(IpAddr::is_ipv6)
+}
+
 /// Whether `addr` is a loopback address, which other machines cannot dial.
 pub(crate) fn is_loopback(addr: &Addr) -> bool {
     matches!(HostPort::parse(addr), Ok(HostPort::Socket(socket)) if socket.ip().is_loopback())

@@ -8,6 +8,7 @@ use rumormill_transport_api::Histogram;
 use super::members_json::{MemberReach, count_unreachable, member_status, own_addresses};
 use crate::{
     json::{self, texts},
+    member_lookup::member_ids,
     metrics::snake,
     node::{JoinAttempt, Metrics, Node, SourceStatus},
 };
@@ -33,6 +34,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let members = metrics.members.iter();
     let classes = ["control", "gossip", "bulk"].into_iter().zip(&metrics.endpoint.classes);
     let transports = metrics.endpoint.carriers.iter();
+    let live = member_ids(node.gossip(), |member| member.status().is_live());
     json::Status {
         info: self::node(node),
         members: members.map(|(status, count)| (member_status(*status), *count as u64)).collect(),
@@ -45,6 +47,9 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         refusals: node.endpoint().recent_refusals().iter().map(refusal).collect(),
         ticket_expires: operator.ticket_expires().map(|end| end.to_string()),
         certificate_expires: operator.certificate_expires().map(|end| end.to_string()),
+        secrets: node.admitter().secret_fingerprints(),
+        issuers: node.admitter().count_by_issuer(&live),
+        permissive: operator.settings().permissive_admission,
         rumors_lost: metrics.gossip.rumors_lost,
         join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),
         sources: operator.sources().into_iter().map(source).collect(),

@@ -2,6 +2,7 @@
 //! own ticket.
 
 mod issuer;
+mod overview;
 mod removal;
 mod renewal;
 mod spread;

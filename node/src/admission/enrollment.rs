@@ -1,24 +1,28 @@
 //! Fills a state directory: for the first node of a cluster, or for one that was invited.
 
+mod client;
+mod config_file;
+mod reset;
+mod resident;
+
 use std::{
+    fs,
     path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{self as endpoint, Endpoint, Ticket, Tickets};
-use rumormill_identity::{PublicKey, SecretKey, Timestamp};
-use rumormill_protocol::{CallError, Protocols, TICKETS_PROTOCOL};
+use rumormill_endpoint::{self as endpoint, Denied, Ticket};
+use rumormill_identity::{SecretKey, Timestamp};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, AddrUse, NodeId, Timeouts, with_causes};
-use tracing::info;
+use rumormill_transport_api::{Addr, NodeId, with_causes};
+use tracing::warn;
 
+use self::{client::Client, config_file::ConfigFile, resident::Resident};
 use crate::{
-    config::{Preset, Value},
+    config::{self, Config, Fault, Loaded, Origin, Preset},
     tickets::{
-        Invitation, IssueRefusal, Redeem, StateDir, StateError, TicketRequest, read_file,
-        replace_file, replace_key,
+        Invitation, IssueRefusal, KeyOrigin, StateDir, StateError, has_secret, replace_file,
+        replace_key,
     },
 };
 
@@ -38,13 +42,17 @@ pub struct Setup {
     pub preset: Option<Preset>,
 }
 
-/// Why a state directory was not filled. A further attempt uses the keys that were written.
+/// Why a state directory was not filled or reset. It is as it was, unless the variant says otherwise.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SetupError {
+    /// No node could start with the addresses of the [`Setup`].
+    #[error(transparent)]
+    Addresses(config::Error),
     /// The directory belongs to a node already, and is unchanged.
     #[error(
-        "{path} belongs to a node already; start that with `rumormill node`, or choose another --state-dir"
+        "{path} belongs to a node already; start that with `rumormill node`, delete it with `rumormill reset`, \
+         or choose another --state-dir"
     )]
     Exists {
         /// The directory.
@@ -60,6 +68,25 @@ pub enum SetupError {
         /// The time on this machine.
         now: Timestamp,
     },
+    /// The directory has the issuer's key.
+    #[error(
+        "{path} is the issuer's key, without which its cluster can neither invite, renew nor remove; \
+         keep a copy, and delete it with `rumormill reset --force`"
+    )]
+    IssuerKey {
+        /// The file of the key.
+        path: PathBuf,
+    },
+    /// The node could not listen at an address of the [`Setup`]. The invitation was not used.
+    #[error(
+        "the invitation was not used; choose another --listen, since the node cannot listen at {addr}"
+    )]
+    Listen {
+        /// The address.
+        addr: Addr,
+        /// The cause.
+        source: Box<endpoint::Error>,
+    },
     /// The name of the node or the cluster is not allowed. Nothing was written.
     #[error(
         "a node's name has up to 64 bytes, a cluster's 1 to 255, and neither has control characters"
@@ -68,43 +95,75 @@ pub enum SetupError {
     /// The issuer gives no ticket.
     #[error(transparent)]
     Refused(#[from] IssueRefusal),
-    /// The directory cannot be used.
+    /// A name or the path of the directory is a secret or an invitation.
+    #[error(
+        "a secret or an invitation is no name; give a secret to `rumormill node` in RUMORMILL_SECRET, and \
+         an invitation with --join"
+    )]
+    Secret,
+    /// The directory cannot be used. A further attempt uses the keys that were written.
     #[error(transparent)]
     State(#[from] StateError),
-    /// No address of the invitation has led to a ticket. The invitation can be tried again.
+    /// No address of the invitation has led to a ticket. The invitation can be tried again. If a request
+    /// has got no reply, the directory keeps the key for which it was made.
     #[error("the node that has invited gives no ticket: {reasons}")]
     Unreachable {
         /// What went wrong at each address.
         reasons: Box<str>,
     },
+    /// The node needs a new ticket, and has used this invitation before.
+    #[error(
+        "this node cannot start: {why}, and it has used this invitation before; run `rumormill invite` \
+         again, and give the node the new one"
+    )]
+    UsedHere {
+        /// What is wrong with its ticket.
+        why: Denied,
+    },
+}
+
+/// The key for which a ticket was issued, and the ticket.
+struct Issued {
+    key: SecretKey,
+    ticket: Bytes,
 }
 
 impl StateDir {
     /// Makes the first node of a new cluster, which has the issuer's key. Returns the id of the node.
     ///
     /// # Errors
-    /// [`SetupError::Exists`], [`SetupError::Name`], [`SetupError::State`].
+    /// [`SetupError::Addresses`], [`SetupError::Exists`], [`SetupError::Name`], [`SetupError::Secret`],
+    /// [`SetupError::State`].
     pub fn init(&self, cluster: &str, setup: &Setup) -> Result<NodeId, SetupError> {
-        setup.check(cluster)?;
+        setup.check(self, cluster)?;
         if self.config_file().exists() {
             return Err(SetupError::Exists { path: self.path().into() });
         }
+        if let Ok(registry) = Registry::linked() {
+            // The node may start with other transports than those that are linked.
+            setup.check_addresses(&registry, |fault| !matches!(fault, Fault::Transport { .. }))?;
+        }
         self.create()?;
         let issuer = key_in(&self.issuer_key_file())?;
+        self.keep_key(&SecretKey::generate())?;
         let key = key_in(&self.key_file())?;
         let preset = setup.preset.unwrap_or_default().name();
-        let text = setup.config(cluster, preset, setup.name(), issuer.node(), &[]);
+        let config = ConfigFile::new(setup, cluster, preset, setup.name(), &[issuer.node()], &[]);
         // Last, since this file says that the directory is complete.
-        replace_file(&self.config_file(), text.as_bytes())?;
+        replace_file(&self.config_file(), config.0.as_bytes())?;
         Ok(key.node())
     }
 
     /// Makes a node of the cluster that has invited: asks for a ticket, and saves it with a key and a
-    /// configuration. Returns the addresses at which the node can join. Must be called inside a tokio runtime.
+    /// configuration. Returns the addresses to join that it has saved there. Must be called inside a tokio
+    /// runtime.
     ///
-    /// If the directory has a node of that cluster already, it keeps its configuration, and an invitation
-    /// that fails is no error while its ticket is valid. So a program can call this at each start. A node
-    /// that was removed gets a new key.
+    /// A program can call this at each start: an invitation that the directory has used has no effect, and
+    /// another one that fails is no error while the ticket is valid. No address is returned in both cases.
+    ///
+    /// A new invitation replaces a ticket that is lost or has expired. The node keeps its configuration, but
+    /// for the addresses that `setup` has. It keeps its key, too, unless it was removed, `setup` has another
+    /// name, or the directory is a copy.
     ///
     /// # Errors
     /// [`SetupError`].
@@ -117,64 +176,118 @@ impl StateDir {
         setup: &Setup,
         registry: Registry,
     ) -> Result<Vec<Addr>, SetupError> {
-        setup.check(&invitation.cluster)?;
-        let known = self.ticket_of(invitation)?;
-        let registry = registry.with_credentials(invitation.key().credentials().into());
-        // Another machine has chosen them, so none may start a program.
-        let is_usable = |addr: &&Addr| registry.check_addr(addr, AddrUse::DialReceived).is_ok();
-        let join: Vec<_> = invitation.addresses.iter().filter(is_usable).cloned().collect();
-        let name = known.as_ref().map_or(&setup.default_name, |ticket| &ticket.name);
-        let setup = Setup { default_name: name.clone(), ..setup.clone() };
-        match Box::pin(self.redeem(invitation, &setup, &join, registry)).await {
-            Ok(ticket) => replace_file(&self.ticket_file(), &ticket)?,
-            Err(error) if known.as_ref().is_some_and(|it| it.not_after > Timestamp::now().0) => {
-                info!("this node keeps the ticket that it has: {error}");
+        setup.check(self, &invitation.cluster)?;
+        let resident = Resident::read(self, invitation)?;
+        let is_used_here = resident.config.is_some() && resident.has_used(invitation);
+        if is_used_here && resident.is_member() {
+            return Ok(Vec::new());
+        }
+        let default_name = resident.own_name().unwrap_or_else(|| setup.default_name.clone());
+        let setup = Setup { default_name, ..setup.clone() };
+        setup.with_listen_of(&resident).check_addresses(&registry, |_| true)?;
+        let mut client = Client::new(invitation, registry);
+        let issued = Box::pin(self.redeem(&mut client, invitation, &setup, &resident)).await;
+        match (issued, &resident.ticket) {
+            (Ok(issued), _) => Ok(self.save(issued, invitation, &setup, &resident, client)?),
+            (Err(error), _) if resident.survives(&error, &setup) => {
+                warn!(
+                    "this node keeps the ticket that it has, since the invitation gives none: {}",
+                    with_causes(&error)
+                );
+                Ok(Vec::new())
             }
-            Err(error) => return Err(error),
-        }
-        if known.is_none() {
-            let preset = setup.preset.map_or(&*invitation.preset, |preset| preset.name());
-            let text = setup.config(&invitation.cluster, preset, "", invitation.issuer, &join);
-            replace_file(&self.config_file(), text.as_bytes())?;
-        }
-        Ok(join)
-    }
-
-    /// Returns the ticket of the node in this directory, if there is one. It has to be of the same issuer.
-    fn ticket_of(&self, invitation: &Invitation) -> Result<Option<Ticket>, SetupError> {
-        if !self.config_file().exists() {
-            return Ok(None);
-        }
-        match read_file(&self.ticket_file())?.map(|ticket| Ticket::unverified(&ticket)) {
-            Some(Ok((ticket, issuer))) if issuer == invitation.issuer => Ok(Some(ticket)),
-            _ => Err(SetupError::Exists { path: self.path().into() }),
+            (Err(error @ (SetupError::Listen { .. } | SetupError::State(_))), _) => Err(error),
+            (Err(_), Err(why)) if is_used_here => Err(SetupError::UsedHere { why: *why }),
+            (Err(error), _) => Err(error),
         }
     }
 
+    /// Gets a ticket. If the issuer has certainly noted none, deletes what was written for the attempt.
     async fn redeem(
         &self,
+        client: &mut Client<'_>,
         invitation: &Invitation,
         setup: &Setup,
-        addresses: &[Addr],
-        registry: Registry,
-    ) -> Result<Bytes, SetupError> {
+        resident: &Resident,
+    ) -> Result<Issued, SetupError> {
         let at = invitation.expires();
         let now = Timestamp::now();
         if at < now {
             return Err(SetupError::Expired { at, now });
         }
-        self.create()?;
-        // Saved first: after a crash, only this key gets the ticket of the invitation again.
-        let key = key_in(&self.key_file())?;
-        let client = Client::connect(invitation, addresses, registry).await?;
-        let mut ticket = client.ask(&key, setup).await;
-        if matches!(ticket, Err(SetupError::Refused(IssueRefusal::Removed))) {
-            let key = SecretKey::generate();
-            replace_key(&self.key_file(), &key)?;
-            ticket = client.ask(&key, setup).await;
+        client.try_listening(&setup.listen).await?;
+        let files = [self.new_key_file(), self.version_file()];
+        let paths = files.iter().map(PathBuf::as_path).chain(self.path().ancestors());
+        let missing: Vec<_> = paths.filter(|path| matches!(path.try_exists(), Ok(false))).collect();
+        let issued = self.ask(client, setup, resident.own_key(invitation, setup)).await;
+        if issued.is_err() && !client.is_uncertain {
+            for path in missing {
+                fs::remove_file(path).or_else(|_| fs::remove_dir(path)).unwrap_or_default();
+            }
         }
-        client.endpoint.close(CLOSE_TIMEOUT).await;
-        ticket
+        issued
+    }
+
+    /// Asks for a ticket: for the key of an attempt that was cut short, for `own_key`, or else for a new key.
+    async fn ask(
+        &self,
+        client: &mut Client<'_>,
+        setup: &Setup,
+        own_key: Option<&SecretKey>,
+    ) -> Result<Issued, SetupError> {
+        self.create()?;
+        if let Some(key) = SecretKey::load(self.new_key_file()).ok().or_else(|| own_key.cloned()) {
+            match client.ask(&key, setup).await {
+                Err(SetupError::Refused(IssueRefusal::Removed)) => (),
+                ticket => return Ok(Issued { key, ticket: ticket? }),
+            }
+        }
+        let key = SecretKey::generate();
+        // Saved first: after a crash, only this key gets the ticket of the invitation again.
+        replace_key(&self.new_key_file(), &key)?;
+        let ticket = client.ask(&key, setup).await?;
+        Ok(Issued { key, ticket })
+    }
+
+    /// Saves a ticket with its key and the configuration. Returns the addresses that it has saved.
+    fn save(
+        &self,
+        Issued { key, ticket: signed }: Issued,
+        invitation: &Invitation,
+        setup: &Setup,
+        resident: &Resident,
+        Client { addresses: mut join, .. }: Client<'_>,
+    ) -> Result<Vec<Addr>, StateError> {
+        let (ticket, issuer) =
+            Ticket::unverified(&signed).expect("invariant: the client has verified the ticket");
+        // Version 0.3 has not noted which invitation it has used, and the issuer repeats its reply.
+        let is_repeated = resident.ticket.as_ref().is_ok_and(|(old, by)| {
+            (old.node, *by) == (ticket.node, issuer) && old.not_after >= ticket.not_after
+        });
+        if is_repeated && resident.is_member() && resident.origin == KeyOrigin::Unknown {
+            join.clear();
+        } else {
+            if resident.key.as_ref().map(SecretKey::node) != Some(key.node()) {
+                self.save_key(&key)?;
+            }
+            replace_file(&self.ticket_file(), &signed)?;
+            let config = setup.config_after(invitation, resident, &join);
+            if Some(&config) != resident.config.as_ref() {
+                replace_file(&self.config_file(), config.0.as_bytes())?;
+            }
+        }
+        resident.note_use(self, invitation, &ticket.name)?;
+        fs::remove_file(self.new_key_file()).unwrap_or_default();
+        Ok(join)
+    }
+
+    /// The file of a key for which a ticket was requested. The key of the node stays until that has come.
+    fn new_key_file(&self) -> PathBuf {
+        self.path().join("node.key.new")
+    }
+
+    fn used_invitations_file(&self) -> PathBuf {
+        self.path().join("node.invitations")
     }
 }
 
@@ -183,95 +296,53 @@ impl Setup {
         self.name.as_deref().unwrap_or(&self.default_name)
     }
 
-    fn check(&self, cluster: &str) -> Result<(), SetupError> {
+    fn check(&self, dir: &StateDir, cluster: &str) -> Result<(), SetupError> {
+        if [self.name(), cluster, &dir.path().to_string_lossy()].into_iter().any(has_secret) {
+            return Err(SetupError::Secret);
+        }
         let fits = self.name().len() <= endpoint::MAX_NAME && (1..=255).contains(&cluster.len());
         let is_text = ![self.name(), cluster].iter().any(|name| name.contains(char::is_control));
         if fits && is_text { Ok(()) } else { Err(SetupError::Name) }
     }
 
-    /// Returns the text of the configuration. It names no files, so the directory can be moved.
-    fn config(
+    /// Checks the addresses as the start of a node does, and returns the problems that `counts` selects.
+    fn check_addresses(
         &self,
-        cluster: &str,
-        preset: &str,
-        name: &str,
-        issuer: NodeId,
-        join: &[Addr],
-    ) -> String {
-        let text = |text: &str| Value::Text(text.into());
-        let list =
-            |addrs: &[Addr]| Value::List(addrs.iter().map(|it| text(&it.to_string())).collect());
-        let listen = list(&self.listen);
-        let advertise = list(&self.advertise);
-        let join = list(join);
-        let name = if name.is_empty() { String::new() } else { format!("name = {}\n", text(name)) };
-        format!(
-            "# `rumormill node` reads this file. `rumormill config reference` lists all keys.\n\
-             listen = {listen}\nadvertise = {advertise}\njoin = {join}\n\n\
-             [node]\ncluster = {}\n{name}preset = {}\n\n[admission]\nissuers = [\"{issuer}\"]\n",
-            text(cluster),
-            text(preset),
-        )
+        registry: &Registry,
+        counts: fn(&Fault) -> bool,
+    ) -> Result<(), SetupError> {
+        let mut config = Config::new("setup", config::Admission::Open);
+        config.listen.clone_from(&self.listen);
+        config.advertise.clone_from(&self.advertise);
+        let Err(mut error) = Loaded::of(config, registry) else { return Ok(()) };
+        error.problems.retain(|problem| counts(&problem.fault));
+        error.problems.iter_mut().for_each(|problem| problem.origin = Origin::Default);
+        if error.problems.is_empty() { Ok(()) } else { Err(SetupError::Addresses(error)) }
     }
-}
 
-/// A connection to the node that has invited, with the throw-away key of the invitation.
-struct Client {
-    endpoint: Arc<Endpoint>,
-    protocols: Protocols,
-    inviter: NodeId,
-}
+    /// Returns the setup with the listeners of the saved configuration, if it only advertises.
+    fn with_listen_of(&self, resident: &Resident) -> Self {
+        let mut setup = self.clone();
+        if setup.listen.is_empty() && !setup.advertise.is_empty() {
+            let saved = resident.config.iter().flat_map(|config| config.texts("listen"));
+            setup.listen = saved.filter_map(|addr| addr.parse().ok()).collect();
+        }
+        setup
+    }
 
-impl Client {
-    async fn connect(
+    /// Returns the configuration of the node once it has used an invitation.
+    fn config_after(
+        &self,
         invitation: &Invitation,
-        addresses: &[Addr],
-        registry: Registry,
-    ) -> Result<Self, SetupError> {
-        let key = invitation.key();
-        let tickets = Tickets::by(PublicKey::of(invitation.issuer));
-        let config = endpoint::Config {
-            ticket: invitation.ticket.clone(),
-            timeouts: Timeouts::wan(),
-            ..endpoint::Config::new(
-                &invitation.cluster,
-                endpoint::Admission::Tickets(tickets.into()),
-            )
-        };
-        let (endpoint, _) =
-            Endpoint::start(registry.into(), key, config).map_err(|it| failed(&it))?;
-        let endpoint = Arc::new(endpoint);
-        let mut reasons = Vec::new();
-        for addr in addresses {
-            match endpoint.connect(addr).await {
-                Ok(inviter) => {
-                    return Ok(Self { protocols: Protocols::start(&endpoint), endpoint, inviter });
-                }
-                Err(endpoint::Error::Refused { refusal, .. }) if refusal.why.is_date() => {
-                    reasons.push(format!("the invitation has expired there; {}", refusal.clocks()));
-                }
-                Err(error) if error.is_not_admitted() => {
-                    reasons.push(format!("{addr} does not accept it, and may be another node now"));
-                }
-                Err(error) => reasons.push(with_causes(&error)),
-            }
+        resident: &Resident,
+        join: &[Addr],
+    ) -> ConfigFile {
+        if let Some(saved) = &resident.config {
+            return saved.updated(self, join);
         }
-        reasons.extend(
-            addresses.is_empty().then(|| "this program can dial none of its addresses".into()),
-        );
-        Err(SetupError::Unreachable { reasons: reasons.join("; ").into() })
-    }
-
-    async fn ask(&self, key: &SecretKey, setup: &Setup) -> Result<Bytes, SetupError> {
-        let redeem = Redeem::new(key, self.endpoint.node(), setup.name(), setup.name.is_none());
-        let request = TicketRequest::Redeem(redeem).encode();
-        match self.protocols.call_bytes(self.inviter, TICKETS_PROTOCOL, request).await {
-            Ok(ticket) => {
-                self.endpoint.admits(key.node(), &ticket).map(|_| ticket).map_err(|it| failed(&it))
-            }
-            Err(CallError::Failed(refusal)) => Err(IssueRefusal::decode(&refusal).into()),
-            Err(error) => Err(failed(&error)),
-        }
+        let preset = self.preset.map_or(&*invitation.preset, |preset| preset.name());
+        let issuers: Vec<_> = invitation.issuers().collect();
+        ConfigFile::new(self, &invitation.cluster, preset, "", &issuers, join)
     }
 }
 
@@ -282,9 +353,3 @@ fn key_in(path: &Path) -> Result<SecretKey, StateError> {
     }
     Ok(SecretKey::load(path)?)
 }
-
-fn failed(error: &dyn std::error::Error) -> SetupError {
-    SetupError::Unreachable { reasons: with_causes(error).into() }
-}
-
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -33,6 +33,7 @@ pub(super) struct AdmissionDraft {
     pub(super) nodes: Option<BTreeSet<NodeId>>,
     pub(super) issuers: Option<BTreeSet<NodeId>>,
     pub(super) revocations: Option<Vec<PathBuf>>,
+    pub(super) permissive: Option<bool>,
 }
 
 /// All nodes that know the name of the cluster may be members.
@@ -49,7 +50,7 @@ impl Draft {
     pub(super) fn of(settings: impl Into<Settings>) -> Self {
         let settings: Settings = settings.into();
         let config = &settings.config;
-        let admission = match config.admission.clone() {
+        let mut admission = match config.admission.clone() {
             Admission::Open => {
                 AdmissionDraft { open: Some(OpenAdmission), ..AdmissionDraft::default() }
             }
@@ -62,6 +63,7 @@ impl Draft {
                 AdmissionDraft { issuers, revocations, ..AdmissionDraft::default() }
             }
         };
+        admission.permissive = settings.permissive_admission.then_some(true);
         Self {
             admission,
             identity: None,
@@ -91,7 +93,8 @@ impl Draft {
     /// Returns the settings, once their checks have found no problem.
     pub(super) fn finish(self) -> Settings {
         let Self { mut settings, admission, .. } = self;
-        let AdmissionDraft { nodes, issuers, revocations, .. } = admission;
+        let AdmissionDraft { nodes, issuers, revocations, permissive, .. } = admission;
+        settings.permissive_admission = permissive.unwrap_or_default();
         let issuers = issuers.or_else(|| settings.can_issue().then(BTreeSet::new));
         settings.config.admission = match (nodes, issuers) {
             (Some(nodes), _) => Admission::Nodes(nodes),

@@ -232,6 +232,8 @@ impl FileLoader<'_> {
                 .filter(|_| denied == Denied::Foreign)
                 .unwrap_or_else(|| format!("{denied}; have one issued{or_copy}"));
             let problem = format!("members will refuse this node: {reason}");
+            let problem =
+                if path.is_some() { self.with_remedy("node.ticket", problem) } else { problem };
             let value = path.map(|path| format!("\"{}\"", whole_path(path)).into());
             let fault = Fault::File { problem: problem.into() };
             self.diagnostics.push(&location, "node.ticket", value, fault);
@@ -253,8 +255,14 @@ impl FileLoader<'_> {
         problem: String,
     ) {
         let value = format!("\"{}\"", whole_path(path)).into();
-        let fault = Fault::File { problem: problem.into() };
+        let fault = Fault::File { problem: self.with_remedy(key, problem).into() };
         self.diagnostics.push(location, key, Some(value), fault);
+    }
+
+    /// Adds how a node gets a new ticket, if the problem is that of the one in its state directory.
+    fn with_remedy(&self, key: &str, problem: String) -> String {
+        let is_of_state_dir = key == "node.ticket" && !self.locations.contains_key(key);
+        if is_of_state_dir { format!("{problem}: {NEW_INVITATION}") } else { problem }
     }
 }
 
@@ -327,6 +335,8 @@ fn check_permissions(_: &Path) -> Result<(), String> {
     Ok(())
 }
 
+pub(super) const NEW_INVITATION: &str =
+    "run `rumormill invite` in the cluster, and `rumormill node --join` with that line here";
 const REVOCATIONS: &str = "admission.revocations";
 /// The size of a signed list with as many tickets as one can have.
 pub(super) const MAX_REVOCATIONS_BYTES: usize = 16 << 10;

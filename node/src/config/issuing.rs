@@ -23,6 +23,8 @@ pub(crate) struct Issuing {
     pub(crate) issuer: Option<IssuerKey>,
     /// The keys that are derived from the secrets, in their order.
     pub(crate) of_secrets: Vec<IssuerKey>,
+    /// The fingerprints of the secrets, in the same order.
+    pub(crate) fingerprints: Vec<String>,
     /// The signed lists in the files of `admission.revocations`.
     pub(crate) revocations: Vec<Bytes>,
     /// Whether the node was given no ticket, and issues its own.
@@ -73,6 +75,13 @@ impl FileLoader<'_> {
         if let Some(ticket) = issuing.own_ticket(files.key.node(), &config.node.name, not_after) {
             files.ticket = ticket;
         }
+        if settings.permissive_admission {
+            warn!(
+                "admission.permissive admits every node; turn it off once `rumormill status` counts no \
+                 member without a ticket"
+            );
+            files.admission = rumormill_endpoint::Admission::Open;
+        }
         (files, issuing)
     }
 
@@ -84,6 +93,7 @@ impl FileLoader<'_> {
         let secrets = settings.secrets.iter().chain(of_file.iter().flatten());
         Issuing {
             issuer: issuer.map(|key| IssuerKey::new(key, cluster)),
+            fingerprints: secrets.clone().map(Secret::fingerprint).collect(),
             of_secrets: secrets.map(|it| IssuerKey::new(it.issuer(cluster), cluster)).collect(),
             ..Issuing::default()
         }
@@ -204,12 +214,37 @@ mod tests {
             (format!("admission.secret_file={text}"), "cannot be read"),
             (format!("admission={text}"), "write \"open\""),
             (format!("join={text}"), "is a secret or an invitation"),
+            (format!("join=tcp://{text}:7946"), "is a secret or an invitation"),
+            (format!("node.name={}", &text[..60]), "is a secret or an invitation"),
+            (format!("node.tags=key={text}"), "is a secret or an invitation"),
+            (format!("node.identity={text}"), "is a secret or an invitation"),
+            (format!("discover={text}"), "discover is (hidden)"),
             (text.clone(), "has no value"),
         ] {
             let error = load(&[flag], &[]).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
             assert!(!error.contains(&text[9..20]) && !error.contains("hunter2"), "{error}");
         }
+    }
+
+    #[test]
+    fn the_option_for_a_file_of_secrets_overrides_the_variable() {
+        let (old, new) = (Secret::generate().reveal(), Secret::generate().reveal());
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("secret");
+        fs::write(&file, &new).unwrap();
+        let flags = [format!("admission.secret_file={}", file.display())];
+        let both = load(&flags, &[("RUMORMILL_SECRET", &old)]).unwrap();
+        let of = |secret| load(&[], &[("RUMORMILL_SECRET", secret)]).unwrap();
+        assert!(admits(&both, &of(&new)) && admits(&of(&new), &both));
+        assert!(!admits(&both, &of(&old)));
+    }
+
+    #[test]
+    fn permissive_admission_needs_a_ticket_to_move_to() {
+        let flags = ["admission=open".into(), "admission.permissive=true".into()];
+        let error = load(&flags, &[]).unwrap_err().to_string();
+        assert!(error.contains("set admission.secret_file"), "{error}");
     }
 
     #[test]

@@ -74,6 +74,8 @@ impl Sources {
     ) -> Result<Loaded, Error> {
         let mut entries = self.entries::<Draft>();
         entries.list.extend(values.entries());
+        entries.add_state_dir(self.file.as_deref());
+        entries.choose_secret();
         Loaded::read(entries, identity, registry)
     }
 }

@@ -7,12 +7,13 @@ use super::{
     kind::ConfigKind,
     origin::{KeyLocation, KeyLocations, Layer, Origin, SourceLocation},
     pasted,
-    problem::{Diagnostics, Fault},
+    problem::{Diagnostics, Fault, MISPLACED_SECRET, SECRETS},
     rule::InvalidValue,
     sources::{Entry, Setting},
     tags,
     value::{RawValue, RawValueKind, Value},
 };
+use crate::tickets::has_secret;
 
 /// A draft of a configuration, and what is known of its keys.
 pub(super) struct Merger<'a, K> {
@@ -76,7 +77,10 @@ impl<'a, K: ConfigKind> Merger<'a, K> {
     }
 
     pub(super) fn set(&mut self, key: &KeyRef<K>, mut entry: Entry) {
-        let invalid = key.read(&entry.raw_value, &mut self.draft);
+        let mut invalid = key.read(&entry.raw_value, &mut self.draft);
+        if invalid.is_empty() && is_misplaced_secret(&entry) {
+            invalid.push(InvalidValue::refused(&entry.raw_value, MISPLACED_SECRET));
+        }
         if invalid.is_empty() {
             self.invalid_keys.remove(&entry.path)
         } else {
@@ -180,6 +184,16 @@ fn transport_options(draft: &mut impl ConfigKind) -> Vec<(String, Value)> {
         options.iter().map(move |(name, text)| (key::option_path(scheme, name), Value::text(text)))
     });
     all.collect()
+}
+
+/// Whether a value has a secret or an invitation that the node would look up, log or send to members. Clients
+/// of a broker may have such a text as their password.
+fn is_misplaced_secret(Entry { path, raw_value, .. }: &Entry) -> bool {
+    let section = path.split('.').next().unwrap_or_default();
+    let is_of_node = ["admin", "admission", "advertise", "discover", "join", "listen", "node"]
+        .contains(&section);
+    let mut values = raw_value.list().into_iter().flatten().chain([raw_value.clone()]);
+    is_of_node && path != SECRETS && values.any(|value| value.text().is_some_and(has_secret))
 }
 
 /// Returns the index of the item that begins at this offset of the file.

@@ -6,7 +6,7 @@ use super::{
     Origin,
     origin::{Layer, SourceLocation},
 };
-use crate::tickets::has_secret;
+use crate::tickets::{has_secret, hide_secrets};
 
 /// Why a configuration cannot be used: all of its problems, first those of the file, then those of
 /// the environment and of the flags. Nothing was opened or changed.
@@ -184,7 +184,8 @@ impl Diagnostics {
             self.push(location, key, value, fault);
         } else if self.warnings.len() < MAX_PROBLEMS {
             let origin = location.origin.clone();
-            self.warnings.push((location.order, Problem { origin, key: key.into(), value, fault }));
+            let problem = without_secrets(Problem { origin, key: key.into(), value, fault });
+            self.warnings.push((location.order, problem));
         }
     }
 
@@ -233,9 +234,20 @@ fn without_secrets(mut problem: Problem) -> Problem {
     if let Some(value) = problem.value.as_mut().filter(is_hidden) {
         *value = "(hidden)".into();
     }
+    if let Fault::Contradiction { problem }
+    | Fault::File { problem }
+    | Fault::Refused { problem }
+    | Fault::Syntax { problem }
+    | Fault::Transport { problem }
+    | Fault::Unreadable { problem } = &mut problem.fault
+    {
+        *problem = hide_secrets(problem).into();
+    }
     problem
 }
 
 pub(super) const SECRETS: &str = "admission.secrets";
+pub(super) const MISPLACED_SECRET: &str = "is a secret or an invitation, and cannot be read there; give a secret in \
+    RUMORMILL_SECRET or in the file of --secret-file, and an invitation to `rumormill node --join`";
 /// Problems that are listed. More are only counted, since a file may have 100,000.
 const MAX_PROBLEMS: usize = 100;

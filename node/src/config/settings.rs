@@ -42,6 +42,9 @@ pub struct Settings {
     pub secret_file: Option<PathBuf>,
     /// The file of an issuer's key, with which this node invites, renews and removes members.
     pub issuer_key: Option<PathBuf>,
+    /// Whether the node presents its ticket, but admits every node, while an open cluster moves to a secret.
+    /// The default is false.
+    pub permissive_admission: bool,
     /// For how long the tickets that this node issues are valid; 90 days by default.
     pub ticket_lifetime: Duration,
     /// The tags with which the node starts, by name. The default is none.
@@ -124,6 +127,7 @@ impl Settings {
             secrets: Vec::new(),
             secret_file: None,
             issuer_key: None,
+            permissive_admission: false,
             ticket_lifetime: Duration::from_secs(90 * 24 * 3600),
             tags: BTreeMap::new(),
             discover: Vec::new(),

@@ -1,7 +1,11 @@
 //! The sources of a configuration, and their entries: a file, the environment, flags, and the keys that a
 //! program sets through the builder.
 
-use std::{env, ffi::OsString, path::PathBuf};
+use std::{
+    env,
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 use rumormill_transport_api::excerpt;
 use tracing::warn;
@@ -19,6 +23,7 @@ use super::{
     topic,
     value::{RawValue, RawValueKind, Value},
 };
+use crate::tickets::StateDir;
 
 /// The sources of a configuration. Each overrides those before it.
 #[derive(Clone, Debug, Default)]
@@ -89,6 +94,36 @@ impl Sources {
         let environment: Vec<_> = env::vars_os().collect();
         warn_of_variables(&environment);
         Self { file, environment, flags }
+    }
+}
+
+impl Entries {
+    /// Makes the state directory in which the file is the default of `node.state_dir`.
+    pub(super) fn add_state_dir(&mut self, file: Option<&Path>) {
+        let Some(dir) = file.and_then(StateDir::of_config_file) else { return };
+        let location = SourceLocation { origin: Origin::Default, order: (Layer::File, 0) };
+        let raw_value = raw_text(dir.path().display().to_string());
+        let entry = Entry { raw_value, ..Entry::unquoted("node.state_dir".into(), location, "") };
+        self.list.insert(0, entry);
+    }
+
+    /// Drops `RUMORMILL_SECRET` if a source that overrides it names a file of secrets, and logs that both are
+    /// set. The variable may hold a secret that was replaced.
+    pub(super) fn choose_secret(&mut self) {
+        let variable = Origin::Environment { name: SECRET.into() };
+        let secrets = self.list.iter().rposition(|entry| entry.path == SECRETS);
+        let secrets = secrets.filter(|index| self.list[*index].location.origin == variable);
+        let file = self.list.iter().rfind(|entry| entry.path == "admission.secret_file");
+        let (Some(index), Some(file)) = (secrets, file) else { return };
+        if file.location.order.0 == Layer::File {
+            warn!(
+                "{SECRET} and admission.secret_file are both set: this node uses the secret of the \
+                 variable, and admits those of both; unset one of them"
+            );
+        } else {
+            warn!("{SECRET} is ignored, since a file of secrets is named; unset the variable");
+            self.list.remove(index);
+        }
     }
 }
 

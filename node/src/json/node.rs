@@ -67,6 +67,17 @@ pub struct Status {
     /// When the certificate of its broker ends. The field is missing if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<String>,
+    /// The fingerprints of the node's secrets, of which it uses the first. The field is missing if it has none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
+    /// The number of live members, with this node, by the issuer of their tickets: the id of a key, `secret`
+    /// and a fingerprint, or `none`. Each issuer that the node accepts is listed. The field is missing if
+    /// there is none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub issuers: BTreeMap<String, u64>,
+    /// Whether `admission.permissive` admits nodes without a ticket. The field is missing if it does not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub permissive: bool,
 }
 
 /// The messages of one class since the node has started.

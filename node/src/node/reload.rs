@@ -8,7 +8,7 @@ use tracing::warn;
 use super::{Node, ReloadError, start::metadata};
 use crate::{
     addresses::OwnProfile,
-    config::{Config, Difference, Files, Loaded},
+    config::{Config, Difference, Files, Loaded, Value},
 };
 
 impl Node {
@@ -19,7 +19,8 @@ impl Node {
         let settings = loaded.to_settings();
         let (config, files) = (&settings.config, &loaded.files);
         self.check_key(config, files)?;
-        let change = self.operator().settings().change_to(&settings).into_live()?;
+        let mut change = self.operator().settings().change_to(&settings).into_live()?;
+        self.add_change_of_secrets(loaded, &mut change);
         self.state().check(&self.tag_changes(&settings))?;
         #[cfg(feature = "broker")]
         if let Some(hosted) = &self.0.broker {
@@ -66,6 +67,21 @@ impl Node {
         }
         self.0.gossip.recheck_admission().await;
         Ok(change)
+    }
+
+    /// Reports the secrets in the file of `admission.secret_file` as a part of `admission.secrets`.
+    fn add_change_of_secrets(&self, loaded: &Loaded, change: &mut Vec<Difference>) {
+        let shown = |fingerprints: &[String]| {
+            let hidden = fingerprints.iter().map(|it| Value::Text(format!("hidden {it}").into()));
+            (!fingerprints.is_empty()).then(|| Value::List(hidden.collect()))
+        };
+        let from = shown(&self.0.admitter.secret_fingerprints());
+        let to = shown(&loaded.issuing.fingerprints);
+        if from != to {
+            let key = "admission.secrets";
+            change.retain(|difference| &*difference.key != key);
+            change.push(Difference { key: key.into(), from, to });
+        }
     }
 
     /// Refuses another key, since the key is the identity of the node.

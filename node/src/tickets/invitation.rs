@@ -22,6 +22,8 @@ pub struct Invitation {
     /// The ticket of the throw-away key.
     pub(crate) ticket: Bytes,
     pub(crate) issuer: NodeId,
+    /// The other keys whose tickets members may have, such as that of a secret.
+    pub(crate) other_issuers: Vec<NodeId>,
     pub(crate) not_after: u64,
     pub(crate) cluster: Box<str>,
     /// The name of the preset of the node that has invited.
@@ -38,6 +40,11 @@ impl Invitation {
     /// The name of the cluster.
     pub fn cluster(&self) -> &str {
         &self.cluster
+    }
+
+    /// The name of the preset of the node that has invited, which a new node takes by default.
+    pub fn preset(&self) -> &str {
+        &self.preset
     }
 
     /// The addresses of the node that has invited.
@@ -59,16 +66,34 @@ impl Invitation {
         SecretKey::from_bytes(&self.seed)
     }
 
-    /// Drops the last addresses until the text is short enough.
+    /// The keys whose tickets the new node accepts, the one that has invited first.
+    pub(crate) fn issuers(&self) -> impl Iterator<Item = NodeId> {
+        [self.issuer].into_iter().chain(self.other_issuers.iter().copied())
+    }
+
+    /// Adds the keys whose tickets the node that invites accepts, as far as there is room.
+    pub(crate) fn with_issuers(mut self, issuers: Vec<NodeId>) -> Self {
+        let others = issuers.into_iter().filter(|issuer| *issuer != self.issuer);
+        self.other_issuers = others.take(MAX_OTHER_ISSUERS).collect();
+        self.shortened()
+    }
+
+    /// Drops the last addresses until the text is short enough, and the other issuers before the first address.
     pub(crate) fn shortened(mut self) -> Self {
-        while self.to_bytes().len() > MAX_BYTES && self.addresses.pop().is_some() {}
+        while self.to_bytes().len() > MAX_BYTES {
+            let has_dropped = self.addresses.len() <= 1 && self.other_issuers.pop().is_some();
+            if !has_dropped && self.addresses.pop().is_none() {
+                break;
+            }
+        }
         self
     }
 
     fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let names = [self.cluster.to_string(), self.preset.to_string()];
-        let lines: Vec<_> =
+        let mut lines: Vec<_> =
             names.into_iter().chain(self.addresses.iter().map(Addr::to_string)).collect();
+        lines.extend(self.other_issuers.iter().map(|issuer| format!("{ISSUER}{issuer}")));
         let head = [VERSION, self.ticket.len() as u8];
         let text = lines.join("\n");
         Zeroizing::new([&head[..], &self.seed[..], &self.ticket[..], text.as_bytes()].concat())
@@ -84,11 +109,17 @@ impl Invitation {
             || lines.next().filter(|it| !it.is_empty() && !it.contains(char::is_control));
         let cluster = name()?.into();
         let preset = name()?.into();
-        let addresses = lines.map(|line| line.parse().ok()).collect::<Option<_>>()?;
+        let (issuers, addresses): (Vec<_>, Vec<_>) = lines.partition(|it| it.starts_with(ISSUER));
+        let addresses = addresses.iter().map(|line| line.parse().ok()).collect::<Option<_>>()?;
+        let issuers = issuers.iter().map(|line| line.strip_prefix(ISSUER)?.parse().ok());
+        let other_issuers = issuers.collect::<Option<_>>()?;
         let seed = Zeroizing::new(*seed);
         let ticket = Bytes::copy_from_slice(ticket);
-        Some(Self { seed, ticket, issuer, not_after, cluster, preset, addresses }.shortened())
-            .filter(|invitation| invitation.to_bytes().len() <= MAX_BYTES)
+        Some(
+            Self { seed, ticket, issuer, other_issuers, not_after, cluster, preset, addresses }
+                .shortened(),
+        )
+        .filter(|invitation| invitation.to_bytes().len() <= MAX_BYTES)
     }
 }
 
@@ -107,6 +138,10 @@ impl fmt::Debug for Invitation {
 }
 
 const VERSION: u8 = 1;
+/// How the line of another issuer begins. Version 0.3 skips it as an address that it cannot dial.
+const ISSUER: &str = "issuer://";
+/// Further ones would take the room of the addresses. The operator lists them on the new node.
+const MAX_OTHER_ISSUERS: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -119,6 +154,7 @@ mod tests {
             seed: Zeroizing::new([7; 32]),
             ticket: issuer.sign(&IssuerKey::ticket_for(issuer.id(), "", 99)),
             issuer: issuer.id(),
+            other_issuers: Vec::new(),
             not_after: 99,
             cluster: cluster.into(),
             preset: "satellite".into(),
@@ -133,6 +169,18 @@ mod tests {
         let read: Invitation = longest.reveal().parse().unwrap();
         assert_eq!((read.to_bytes(), read.issuer), (longest.to_bytes(), longest.issuer));
         assert!(read.addresses.len() > 4);
+    }
+
+    #[test]
+    fn other_issuers_are_lines_that_older_versions_read_as_addresses() {
+        let others: Vec<_> = (0..9).map(|_| SecretKey::generate().node()).collect();
+        for (cluster, count) in [("orders".into(), MAX_OTHER_ISSUERS), ("c".repeat(255), 1)] {
+            let text = invitation(&cluster, 8).with_issuers(others.clone()).reveal();
+            let read: Invitation = text.parse().unwrap();
+            assert_eq!(read.other_issuers[..count], others[..count]);
+            assert!(!read.addresses.is_empty());
+        }
+        assert!(format!("{ISSUER}{}", others[0]).parse::<Addr>().is_ok());
     }
 
     #[test]

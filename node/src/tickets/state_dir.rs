@@ -48,6 +48,13 @@ impl StateDir {
         Self(path.into())
     }
 
+    /// Returns the directory whose [`config_file`](Self::config_file) this is, if a node was made there.
+    pub fn of_config_file(path: &Path) -> Option<Self> {
+        let parent = path.parent().filter(|_| path.ends_with("node.toml"))?;
+        let dir = Self::new(if parent == Path::new("") { Path::new(".") } else { parent });
+        (dir.version_file().is_file() && dir.key_file().is_file()).then_some(dir)
+    }
+
     /// The path of the directory.
     pub fn path(&self) -> &Path {
         &self.0
@@ -56,6 +63,10 @@ impl StateDir {
     /// The file of the node's configuration.
     pub fn config_file(&self) -> PathBuf {
         self.0.join("node.toml")
+    }
+
+    pub(crate) fn version_file(&self) -> PathBuf {
+        self.0.join("version")
     }
 
     pub(crate) fn key_file(&self) -> PathBuf {
@@ -80,7 +91,7 @@ impl StateDir {
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         builder.recursive(true).create(&self.0).map_err(StateError::io("creating", &self.0))?;
-        let path = self.0.join("version");
+        let path = self.version_file();
         match read_file(&path)?.as_deref().map(String::from_utf8_lossy) {
             Some(found) if found.trim() == "1" => Ok(()),
             Some(found) => {
@@ -93,8 +104,7 @@ impl StateDir {
 
     /// Writes the key of the node, unless the directory has one.
     pub(crate) fn keep_key(&self, key: &SecretKey) -> Result<(), StateError> {
-        let path = self.key_file();
-        if path.exists() { Ok(()) } else { replace_key(&path, key) }
+        if self.key_file().exists() { Ok(()) } else { self.save_key(key) }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Secrets, invitations and tickets as one line of text: a prefix, the bytes, and a checksum (Bech32m).
 
+use std::{borrow::Cow, ops::Range};
+
 use bech32::{Bech32m, Hrp, primitives::decode::CheckedHrpstring};
 use bytes::Bytes;
 use zeroize::Zeroizing;
@@ -64,10 +66,33 @@ pub(crate) fn is_ticket_text(text: &str) -> bool {
     TICKET.matches(text)
 }
 
+/// Returns a text with `(hidden)` in place of each secret and invitation, even one that is cut short.
+#[doc(hidden)] // For the program, which prints what it was given in its errors.
+pub fn hide_secrets(text: &str) -> Cow<'_, str> {
+    let mut shown = String::new();
+    let mut rest = text;
+    while let Some(secret) = find_secret(rest) {
+        shown.extend([&rest[..secret.start], "(hidden)"]);
+        rest = &rest[secret.end..];
+    }
+    if shown.is_empty() { text.into() } else { (shown + rest).into() }
+}
+
 /// Whether a text seems to contain a secret or an invitation, and so must not be shown.
 pub(crate) fn has_secret(text: &str) -> bool {
-    let mut words = text.split(|c: char| !c.is_ascii_alphanumeric());
-    words.any(|word| SECRET.matches(word) || INVITATION.matches(word))
+    find_secret(text).is_some()
+}
+
+/// Also finds one inside a word, as after the escape `\n`.
+fn find_secret(text: &str) -> Option<Range<usize>> {
+    (0..text.len()).find_map(|start| {
+        let rest = &text.as_bytes()[start..];
+        let begins =
+            |with: &[u8]| rest.get(..with.len()).is_some_and(|it| it.eq_ignore_ascii_case(with));
+        let (_, min) = HIDDEN.into_iter().find(|(prefix, _)| begins(prefix.as_bytes()))?;
+        let len = rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count();
+        (len >= min).then_some(start..start + len)
+    })
 }
 
 impl Format {
@@ -121,3 +146,22 @@ const MAX_CHARACTERS: usize = 1023;
 pub(super) const MAX_BYTES: usize = 620;
 /// Shorter words are taken for names, such as that of a host `rm1a`.
 const MIN_CHARACTERS: usize = 16;
+/// How secrets and invitations begin, and the length from which such a word is no name. The `q` is a part
+/// of an invitation's version.
+const HIDDEN: [(&str, usize); 2] = [("rmsecret1", MIN_CHARACTERS), ("rm1q", 32)];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_and_invitations_are_hidden_and_names_are_not() {
+        for text in [SECRET.encode(&[7; 32]), INVITATION.encode(&[1; 200])] {
+            let line = format!("tcp://{}:1 ö\\n{}…", *text, text[..40].to_uppercase());
+            assert_eq!(hide_secrets(&line), "tcp://(hidden):1 ö\\n(hidden)…");
+        }
+        for name in ["rm1…", "rmsecret1…", "rm1productionserver01.example", "platform1qa"] {
+            assert_eq!(hide_secrets(name), name);
+        }
+    }
+}

@@ -38,7 +38,11 @@ pub(super) async fn status(request: Request<'_>) -> Reply {
 }
 
 pub(super) async fn join(mut request: Request<'_>) -> Reply {
-    let addr = request.query.required("addr")?.parse::<Addr>();
+    let text = request.query.required("addr")?;
+    if crate::tickets::has_secret(&text) {
+        return Err(HttpError::bad_request("addr is a secret or an invitation, and no address"));
+    }
+    let addr = text.parse::<Addr>();
     let addr = addr.map_err(|error| HttpError::bad_request(format!("addr: {error}")))?;
     let node = request.node()?;
     let _permit = request.handler.acquire_action().await?;

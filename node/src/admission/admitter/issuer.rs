@@ -57,12 +57,13 @@ impl Admitter {
             seed,
             ticket: self.endpoint.sign_invitation(issuer.key(), holder, not_after),
             issuer: issuer.id(),
+            other_issuers: Vec::new(),
             not_after,
             cluster: self.endpoint.cluster().into(),
             preset: preset.name().into(),
             addresses,
         };
-        Some(invitation.shortened())
+        Some(invitation.with_issuers(self.accepted_issuers()))
             .filter(|it| !it.addresses.is_empty())
             .ok_or(InviteError::NoAddress)
     }

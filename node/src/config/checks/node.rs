@@ -8,6 +8,7 @@ use super::{Checks, ListenAddr};
 use crate::config::{
     Endpoint,
     draft::Draft,
+    files::NEW_INVITATION,
     problem::{Fault, Severity},
 };
 
@@ -126,11 +127,28 @@ impl Checks<'_, Draft> {
         {
             self.reject("admission.revocations", "but tickets count only with admission.issuers");
         }
+        self.check_permissive();
         if self.draft.identity.is_some() {
             self.check_passed_identity();
         } else if self.draft.node.ticket.is_some() && self.draft.node.identity.is_none() {
             let problem = "but a ticket is for one key; name that key's file by node.identity";
             self.reject_beside("node.ticket", IDENTITY, problem);
+        }
+    }
+
+    fn check_permissive(&mut self) {
+        let key = "admission.permissive";
+        let Draft { admission, settings, .. } = &self.draft;
+        if admission.permissive != Some(true) {
+            return;
+        }
+        if settings.issuer_key.is_some() {
+            self.reject(key, "but a node with the issuer's key has to check tickets; leave it out");
+        } else if admission.open.is_some() || admission.nodes.is_some() {
+            self.reject(
+                key,
+                "but this node has no ticket; set admission.secret_file as its admission",
+            );
         }
     }
 
@@ -163,7 +181,13 @@ impl Checks<'_, Draft> {
 
     fn reject_both(&mut self, key: &'static str, other: &'static str) {
         let (later, first) = self.by_order(other, key);
-        let problem = format!("but {first} is set, too; choose one of them");
+        let is_move = key == OPEN && other.starts_with("admission.secret");
+        let hint = if is_move {
+            ", and admission.permissive while the cluster moves to the secret"
+        } else {
+            ""
+        };
+        let problem = format!("but {first} is set, too; choose one of them{hint}");
         self.reject_beside(later, first, &problem);
     }
 
@@ -183,7 +207,11 @@ impl Checks<'_, Draft> {
         if self.draft.admission.issuers.iter().any(|issuers| issuers.is_empty()) {
             self.reject(ISSUERS, "but then no node may join; list the issuers whose tickets count");
         } else if !is_passed && self.draft.node.ticket.is_none() {
-            let problem = "but this node has none of their tickets; name its file by node.ticket";
+            let problem = if self.draft.settings.state_dir.is_some() {
+                &format!("but the state directory has no ticket; {NEW_INVITATION}")
+            } else {
+                "but this node has none of their tickets; name its file by node.ticket"
+            };
             self.reject_beside(ISSUERS, "node.ticket", problem);
         }
     }

@@ -13,7 +13,7 @@ use super::{InvalidValue, Rule};
 use crate::{
     config::{
         pasted,
-        problem::Fault,
+        problem::{Fault, MISPLACED_SECRET},
         value::{RawValue, Value},
     },
     tickets::{Secret, has_secret},
@@ -142,9 +142,7 @@ pub(in crate::config) const fn address() -> ValueParser<Addr> {
         many: "addresses",
         example: "tcp://192.0.2.1:7946",
         parse: |text| match text.parse() {
-            Err(_) if has_secret(text) => {
-                Err("is a secret or an invitation, and no address".into())
-            }
+            Err(_) if has_secret(text) => Err(MISPLACED_SECRET.into()),
             parsed => parsed.map_err(problem),
         },
         show: Addr::to_string,

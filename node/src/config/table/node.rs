@@ -57,7 +57,7 @@ pub(super) const NODE: &[Key<Draft>] = keys! {
 pub(super) const ADMISSION: &[Key<Draft>] = keys! {
     Draft:
     "admission.secrets", Live Secrets, |c| c.settings.secrets,
-        "Secrets from `rumormill secret`: a node that has one of them may be a member. This node uses the first. The variable RUMORMILL_SECRET sets this, too. Only a fingerprint is ever shown.";
+        "Secrets from `rumormill secret`: a node that has one of them may be a member. This node uses the first. The variable RUMORMILL_SECRET sets this, too, unless --secret-file is given. Only a fingerprint is ever shown.";
     "admission.secret_file", Live NoDefault(file("the path of a file", "/etc/rumormill/secret")), |c| c.settings.secret_file,
         "A file with such secrets, one in each line. It is read again at every reload.";
     "admission.nodes", Live NoDefault(set(node())), |c| c.admission.nodes,
@@ -68,6 +68,8 @@ pub(super) const ADMISSION: &[Key<Draft>] = keys! {
         "Files with lists of revoked tickets, signed by an issuer. They are read again at every reload, and passed on to all members.";
     "admission.issuer_key", Live NoDefault(file("the path of a key's file", "/etc/rumormill/issuer.key")), |c| c.settings.issuer_key,
         "The file of an issuer's key. With it this node issues its own ticket, and invites, renews and removes members.";
+    "admission.permissive", Live NoDefault(Boolean), |c| c.admission.permissive,
+        "With true, the node presents its ticket, but admits every node. Set it only while an open cluster moves to a secret.";
 };
 
 pub(super) const LEAVE: &[Key<Draft>] = keys! {

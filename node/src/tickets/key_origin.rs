@@ -1,0 +1,63 @@
+//! Notes where the key of a state directory was made, so that a copy of the directory can be recognized.
+//!
+//! Only an invitation reads the note. A directory that was moved starts as the same node.
+
+use std::{collections::BTreeSet, env, fs, path::Path};
+
+use rumormill_identity::SecretKey;
+
+use super::{StateDir, StateError, replace_file, replace_key};
+
+/// Where the key of a state directory was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyOrigin {
+    /// The file is a copy, or the machine is.
+    Elsewhere,
+    /// In this very file, on this machine.
+    Here,
+    /// Version 0.3 or an operator has written the key.
+    Unknown,
+}
+
+impl StateDir {
+    /// Replaces the key of the node, and notes its origin.
+    pub(crate) fn save_key(&self, key: &SecretKey) -> Result<(), StateError> {
+        replace_key(&self.key_file(), key)?;
+        replace_file(&self.path().join(FILE), fingerprint(&self.key_file()).as_bytes())
+    }
+
+    pub(crate) fn key_origin(&self) -> KeyOrigin {
+        match fs::read(self.path().join(FILE)) {
+            Ok(noted) if noted == fingerprint(&self.key_file()).as_bytes() => KeyOrigin::Here,
+            Ok(_) => KeyOrigin::Elsewhere,
+            Err(_) => KeyOrigin::Unknown,
+        }
+    }
+}
+
+/// Returns a line with a hash of what differs in a copy of the file, or in a clone of the machine.
+fn fingerprint(key_file: &Path) -> String {
+    let metadata = fs::metadata(key_file).ok();
+    let created = metadata.as_ref().and_then(|metadata| metadata.created().ok());
+    let created = created.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    let host =
+        fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("COMPUTERNAME"));
+    let mut hasher = blake3::Hasher::new_derive_key("rumormill 1 origin of a key");
+    hasher.update(&created.unwrap_or_default().as_nanos().to_be_bytes());
+    #[cfg(unix)]
+    hasher.update(&metadata.as_ref().map_or(0, std::os::unix::fs::MetadataExt::ino).to_be_bytes());
+    hasher.update(host.unwrap_or_default().as_bytes());
+    for address in hardware_addresses() {
+        hasher.update(&address);
+    }
+    format!("{}\n", hasher.finalize().to_hex())
+}
+
+/// Returns the addresses of the network cards, on Linux. Bridges and tunnels have no device.
+fn hardware_addresses() -> BTreeSet<Vec<u8>> {
+    let interfaces = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
+    let cards = interfaces.map(|entry| entry.path()).filter(|path| path.join("device").exists());
+    cards.filter_map(|path| fs::read(path.join("address")).ok()).collect()
+}
+
+const FILE: &str = "node.key.origin";
