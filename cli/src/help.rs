@@ -106,7 +106,7 @@ fn heading(program: &clap::Command, title: &str) -> String {
 
 /// The groups, each with its commands in the order in which they are needed.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Run a cluster", &["init", "node", "invite", "remove", "demo"]),
+    ("Run a cluster", &["init", "node", "invite", "remove", "reset", "demo"]),
     ("Watch a running node", &["members", "status", "events", "dashboard"]),
     ("Change a running node", &["join", "leave", "forget", "tags", "reload"]),
     ("Send to members", &["broadcast", "send", "request", "call"]),

@@ -146,13 +146,28 @@ fn raise_descriptor_limit() {
 }
 
 fn parse_and_run() -> ExitCode {
-    let mut matches = help::for_terminal(program()).get_matches();
-    let cli = Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit());
-    let Cli { command, log } = cli;
+    let matches = help::for_terminal(program()).try_get_matches();
+    let cli = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
+    let Cli { command, log } = cli.unwrap_or_else(|error| exit_with(&error));
     log::init(log.unwrap_or(LevelFilter::WARN));
     let code = run(command, log).unwrap_or_else(|error| report(&error));
     output::flush();
     code
+}
+
+/// Prints the help or a usage error, and ends the program. clap would repeat a secret that it refuses.
+fn exit_with(error: &clap::Error) -> ! {
+    let text = error.to_string();
+    let hidden = output::hide_secrets(text.clone());
+    if hidden == text {
+        error.exit();
+    }
+    output::stderr_line(hidden.trim_end());
+    output::note(
+        "give a secret in RUMORMILL_SECRET or in the file of --secret-file, and an invitation to `rumormill node --join`",
+    );
+    output::flush();
+    std::process::exit(USAGE.into())
 }
 
 /// Returns the definition of the command line, with help texts for any width. Its commands are sorted

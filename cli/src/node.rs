@@ -3,13 +3,16 @@
 mod config;
 mod discover;
 mod init;
+mod reset;
 
 mod defaults;
 mod event_loop;
 mod flags;
+mod invitation;
 mod print_event;
 mod service;
 mod state;
+mod state_lock;
 
 use std::{collections::BTreeSet, ops::ControlFlow, process::ExitCode};
 
@@ -22,6 +25,7 @@ pub(crate) use self::flags::Args;
 use self::{
     event_loop::NodeLoop,
     print_event::{NonBlockingPrinter, OutputFormat},
+    state_lock::StateLock,
 };
 use crate::{
     Error as CliError, Result,
@@ -40,6 +44,8 @@ pub(crate) enum Command {
     Init(init::Args),
     /// Run a node of a cluster
     Node(Box<Args>),
+    /// Delete the node of this machine, so that it can become another one
+    Reset(reset::Args),
 }
 
 /// Why a node could not start, or had to stop. It is closed in either case.
@@ -51,7 +57,8 @@ enum Error {
     /// Another process uses the key of this node.
     #[error(
         "another process has started with the key of {node} (session {session:016x}){}, and one of the two \
-         has to stop: this one does; give each process its own key by node.identity",
+         has to stop: this one does; give each process its own key by node.identity, or a clone \
+         `rumormill reset` and its own invitation",
         at(.addresses)
     )]
     KeyInUse { node: NodeId, session: u64, addresses: Vec<Addr> },
@@ -92,6 +99,7 @@ impl Command {
             Self::Discover(args) => discover::run(args).await,
             Self::Init(args) => init::run(args),
             Self::Node(args) => run(*args, log).await,
+            Self::Reset(args) => reset::run(args),
         }
     }
 }
@@ -103,7 +111,9 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
-    if node.operator().settings().config.node.identity.is_none() {
+    let settings = node.operator().settings();
+    let _lock = settings.state_dir.as_deref().and_then(StateLock::shared);
+    if settings.config.node.identity.is_none() {
         output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
     }
     let printer =

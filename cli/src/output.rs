@@ -113,7 +113,8 @@ pub(crate) fn error(text: impl Display) {
 }
 
 fn message(level: &str, mark: &str, text: &dyn Display) {
-    let text = text.to_string();
+    // Before it is wrapped, which may split a secret.
+    let text = hide_secrets(text.to_string());
     if is_json() {
         object(message_object(level, &text));
     } else {
@@ -135,7 +136,17 @@ pub(crate) fn stderr_line(line: &str) {
     to_stderr(format!("{line}\n"));
 }
 
+/// Returns a text without the secrets and invitations that were given in place of something else.
+pub(crate) fn hide_secrets(text: String) -> String {
+    #[cfg(feature = "node")]
+    if let std::borrow::Cow::Owned(hidden) = rumormill_node::tickets::hide_secrets(&text) {
+        return hidden;
+    }
+    text
+}
+
 fn to_stderr(text: String) {
+    let text = hide_secrets(text);
     let spawn = || {
         let gap_line = Box::new(|count| {
             let text = format!("{count} lines were dropped, since standard error was not read");

@@ -2,7 +2,8 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use rumormill_node::json::Invited;
+use rumormill_node::{json::Invited, tickets::Invitation};
+use rumormill_transport_api::{Addr, HostPort};
 
 use super::{AdminArgs, print_json, typed};
 use crate::{
@@ -38,6 +39,18 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
         output::note(format_args!(
             "on one new machine, run `rumormill node --join` with this line, before {expires}"
         ));
+        invitation.parse().iter().for_each(warn_of_loopback);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Warns if no other machine can use an invitation, as when the node listens only in IPv4 and has only IPv6.
+fn warn_of_loopback(invitation: &Invitation) {
+    let is_loopback = |addr: &Addr| matches!(HostPort::parse(addr), Ok(HostPort::Socket(socket)) if socket.ip().is_loopback());
+    if invitation.preset() != "local" && invitation.addresses().iter().all(is_loopback) {
+        output::note(
+            "it leads only to the loopback; for other machines, let the node listen at 0.0.0.0 and [::], or \
+             set advertise, and invite again",
+        );
+    }
 }

@@ -80,6 +80,7 @@ impl Page {
         let ends = |time: &String| format!("valid until {time}");
         self.push_all("ticket", status.ticket_expires.iter().map(ends));
         self.push_all("cert", status.certificate_expires.iter().map(ends));
+        self.push_admission(status);
         let count = |name: &str| self.style.number(status.members.get(name).copied().unwrap_or(0));
         let counts =
             ["alive", "suspected", "failed", "left"].map(|name| format!("{} {name}", count(name)));
@@ -123,6 +124,19 @@ impl Page {
         if info.listen != *addresses {
             self.push_all("listens at", &info.listen);
         }
+    }
+
+    /// Adds the secrets of the node, and which issuers the tickets of the members are from.
+    fn push_admission(&mut self, status: &Status) {
+        let permissive = "every node, since admission.permissive is set";
+        self.push_all("admits", status.permissive.then_some(permissive));
+        self.push_all("secrets", (!status.secrets.is_empty()).then(|| status.secrets.join(", ")));
+        let issuers = status.issuers.iter().map(|(issuer, count)| {
+            let issuer = if issuer == "none" { "without a ticket" } else { &escape(issuer) };
+            format!("{issuer}: {}", self.counted(*count, "member"))
+        });
+        let issuers: Vec<_> = issuers.collect();
+        self.push_all("issuers", issuers);
     }
 
     /// Adds a title and a text, which is wrapped at the width of a terminal.

@@ -4,13 +4,15 @@ use std::{collections::BTreeMap, env, path::PathBuf, process::ExitCode};
 
 use clap::{Subcommand, ValueEnum};
 use rumormill_identity::SecretKey;
-use rumormill_node::config::{
-    self, Change, Difference, Loaded, Origin, Setting, Sources, Value as ConfigValue,
+use rumormill_node::{
+    config::{self, Change, Difference, Loaded, Origin, Setting, Sources, Value as ConfigValue},
+    tickets::StateDir,
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::Options;
 use serde_json::{Value, json};
 
+use super::state;
 use crate::{Result, output};
 
 #[derive(Debug, clap::Args)]
@@ -76,7 +78,7 @@ struct SourceArgs {
     /// The file
     #[arg(conflicts_with = "config")]
     file: Option<PathBuf>,
-    /// The file [default: RUMORMILL_CONFIG]
+    /// The file [default: RUMORMILL_CONFIG, or node.toml in the state directory]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Override a key of the file and the environment
@@ -112,11 +114,12 @@ impl SourceArgs {
     fn sources(self) -> (Sources, Kind) {
         let from_env = || env::var_os("RUMORMILL_CONFIG").filter(|name| !name.is_empty());
         let file = self.file.or(self.config).or_else(|| from_env().map(PathBuf::from));
-        let sources = Sources::of_process(file, self.set);
+        let mut sources = Sources::of_process(file, self.set);
         #[cfg(feature = "broker")]
         if self.broker || sources.is_of_broker() {
             return (sources, Kind::Broker);
         }
+        state::add_config(&mut sources);
         (sources, Kind::Node)
     }
 }
@@ -191,7 +194,11 @@ impl AnyConfig {
 
 fn check(args: CheckArgs) -> Result<ExitCode> {
     let registry = Registry::linked()?;
-    let (sources, kind) = args.sources.sources();
+    let (mut sources, kind) = args.sources.sources();
+    // The new file is to replace the old one, so it gets the key and the ticket beside that.
+    if let Some(dir) = args.against.as_deref().and_then(StateDir::of_config_file) {
+        state::add_dir(&mut sources, &dir);
+    }
     let new = match AnyConfig::load(&sources, kind, &registry) {
         Ok(loaded) => loaded,
         Err(error) => return Ok(report(&error, &sources)),

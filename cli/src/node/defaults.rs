@@ -1,12 +1,17 @@
 //! What the program assumes if the command line does not say it: transports, port, name and state directory.
 //! The library has none of these defaults.
 
-use std::{env, fs, net::Ipv6Addr, path::PathBuf, process::Command};
+use std::{
+    env, fs,
+    net::{Ipv6Addr, UdpSocket},
+    path::PathBuf,
+    process::Command,
+};
 
 use rumormill_endpoint::MAX_NAME;
 use rumormill_identity::SecretKey;
 use rumormill_node::{
-    Preset, Setup, SetupError,
+    Preset, Setup, SetupError, has_only_ipv6,
     tickets::{ParseError, StateDir},
 };
 use rumormill_registry::Registry;
@@ -21,6 +26,11 @@ pub(crate) struct Addrs(Vec<Addr>);
 /// Why a state directory was not found or filled.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
+    /// An invitation was given together with a key whose place it takes.
+    #[error(
+        "an invitation brings the key, the ticket and the admission of the node; leave out the option for {key}"
+    )]
+    Brought { key: &'static str },
     /// An invitation was given together with another configuration.
     #[error(
         "an invitation brings the configuration of the node; leave out --config and --cluster, and edit {path} later"
@@ -32,34 +42,54 @@ pub(crate) enum Error {
     /// No variable names a directory.
     #[error("this user has no home directory; name a state directory with --state-dir")]
     NoHome,
+    /// The node would not start with these options. The invitation was not used.
+    #[error("{problems}")]
+    Options { problems: String },
     /// There is no such preset.
     #[error("--preset is one of lan, wan, satellite, local")]
     Preset,
     /// No transport takes an address.
     #[error(transparent)]
     Registry(#[from] rumormill_registry::Error),
+    /// A node runs from the directory.
+    #[error("a node runs from {path}; stop it first, as `rumormill leave` does")]
+    Running { path: PathBuf },
     /// The directory was not filled.
     #[error(transparent)]
     Setup(#[from] SetupError),
+    /// The invitation in the environment has failed.
+    #[error("RUMORMILL_INVITATION is set, and has failed")]
+    Variable(#[source] Box<Self>),
 }
 
 impl CommandError for Error {
     fn is_usage(&self) -> bool {
-        use SetupError::{Refused, State, Unreachable};
+        use SetupError::{Listen, Refused, State, Unreachable};
         use rumormill_node::tickets::IssueRefusal::NotSaved;
-        !matches!(self, Self::Setup(Refused(NotSaved) | State(_) | Unreachable { .. }))
+        match self {
+            Self::Running { .. }
+            | Self::Setup(Listen { .. } | Refused(NotSaved) | State(_) | Unreachable { .. }) => {
+                false
+            }
+            Self::Variable(error) => error.is_usage(),
+            _ => true,
+        }
     }
 }
 
-/// Parses where to listen. Without a scheme that is tcp and udp, and without a host all of the machine.
+/// Parses where to listen. Without a scheme that is tcp and udp, and without a host all IPv4 addresses of the
+/// machine, or those of IPv6 if it has no others.
 pub(crate) fn listen(text: &str) -> Result<Addrs, String> {
     let is_word = !text.contains(['.', ':']) && text != "localhost" && text.parse::<u16>().is_err();
     if text.contains("://") || is_word {
         return text.parse().map(|addr| Addrs(vec![addr])).map_err(|error| format!("{error}"));
     }
     let registry = Registry::linked().map_err(|error| error.to_string())?;
-    let host = if text.starts_with(':') && !text.starts_with("::") { "0.0.0.0" } else { "" };
-    let rest = with_port(&format!("{host}{text}"));
+    let rest = match text.strip_prefix(':').unwrap_or(text) {
+        port if port.parse::<u16>().is_ok() && has_only_ipv6() => format!("[::]:{port}"),
+        _ if text.starts_with(':') && !text.starts_with("::") => format!("0.0.0.0{text}"),
+        _ => with_port(text),
+    };
     // A build without tcp reports that it has none.
     let schemes = ["tcp", "udp"].into_iter().filter(|it| *it == "tcp" || registry.contains(it));
     let addrs = schemes.map(|scheme| format!("{scheme}://{rest}").parse::<Addr>());
@@ -85,14 +115,17 @@ pub(crate) fn setup(
     let mut setup = Setup::default();
     setup.name = name.map(Into::into);
     setup.default_name = host_name();
-    let default = self::listen(&format!(":{PORT}")).ok().filter(|_| listen.is_empty());
-    setup.listen = default.map_or_else(|| flatten(listen), |addrs| addrs.0);
+    setup.listen = if listen.is_empty() { default_listen() } else { flatten(listen) };
     setup.advertise = flatten(advertise);
     setup.preset = preset.map(parse_preset).transpose()?;
     // Now, since they are saved. Transports that encrypt check nothing without a key.
     let registry = Registry::linked()?.with_credentials(SecretKey::generate().credentials().into());
     let check = |addr| registry.check_addr(addr, rumormill_transport_api::AddrUse::Listen);
     setup.listen.iter().try_for_each(check)?;
+    for addr in &setup.advertise {
+        let dialled = addr.clone().without_options();
+        registry.check_addr(&dialled, rumormill_transport_api::AddrUse::DialReceived)?;
+    }
     Ok(setup)
 }
 
@@ -127,6 +160,13 @@ pub(crate) fn host_name() -> Box<str> {
     } else {
         Box::default()
     }
+}
+
+/// Returns the default port in IPv4, and in IPv6 if the system has that: machines that are invited later may
+/// have only one of them.
+fn default_listen() -> Vec<Addr> {
+    let ipv6 = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok().then_some("::");
+    ["0.0.0.0"].into_iter().chain(ipv6).flat_map(listen).flat_map(|addrs| addrs.0).collect()
 }
 
 fn parse_preset(text: &str) -> Result<Preset, Error> {
@@ -168,7 +208,8 @@ mod tests {
         ] {
             assert_eq!(with_scheme(text), expected);
         }
-        for (text, expected) in [(":9", "0.0.0.0:9"), ("9", "0.0.0.0:9"), ("::", "[::]:7946")] {
+        let any = if has_only_ipv6() { "[::]:9" } else { "0.0.0.0:9" };
+        for (text, expected) in [(":9", any), ("9", any), ("::", "[::]:7946")] {
             let addrs: Vec<_> = listen(text).unwrap().0.iter().map(Addr::to_string).collect();
             assert_eq!(addrs, ["tcp", "udp"].map(|scheme| format!("{scheme}://{expected}")));
         }

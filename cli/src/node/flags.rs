@@ -1,6 +1,6 @@
 //! Options of `rumormill node`: short forms of `--set`, and the configuration's file.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, path::PathBuf};
 
 use rumormill_node::config::Sources;
 use rumormill_transport_api::NodeId;
@@ -8,6 +8,7 @@ use tracing::level_filters::LevelFilter;
 
 use super::{
     defaults::{self, Addrs, flatten},
+    invitation::{GivenInvitation, Options},
     state,
 };
 use crate::{
@@ -35,6 +36,9 @@ Example: rumormill node --join rm1…
 pub(crate) struct Args {
     #[command(flatten)]
     config: ConfigArgs,
+    /// The file of the configuration if it exists. Otherwise the node starts from its state directory
+    #[arg(long, value_name = "FILE")]
+    optional_config: Option<PathBuf>,
     /// Print JSON objects, one in each line
     #[arg(long)]
     pub(super) json: bool,
@@ -125,15 +129,20 @@ impl Args {
         mut self,
         log: Option<LevelFilter>,
     ) -> Result<(Sources, FlagNames)> {
-        let invitation = state::take_invitation(&mut self.key_flags.join)?;
+        let invitation = GivenInvitation::take(&mut self.key_flags.join)?;
         let KeyFlags { name, listen, advertise, preset, .. } = &self.key_flags;
         let setup = |_| defaults::setup(name.clone(), listen, advertise, preset.as_deref());
         let setup = invitation.as_ref().map(setup).transpose()?;
+        let is_listen_default = listen.is_empty();
+        // A file that cannot be read is an error, as with --config.
+        let file = self.optional_config.take().filter(|it| !matches!(it.try_exists(), Ok(false)));
         let (mut sources, names) = self.sources(log);
-        match invitation.zip(setup) {
-            Some((invitation, setup)) => state::join(&mut sources, &invitation, &setup).await?,
-            None => state::add_config(&mut sources),
+        sources.file = sources.file.or(file);
+        if let Some((invitation, setup)) = invitation.zip(setup) {
+            let options = Options { sources: &sources, names: &names, setup, is_listen_default };
+            invitation.redeem(options).await?;
         }
+        state::add_config(&mut sources);
         state::add_mdns_defaults(&mut sources);
         Ok((sources, names))
     }

@@ -1,6 +1,8 @@
 //! `rumormill init`: makes the first node of a new cluster.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{io::ErrorKind, net::UdpSocket, path::PathBuf, process::ExitCode};
+
+use rumormill_transport_api::{Addr, HostPort};
 
 use super::defaults::{self, Addrs};
 use crate::{Result, output};
@@ -19,7 +21,7 @@ pub(crate) struct Args {
     /// The name of the node [default: that of the host]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// An address to listen at; repeatable [default: port 7946, over tcp and udp]
+    /// An address to listen at; repeatable [default: port 7946, over tcp and udp, in IPv4 and IPv6]
     #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
     listen: Vec<Addrs>,
     /// An address at which others reach the node; repeatable [default: those of --listen]
@@ -40,9 +42,23 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
     let cluster = &args.cluster;
     let path = dir.path().display();
     output::line(format_args!("made {node}, the first node of {cluster:?}, in {path}"))?;
+    // No error, since the machine may get the address before the node starts.
+    if let Some(addr) = setup.listen.iter().find(|addr| is_foreign(addr)) {
+        output::note(format_args!(
+            "this machine cannot listen at {addr} now; if that is a mistake, edit listen in {}",
+            dir.config_file().display()
+        ));
+    }
     let option = args.state_dir.map_or_else(String::new, |_| format!(" --state-dir {path}"));
     output::note(format_args!(
         "start it with `rumormill node{option}`; then `rumormill invite` adds machines"
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the address has an IP address that this machine does not have.
+fn is_foreign(addr: &Addr) -> bool {
+    let Ok(HostPort::Socket(mut socket)) = HostPort::parse(addr) else { return false };
+    socket.set_port(0);
+    UdpSocket::bind(socket).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }

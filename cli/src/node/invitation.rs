@@ -1,0 +1,145 @@
+//! Uses the invitation of `rumormill node`, before the node starts.
+
+use std::{env, io};
+
+use rumormill_node::{
+    Secret, Setup, SetupError,
+    config::Sources,
+    tickets::{Invitation, StateDir},
+};
+use rumormill_registry::Registry;
+use rumormill_transport_api::with_causes;
+use tracing::warn;
+
+use super::{
+    defaults::Error,
+    state::{self, is_configured, is_set},
+};
+use crate::{
+    Error as CliError, Result,
+    service::{FlagNames, list},
+};
+
+/// The text of an invitation, as the operator has given it.
+pub(super) struct GivenInvitation {
+    text: String,
+    /// Whether it is from the environment, where it may have stayed since an earlier start.
+    is_variable: bool,
+}
+
+/// The options of `rumormill node` that concern an invitation.
+pub(super) struct Options<'a> {
+    pub(super) sources: &'a Sources,
+    pub(super) names: &'a FlagNames,
+    pub(super) setup: Setup,
+    /// Whether `setup` has the default addresses, since `--listen` was not given.
+    pub(super) is_listen_default: bool,
+}
+
+impl GivenInvitation {
+    /// Takes the invitation out of the values of `--join`, where `-` stands for a line of standard input,
+    /// or else from the environment.
+    pub(super) fn take(join: &mut Vec<String>) -> Result<Option<Self>> {
+        let is_invitation = |text: &mut String| text == "-" || Invitation::looks_like(text);
+        let of_option = join.extract_if(.., is_invitation).last();
+        let is_variable = of_option.is_none();
+        let from_env = || env::var("RUMORMILL_INVITATION").ok().filter(|text| !text.is_empty());
+        let text = match of_option.or_else(from_env) {
+            Some(text) if text == "-" => {
+                first_line().map_err(|source| CliError::Start { source })?
+            }
+            Some(text) => text,
+            None => return Ok(None),
+        };
+        Ok(Some(Self { text, is_variable }))
+    }
+
+    /// Fills the state directory. A variable that is not meant for the node there does not keep it from
+    /// starting.
+    pub(super) async fn redeem(self, options: Options<'_>) -> Result<()> {
+        let sources = options.sources;
+        if self.is_variable && is_configured(sources) {
+            warn!("RUMORMILL_INVITATION is ignored, since --config or --cluster is set");
+            return Ok(());
+        }
+        let dir = state::dir(sources)?;
+        match self.join(&dir, options).await {
+            Ok(()) => Ok(()),
+            Err(error @ (Error::Invitation(_) | Error::Setup(SetupError::Exists { .. })))
+                if self.is_variable && dir.config_file().exists() =>
+            {
+                warn!("RUMORMILL_INVITATION is ignored: {}", with_causes(&error));
+                Ok(())
+            }
+            Err(error @ (Error::Invitation(_) | Error::Setup(_))) if self.is_variable => {
+                Err(Error::Variable(error.into()).into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn join(
+        &self,
+        dir: &StateDir,
+        mut options: Options<'_>,
+    ) -> std::result::Result<(), Error> {
+        let invitation: Invitation = self.text.parse()?;
+        if is_configured(options.sources) {
+            return Err(Error::Configured { path: dir.config_file() });
+        }
+        let registry = Registry::linked()?;
+        if !dir.config_file().exists() {
+            options.rehearse(&invitation, &registry)?;
+        } else if options.is_listen_default {
+            options.setup.listen.clear();
+        }
+        dir.join(&invitation, &options.setup, registry).await?;
+        Ok(())
+    }
+}
+
+impl Options<'_> {
+    /// Loads the configuration that the new node will have, so that a wrong option uses up no invitation.
+    /// Takes its addresses, and the options of its transports.
+    fn rehearse(
+        &mut self,
+        invitation: &Invitation,
+        registry: &Registry,
+    ) -> std::result::Result<(), Error> {
+        if let Some(key) = BROUGHT.into_iter().find(|key| is_set(self.sources, key)) {
+            return Err(Error::Brought { key });
+        }
+        let assumed = [
+            ("node.cluster", Some(invitation.cluster().into())),
+            ("node.preset", Some(invitation.preset().into())),
+            ("listen", list(&self.setup.listen)),
+            // In place of the ticket, which the node does not have yet.
+            ("admission.secrets", Some(Secret::generate().reveal())),
+        ];
+        let mut sources = self.sources.clone();
+        for (key, value) in assumed.into_iter().filter(|(key, _)| !is_set(self.sources, key)) {
+            sources.flags.extend(value.map(|value| format!("{key}={value}")));
+        }
+        // These lists are signed by the issuer, whose place the secret has taken.
+        sources.flags.retain(|flag| !flag.trim_start().starts_with(REVOCATIONS));
+        sources.flags.push(format!("{REVOCATIONS}=[]"));
+        let loaded = sources.load_whole(registry).map_err(|error| {
+            let lines: Vec<_> = error.problems.iter().map(|it| self.names.describe(it)).collect();
+            Error::Options { problems: lines.join("\n") }
+        })?;
+        loaded.config.configure(registry)?;
+        self.setup.listen = loaded.config.listen;
+        self.setup.advertise = loaded.config.advertise;
+        Ok(())
+    }
+}
+
+fn first_line() -> io::Result<String> {
+    let input = io::Read::take(io::stdin().lock(), MAX_LINE_BYTES);
+    io::BufRead::lines(input).next().unwrap_or_else(|| Ok(String::new()))
+}
+
+/// The keys whose place an invitation takes.
+const BROUGHT: [&str; 4] = ["admission", "admission.nodes", "node.identity", "node.ticket"];
+const REVOCATIONS: &str = "admission.revocations";
+const MAX_LINE_BYTES: u64 = 4096;
