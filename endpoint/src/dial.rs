@@ -22,7 +22,7 @@ use crate::{
     endpoint::{error::Error, inner::EndpointInner},
     frame::Lane,
     handshake::{self, Established},
-    peer::{Peer, conns::ConnRole, status::dial_problem},
+    peer::{Peer, conns::ConnRole, route::Stranger, status::dial_problem},
     stats::transport::Latency,
 };
 
@@ -168,9 +168,12 @@ impl EndpointInner {
         tracing::debug!(%addr, %problem, "a dial has failed");
         // A reached limit of conns says nothing about the route.
         if !matches!(error, Error::Busy { .. }) {
+            let stranger = Stranger::of(error);
+            let peers = self.peer_count();
             let mut rng = self.rng();
             peer.with_routes(|routes| {
                 routes.on_failure(addr, problem, Instant::now(), &mut *rng);
+                routes.set_stranger(addr, stranger, peers, Instant::now(), &mut *rng);
                 if error.is_not_admitted() {
                     routes.on_refusal(addr);
                 }

@@ -85,6 +85,9 @@ pub enum Error {
 
 /// The [`NoPeer`](Error::NoPeer) problem of an address that leads to this node itself.
 pub(crate) const OWN_NODE: &str = "it is this very node";
+/// The [`NoPeer`](Error::NoPeer) problem of an address that leads to a cluster of another name.
+pub(crate) const OTHER_CLUSTER: &str =
+    "it is of another cluster; compare the names of both clusters";
 
 impl Error {
     /// Whether the address that was dialled leads to this node itself.
@@ -97,6 +100,17 @@ impl Error {
     #[must_use]
     pub fn is_not_admitted(&self) -> bool {
         matches!(self, Self::Refused { refusal, .. } if matches!(refusal.why, RefusalReason::Denied(_)))
+    }
+
+    /// Whether the node at the address has another cluster name.
+    pub(crate) fn is_other_cluster(&self) -> bool {
+        matches!(self, Self::NoPeer { problem, .. } if *problem == OTHER_CLUSTER)
+    }
+
+    /// Whether the node at the address does not know the issuer of this node's ticket.
+    pub(crate) fn is_other_issuer(&self) -> bool {
+        let foreign = RefusalReason::Denied(Denied::Foreign);
+        matches!(self, Self::Refused { refusal, .. } if refusal.why == foreign)
     }
 }
 

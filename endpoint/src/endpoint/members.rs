@@ -60,7 +60,8 @@ impl Endpoint {
     }
 
     /// Dials a known peer at all its addresses, whatever their back-off, unless it is connected. Returns
-    /// whether it is connected now.
+    /// whether it is connected now. An address at which another cluster has answered is left out for some
+    /// minutes.
     ///
     /// Use it for a peer that is probably gone: unlike a message, a dial that fails is not counted as
     /// [dropped](crate::Dropped).
@@ -74,7 +75,8 @@ impl Endpoint {
             if peer.is_connected() || self.inner.is_closed() {
                 break;
             }
-            let addrs = peer.with_routes(|routes| routes.to_try(role.delivery(), Instant::now()));
+            let addrs =
+                peer.with_routes(|routes| routes.to_search(role.delivery(), Instant::now()));
             if let Some((established, addr)) =
                 self.inner.dial_fastest(&addrs, &peer, role, None).await
             {

@@ -49,6 +49,10 @@ impl EndpointInner {
         self.peers.read().values().cloned().collect()
     }
 
+    pub(crate) fn peer_count(&self) -> usize {
+        self.peers.read().len()
+    }
+
     /// Returns the peer, and marks it as wanted by this node. Adds it if it is not known.
     pub(crate) fn peer_or_new(
         &self,

@@ -24,7 +24,7 @@ use crate::{
     conn::limit::Permit,
     dial::race::begin_confirming,
     endpoint::{
-        error::{Error, OWN_NODE},
+        error::{Error, OTHER_CLUSTER, OWN_NODE},
         inner::EndpointInner,
     },
     frame::{Frame, Lane},
@@ -265,7 +265,6 @@ impl EndpointInner {
 /// The possible reasons why a listener has hung up without sending one.
 const HUNG_UP: &str =
     "it hung up: it may be of another cluster, or not admit this node, or be full; see its log";
-const OTHER_CLUSTER: &str = "it is of another cluster; compare the names of both clusters";
 const SAME_KEY: &str = "another process uses the key of this node; give each node its own";
 const UNENCRYPTED: &str = "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic";
 const FORGED: HandshakeError = HandshakeError::Rejected(Rejected::Forged);

@@ -5,11 +5,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rand::Rng;
+use rand::{Rng, RngExt};
 use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
-use crate::dial::retry::Retry;
+use crate::{dial::retry::Retry, endpoint::error::Error};
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]
@@ -29,6 +29,23 @@ pub(crate) struct Route {
     problem: Option<Box<str>>,
     /// Whether the peer did not admit this node in the last dial.
     is_refused: bool,
+    /// Set while a node of another cluster answers there.
+    taken: Option<Taken>,
+}
+
+/// A node that answers at the address of a peer, and counts each dial as a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stranger {
+    OtherCluster,
+    /// Its cluster has the same name. It may also be the peer, while issuers or secrets are changed.
+    OtherIssuer,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Taken {
+    since: Instant,
+    /// Before this time, the address is not dialled to look for a peer that is gone.
+    paused_until: Instant,
 }
 
 /// The routes to a peer, the best first.
@@ -53,6 +70,7 @@ impl Route {
             down: None,
             problem,
             is_refused: false,
+            taken: None,
         }
     }
 
@@ -74,6 +92,17 @@ impl Route {
     }
 }
 
+impl Stranger {
+    /// Returns the stranger that a failed dial has met, if any.
+    pub(crate) fn of(error: &Error) -> Option<Self> {
+        if error.is_other_cluster() {
+            Some(Self::OtherCluster)
+        } else {
+            error.is_other_issuer().then_some(Self::OtherIssuer)
+        }
+    }
+}
+
 impl Routes {
     /// Returns these routes in order: those within this machine first, then as given. Routes that
     /// were known before keep their state.
@@ -82,6 +111,7 @@ impl Routes {
             if let Some(known) = self.0.iter().find(|known| known.addr == route.addr) {
                 route.failures = known.failures;
                 route.down = known.down;
+                route.taken = known.taken;
                 route.is_working = known.is_working;
                 route.has_worked = known.has_worked;
                 if route.caps.is_some() && known.caps.is_some() {
@@ -192,6 +222,7 @@ impl Routes {
         if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
             route.failures = 0;
             route.down = None;
+            route.taken = None;
             route.caps = Some(caps);
             route.is_working = true;
             route.has_worked = true;
@@ -222,6 +253,37 @@ impl Routes {
         if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
             route.is_refused = true;
         }
+    }
+
+    /// Notes whether a failed dial has met a stranger. The pause grows with the number of `peers`, each
+    /// of which dials that address, too. So the stranger gets a dial in about five minutes, from all together.
+    pub(crate) fn set_stranger(
+        &mut self,
+        addr: &Addr,
+        stranger: Option<Stranger>,
+        peers: usize,
+        now: Instant,
+        rng: &mut impl Rng,
+    ) {
+        let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) else { return };
+        let since = route.taken.map_or(now, |taken| taken.since);
+        route.taken = stranger.map(|stranger| {
+            let is_sure = stranger == Stranger::OtherCluster || now - since >= OTHER_ISSUER_TIMEOUT;
+            let spread = MAX_PAUSE_PER_PEER.mul_f64(peers as f64 * rng.random::<f64>());
+            let pause = if is_sure { MIN_PAUSE + spread } else { Duration::ZERO };
+            Taken { since, paused_until: now + pause }
+        });
+    }
+
+    /// Returns the addresses with this delivery at which to look for a peer that is gone. A pause covers all
+    /// transports at a host and port: over datagrams, a stranger refuses each repetition of the handshake.
+    pub(crate) fn to_search(&self, delivery: Delivery, now: Instant) -> Vec<Addr> {
+        let is_paused = |route: &&Route| route.taken.is_some_and(|taken| taken.paused_until > now);
+        let mut addrs = self.to_try(delivery, now);
+        addrs.retain(|addr| {
+            self.0.iter().filter(is_paused).all(|route| route.addr.rest() != addr.rest())
+        });
+        addrs
     }
 
     /// Whether the peer did not admit this node in the last dial of any route.
@@ -263,6 +325,12 @@ const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(2400);
 /// The number of searches before the delay grows, up to 38 s.
 const MAX_QUICK_SEARCHES: u32 = 12;
+/// The shortest pause for an address that a [`Stranger`] has taken.
+const MIN_PAUSE: Duration = Duration::from_secs(60);
+/// What each known peer adds to that pause, at most.
+const MAX_PAUSE_PER_PEER: Duration = Duration::from_secs(600);
+/// How long a node has to refuse the issuer of this one to count as another cluster.
+const OTHER_ISSUER_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
