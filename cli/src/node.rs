@@ -98,6 +98,7 @@ impl Command {
 
 async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
     let format = if args.json { OutputFormat::Json } else { OutputFormat::Text };
+    let prints_messages = !args.no_messages;
     let sources = Box::pin(args.sources_with_state(log)).await?;
     let (node, inbox, supervisor) = match Box::pin(start::<Node>(sources)).await? {
         ControlFlow::Continue(started) => started,
@@ -115,6 +116,7 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         inbox,
         supervisor,
         printer,
+        prints_messages,
         initial_members: BTreeSet::new(),
         has_changed: true,
         has_joined: false,

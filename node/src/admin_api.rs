@@ -95,6 +95,7 @@ impl ListeningServer {
     ) -> watch::Receiver<EventLog> {
         let (log, receiver) = watch::channel(EventLog::default());
         let recorder = EventRecorder {
+            node: node.downgrade(),
             log,
             events,
             rumors: node.rumors(),

@@ -6,9 +6,11 @@ mod brokers;
 pub(crate) mod builder;
 mod deprecated;
 mod error;
+mod health;
 mod metrics;
 mod operator;
 mod reload;
+pub(crate) mod replaced;
 mod start;
 mod state;
 

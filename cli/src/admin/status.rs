@@ -81,8 +81,9 @@ impl Page {
         self.push_all("ticket", status.ticket_expires.iter().map(ends));
         self.push_all("cert", status.certificate_expires.iter().map(ends));
         let count = |name: &str| self.style.number(status.members.get(name).copied().unwrap_or(0));
-        let counts =
-            ["alive", "suspected", "failed", "left"].map(|name| format!("{} {name}", count(name)));
+        let replaced = status.members.contains_key("replaced").then_some("replaced");
+        let names = ["alive", "suspected", "failed", "left"].into_iter().chain(replaced);
+        let counts: Vec<_> = names.map(|name| format!("{} {name}", count(name))).collect();
         self.push("members", &format!("{} (without this node)", counts.join(", ")));
         if status.unreachable > 0 {
             let count = status.unreachable;
@@ -141,10 +142,8 @@ impl Page {
     /// Adds for how long the process has run, and its memory, as far as they are known.
     fn push_process(&mut self, process: &Process) {
         let uptime = process.uptime_seconds.map(|time| format!("up {}", self.style.age(time)));
-        let memory = process.resident_memory_bytes.map(|bytes| match self.style {
-            Style::Pipe => format!("{bytes} bytes of memory"),
-            Style::Terminal(_) => format!("{} MB of memory", self.style.number(bytes / 1_000_000)),
-        });
+        let memory =
+            process.resident_memory_bytes.map(|bytes| format!("{} of memory", size(bytes)));
         let parts: Vec<_> = uptime.into_iter().chain(memory).collect();
         self.push_all("process", (!parts.is_empty()).then(|| parts.join(", ")));
     }
@@ -236,16 +235,7 @@ impl Page {
     }
 
     fn transports(&self, status: &Status) -> Vec<Vec<String>> {
-        let (unit, size) = match self.style {
-            Style::Pipe => ("BYTES", 1),
-            Style::Terminal(_) => ("KB", 1000),
-        };
-        let head = ["TRANSPORT", "CONNECTIONS", "FAILED DIALS"].map(String::from);
-        let head = head.into_iter().chain([
-            format!("{unit} IN"),
-            format!("{unit} OUT"),
-            "RTT P50/P99 MS".into(),
-        ]);
+        let head = ["TRANSPORT", "CONNECTIONS", "FAILED DIALS", "IN", "OUT", "RTT P50/P99 MS"];
         let used = status.transports.iter().filter(|(_, numbers)| {
             [numbers.conns, numbers.dialled, numbers.accepted, numbers.failed_dials] != [0; 4]
         });
@@ -253,11 +243,12 @@ impl Page {
             let counts = [numbers.conns, numbers.failed_dials];
             let counts = counts.map(|count| self.style.number(count));
             let bytes = [numbers.bytes_in, numbers.bytes_out];
-            let bytes = bytes.map(|bytes| self.style.number(bytes.div_ceil(size)));
+            // Scripts split the columns at spaces.
+            let bytes = bytes.map(|bytes| size(bytes).replace(' ', ""));
             let times = self.round_trip(numbers.round_trip_seconds.as_ref());
             [escape(scheme)].into_iter().chain(counts).chain(bytes).chain([times]).collect()
         });
-        [head.collect()].into_iter().chain(rows).collect()
+        [head.map(String::from).into()].into_iter().chain(rows).collect()
     }
 
     /// Formats the median and the 99th percentile of the time from a request to its reply.
@@ -299,6 +290,23 @@ impl Page {
     }
 }
 
+/// Formats bytes with two or three digits, as in `9.5 kB` and `45 MB`. `--json` has the exact numbers.
+fn size(bytes: u64) -> String {
+    if bytes < 1000 {
+        return format!("{bytes} B");
+    }
+    let mut number = bytes as f64 / 1e3;
+    let mut unit = "kB";
+    for larger in ["MB", "GB", "TB", "PB", "EB"] {
+        if number >= 999.5 {
+            number /= 1e3;
+            unit = larger;
+        }
+    }
+    let decimals = usize::from(number < 9.95);
+    format!("{number:.decimals$} {unit}")
+}
+
 fn source_text(Source { source, asked, found, skipped, problem, .. }: &Source) -> String {
     let skipped = if *skipped > 0 { format!(", {skipped} not dialled") } else { String::new() };
     let problem = problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
@@ -323,6 +331,15 @@ mod tests {
     fn page(status: &Value, process: &Value, style: Style) -> Vec<String> {
         let (status, process) = (from_value(status.clone()), from_value(process.clone()));
         Page { style, lines: Vec::new() }.format(&status.unwrap(), &process.unwrap())
+    }
+
+    #[test]
+    fn sizes_have_units() {
+        let sizes = [0, 999, 1000, 9_949, 9_950, 999_499, 999_500, u64::MAX].map(size);
+        assert_eq!(
+            sizes,
+            ["0 B", "999 B", "1.0 kB", "9.9 kB", "10 kB", "999 kB", "1.0 MB", "18 EB"]
+        );
     }
 
     #[test]
@@ -393,9 +410,9 @@ mod tests {
         assert!(lines.contains(&joined.into()), "{lines:#?}");
 
         let lines = page(&status, &process, Style::Pipe);
-        assert!(lines.contains(&"process    up 7300.500s, 45000000 bytes of memory".into()));
+        assert!(lines.contains(&"process    up 7300.500s, 45 MB of memory".into()));
         let transport = lines.last().unwrap().split_whitespace().collect::<Vec<_>>();
-        let expected = ["quic", "999999", "1", "9999999999", "1", "1.250/250.000"];
+        let expected = ["quic", "999999", "1", "10GB", "1B", "1.250/250.000"];
         assert_eq!(transport, expected);
         let reason = format!("its ticket{} has expired\\u{{1b}}", " long".repeat(20));
         assert!(lines.iter().any(|line| line.ends_with(&reason)), "{lines:#?}");

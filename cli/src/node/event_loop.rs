@@ -28,6 +28,8 @@ pub(super) struct NodeLoop {
     pub(super) rumors: RumorReceiver,
     pub(super) supervisor: Supervisor<Loaded>,
     pub(super) printer: NonBlockingPrinter,
+    /// Whether rumors and messages are printed, with their payloads.
+    pub(super) prints_messages: bool,
     /// Members that were live at the start. They are printed then, and not once more when they
     /// join.
     pub(super) initial_members: BTreeSet<NodeId>,
@@ -162,6 +164,7 @@ impl NodeLoop {
 
     fn on_rumor(&mut self, event: &RumorEvent) {
         self.printer.print(&match event {
+            RumorEvent::Rumor(_) if !self.prints_messages => return,
             RumorEvent::Rumor(rumor) => PrintedEvent::Rumor(rumor),
             RumorEvent::Gap(gap) => PrintedEvent::Gap(gap),
             RumorEvent::Missed(count) => PrintedEvent::Missed(*count),
@@ -170,7 +173,9 @@ impl NodeLoop {
 
     /// Prints a message, and replies to a request with its own bytes.
     fn on_message(&mut self, message: &Message) {
-        self.printer.print(&PrintedEvent::Message(message));
+        if self.prints_messages {
+            self.printer.print(&PrintedEvent::Message(message));
+        }
         self.supervisor.hooks.mirror(message);
         if message.question.is_some() {
             // The endpoint counts a reply that it drops; the peer may repeat its request.
@@ -192,8 +197,10 @@ impl NodeLoop {
         if !self.has_joined {
             notifier.status("listening, and joining the cluster");
         } else if notifier.is_enabled() {
-            let members = self.node.gossip().members();
-            let count = |status| members.iter().filter(|it| it.standing == status).count();
+            let members = self.node.operator().metrics().members;
+            let count = |status| {
+                members.iter().find(|(of, _)| *of == status).map_or(0, |(_, count)| *count)
+            };
             let [alive, suspected, failed] =
                 [MemberStatus::Alive, MemberStatus::Suspected, MemberStatus::Failed].map(count);
             let status =

@@ -38,6 +38,9 @@ pub(crate) struct Args {
     /// Print JSON objects, one in each line
     #[arg(long)]
     pub(super) json: bool,
+    /// Print no rumors and messages, so that a log holds no payloads
+    #[arg(long)]
+    pub(super) no_messages: bool,
     #[command(flatten)]
     key_flags: KeyFlags,
 }

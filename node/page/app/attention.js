@@ -2,7 +2,7 @@
 
 import { Alerts } from "./alerts.js";
 import { bytes, count, duration, label, millis, plain } from "./format.js";
-import { byName, isLive, isSlow, medianRoundTrip } from "./model.js";
+import { byName, isFormer, isLive, isSlow, medianRoundTrip } from "./model.js";
 
 /** @import { Member, Process, Status, Topic, View } from "./model.js" */
 
@@ -84,7 +84,7 @@ function uplinkProblems(process) {
  */
 function sourceProblems(status) {
   const failing = (status?.sources ?? []).filter((it) => it.problem !== null);
-  return failing.map((it) => ({ level: "warn", text: `Discovery by ${plain(it.source, 80)} has a problem.`, advice: plain(it.problem ?? "") }));
+  return failing.map((it) => ({ level: "warn", text: `Discovery by ${plain(it.source, 80)} has a problem.`, advice: plain(it.problem ?? ""), explains: ["RumormillSourceFailing"] }));
 }
 
 /**
@@ -96,6 +96,7 @@ function sourceProblems(status) {
 export function reason(member, nameOf) {
   const reporter = member.reported_by ? `reported by ${nameOf(member.reported_by)}` : "";
   if (member.standing === "left") return "it has left the cluster";
+  if (member.standing === "replaced") return "it has failed, and another node has taken over its name";
   if (member.self || member.reachable === true) return reporter;
   const failures = member.failures.map((it) => `${plain(it.address)}: ${plain(it.reason)}`);
   const refused = member.refused ? "it refuses this node" : "";
@@ -108,7 +109,7 @@ export function reason(member, nameOf) {
  * @returns {Problem[]}
  */
 function partition(views) {
-  const members = others(views[0]).filter((it) => it.standing !== "left");
+  const members = others(views[0]).filter((it) => !isFormer(it));
   const lost = members.filter((it) => it.standing !== "alive" || it.reachable === false);
   if (lost.length < 2 || lost.length * 3 < members.length) return [];
   const part = `${count(lost.length)} of ${count(members.length)} other members`;

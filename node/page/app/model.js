@@ -6,7 +6,8 @@ import { compareNames, plain } from "./format.js";
  * @typedef {object} Member
  * @property {string} node
  * @property {string} name
- * @property {"alive" | "suspected" | "failed" | "left"} standing
+ * @property {"alive" | "suspected" | "failed" | "left" | "replaced"} standing only the page has the last one: see `view`
+ * @property {string} [replaced_by]
  * @property {boolean} self
  * @property {string[]} addresses
  * @property {string[] | null} [advertised]
@@ -73,6 +74,7 @@ import { compareNames, plain } from "./format.js";
  * @property {number | null} cpu_seconds
  * @property {number | null} resident_memory_bytes
  * @property {Reload | null} last_reload
+ * @property {boolean} [read_only]
  * @property {{ attached: boolean, problem: string | null } | null} [uplink]
  */
 
@@ -131,12 +133,23 @@ import { compareNames, plain } from "./format.js";
  */
 
 /**
+ * Returns the view of a node. A failed member whose name another node has taken over counts as replaced.
  * @param {Member[]} members
  * @returns {View}
  */
 export function view(members) {
   const own = members.find((member) => member.self);
-  return { node: own?.node ?? "", members: new Map(members.map((member) => [member.node, member])) };
+  const shown = members.map((member) => (member.replaced_by ? { ...member, standing: /** @type {const} */ ("replaced") } : member));
+  return { node: own?.node ?? "", members: new Map(shown.map((member) => [member.node, member])) };
+}
+
+/**
+ * Whether the cluster no longer expects the member: it has left, or was replaced.
+ * @param {Member} member
+ * @returns {boolean}
+ */
+export function isFormer(member) {
+  return member.standing === "left" || member.standing === "replaced";
 }
 
 /**

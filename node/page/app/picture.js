@@ -131,7 +131,7 @@ export function draw(svg, views) {
   if (svg.childElementCount === 0) svg.append(group("scale"), group("lines"), group("dots"), group("texts"));
   const [ringGroup, lineGroup, dotGroup, textGroup] = svg.children;
   if (ringGroup === undefined || lineGroup === undefined || dotGroup === undefined || textGroup === undefined) return true;
-  const members = [...own.members.values()].filter((member) => !member.self);
+  const members = [...own.members.values()].filter((member) => !member.self && member.standing !== "replaced");
   const scale = scaleOf(members);
   const all = places(members, scale);
   const rings = Array.from({ length: scale.high - scale.low + 1 }, (_, index) => 10 ** (scale.low + index));

@@ -81,6 +81,11 @@ class Parser {
    */
   #call(name) {
     if (name === "time") return (source) => source.time;
+    if (name === "timestamp") {
+      const inner = this.expression(0);
+      // The page evaluates each scrape at its own time.
+      return (source) => vector(inner(source)).map(({ labels }) => ({ labels, value: source.time }));
+    }
     if (name !== "increase" && name !== "rate") throw unknown(`${name}()`);
     const metric = this.#next();
     const select = this.#selector(metric);

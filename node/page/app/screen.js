@@ -3,7 +3,7 @@
 import { names, problems } from "./attention.js";
 import { byId, update } from "./elements.js";
 import { byteRate, bytes, clock, count, duration, label, millis, plain, rate } from "./format.js";
-import { medianRoundTrip } from "./model.js";
+import { isFormer, medianRoundTrip } from "./model.js";
 import { draw } from "./picture.js";
 import { showHistory } from "./rates.js";
 import { setAttribute, setText, showRows } from "./rows.js";
@@ -45,14 +45,14 @@ export function showProblems(state) {
 /**
  * @param {State} state
  */
-function showHead({ status, process, isNode }) {
+function showHead({ status, process, isNode, mayChange }) {
   const title = isNode ? plain(status?.cluster ?? "", 80) : "Broker";
   setText(byId("title"), title === "" ? "rumormill" : title);
   const node = status === null ? "" : `as ${label(status.name, status.node)} sees it`;
   const version = process === null ? "" : `rumormill ${plain(process.version, 40)}`;
   setText(byId("subtitle"), [node, version].filter((it) => it !== "").join(" · "));
-  byId("reload").hidden = false;
-  byId("leave").hidden = false;
+  byId("reload").hidden = !mayChange;
+  byId("leave").hidden = !mayChange;
   setText(byId("leave"), isNode ? "Leave…" : "Stop…");
 }
 
@@ -61,7 +61,7 @@ function showHead({ status, process, isNode }) {
  */
 function showFigures({ views, process, topics, rates, hasBroker, isNode }) {
   const members = [...(views[0]?.members.values() ?? [])];
-  const known = members.filter((it) => it.standing !== "left");
+  const known = members.filter((it) => !isFormer(it));
   const alive = known.filter((it) => it.standing === "alive");
   const withHistory = (/** @type {string} */ name, /** @type {string} */ counter, format = rate) => ({ name, value: format(rates.of(counter)), history: rates.history(counter) });
   const reload = process?.last_reload;
@@ -133,12 +133,12 @@ function setTextWithCode(element, text) {
  * @param {State} state
  * @param {Choice} choice
  */
-function showMembers({ views: [own], isNode }, choice) {
+function showMembers({ views: [own], isNode, mayChange }, choice) {
   byId("members").hidden = !isNode;
   if (own === undefined || !isNode) return;
   const hasTags = [...own.members.values()].some((member) => 0 < Object.keys(member.tags ?? {}).length);
   byId("members").classList.toggle("untagged", !hasTags);
-  const { rows, found } = memberRows(own, choice.find, choice.order, choice.max);
+  const { rows, found } = memberRows(own, choice, mayChange);
   showTable("members", rows, found, own.members.size);
 }
 

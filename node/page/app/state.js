@@ -42,6 +42,11 @@ export class State {
     return this.process?.kind !== "broker";
   }
 
+  /** Whether the token allows more than reading. */
+  get mayChange() {
+    return this.process?.read_only !== true;
+  }
+
   /** Forgets what only a restart changes. */
   reconnected() {
     this.hasBroker = true;

@@ -2,7 +2,7 @@
 
 import { names, reason } from "./attention.js";
 import { byteRate, bytes, compareNames, count, duration, label, millis, plain, rate, words } from "./format.js";
-import { addressesOf, byName, isFound, isLive, isSlow, medianRoundTrip, stateOf, tagsOf } from "./model.js";
+import { addressesOf, byName, isFormer, isFound, isLive, isSlow, medianRoundTrip, stateOf, tagsOf } from "./model.js";
 
 /** @import { Conn, Member, Status, Topic, View } from "./model.js" */
 /** @import { Rates } from "./rates.js" */
@@ -11,32 +11,32 @@ import { addressesOf, byName, isFound, isLive, isSlow, medianRoundTrip, stateOf,
 /**
  * Returns the members that match a text, in an order, as rows.
  * @param {View} view
- * @param {string} find
- * @param {string} order
- * @param {number} max
+ * @param {{ find: string, order: string, max: number }} choice
+ * @param {boolean} mayChange
  * @returns {{ rows: Row[], found: number }}
  */
-export function memberRows(view, find, order, max) {
+export function memberRows(view, { find, order, max }, mayChange) {
   const all = [...view.members.values()];
   const members = all.filter((member) => isFound(member, find));
   const median = medianRoundTrip(all);
   members.sort(memberOrder(order, median));
   const nameOf = names(view);
-  return { rows: members.slice(0, max).map((it) => memberRow(it, median, nameOf)), found: members.length };
+  return { rows: members.slice(0, max).map((it) => memberRow(it, median, nameOf, mayChange)), found: members.length };
 }
 
 /**
  * @param {Member} member
  * @param {number | null} median
  * @param {(node: string) => string} nameOf
+ * @param {boolean} mayChange
  * @returns {Row}
  */
-function memberRow(member, median, nameOf) {
+function memberRow(member, median, nameOf, mayChange) {
   const isLost = isLive(member) && member.reachable === false;
   const reached = member.through === null ? (member.transport ?? "") : `through ${nameOf(member.through)}`;
   const how = member.self ? "this node" : isLost ? "not reached" : reached;
   const why = reason(member, nameOf);
-  const isGone = member.standing === "failed" || member.standing === "left";
+  const isGone = !isLive(member);
   const addresses = addressesOf(member).map((it) => plain(it));
   const tags = tagsOf(member).map((it) => plain(it, 80));
   return {
@@ -51,7 +51,7 @@ function memberRow(member, median, nameOf) {
       { text: duration(member.silent_seconds), look: "number wide" },
       { text: addresses.join("  "), look: "addresses", title: addresses.join("\n") },
       { text: tags.join("  "), look: "tags", title: tags.join("\n") },
-      isGone ? { text: "Forget…", look: "action", action: "forget" } : { text: "", look: "action" },
+      isGone && mayChange ? { text: "Forget…", look: "action", action: "forget" } : { text: "", look: "action" },
     ],
   };
 }
@@ -63,7 +63,7 @@ function memberRow(member, median, nameOf) {
  */
 function memberOrder(order, median) {
   const rank = (/** @type {Member} */ it) => {
-    if (it.standing === "left") return 5;
+    if (isFormer(it)) return 5;
     if (it.standing === "failed" || (isLive(it) && it.reachable === false)) return 0;
     if (it.standing === "suspected") return 1;
     return isSlow(it, median) || it.through !== null ? 2 : it.self ? 3 : 4;

@@ -75,13 +75,16 @@ test("a loss needs attention until the page has seen none for the range of its r
   assert.deepEqual(texts(12, 2), [`${start} 2 in 12 min.`], "the process has started again");
 });
 
-test("probes that were dropped at some time are no alarm, and a failed member explains them", () => {
+test("dropped probes count only while a member is out of reach, which then explains them", () => {
   const alerts = new Alerts(parseRules(FILE));
-  alerts.record('rumormill_messages_dropped_total{class="control",reason="unreachable"} 19\n', TARGET, NOW);
+  const dropped = 'rumormill_messages_dropped_total{class="control",reason="unreachable"} 19\n';
   const listed = (/** @type {Member[]} */ members) => {
     const all = problems({ views: [view(members)], status: null, process: null, topics: [], alerts });
     return all.map((problem) => `${problem.level}: ${problem.text}`);
   };
+  alerts.record(`${dropped}rumormill_members_unreachable{routes="all"} 0\n`, TARGET, NOW);
+  assert.deepEqual(listed([member(0)]), []);
+  alerts.record(`${dropped}rumormill_members_unreachable{routes="all"} 1\n`, TARGET, NOW);
   assert.deepEqual(listed([member(0)]), ["warn: alice drops messages to a member that it cannot reach: 19 since it started."]);
   assert.deepEqual(listed([member(0), member(1, { standing: "failed" })]), ["bad: member-1 failed 1 h ago."]);
 });
@@ -115,6 +118,7 @@ test("expressions mean what they mean in Prometheus", () => {
     ["a unless b", [6]],
     ["a and on (n) b", [2, 6]],
     ["rate(a[2s])", [1, 3]],
+    ["a - timestamp(a)", [1, 5]],
   ]);
   for (const [text, expected] of cases) {
     const result = compile(text).evaluate({ time: 1, samples, increases: samples });

@@ -70,6 +70,8 @@ export class Mock {
   topics = () => null;
   /** @type {string | null} */
   token = null;
+  /** Whether the token can only read. */
+  isReadOnly = false;
   /** @type {{ applied: boolean, at_ms: number, changed: null, problem: string | null } | null} */
   lastReload = null;
   /** The refusals of GET /status. */
@@ -203,7 +205,7 @@ export class Mock {
       case "/conns":
         return [{ conn: "tcp://10.0.0.9:1234", silent_seconds: 1, subscriptions: 2, waiting_bytes: 1000 }];
       case "/process":
-        return { kind: "node", last_reload: this.lastReload, ...process };
+        return { kind: "node", last_reload: this.lastReload, read_only: this.isReadOnly || undefined, ...process };
       case "/status":
         return {
           ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", rumors_lost: 0, join_attempts: this.joinAttempts },

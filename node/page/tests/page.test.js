@@ -88,6 +88,30 @@ test("a change is made only once it is confirmed", { skip: SKIP }, async () => {
   await mock.stop();
 });
 
+test("a token that can only read is offered no change", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  mock.isReadOnly = true;
+  mock.members = [member(0), member(1, { standing: "failed", tags: { role: "db" } })];
+  const { page } = await open(browser, await mock.start());
+  await page.locator("#members-rows tr").filter({ hasText: /failed.*role=db/ }).waitFor();
+  assert.equal(await page.getByRole("button", { name: /Forget|Leave|Reload/ }).count(), 0);
+  await page.close();
+  await mock.stop();
+});
+
+test("a replaced member is listed, and is neither missed nor counted", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  const replaced = (/** @type {number} */ index) => member(index + 2, { name: `member-${index}`, standing: "failed", reachable: false, replaced_by: member(index).node });
+  mock.members = [member(0), member(1), member(2), replaced(1), replaced(2)];
+  const { page } = await open(browser, await mock.start());
+  await page.locator("#members-rows tr").filter({ hasText: "member-2replaced" }).waitFor();
+  await page.locator("#figures").getByText("3 of 3").waitFor();
+  await page.locator("#attention li").filter({ hasText: "Nothing." }).waitFor();
+  await page.getByRole("img", { name: /^2 of 2 other members are alive/ }).waitFor();
+  await page.close();
+  await mock.stop();
+});
+
 test("the page asks for the token, and again if it is wrong", { skip: SKIP }, async () => {
   const mock = new Mock();
   mock.token = "0123456789abcdef";

@@ -34,12 +34,16 @@ pub(crate) fn bytes_response(
     body_response(status, content_type, Full::new(bytes.into()).boxed_unsync())
 }
 
+/// Returns a response whose lines of JSON come one by one. The header keeps nginx from holding them back.
+pub(crate) fn stream_response(lines: Body) -> Response<Body> {
+    let mut response = body_response(StatusCode::OK, "application/x-ndjson", lines);
+    let buffering = HeaderName::from_static("x-accel-buffering");
+    response.headers_mut().insert(buffering, HeaderValue::from_static("no"));
+    response
+}
+
 /// Returns a response with any body.
-pub(crate) fn body_response(
-    status: StatusCode,
-    content_type: &'static str,
-    body: Body,
-) -> Response<Body> {
+fn body_response(status: StatusCode, content_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let headers = response.headers_mut();

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
     time::SystemTime,
 };
 
@@ -65,9 +66,19 @@ pub(super) enum Source {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position([u64; 3]);
 
-/// The last report about each suspected or failed member: its id, and that of the reporter.
+/// The last report about each suspected or failed member, by its id.
 #[derive(Clone, Debug, Default)]
-pub(super) struct StatusReports(BTreeMap<NodeId, NodeId>);
+pub(super) struct StatusReports(BTreeMap<NodeId, Report>);
+
+/// The tags of a member.
+pub(super) type Tags = Arc<BTreeMap<String, String>>;
+
+#[derive(Clone, Debug)]
+struct Report {
+    by: NodeId,
+    /// The node drops the state of a failed member, but an operator wants to know what it was for.
+    tags: Tags,
+}
 
 /// The last events of a source.
 #[derive(Debug, Default)]
@@ -102,6 +113,15 @@ impl EventLog {
             && (queue.entries.len() > MAX_ENTRIES || queue.bytes > MAX_BYTES)
         {
             queue.evict();
+        }
+    }
+
+    /// Keeps the tags of a member that was just reported, and drops the reports of members that are not
+    /// known any more.
+    pub(super) fn keep_tags(&mut self, of: NodeId, tags: Tags, is_known: impl Fn(NodeId) -> bool) {
+        self.reports.0.retain(|node, _| is_known(*node));
+        if let Some(report) = self.reports.0.get_mut(&of) {
+            report.tags = tags;
         }
     }
 
@@ -226,7 +246,7 @@ impl StatusReports {
             Event::Suspected { node, by } | Event::Failed { node, by }
                 if self.0.len() < MAX_REPORTS || self.0.contains_key(node) =>
             {
-                self.0.insert(*node, *by);
+                self.0.insert(*node, Report { by: *by, tags: self.tags(*node) });
             }
             Event::Joined(node)
             | Event::Cleared(node)
@@ -240,7 +260,12 @@ impl StatusReports {
 
     /// Returns the member that has reported this one.
     pub(super) fn reporter(&self, of: NodeId) -> Option<NodeId> {
-        self.0.get(&of).copied()
+        self.0.get(&of).map(|report| report.by)
+    }
+
+    /// Returns the tags that a member had when it was reported.
+    pub(super) fn tags(&self, of: NodeId) -> Tags {
+        self.0.get(&of).map(|report| report.tags.clone()).unwrap_or_default()
     }
 }
 

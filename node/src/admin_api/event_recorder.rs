@@ -9,11 +9,15 @@ use tokio::sync::{
     watch,
 };
 
-use super::event_log::{EventLog, KnownMember, LoggedEvent, LoggedKind, Source};
-use crate::admin::server::MirroredMessage;
+use super::{
+    event_log::{EventLog, KnownMember, LoggedEvent, LoggedKind, Source, Tags},
+    members_json::tags_of,
+};
+use crate::{admin::server::MirroredMessage, member_lookup::find, node::WeakNode};
 
 /// Records the events of a node, from its start until it has left or the admin server stops.
 pub(super) struct EventRecorder<F> {
+    pub(super) node: WeakNode,
     pub(super) log: watch::Sender<EventLog>,
     pub(super) events: broadcast::Receiver<Event>,
     pub(super) rumors: RumorReceiver,
@@ -54,9 +58,28 @@ impl<F: Fn() -> Vec<MemberInfo>> MemberLookup<F> {
 impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
     pub(super) async fn run(mut self) {
         while let Some(what) = self.next().await {
+            let tags = self.reported_tags(&what);
             let event = LoggedEvent { at: SystemTime::now(), what };
-            self.log.send_modify(|log| log.push(event));
+            self.log.send_modify(|log| {
+                log.push(event);
+                if let Some((of, tags)) = tags {
+                    log.keep_tags(of, tags, |node| find(&self.members.fetched, node).is_some());
+                }
+            });
         }
+    }
+
+    /// Returns the member that an event reports as suspected or failed, if its tags are still known.
+    fn reported_tags(&self, what: &LoggedKind) -> Option<(NodeId, Tags)> {
+        let LoggedKind::Member {
+            event: Event::Suspected { node, .. } | Event::Failed { node, .. },
+            ..
+        } = what
+        else {
+            return None;
+        };
+        let state = self.node.upgrade()?.state().known_state(*node)?;
+        Some((*node, tags_of(Some(&state)).into()))
     }
 
     /// Waits for the next event. What was queued before the end is returned before `None`.

@@ -8,10 +8,12 @@ use rumormill_state::MemberState;
 use rumormill_transport_api::{Addr, HostPort, NodeId};
 use tokio::sync::watch;
 
-use super::event_log::EventLog;
+use super::event_log::{EventLog, Tags};
 use crate::{
     Node,
     json::{AddressFailure, Member, Payload, texts},
+    member_lookup::is_reachable,
+    node::replaced::successors,
 };
 
 /// How the node reaches a member, and for how long the member has had its status.
@@ -22,12 +24,14 @@ pub(super) struct MemberReach {
     pub(super) status_age: Option<Duration>,
     /// The member that has reported the suspicion or the failure of this one.
     pub(super) reported_by: Option<NodeId>,
+    /// Its tags at the time of that report.
+    pub(super) last_tags: Tags,
 }
 
 impl MemberReach {
     pub(super) fn of(node: &Node, member: NodeId) -> Self {
         let peer = node.endpoint().peer_status(member);
-        Self { peer, status_age: node.gossip().status_since(member), reported_by: None }
+        Self { peer, status_age: node.gossip().status_since(member), ..Self::default() }
     }
 }
 
@@ -35,7 +39,11 @@ impl MemberReach {
 pub(super) fn of_node(node: &Node, log: &watch::Receiver<EventLog>) -> Vec<Member> {
     // Copied, so that no event has to wait.
     let reports = log.borrow().reports().clone();
-    let reach = |id| MemberReach { reported_by: reports.reporter(id), ..MemberReach::of(node, id) };
+    let reach = |id| MemberReach {
+        reported_by: reports.reporter(id),
+        last_tags: reports.tags(id),
+        ..MemberReach::of(node, id)
+    };
     members(node, &node.gossip().members(), reach)
 }
 
@@ -54,12 +62,19 @@ pub(super) fn members(
         advertised: Some(texts(&node.operator().advertised())),
         ..Member::default()
     };
-    let with_state = |id, row| {
-        let state = node.state().known_state(id);
-        let tags = tags_of(state.as_ref());
-        Member { tags, readiness: state.map(|state| state.readiness().to_string()), ..row }
+    let with_state = |id, row| match node.state().known_state(id) {
+        Some(state) => Member {
+            tags: tags_of(Some(&state)),
+            readiness: Some(state.readiness().to_string()),
+            ..row
+        },
+        None => row,
     };
-    let other = |other: &MemberInfo| with_state(other.node, member(other, &reach(other.node)));
+    let successors = successors(node, others);
+    let other = |other: &MemberInfo| {
+        let replaced_by = successors.get(&other.node).map(ToString::to_string);
+        with_state(other.node, Member { replaced_by, ..member(other, &reach(other.node)) })
+    };
     let mut rows: Vec<_> = others.iter().map(other).collect();
     rows.insert(others.partition_point(|other| other.node < node.id()), with_state(node.id(), own));
     rows
@@ -120,12 +135,13 @@ fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
         addresses: texts(&member.addresses),
         advertised: None,
         metadata: member.metadata.as_deref().map(Payload::new),
-        tags: BTreeMap::new(),
+        tags: BTreeMap::clone(&reach.last_tags),
         readiness: None,
         started_ms: Some(member.version.epoch),
         version: Some(member.version.n.into()),
         status_seconds: seconds(reach.status_age),
         reported_by: reach.reported_by.map(|node| node.to_string()),
+        replaced_by: None,
         reachable: is_reachable(member, &peer),
         transport: route.map(|route| route.scheme().into()),
         route: route.map(ToString::to_string),
@@ -134,16 +150,5 @@ fn member(member: &MemberInfo, reach: &MemberReach) -> Member {
         silent_seconds: seconds(peer.last_heard),
         refused: Some(peer.is_refused),
         failures: peer.failures.iter().map(failure).collect(),
-    }
-}
-
-/// Whether a conn to the member is open. Without one it is known only if no address leads to the
-/// member: those that were not needed yet may do so.
-fn is_reachable(member: &MemberInfo, peer: &PeerStatus) -> Option<bool> {
-    let has_failed = |addr| peer.failures.iter().any(|(failed, _)| failed == addr);
-    if peer.route.is_some() {
-        Some(true)
-    } else {
-        member.addresses.iter().all(has_failed).then_some(false)
     }
 }

@@ -9,7 +9,7 @@ use super::members_json::{MemberReach, count_unreachable, member_status, own_add
 use crate::{
     json::{self, texts},
     metrics::snake,
-    node::{JoinAttempt, Metrics, Node, SourceStatus},
+    node::{JoinAttempt, Metrics, Node, SourceStatus, replaced::successors},
 };
 
 /// The node.
@@ -30,14 +30,16 @@ pub(super) fn node(node: &Node) -> json::NodeInfo {
 /// The node, the number of members by status, and what became of messages.
 pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let operator = node.operator();
-    let members = metrics.members.iter();
+    let others = node.gossip().members();
+    let replaced = Some(successors(node, &others).len() as u64).filter(|count| *count > 0);
+    let members =
+        metrics.members.iter().map(|(status, count)| (member_status(*status), *count as u64));
     let classes = ["control", "gossip", "bulk"].into_iter().zip(&metrics.endpoint.classes);
     let transports = metrics.endpoint.carriers.iter();
     json::Status {
         info: self::node(node),
-        members: members.map(|(status, count)| (member_status(*status), *count as u64)).collect(),
-        unreachable: count_unreachable(&node.gossip().members(), |id| MemberReach::of(node, id))
-            as u64,
+        members: members.chain(replaced.map(|count| ("replaced".into(), count))).collect(),
+        unreachable: count_unreachable(&others, |id| MemberReach::of(node, id)) as u64,
         messages: classes.map(|(name, class)| (name.into(), messages(class))).collect(),
         transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),
         rejected: total(&metrics.endpoint.rejected),

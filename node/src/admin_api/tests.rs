@@ -132,7 +132,11 @@ fn reach(id: NodeId) -> MemberReach {
         }
         _ => peer.failures = vec![(addr("tcp://10.0.0.1:7946"), "refused".into())],
     }
-    MemberReach { peer: Some(peer), status_age: Some(Duration::from_secs(60)), reported_by: None }
+    MemberReach {
+        peer: Some(peer),
+        status_age: Some(Duration::from_secs(60)),
+        ..MemberReach::default()
+    }
 }
 
 /// Returns the response to `/members` of a node that has these made-up members.

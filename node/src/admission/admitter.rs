@@ -41,6 +41,8 @@ pub(crate) struct Admitter {
     revocations_file: Option<PathBuf>,
     /// Held while files are written, and from reading the ledger to writing it.
     disk: Mutex<()>,
+    /// The lifetime of this node's ticket in seconds, once an issuer has shown it.
+    learned_lifetime: Mutex<Option<u64>>,
 }
 
 /// What the configuration says of admission.
@@ -66,6 +68,7 @@ impl Admitter {
             revoked_changed: Notify::new(),
             revocations_file: state_dir.map(|dir| dir.revocations_file()),
             disk: Mutex::default(),
+            learned_lifetime: Mutex::default(),
         };
         // By the endpoint's clock, which may be simulated.
         if let Some(ticket) = admitter.self_issued_ticket() {
@@ -105,6 +108,13 @@ impl Admitter {
     pub(crate) fn own_ticket(&self) -> Option<Ticket> {
         self.policy().tickets()?;
         Ticket::unverified(&self.endpoint.ticket()).ok().map(|(ticket, _)| ticket)
+    }
+
+    /// The lifetime of that ticket in seconds: as its issuer has shown it, or else the configured one.
+    pub(crate) fn own_lifetime(&self) -> Option<u64> {
+        self.own_ticket()?;
+        let learned = *self.learned_lifetime.lock();
+        Some(learned.unwrap_or_else(|| self.policy().lifetime))
     }
 
     pub(crate) fn revoked_count(&self) -> usize {

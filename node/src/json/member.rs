@@ -28,7 +28,8 @@ pub struct Member {
     pub advertised: Option<Vec<String>>,
     /// Its metadata, once they are known.
     pub metadata: Option<Payload>,
-    /// Its tags; none if it is not live, or they have not arrived yet.
+    /// Its tags; none if it has left, or they have not arrived. A failed member has those that this node
+    /// saw last.
     pub tags: BTreeMap<String, String>,
     /// `starting`, `ready` or `draining`, if its state is known.
     pub readiness: Option<String>,
@@ -40,6 +41,9 @@ pub struct Member {
     pub status_seconds: Option<f64>,
     /// The member that has reported it as suspected or failed.
     pub reported_by: Option<String>,
+    /// For a failed member, the node that has taken over its name. The field is missing if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
     /// True if a connection is open, false if all of its addresses have failed, and otherwise not
     /// known.
     pub reachable: Option<bool>,

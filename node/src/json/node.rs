@@ -38,7 +38,8 @@ pub struct Status {
     /// The node.
     #[serde(flatten)]
     pub info: NodeInfo,
-    /// The number of other members that are `alive`, `suspected`, `failed` and `left`.
+    /// The number of other members that are `alive`, `suspected`, `failed` and `left`. Failed ones
+    /// whose name another node has taken over count as `replaced`, which is missing if there are none.
     pub members: BTreeMap<String, u64>,
     /// The number of live members that the node cannot reach.
     pub unreachable: u64,

@@ -34,6 +34,9 @@ pub struct Process {
     /// The uplink of its broker. The field is missing if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uplink: Option<Uplink>,
+    /// True if the token of this request can only read. Otherwise the field is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<bool>,
 }
 
 /// What a reload has changed, or why it was refused, as far as the program has recorded it.

@@ -21,7 +21,8 @@ pub struct Metrics {
     pub unsent: u64,
     /// The pool of conns for raw requests.
     pub pool: pool::Snapshot,
-    /// The number of other members with each status.
+    /// The number of other members with each status. A failed member whose name another node has taken
+    /// over is not counted.
     pub members: [(MemberStatus, usize); 4],
 }
 
@@ -29,6 +30,7 @@ pub struct Metrics {
 #[derive(Debug, Default)]
 pub(crate) struct AdmissionMetrics {
     pub(crate) ticket_expires: Option<Timestamp>,
+    pub(crate) ticket_lifetime: Option<u64>,
     pub(crate) certificate_expires: Option<Timestamp>,
     pub(crate) revoked: Option<usize>,
 }
@@ -36,7 +38,7 @@ pub(crate) struct AdmissionMetrics {
 pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
     /// Always 1; the label is the version of the node.
     Gauge "rumormill_build_info" ["version"] => VERSION;
-    /// Other known members, by status.
+    /// Other known members, by status. Replaced ones are not counted.
     Gauge "rumormill_members" ["standing"] => by_variant(node.members);
     /// Messages that were accepted for sending. Each is carried, uncertain, dropped or in flight.
     Counter "rumormill_messages_sent_total" ["class"] => by_class(node, |class| class.sent);
@@ -192,6 +194,8 @@ pub(crate) const STATE: &[Family<rumormill_state::Stats>] = families! { |stats|
 pub(crate) const ADMISSION: &[Family<AdmissionMetrics>] = families! { |admission|
     /// When the ticket of the node ends, in seconds since 1970; no sample if it has none.
     Gauge "rumormill_ticket_expiry_timestamp_seconds" => admission.ticket_expires.map(|end| end.0);
+    /// The lifetime of that ticket. The node renews it when half of this is left.
+    Gauge "rumormill_ticket_lifetime_seconds" => admission.ticket_lifetime;
     /// When the certificate of the broker ends, or an earlier one of its chain; no sample if it has none.
     Gauge "rumormill_certificate_expiry_timestamp_seconds" => admission.certificate_expires.map(|end| end.0);
     /// Revocations that the node knows. All members have the same number within seconds.
@@ -199,14 +203,14 @@ pub(crate) const ADMISSION: &[Family<AdmissionMetrics>] = families! { |admission
 };
 
 impl Metrics {
-    pub(crate) fn of(endpoint: &Endpoint, gossip: &Gossip) -> Self {
+    pub(crate) fn of(endpoint: &Endpoint, gossip: &Gossip, members: &[MemberInfo]) -> Self {
         Self {
             node: endpoint.node(),
             endpoint: endpoint.snapshot(),
             gossip: gossip.counters(),
             unsent: gossip.unsent(),
             pool: endpoint.pool().snapshot(),
-            members: gossip.read_members(count_by_status),
+            members: count_by_status(members),
         }
     }
 

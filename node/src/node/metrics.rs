@@ -1,6 +1,9 @@
 //! The page of a node's metrics, and the reference of all metrics.
 
-use super::Node;
+use super::{
+    Node,
+    health::{HEALTH, Health},
+};
 use crate::metrics::{
     ADMISSION, AdmissionMetrics, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page, reference_rows,
 };
@@ -10,6 +13,7 @@ pub fn metrics_reference() -> String {
     [
         HEAD,
         &reference_rows(NODE),
+        &reference_rows(HEALTH),
         &reference_rows(BROADCAST),
         &reference_rows(PROTOCOLS),
         &reference_rows(STATE),
@@ -30,10 +34,12 @@ pub(super) fn node_page(node: &Node) -> String {
     let operator = node.operator();
     let admission = AdmissionMetrics {
         ticket_expires: operator.ticket_expires(),
+        ticket_lifetime: node.0.admitter.own_lifetime(),
         certificate_expires: operator.certificate_expires(),
         revoked: Some(node.0.admitter.revoked_count()),
     };
     operator.metrics().prometheus()
+        + &page(HEALTH, &Health::of(node))
         + &page(BROADCAST, &node.0.gossip.broadcast_counters())
         + &page(PROTOCOLS, &node.0.protocols.stats())
         + &page(STATE, &node.0.state.stats())

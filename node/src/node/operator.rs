@@ -218,7 +218,10 @@ impl Operator<'_> {
 impl Operator<'_> {
     /// The metrics of the node at this moment. [`Node::prometheus`] returns them as text, and further ones.
     pub fn metrics(self) -> Metrics {
-        Metrics::of(&self.inner().endpoint, &self.inner().gossip)
+        let mut members = self.inner().gossip.members();
+        let replaced = super::replaced::successors(self.0, &members);
+        members.retain(|member| !replaced.contains_key(&member.node));
+        Metrics::of(&self.inner().endpoint, &self.inner().gossip, &members)
     }
 
     /// The path of the Unix socket that the node's admin API has made; `None` if there is none, or

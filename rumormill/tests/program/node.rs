@@ -6,6 +6,7 @@ mod admin_socket;
 mod crash_restart;
 mod invalid_config;
 mod reload;
+mod replacement;
 mod sd_notify;
 mod stalled_output;
 

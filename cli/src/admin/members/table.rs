@@ -38,7 +38,7 @@ pub(super) fn tag_table(members: &[&Member], style: Style) -> Vec<String> {
     let rows = members.iter().map(|member| {
         let tags: Vec<_> =
             member.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let status = escape(&member.status) + if member.is_self { "*" } else { "" };
+        let status = status_of(member) + if member.is_self { "*" } else { "" };
         let readiness = escape(member.readiness.as_deref().unwrap_or_default());
         [status, style.id(&member.node), escape(&member.name), readiness, escape(&tags.join(","))]
             .map(or_dash)
@@ -88,7 +88,7 @@ impl Row {
             (Reach::Unknown, _) => String::new(),
         };
         let cells = [
-            escape(&member.status) + mark,
+            status_of(member) + mark,
             escape(&member.node),
             escape(&member.name),
             reached,
@@ -118,6 +118,10 @@ impl Row {
             format!("{member} cannot be reached: {}", self.reasons)
         }
     }
+}
+
+fn status_of(member: &Member) -> String {
+    if member.replaced_by.is_some() { "replaced".into() } else { escape(&member.status) }
 }
 
 /// Formats why addresses do not lead to a member.

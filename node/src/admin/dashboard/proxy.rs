@@ -25,7 +25,7 @@ use crate::admin::{
     conns::{Ingress, RequestHandler},
     counters::AdminCounters,
     page,
-    response::{Body, HttpError, body_response, bytes_response, json_response},
+    response::{Body, HttpError, bytes_response, json_response, stream_response},
 };
 
 /// Answers the requests of the page: with its own files, and with what the admin API answers.
@@ -86,7 +86,7 @@ impl Proxy {
         if path == "/events" {
             let lines = self.client.follow(&format!("{path}?{query}")).await.map_err(failure)?;
             let body = LineStream::new(lines).boxed_unsync();
-            return Ok(body_response(StatusCode::OK, "application/x-ndjson", body));
+            return Ok(stream_response(body));
         }
         if path == "/metrics" {
             let page = self.client.get(path).await.map_err(failure)?;

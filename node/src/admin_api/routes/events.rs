@@ -1,13 +1,12 @@
 //! The route that starts a stream of events.
 
 use http_body_util::BodyExt;
-use hyper::StatusCode;
 
 use super::{Reply, Request, messages::topic_error};
 use crate::{
     admin::{
         auth::Access,
-        response::{HttpError, body_response},
+        response::{HttpError, stream_response},
     },
     admin_api::{
         event_stream::{EventStream, FollowedTopic, StreamState},
@@ -47,9 +46,5 @@ pub(super) fn follow(mut request: Request<'_>) -> Reply {
         _permits: (permit, handler.counters.stream()),
         is_over: false,
     };
-    Ok(body_response(
-        StatusCode::OK,
-        "application/x-ndjson",
-        EventStream::new(state).boxed_unsync(),
-    ))
+    Ok(stream_response(EventStream::new(state).boxed_unsync()))
 }

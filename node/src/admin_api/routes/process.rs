@@ -12,6 +12,7 @@ use super::{Reply, Request};
 use crate::{
     admin::{
         Reload,
+        auth::Access,
         response::{HttpError, bytes_response, json_response},
         server::ReloadRecord,
     },
@@ -66,6 +67,7 @@ pub(super) fn describe(request: &Request<'_>) -> Reply {
             .map(crate::admin_api::broker_json::uplink),
         #[cfg(not(feature = "nats"))]
         uplink: None,
+        read_only: (request.grant.access == Access::Read).then_some(true),
     }))
 }
 

@@ -114,6 +114,8 @@ async fn the_read_token_changes_nothing_and_sees_no_payloads() {
     for path in ["/metrics", "/members", "/status", "/process"] {
         reader.get(path).await.unwrap();
     }
+    assert_eq!(reader.get_json("/process").await.unwrap()["read_only"], true);
+    assert_eq!(client(&node, FULL).get_json("/process").await.unwrap().get("read_only"), None);
     for path in ["/leave", "/reload", "/broadcast", "/forget?node=a", "/call?to=a&protocol=b"] {
         let refused = reader.post(path, "").await.unwrap_err();
         assert!(matches!(refused, ClientError::Refused { status: 403, .. }), "{path}: {refused}");

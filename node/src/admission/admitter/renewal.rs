@@ -54,6 +54,7 @@ impl Context {
             self.use_ticket(ticket).await;
             // The issuer may give less time than this node's own lifetime.
             let end = self.admitter.own_ticket().map_or(end, |ticket| ticket.not_after);
+            *self.admitter.learned_lifetime.lock() = Some(end.saturating_sub(now));
             renewal.not_before = now.midpoint(end);
             return info!(until = %Timestamp(end), "renewed the ticket of this node");
         }

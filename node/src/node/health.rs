@@ -1,0 +1,60 @@
+//! The gauges by which alerts tell trouble that lasts from the traces of a restart.
+
+use std::collections::BTreeMap;
+
+use super::{Node, replaced::successors};
+use crate::{
+    member_lookup::{find, is_reachable},
+    metrics::{Family, families},
+};
+
+/// The members and sources of a node at one moment.
+#[derive(Debug)]
+pub(super) struct Health {
+    replaced: usize,
+    unreachable: usize,
+    without_streams: usize,
+    /// Whether each source has a problem.
+    sources: BTreeMap<String, bool>,
+}
+
+pub(super) const HEALTH: &[Family<Health>] = families! { |health|
+    /// Failed members whose name another node has taken over. They do not count as failed.
+    Gauge "rumormill_members_replaced" => health.replaced;
+    /// Live members to which no address leads (all), or only those for datagrams (streams).
+    Gauge "rumormill_members_unreachable" ["routes"] =>
+        [("all", health.unreachable), ("streams", health.without_streams)];
+    /// 1 if the last answer of a source of addresses had a problem, otherwise 0. The label is the source
+    /// without its options.
+    Gauge "rumormill_source_failing" ["source"] =>
+        Vec::from_iter(health.sources.iter().map(|(source, is_failing)| (source, *is_failing)));
+};
+
+impl Health {
+    pub(super) fn of(node: &Node) -> Self {
+        let members = node.gossip().members();
+        let mut health = Self {
+            replaced: successors(node, &members).len(),
+            unreachable: 0,
+            without_streams: 0,
+            sources: BTreeMap::new(),
+        };
+        for peer in node.endpoint().troubled_peers() {
+            let member = find(&members, peer.node).filter(|member| member.status().is_live());
+            let Some((member, status)) = member.zip(node.endpoint().peer_status(peer.node)) else {
+                continue;
+            };
+            if is_reachable(member, &status) == Some(false) {
+                health.unreachable += 1;
+            } else if status.lacks_streams && !status.is_relayed {
+                health.without_streams += 1;
+            }
+        }
+        for status in node.operator().sources() {
+            // Options may hold credentials, and labels end up in notifications.
+            let source = status.source.split('?').next().unwrap_or_default();
+            *health.sources.entry(source.into()).or_default() |= status.problem.is_some();
+        }
+        health
+    }
+}
