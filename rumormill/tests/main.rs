@@ -2,6 +2,7 @@
 
 mod addresses;
 mod admission;
+mod alerts;
 mod builder;
 mod cut_off;
 mod dependencies;
