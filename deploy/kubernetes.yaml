@@ -4,7 +4,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 spec:
   podSelector:
@@ -25,7 +25,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 spec:
   maxUnavailable: 1
@@ -36,18 +36,17 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 data:
-  # Nodes read this file and the Secret again when Kubernetes has changed them, about a minute later.
   node.toml: |
-    listen = ["tls://0.0.0.0:7946", "udp://0.0.0.0:7946"]
+    listen = ["tcp://0.0.0.0:7946", "udp://0.0.0.0:7946"]
     discover = ["kubernetes://?service=rumormill"]
 
     [node]
@@ -58,8 +57,7 @@ data:
     secret_file = "/run/secrets/rumormill/secret"
 
     [admin]
-    # Where commands in the pod look for it.
-    socket = "/tmp/rumormill-65532/admin.sock"
+    socket = "/tmp/rumormill/admin.sock"
     # For probes and Prometheus.
     tcp = "0.0.0.0:7947"
     read_token = "/run/secrets/rumormill/token"
@@ -72,7 +70,7 @@ data:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 rules:
   - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list] }
@@ -80,35 +78,35 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: rumormill }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: "rumormill" }
 subjects:
-  - { kind: ServiceAccount, name: rumormill }
+  - { kind: ServiceAccount, name: "rumormill" }
 
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 spec:
   clusterIP: None
   # A node becomes ready by joining, so it has to be found before.
   publishNotReadyAddresses: true
-  selector: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+  selector: {"app.kubernetes.io/instance":"rumormill","app.kubernetes.io/name":"rumormill","rumormill/cluster":"9e4bd59839c2"}
   ports:
-    - { name: tls, port: 7946, protocol: TCP }
+    - { name: tcp, port: 7946, protocol: TCP }
     - { name: udp, port: 7946, protocol: UDP }
     - { name: admin, port: 7947, protocol: TCP }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: rumormill
+  name: "rumormill"
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 spec:
-  serviceName: rumormill
+  serviceName: "rumormill"
   replicas: 3
   # Nodes look for each other, in no order.
   podManagementPolicy: Parallel
@@ -116,20 +114,22 @@ spec:
     matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
+      labels: {"app.kubernetes.io/instance":"rumormill","app.kubernetes.io/name":"rumormill","rumormill/cluster":"9e4bd59839c2"}
+      annotations:
+        # The keys in that file change only with a restart.
+        checksum/config: "fc29b72928fdbdc83ab0cec290a8af3cbec3a9d7bf492e612c7ce5676e90871a"
     spec:
-      serviceAccountName: rumormill
+      serviceAccountName: "rumormill"
       enableServiceLinks: false
       # The time to drain, and more than leave.deadline.
       terminationGracePeriodSeconds: 35
       securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: "OnRootMismatch"
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
-        # The files of the Secret belong to root, and this group may read them.
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        seccompProfile: {"type":"RuntimeDefault"}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -143,11 +143,15 @@ spec:
             - node
             - --config=/etc/rumormill/node.toml
             - --json
+            - --no-messages
           env:
             - name: RUMORMILL__NODE__NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # For commands in the pod, whatever its user.
+            - name: RUMORMILL_ADMIN
+              value: /tmp/rumormill/admin.sock
           ports:
-            - { name: tls, containerPort: 7946, protocol: TCP }
+            - { name: tcp, containerPort: 7946, protocol: TCP }
             - { name: udp, containerPort: 7946, protocol: UDP }
             - { name: admin, containerPort: 7947, protocol: TCP }
           livenessProbe:
@@ -174,9 +178,9 @@ spec:
             - { name: tmp, mountPath: /tmp }
       volumes:
         - name: config
-          configMap: { name: rumormill }
+          configMap: { name: "rumormill" }
         - name: secret
-          secret: { secretName: rumormill, defaultMode: 0440 }
+          secret: { secretName: "rumormill", defaultMode: 0440 }
         # A restarted container keeps its key. A new pod is a new node with the same name.
         - name: state
           emptyDir: { medium: Memory, sizeLimit: 16Mi }

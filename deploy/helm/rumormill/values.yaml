@@ -7,18 +7,35 @@ image:
 
 replicas: 3
 
-# The name of the cluster. Empty: that of the release.
+# The name of all objects. Empty: that of the release, followed by that of this chart if it is a subchart.
+fullnameOverride: ""
+
+# The name of the cluster. Empty: that of the objects.
 cluster: ""
 
 # The Secret with the keys `secret`, from `rumormill secret`, and `token`, which may read /metrics.
-# Empty: the name of the release.
+# Empty: the name of the objects.
 secretName: ""
 
 # The address at which nodes listen, on the ports 7946 and 7947. "[::]" for IPv6.
 bind: 0.0.0.0
 
-# Further keys of the configuration, as in `log.level: debug`.
+# The transport for streams on port 7946: tcp or tls. Nodes encrypt their messages over both.
+# Empty: that of the installed release, or tcp.
+transport: ""
+
+# Further keys of the configuration, nested or with dots, as in `log: { level: debug }` or `log.level: debug`.
 settings: {}
+
+# OpenShift chooses the three ids itself: set them to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  # The files of the Secret belong to root, and this group may read them.
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
 
 # How long a pod still serves after Kubernetes has taken it out of services, before it leaves the cluster.
 drainSeconds: 5

@@ -132,9 +132,11 @@ fn alerts_use_series_that_a_node_has() {
         for (name, labels) in selectors {
             let of_name = series.iter().filter(|line| line.split(['{', ' ']).next() == Some(name));
             let of_name: Vec<_> = of_name.collect();
-            // A node without a ticket and a certificate has no sample of their ends.
-            let is_end = name.contains("_expiry_") && page.contains(&format!("# TYPE {name} "));
-            assert!(is_end || !of_name.is_empty(), "no series of {name} in {page}");
+            // This node has no ticket, no certificate and no source, and so no sample of them.
+            let is_optional =
+                ["_ticket_", "_certificate_", "_source_"].iter().any(|it| name.contains(it));
+            let is_declared = is_optional && page.contains(&format!("# TYPE {name} "));
+            assert!(is_declared || !of_name.is_empty(), "no series of {name} in {page}");
             for (label, value) in labels {
                 let pair = format!("{label}=\"{value}\"");
                 assert!(of_name.iter().any(|line| line.contains(&pair)), "{name} has no {pair}");
@@ -198,9 +200,12 @@ fn the_manifest_is_yaml_whose_parts_fit_together() {
     let set = &part("StatefulSet")["spec"];
     let pod = &set["template"]["spec"];
     let (labels, selector) = (&set["template"]["metadata"]["labels"], &set["selector"]);
-    assert_eq!(labels, &selector["matchLabels"]);
     assert_eq!(labels, &part("Service")["spec"]["selector"]);
-    assert_eq!(labels, &part("NetworkPolicy")["spec"]["podSelector"]["matchLabels"]);
+    // The selector of a set cannot change, so it lacks the one label that an upgrade may change.
+    let mut lasting = labels.clone();
+    assert!(lasting.as_object_mut().unwrap().remove("rumormill/cluster").is_some());
+    assert_eq!(lasting, selector["matchLabels"]);
+    assert_eq!(lasting, part("NetworkPolicy")["spec"]["podSelector"]["matchLabels"]);
     assert_eq!(set["serviceName"], part("Service")["metadata"]["name"]);
     assert_eq!(part("Service")["spec"]["clusterIP"], "None");
     let names = |list: &Value| {

@@ -4,7 +4,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "rumormill.name" $ | quote }}
   labels: {{ toJson $labels }}
 spec:
   # The rules expect the job `rumormill`.
@@ -15,14 +15,14 @@ spec:
     - port: admin
       path: /metrics
       authorization:
-        credentials: { name: {{ include "rumormill.secretName" . }}, key: token }
+        credentials: { name: {{ include "rumormill.secretName" . | quote }}, key: token }
 {{- end }}
 {{- with .Values.monitoring.rules }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "rumormill.name" $ | quote }}
   labels: {{ toJson $labels }}
 spec:
   {{- nindent 2 . }}

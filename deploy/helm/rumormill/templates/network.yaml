@@ -5,9 +5,9 @@ spec:
   clusterIP: None
   # A node becomes ready by joining, so it has to be found before.
   publishNotReadyAddresses: true
-  selector: {{ include "rumormill.labels" . }}
+  selector: {{ include "rumormill.podLabels" . }}
   ports:
-    - { name: tls, port: 7946, protocol: TCP }
+    - { name: {{ include "rumormill.transport" . }}, port: 7946, protocol: TCP }
     - { name: udp, port: 7946, protocol: UDP }
     - { name: admin, port: 7947, protocol: TCP }
 {{- if .Values.networkPolicy.enabled }}

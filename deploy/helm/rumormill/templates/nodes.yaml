@@ -11,28 +11,29 @@ apiVersion: apps/v1
 kind: StatefulSet
 {{ include "rumormill.metadata" . }}
 spec:
-  serviceName: {{ .Release.Name }}
-  replicas: {{ .Values.replicas }}
+  serviceName: {{ include "rumormill.name" $ | quote }}
+  replicas: {{ int .Values.replicas }}
   # Nodes look for each other, in no order.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{ include "rumormill.labels" . }}
   template:
     metadata:
-      labels: {{ include "rumormill.labels" . }}
+      labels: {{ include "rumormill.podLabels" . }}
+      annotations:
+        # The keys in that file change only with a restart.
+        checksum/config: {{ include (print .Template.BasePath "/config.yaml") . | sha256sum | quote }}
     spec:
-      serviceAccountName: {{ .Release.Name }}
+      serviceAccountName: {{ include "rumormill.name" $ | quote }}
       enableServiceLinks: false
       # The time to drain, and more than leave.deadline.
       terminationGracePeriodSeconds: {{ add .Values.drainSeconds 30 }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        # The files of the Secret belong to root, and this group may read them.
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        {{- range $key, $value := .Values.podSecurityContext }}
+        {{- if not (kindIs "invalid" $value) }}
+        {{ $key }}: {{ toJson $value }}
+        {{- end }}
+        {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -50,19 +51,23 @@ spec:
       {{- end }}
       containers:
         - name: node
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          image: {{ .Values.image.repository }}:{{ include "rumormill.text" .Values.image.tag | default .Chart.AppVersion }}
           args:
             - node
             - --config=/etc/rumormill/node.toml
             - --json
-            {{- range $key, $value := .Values.settings }}
-            - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | toJson }}
+            - --no-messages
+            {{- with include "rumormill.settings" (dict "key" "" "value" .Values.settings) }}
+            {{- trim . | nindent 12 }}
             {{- end }}
           env:
             - name: RUMORMILL__NODE__NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # For commands in the pod, whatever its user.
+            - name: RUMORMILL_ADMIN
+              value: /tmp/rumormill/admin.sock
           ports:
-            - { name: tls, containerPort: 7946, protocol: TCP }
+            - { name: {{ include "rumormill.transport" . }}, containerPort: 7946, protocol: TCP }
             - { name: udp, containerPort: 7946, protocol: UDP }
             - { name: admin, containerPort: 7947, protocol: TCP }
           livenessProbe:
@@ -91,9 +96,9 @@ spec:
             - { name: tmp, mountPath: /tmp }
       volumes:
         - name: config
-          configMap: { name: {{ .Release.Name }} }
+          configMap: { name: {{ include "rumormill.name" $ | quote }} }
         - name: secret
-          secret: { secretName: {{ include "rumormill.secretName" . }}, defaultMode: 0440 }
+          secret: { secretName: {{ include "rumormill.secretName" . | quote }}, defaultMode: 0440 }
         # A restarted container keeps its key. A new pod is a new node with the same name.
         - name: state
           emptyDir: { medium: Memory, sizeLimit: 16Mi }

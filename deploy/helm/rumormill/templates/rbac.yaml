@@ -12,6 +12,6 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 {{ include "rumormill.metadata" . }}
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name }} }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "rumormill.name" $ | quote }} }
 subjects:
-  - { kind: ServiceAccount, name: {{ .Release.Name }} }
+  - { kind: ServiceAccount, name: {{ include "rumormill.name" $ | quote }} }
