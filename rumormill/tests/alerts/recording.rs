@@ -96,7 +96,7 @@ impl Recording {
         all.extend(self.scrapes.iter().flatten().map(|(series, _)| (&**series, String::new())));
         for (series, text) in &mut all {
             let values = self.scrapes.iter().map(|samples| samples.get(*series));
-            let values = values.map(|value| value.map_or("stale".into(), f64::to_string));
+            let values = values.map(|value| value.map_or_else(|| "stale".into(), f64::to_string));
             *text = Vec::from_iter(values).join(" ");
         }
         all
