@@ -2,6 +2,7 @@
 
 pub(crate) mod refusal;
 pub(crate) mod refusal_log;
+pub(crate) mod turns;
 
 use std::{collections::BTreeSet, sync::Arc};
 

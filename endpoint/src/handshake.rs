@@ -29,6 +29,7 @@ use tokio::time::Instant;
 
 use crate::{
     accept::limit::AcceptPermit,
+    admission::turns::Turn,
     conn::{
         input_limiter::LastFlight,
         limit::Permit,
@@ -81,6 +82,8 @@ pub(crate) struct Established {
     pub(crate) last_flight: Option<LastFlight>,
     /// Its share of all open conns and, if it was accepted, of the accepted ones.
     pub(crate) permits: (Permit, Option<AcceptPermit>),
+    /// Keeps other processes with the dialer's invitation waiting until the conn ends.
+    _turn: Option<Arc<Turn>>,
 }
 
 /// The result of a successful handshake.
@@ -246,6 +249,7 @@ impl HandshakeConn<'_> {
             expires: data.expires,
             last_flight: data.last_flight,
             permits,
+            _turn: self.turn,
         }
     }
 }

@@ -17,11 +17,11 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    admission::{Admission, Denied, Ticket},
+    admission::{Admission, Denied, Ticket, turns::Turn},
     endpoint::{Endpoint, clock::saturating_add, inner::EndpointInner},
     frame::{NAMED_REQUEST, opened_frame::OpenedFrame},
     peer::Peer,
-    seal::Cluster,
+    seal::{Cluster, NodeSession},
     stats::Rejected,
 };
 
@@ -135,6 +135,12 @@ impl EndpointInner {
     pub(crate) fn is_only_invited(&self, peer: &Peer) -> bool {
         let invitation = peer.ticket().filter(|ticket| is_marked(ticket));
         invitation.is_some_and(|ticket| self.check_ticket(peer.node, &ticket).is_err())
+    }
+
+    /// Waits for the turn of a dialer that has presented an invitation. Other dialers need none.
+    pub(crate) async fn turn_of(&self, dialer: NodeSession, ticket: &[u8]) -> Option<Arc<Turn>> {
+        self.check_invitation(dialer.node, ticket)?;
+        Some(self.turns.take(dialer).await)
     }
 
     /// Passes on the requests in a frame of an invited peer. All else is dropped and counted.

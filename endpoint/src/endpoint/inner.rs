@@ -31,7 +31,7 @@ use tokio::{
 
 use crate::{
     accept::limit::AcceptLimiter,
-    admission::{Admission, refusal_log::RefusalLog},
+    admission::{Admission, refusal_log::RefusalLog, turns::Turns},
     config::{Config, Signing},
     conn::{
         headroom::{Counts, Headroom},
@@ -68,6 +68,7 @@ pub(crate) struct EndpointInner {
     pub(crate) headroom: Headroom,
     pub(crate) pool: Pool,
     pub(crate) refusal_log: RefusalLog,
+    pub(super) turns: Turns,
     pub(crate) stalled: Mutex<StalledMessages>,
     registry: Arc<Registry>,
     inboxes: [Arc<inbox::InboxSender>; 3],
@@ -128,6 +129,7 @@ impl EndpointInner {
             conn_limiter,
             pool,
             refusal_log: RefusalLog::default(),
+            turns: Turns::default(),
             stalled: Mutex::default(),
             registry,
             inboxes,

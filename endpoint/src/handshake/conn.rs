@@ -1,6 +1,6 @@
 //! A conn during its handshake: sending and receiving within bounds.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_identity::{ClockDifference, Timestamp};
@@ -13,6 +13,7 @@ use crate::{
     admission::{
         Denied,
         refusal::{Refusal, RefusalReason},
+        turns::Turn,
     },
     endpoint::{admit::RulesVersion, error::Error, inner::EndpointInner},
     frame::Frame,
@@ -51,6 +52,8 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) sequence: Option<Sequence>,
     /// The admission rules at the beginning of the handshake.
     pub(crate) rules: RulesVersion,
+    /// The turn of a dialer that has presented an invitation.
+    pub(crate) turn: Option<Arc<Turn>>,
     /// The bytes received so far.
     received_bytes: usize,
 }
@@ -135,6 +138,7 @@ impl<'a> HandshakeConn<'a> {
             peer_offer: Offer::NONE,
             sequence: None,
             rules: endpoint.rules_version(),
+            turn: None,
             received_bytes: 0,
         }
     }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::AnyConn;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, debug, debug_span, trace};
 
 use super::{
@@ -269,6 +269,8 @@ impl HandshakeConn<'_> {
         let Some(pending) = pending else { return Err(HandshakeError::Silent) };
         let PendingHandshake { hello, expires, session, .. } = pending;
         check_expected(expected, session.theirs.node)?;
+        let turn = timeout_at(deadline, self.endpoint.turn_of(session.theirs, &hello.claim.ticket));
+        self.turn = turn.await.map_err(|_| HandshakeError::Silent)?;
         let (peer, session) = self.register_peer(session, expected, &hello.claim)?;
         let (lane, key, reply, confirm) = match proof {
             DialerProof::Frame(frame) => {
