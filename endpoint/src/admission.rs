@@ -177,13 +177,7 @@ impl Tickets {
         let (ticket, envelope) = Ticket::read(signed).map_err(|_| Denied::Malformed)?;
         let issuer = self.issuers.iter().find(|issuer| issuer.node() == envelope.issuer);
         let issuer = issuer.filter(|_| ticket.node == node).ok_or(Denied::Foreign)?;
-        let is_of_issuer = |list: &&Revocations| list.issuer == envelope.issuer;
-        if self
-            .revoked
-            .iter()
-            .filter(is_of_issuer)
-            .any(|list| list.serials.contains(&ticket.serial))
-        {
+        if self.is_revoked(&ticket, envelope.issuer) {
             return Err(Denied::Revoked);
         }
         if ticket.not_after < now {
@@ -191,9 +185,24 @@ impl Tickets {
         }
         Ok((ticket, envelope, issuer))
     }
+
+    /// Whether its issuer has revoked a ticket, or any issuer has removed its node.
+    fn is_revoked(&self, ticket: &Ticket, issuer: NodeId) -> bool {
+        self.revoked.iter().any(|list| {
+            (list.issuer == issuer && list.serials.contains(&ticket.serial))
+                || list.serials.contains(&Ticket::serial_of(ticket.node))
+        })
+    }
 }
 
 impl Ticket {
+    /// Returns the serial that stands for a node's key. A list of revocations with it removes the node:
+    /// all its tickets are refused, whatever their serials and issuers are.
+    pub fn serial_of(node: NodeId) -> u64 {
+        let [a, b, c, d, e, f, g, h, ..] = blake3::derive_key("rumormill 1 serial", &node.0);
+        u64::from_be_bytes([a, b, c, d, e, f, g, h])
+    }
+
     /// Returns the ticket in the form that the node presents, signed with a key of the cluster; at
     /// most [`MAX_TICKET`] bytes. A name that is too long is truncated.
     pub fn sign(&self, cluster: &Cluster, key: &SecretKey) -> Bytes {
@@ -424,6 +433,17 @@ mod tests {
         assert!(admit(&trusted, &signed).is_ok());
         let ticket_as_list = trusted.revoke(&cluster(), &signed);
         assert!(ticket_as_list.is_err(), "a ticket is no list");
+    }
+
+    #[test]
+    fn the_serial_of_a_key_revokes_all_its_tickets() {
+        let mut trusted = tickets(&[8, 9]);
+        let signed = [8, 9].map(|issuer| ticket().sign(&cluster(), &key(issuer)));
+        for (removed, is_admitted) in [(2, true), (1, false)] {
+            let serials = [Ticket::serial_of(key(removed).node())].into();
+            trusted.add_revocations(&Revocations { issuer: key(9).node(), version: 1, serials });
+            assert!(signed.iter().all(|ticket| admit(&trusted, ticket).is_ok() == is_admitted));
+        }
     }
 
     #[test]
