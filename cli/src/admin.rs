@@ -1,7 +1,9 @@
 //! The commands that talk to a running node or broker by its admin API, and the options that find it.
 
+mod admission;
 mod broadcast;
 mod call;
+mod cancel;
 mod dashboard;
 mod events;
 mod forget;
@@ -43,10 +45,14 @@ use crate::{Result, output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
+    /// List open invitations, tickets and removals
+    Admission(admission::Args),
     /// Broadcast a rumor to all members
     Broadcast(broadcast::Args),
     /// Call a named protocol of a member, and print its reply
     Call(call::Args),
+    /// Cancel an invitation that was not used yet
+    Cancel(cancel::Args),
     /// Show the cluster or the broker as a live page in the browser
     Dashboard(dashboard::Args),
     /// Print the events of a running node as they happen
@@ -81,8 +87,10 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) async fn run(self) -> Result<ExitCode> {
         match self {
+            Self::Admission(args) => admission::run(args).await,
             Self::Broadcast(args) => broadcast::run(args).await,
             Self::Call(args) => call::run(args).await,
+            Self::Cancel(args) => cancel::run(args).await,
             Self::Dashboard(args) => dashboard::run(args).await,
             Self::Events(args) => events::run(args).await,
             Self::Forget(args) => forget::run(args).await,

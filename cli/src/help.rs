@@ -106,8 +106,8 @@ fn heading(program: &clap::Command, title: &str) -> String {
 
 /// The groups, each with its commands in the order in which they are needed.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Run a cluster", &["init", "node", "invite", "remove", "demo"]),
-    ("Watch a running node", &["members", "status", "events", "dashboard"]),
+    ("Run a cluster", &["init", "node", "invite", "cancel", "remove", "demo"]),
+    ("Watch a running node", &["members", "status", "admission", "events", "dashboard"]),
     ("Change a running node", &["join", "leave", "forget", "tags", "reload"]),
     ("Send to members", &["broadcast", "send", "request", "call"]),
     ("Use topics", &["broker", "pub", "sub", "reply", "topics"]),

@@ -7,9 +7,12 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use rumormill_transport_api::NodeId;
 
-pub(crate) use self::admitter::Admitter;
+pub(crate) use self::admitter::{Admitter, Context};
 pub use self::{
-    admitter::{InviteError, RemoveError},
+    admitter::{
+        AdmissionRecords, CancelError, InviteError, KnownTicket, OpenInvitation, Removal,
+        RemoveError, RemovedNode,
+    },
     enrollment::{Setup, SetupError},
 };
 use crate::{

@@ -30,7 +30,7 @@ use tokio::{
 };
 use tracing::debug;
 
-pub(crate) use self::{discovery::Discovery, status::JoinStatus};
+pub(crate) use self::{discovery::Discovery, remembered::saved_members, status::JoinStatus};
 use self::{discovery::Gains, lookups::Lookups, screen::Screen};
 pub use self::{source_task::SourceStatus, status::JoinAttempt};
 use crate::{
@@ -170,6 +170,7 @@ impl JoinLoop {
     /// Notes what came of an attempt to join at a single address.
     fn record(&mut self, addr: &Addr, joined: Result<NodeId, JoinError>) -> JoinOutcome {
         let outcome = outcome_of(&joined);
+        self.status.note_revocation(&joined);
         match joined {
             Ok(node) => {
                 self.status.joined(addr, node);

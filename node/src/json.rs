@@ -5,6 +5,7 @@
 //! printed them. docs/reference/admin-api.md is made of the docs of these types.
 
 mod action;
+mod admission;
 mod broker;
 mod event;
 mod member;
@@ -16,6 +17,7 @@ pub use action::{
     Confirmations, Difference, ErrorReply, Invited, LeaveReport, NamedNode, Published, Reloaded,
     Removed, RumorId, Sent,
 };
+pub use admission::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
 pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink};
 pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,

@@ -62,7 +62,10 @@ pub use crate::metrics::count_dropped_lines;
 #[cfg(not(feature = "admin"))]
 pub use crate::no_admin::NoAdmin;
 pub use crate::{
-    admission::{InviteError, RemoveError},
+    admission::{
+        AdmissionRecords, CancelError, InviteError, KnownTicket, OpenInvitation, Removal,
+        RemoveError, RemovedNode,
+    },
     join::{JoinAttempt, SourceStatus},
     metrics::{LastReload, Metrics},
 };
@@ -770,14 +773,18 @@ impl Node {
         (endpoint.clone(), gossip.clone(), join_status.clone(), discovery.clone())
     }
 
+    fn admission(&self) -> crate::admission::Context {
+        crate::admission::Context {
+            admitter: self.0.admitter.clone(),
+            gossip: self.0.gossip.clone(),
+            protocols: self.0.protocols.clone(),
+            join_status: self.0.join_status.clone(),
+            profile: self.0.profile.clone(),
+        }
+    }
+
     fn keep_admitted(&self) {
-        let task = self.0.admitter.clone().keep_admitted(
-            self.0.gossip.clone(),
-            self.0.protocols.clone(),
-            self.0.join_status.clone(),
-            self.0.profile.clone(),
-        );
-        self.0.address_tasks.lock().spawn(task);
+        self.0.address_tasks.lock().spawn(self.admission().keep_admitted());
         #[cfg(feature = "broker")]
         if let Some(task) = self.0.broker.as_ref().and_then(|hosted| hosted.expiry_task()) {
             self.0.address_tasks.lock().spawn(task);

@@ -6,8 +6,12 @@ mod invitation;
 mod secret;
 mod text;
 
+mod issued;
 mod issuer_key;
+pub(crate) mod journal;
 mod ledger;
+pub(crate) mod ledger_request;
+mod line_file;
 mod request;
 pub(crate) mod revocation_set;
 mod state_dir;
@@ -15,6 +19,7 @@ mod state_dir;
 use bytes::Bytes;
 
 pub use invitation::Invitation;
+pub(crate) use issued::{Issued, is_like_id};
 pub(crate) use issuer_key::IssuerKey;
 pub(crate) use ledger::Entry;
 pub use ledger::Ledger;
@@ -34,6 +39,9 @@ pub(crate) use text::{has_secret, is_ticket_text};
 pub fn check_decoders(input: &[u8]) {
     if let Some(request) = TicketRequest::decode(&Bytes::copy_from_slice(input)) {
         assert_eq!(request.encode(), input);
+    }
+    if let Some(request) = ledger_request::LedgerRequest::decode(input) {
+        assert_eq!(ledger_request::LedgerRequest::decode(&request.encode()), Some(request));
     }
     let lists: Vec<_> = revocation_set::decode(input).map(Bytes::copy_from_slice).collect();
     assert!(input.starts_with(&revocation_set::encode(lists.iter(), usize::MAX)));
@@ -59,12 +67,15 @@ mod tests {
         let ticket = issuer.sign(&IssuerKey::ticket_for(key.node(), "", 1 << 31));
         let redeem = Redeem::new(&key, holder.node(), "db", false);
         let lists = revocation_set::encode([issuer.revoke(1, &[7].into())].iter(), usize::MAX);
+        let entry = Entry::from(IssuerKey::ticket_for(key.node(), "db", 1 << 31));
+        let reserve = ledger_request::LedgerRequest::Reserve(entry).encode();
         let page = include_str!("../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, bytes) in [
             ("renewal of a ticket", TicketRequest::Renew(ticket).encode()),
             ("use of an invitation", TicketRequest::Redeem(redeem).encode()),
             ("lists of revocations", lists),
+            ("reservation of a name", reserve),
         ] {
             check_decoders(&bytes);
             let row = format!(

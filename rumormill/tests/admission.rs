@@ -3,7 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod invitations;
+mod issuers;
 mod years;
+
+mod lifetimes;
+mod model;
+mod removals;
 
 use std::{
     sync::atomic::{AtomicI64, Ordering::Relaxed},

@@ -5,6 +5,7 @@ use std::{io, path::PathBuf};
 use rumormill_node::{
     admin::{AdminAddr, AdminAddrParseError, ClientError},
     config,
+    tickets::ParseError,
 };
 
 use crate::error::CommandError;
@@ -21,6 +22,9 @@ pub(super) enum Error {
     /// A file could not be read.
     #[error("reading {} failed", .path.display())]
     File { path: PathBuf, source: io::Error },
+    /// The invitation to cancel cannot be read.
+    #[error(transparent)]
+    Invitation(ParseError),
     /// Standard input is longer than any message.
     #[error("standard input is longer than {max} bytes, the limit of every node")]
     LongInput { max: usize },
@@ -38,7 +42,13 @@ pub(super) enum Error {
 
 impl CommandError for Error {
     fn is_usage(&self) -> bool {
-        matches!(self, Self::AdminAddr(_) | Self::LongInput { .. } | Self::NoToken { .. })
+        matches!(
+            self,
+            Self::AdminAddr(_)
+                | Self::Invitation(_)
+                | Self::LongInput { .. }
+                | Self::NoToken { .. }
+        )
     }
 }
 

@@ -13,7 +13,8 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Run it on the machine of `rumormill init`, whose node has to run, also while the invitation is used. An
-invitation works once. Until then, keep it as secret as a password.
+invitation works once. Until then, keep it as secret as a password. `rumormill admission` lists open
+invitations, and `rumormill cancel` takes one back.
 
 Example: rumormill invite
          rumormill node --join rm1…    # on the new machine")]

@@ -12,8 +12,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Revokes the ticket of the member, whether it runs or not. All members learn of that, also those that are away
-now, and refuse it. Run it on the machine of `rumormill init`, or on any machine of a cluster with a secret.
+Revokes the key of the member, whether it runs or not. All members learn of that, also those that are away
+now, and refuse it. Run it on a machine with the issuer's key, or on any machine of a cluster with a secret. The
+command fails if the removal cannot be saved, and can be repeated.
 
 Example: rumormill remove db-7")]
 pub(crate) struct Args {
@@ -28,17 +29,43 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     let client = args.admin.client()?;
     let reply =
         client.post_json(&format!("/remove?node={}", percent_encode(&args.node)), "").await?;
-    let Removed { node, name, has_secret, .. } = typed(&client, &reply)?;
-    match (args.admin.json, &*name) {
+    let removed: Removed = typed(&client, &reply)?;
+    let node = escape(&removed.node);
+    match (args.admin.json, &*removed.name) {
         (true, _) => print_json(&reply)?,
-        (false, "") => output::line(format_args!("removed {}", escape(&node)))?,
-        (false, _) => output::line(format_args!("removed {} {name:?}", escape(&node)))?,
+        (false, "") => output::line(format_args!("removed {node}"))?,
+        (false, name) => output::line(format_args!("removed {node} {name:?}"))?,
     }
-    if has_secret {
-        output::note(
-            "that machine still has the cluster's secret, and can join with another key; to exclude it, \
-             replace the secret",
-        );
-    }
+    notes(&removed).into_iter().for_each(output::note);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Says which members know of a removal, and what it does not exclude.
+fn notes(removed: &Removed) -> Vec<String> {
+    let spread = removed.live.zip(removed.confirmed).map(|(live, confirmed)| match live {
+        0 => "no other member is live, so only this node knows of the removal until one returns".into(),
+        _ if confirmed == live => format!("{live} of {live} other live members know of the removal"),
+        _ => format!(
+            "{confirmed} of {live} other live members have confirmed the removal; the others learn of \
+             it from a member that knows"
+        ),
+    });
+    let unsaved = (removed.saved == Some(false)).then_some(
+        "this node has no state directory, so the removal is lost if all members that know end at once",
+    );
+    let unknown = (removed.ticket_known == Some(false)).then_some(
+        "this node knows no ticket of that id; check the id. Members of version 0.3 or older still \
+         admit a ticket from `ticket issue`",
+    );
+    let key = if removed.has_secret {
+        "that machine still has the cluster's secret, and can join with another key; to exclude it, \
+         replace the secret"
+    } else if removed.has_issuer_key {
+        "that machine still has the issuer's key, and can join with another key; to exclude it, \
+         replace the issuer's key"
+    } else {
+        "if that machine has a copy of the issuer's key, replace that key, too"
+    };
+    let limits = [unsaved, unknown, Some(key)].into_iter().flatten().map(String::from);
+    spread.into_iter().chain(limits).collect()
 }

@@ -40,11 +40,14 @@ impl From<ResolveError> for HttpError {
 /// Finds another member of a node. A name in a ticket counts before one that a member only claims.
 pub(super) fn find_member(node: &Node, text: &str) -> Result<NodeId, ResolveError> {
     let name_in_ticket = |id| node.admitter().name_in_ticket(id);
-    let others = without_false_claims(text, node.id(), node.gossip().members(), name_in_ticket);
+    let members = node.gossip().members();
+    let is_issued = node.admitter().is_name_issued(text);
+    let others = without_false_claims(text, is_issued, node.id(), members, name_in_ticket);
     find(text, (node.id(), &node.name()), &others)
 }
 
-/// Returns the member with this id, known or not; with this name; or with an id that starts so.
+/// Returns the member with this id, known or not; with an id that starts so; or with this name. Ids come
+/// first, since a member can choose its name.
 pub(super) fn find(
     text: &str,
     us: (NodeId, &str),
@@ -57,23 +60,27 @@ pub(super) fn find(
             problem: error.to_string(),
         })?
     } else {
-        one_of(&find_by_name(text, us, others), text)
-            .or_else(|| find_by_id_prefix(text, us.0, others).transpose())
-            .unwrap_or_else(|| Err(ResolveError::NotFound { text: shortened() }))?
+        let by_name = || one_of(&find_by_name(text, us, others), text);
+        match find_by_id_prefix(text, us.0, others) {
+            Err(ResolveError::Short) => by_name().unwrap_or(Err(ResolveError::Short))?,
+            by_id => (by_id.transpose().or_else(by_name))
+                .unwrap_or_else(|| Err(ResolveError::NotFound { text: shortened() }))?,
+        }
     };
     if found == us.0 { Err(ResolveError::Myself { text: shortened() }) } else { Ok(found) }
 }
 
 /// Removes the members that claim `name` although their ticket has another one, or although it is in the
-/// ticket of another node, which need not be live.
+/// ticket of another node, which need not be live. `is_issued` says that the ledger has such a ticket.
 fn without_false_claims(
     name: &str,
+    is_issued: bool,
     us: NodeId,
     mut members: Vec<MemberInfo>,
     name_in_ticket: impl Fn(NodeId) -> Option<Box<str>>,
 ) -> Vec<MemberInfo> {
     let mut claims = members.iter().filter(|it| *it.name == *name).map(|it| it.node).chain([us]);
-    let is_held = claims.any(|node| name_in_ticket(node).as_deref() == Some(name));
+    let is_held = is_issued || claims.any(|node| name_in_ticket(node).as_deref() == Some(name));
     let may_claim = |node| name_in_ticket(node).map_or(!is_held, |granted| *granted == *name);
     members.retain(|member| *member.name != *name || may_claim(member.node));
     members
@@ -152,6 +159,8 @@ mod tests {
             member(5, "twin", MemberStatus::Alive),
             member(6, "twin", MemberStatus::Suspected),
             member(7, "", MemberStatus::Alive),
+            member(8, &NodeId([5; 32]).to_string()[..13], MemberStatus::Alive),
+            member(10, "node1", MemberStatus::Alive),
         ];
         let us = (NodeId([9; 32]), "us");
         let find = |text: &str| find(text, us, &others);
@@ -163,6 +172,7 @@ mod tests {
         assert!(
             matches!(find("twin"), Err(ResolveError::Ambiguous { which, .. }) if which.len() == 2)
         );
+        assert_eq!(find("node1"), Ok(id(10)));
         assert_eq!(find(&full[..12]), Err(ResolveError::Short));
         assert!(matches!(find(&unknown[..20]), Err(ResolveError::NotFound { .. })));
         assert!(matches!(find("nobody"), Err(ResolveError::NotFound { .. })));

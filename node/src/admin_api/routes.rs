@@ -1,5 +1,6 @@
 //! The routes of the admin API: each path with its method and its handler.
 
+mod admission;
 #[cfg(feature = "broker")]
 mod broker;
 mod events;
@@ -25,6 +26,7 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/node", "", |request| at_once(members::node(&request))),
     ("GET", "/members", "", |request| Box::pin(members::list(request))),
     ("GET", "/status", "", |request| Box::pin(members::status(request))),
+    ("GET", "/admission", "", |request| Box::pin(admission::list(request))),
     ("GET", "/metrics", "", |request| Box::pin(process::metrics(request))),
     ("GET", "/process", "", |request| at_once(process::describe(&request))),
     #[cfg(feature = "broker")]
@@ -43,8 +45,9 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("POST", "/join", "?addr=ADDR", |request| Box::pin(members::join(request))),
     ("POST", "/forget", "?node=NODE", |request| Box::pin(members::forget(request))),
     ("POST", "/tags", "", |request| Box::pin(members::tags(request))),
-    ("POST", "/invite", "?seconds=3600", |request| at_once(members::invite(request))),
-    ("POST", "/remove", "?node=NODE", |request| Box::pin(members::remove(request))),
+    ("POST", "/invite", "?seconds=3600", |request| Box::pin(admission::invite(request))),
+    ("POST", "/cancel", "?invitation=all", |request| Box::pin(admission::cancel(request))),
+    ("POST", "/remove", "?node=NODE", |request| Box::pin(admission::remove(request))),
     ("POST", "/leave", "", |request| Box::pin(process::leave(request))),
     ("POST", "/reload", "?dry_run=true", |request| Box::pin(process::reload(request))),
 ];

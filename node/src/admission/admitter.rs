@@ -1,13 +1,24 @@
 //! Keeps the admission of a running node current: its rules, the revocations that it knows, and its
 //! own ticket.
 
+mod catch_up;
+mod invitations;
 mod issuer;
+mod other_issuers;
+mod records;
 mod removal;
 mod renewal;
 mod spread;
 mod task;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+};
 
 use bytes::Bytes;
 use rumormill_endpoint::{Admission, Denied, Endpoint, Ticket, Tickets, seal::Cluster};
@@ -18,16 +29,21 @@ use tokio::{
 };
 use tracing::warn;
 
+use self::other_issuers::OtherIssuers;
 use crate::{
     config::{Issuing, Loaded},
     tickets::{
-        Ledger, StateDir, is_ticket_text, read_file, replace_file,
-        revocation_set::{self, MAX_LISTS, NotAdded, RevocationSet},
+        Issued, IssuerKey, Ledger, StateDir, StateError, is_ticket_text,
+        journal::{Journal, Record},
+        read_file, replace_file,
+        revocation_set::{MAX_LISTS, NotAdded, RevocationSet},
     },
 };
 
-pub use issuer::InviteError;
-pub use removal::RemoveError;
+pub use invitations::{CancelError, InviteError};
+pub use records::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
+pub use removal::{Removal, RemoveError};
+pub(crate) use task::Context;
 
 /// The admission of a running node.
 pub(crate) struct Admitter {
@@ -38,7 +54,14 @@ pub(crate) struct Admitter {
     revoked: Mutex<RevocationSet>,
     /// Wakes the task that applies, saves and spreads revocations.
     revoked_changed: Notify,
-    revocations_file: Option<PathBuf>,
+    /// Whether `revoked` has lists that its file lacks.
+    is_unsaved: AtomicBool,
+    /// The removals whose nodes are known. A list has only serials.
+    removed: Mutex<BTreeMap<NodeId, Record>>,
+    /// The ledger as it was read last.
+    issued: Mutex<Arc<Issued>>,
+    other_issuers: Mutex<OtherIssuers>,
+    state_dir: Option<StateDir>,
     /// Held while files are written, and from reading the ledger to writing it.
     disk: Mutex<()>,
 }
@@ -47,34 +70,48 @@ pub(crate) struct Admitter {
 struct Policy {
     rules: Admission,
     issuing: Issuing,
+    is_self_issued: bool,
     ledger: Option<Ledger>,
+    journal: Option<Journal>,
     ticket_file: Option<PathBuf>,
     name: Box<str>,
     /// The seconds for which new tickets are valid.
     lifetime: u64,
 }
 
+/// The key of an issuer, and the files in which it notes what it does.
+#[derive(Clone, Copy)]
+struct Issuer<'a> {
+    key: &'a IssuerKey,
+    ledger: &'a Ledger,
+    journal: &'a Journal,
+}
+
 impl Admitter {
     /// Applies the revocations of earlier runs to an endpoint that does not listen yet.
     pub(crate) fn new(endpoint: Arc<Endpoint>, loaded: &Loaded) -> Arc<Self> {
-        let state_dir = loaded.to_settings().state_dir.map(StateDir::new);
         let admitter = Self {
             cluster: Cluster::named(endpoint.cluster()),
             endpoint,
             policy: watch::Sender::new(Policy::of(loaded)),
             revoked: Mutex::default(),
             revoked_changed: Notify::new(),
-            revocations_file: state_dir.map(|dir| dir.revocations_file()),
+            is_unsaved: AtomicBool::new(false),
+            removed: Mutex::default(),
+            issued: Mutex::default(),
+            other_issuers: Mutex::default(),
+            state_dir: loaded.to_settings().state_dir.map(StateDir::new),
             disk: Mutex::default(),
         };
         // By the endpoint's clock, which may be simulated.
         if let Some(ticket) = admitter.self_issued_ticket() {
             admitter.endpoint.set_ticket(ticket);
         }
-        let saved = admitter.revocations_file.as_deref().map(read_file).transpose();
-        let saved = saved.inspect_err(|error| warn!("{}", with_causes(error)));
-        admitter.merge(revocation_set::decode(&saved.ok().flatten().flatten().unwrap_or_default()));
-        admitter.merge(loaded.issuing.revocations.iter().map(|list| &list[..]));
+        let read = [admitter.load_revocations(), admitter.load_journal(), admitter.load_ledger()];
+        for error in read.into_iter().filter_map(Result::err) {
+            warn!("{}; this node starts without the contents of that file", with_causes(&error));
+        }
+        admitter.apply_policy();
         Arc::new(admitter)
     }
 
@@ -90,8 +127,7 @@ impl Admitter {
         };
         let is_changed = ticket != current;
         self.endpoint.set_ticket(ticket);
-        self.apply(&self.revoked.lock());
-        self.merge(loaded.issuing.revocations.iter().map(|list| &list[..]));
+        self.apply_policy();
         is_changed
     }
 
@@ -108,20 +144,48 @@ impl Admitter {
     }
 
     pub(crate) fn revoked_count(&self) -> usize {
-        self.revoked.lock().count()
+        self.revoked.lock().count(self.now())
+    }
+
+    fn load_revocations(&self) -> Result<(), StateError> {
+        let Some(path) = self.state_dir.as_ref().map(StateDir::revocations_file) else {
+            return Ok(());
+        };
+        if self.revoked.lock().restore(&read_file(&path)?.unwrap_or_default(), &self.cluster) {
+            warn!(
+                "{} is damaged, or of another cluster; its whole lists count, and this node learns the \
+                 others again from members",
+                path.display()
+            );
+            self.is_unsaved.store(true, SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Gives the endpoint the rules of the policy, with the revocations of its issuers.
+    fn apply_policy(&self) {
+        let policy = self.policy();
+        let mut revoked = self.revoked.lock();
+        if let Some(tickets) = policy.tickets() {
+            revoked.select(tickets);
+        }
+        self.apply(&revoked);
+        drop(revoked);
+        self.merge(policy.issuing.revocations.iter().map(|list| &list[..]));
+        self.sign_removals_again();
     }
 
     /// Adds signed lists, and refuses their tickets from now on. A forged one ends them: an honest
     /// sender has verified what it passes on. Returns false if one had no room.
     fn merge<'a>(&self, lists: impl Iterator<Item = &'a [u8]>) -> bool {
         let policy = self.policy();
-        let now = self.now();
         let mut revoked = self.revoked.lock();
         let Some(tickets) = policy.tickets() else { return true };
-        let results = lists.map(|list| revoked.add(list, &self.cluster, tickets, now));
+        let results = lists.map(|list| revoked.add(list, &self.cluster, tickets));
         let results: Vec<_> = results.take_while(|it| *it != Err(NotAdded::Forged)).collect();
         if results.contains(&Ok(())) {
             self.apply(&revoked);
+            self.is_unsaved.store(true, SeqCst);
             self.revoked_changed.notify_one();
         }
         let is_full = results.contains(&Err(NotAdded::Full));
@@ -133,47 +197,41 @@ impl Admitter {
         !is_full
     }
 
-    /// Drops the revocations that are of no use any more.
-    fn prune(&self) {
-        let policy = self.policy();
-        let mut revoked = self.revoked.lock();
-        if policy.tickets().is_some_and(|tickets| revoked.prune(tickets, self.now())) {
-            self.apply(&revoked);
-        }
-    }
-
     fn apply(&self, revoked: &RevocationSet) {
-        self.endpoint.set_admission(match &self.policy().rules {
-            Admission::Tickets(it) => Admission::Tickets(revoked.applied_to((**it).clone()).into()),
-            rules => rules.clone(),
-        });
+        self.endpoint.set_admission(self.policy().rules_with(revoked));
     }
 
-    async fn save_revocations(self: &Arc<Self>) {
-        let Some(file) = self.revocations_file.clone() else { return };
-        let saved = self.on_disk(move |this| {
-            let bytes = revocation_set::encode(this.revoked.lock().lists(), usize::MAX);
-            replace_file(&file, &bytes)
-        });
-        if let Some(Err(error)) = saved.await {
-            warn!(
-                "{}; after a restart, this node has to learn revocations again",
-                with_causes(&error)
-            );
+    /// Writes the revocations to the state directory, unless it has them.
+    fn write_revocations(&self) -> Result<(), StateError> {
+        let Some(dir) = self.state_dir.as_ref() else { return Ok(()) };
+        if !self.is_unsaved.swap(false, SeqCst) {
+            return Ok(());
         }
+        let bytes = self.revoked.lock().to_file();
+        let written = replace_file(&dir.revocations_file(), &bytes);
+        written.inspect_err(|_| self.is_unsaved.store(true, SeqCst))
     }
 
-    /// Runs a function that reads or writes files. Returns `None` if the runtime ends first.
+    async fn save_revocations(self: &Arc<Self>) -> Result<(), StateError> {
+        if self.state_dir.is_some() { self.on_disk(Self::write_revocations).await } else { Ok(()) }
+    }
+
+    /// Runs a function that reads or writes files, while no other does.
     async fn on_disk<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> T + Send + 'static,
-    ) -> Option<T> {
+    ) -> T {
         let this = self.clone();
         let done = spawn_blocking(move || {
             let _disk = this.disk.lock();
             work(&this)
         });
-        done.await.ok()
+        match done.await.map_err(|error| error.try_into_panic()) {
+            Ok(result) => result,
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // The runtime ends, and drops the caller.
+            Err(Err(_)) => std::future::pending().await,
+        }
     }
 
     /// Returns a new ticket if the node issues its own.
@@ -201,10 +259,14 @@ impl Policy {
     fn of(loaded: &Loaded) -> Arc<Self> {
         let settings = loaded.to_settings();
         let node = settings.config.node;
+        let in_state_dir = settings.state_dir.map(|dir| StateDir::new(dir).journal_file());
+        let beside_key = settings.issuer_key.as_deref().map(journal_beside);
         Arc::new(Self {
             rules: loaded.files.admission.clone(),
             issuing: loaded.issuing.clone(),
+            is_self_issued: loaded.issuing.own_ticket(loaded.files.key.node(), "", 0).is_some(),
             ledger: settings.issuer_key.as_deref().map(Ledger::of_key),
+            journal: in_state_dir.or(beside_key).map(Journal::new),
             ticket_file: node.ticket.filter(|file| !file.to_str().is_some_and(is_ticket_text)),
             name: node.name,
             lifetime: settings.ticket_lifetime.as_secs(),
@@ -213,6 +275,34 @@ impl Policy {
 
     fn tickets(&self) -> Option<&Tickets> {
         if let Admission::Tickets(tickets) = &self.rules { Some(tickets) } else { None }
+    }
+
+    fn rules_with(&self, revoked: &RevocationSet) -> Admission {
+        match self.tickets() {
+            Some(tickets) => Admission::Tickets(revoked.applied_to(tickets.clone()).into()),
+            None => self.rules.clone(),
+        }
+    }
+
+    /// The key and the files of a node that has an issuer's key.
+    fn issuer(&self) -> Option<Issuer<'_>> {
+        Some(Issuer {
+            key: self.issuing.issuer.as_ref()?,
+            ledger: self.ledger.as_ref()?,
+            journal: self.journal.as_ref()?,
+        })
+    }
+}
+
+fn journal_beside(key_file: &Path) -> PathBuf {
+    let mut path = key_file.as_os_str().to_owned();
+    path.push(".journal");
+    path.into()
+}
+
+fn warn_of_damage(path: &Path, lines: usize) {
+    if lines > 0 {
+        warn!(lines, "{} has damaged or cut lines; the others count", path.display());
     }
 }
 

@@ -34,8 +34,13 @@ pub(super) fn open(
     gossip: Arc<Gossip>,
     screen: Arc<Screen>,
 ) -> (AnySource, impl Future<Output = ()> + use<>) {
-    let store = Arc::new(Store { path: dir.join("members"), state: OnceCell::new() });
+    let store = Arc::new(Store { path: dir.join(FILE), state: OnceCell::new() });
     (AnySource::new(Remembered(store.clone())), store.keep_current(gossip, screen))
+}
+
+/// Reads the members that are remembered in `dir`. The source reports a file that is damaged.
+pub(crate) fn saved_members(dir: &Path) -> Vec<Candidate> {
+    Members::of(read(&dir.join(FILE)).unwrap_or_else(|error| error.found().into())).candidates()
 }
 
 struct Remembered(Arc<Store>);
@@ -186,6 +191,7 @@ impl Members {
     }
 }
 
+const FILE: &str = "members";
 const HEAD: &str = "# Members that this node dials at its next start. The node writes this file.\n";
 const MAX_MEMBERS: usize = 32;
 /// The addresses of one member that are kept, the best first.

@@ -6,6 +6,8 @@ use std::{
     time::SystemTime,
 };
 
+use rumormill_endpoint::{Denied, Error, RefusalReason};
+use rumormill_gossip::JoinError;
 use rumormill_transport_api::{
     Addr, LogLimiter, NodeId,
     sync::{Mutex, MutexGuard},
@@ -17,6 +19,7 @@ use tracing::{debug, info, warn};
 #[derive(Debug)]
 pub(crate) struct JoinStatus {
     is_cut_off: AtomicBool,
+    is_revoked: AtomicBool,
     attempts: Mutex<Attempts>,
 }
 
@@ -67,6 +70,23 @@ impl JoinStatus {
         }
     }
 
+    /// Whether a node has replied that the ticket of this one is revoked, and none was joined since.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.is_revoked.load(Relaxed)
+    }
+
+    pub(super) fn note_revocation(&self, joined: &Result<NodeId, JoinError>) {
+        match joined {
+            Ok(_) => self.is_revoked.store(false, Relaxed),
+            Err(JoinError::Endpoint(Error::Refused { refusal, .. }))
+                if refusal.why == RefusalReason::Denied(Denied::Revoked) =>
+            {
+                self.is_revoked.store(true, Relaxed);
+            }
+            Err(_) => (),
+        }
+    }
+
     /// Notes that a node was joined at `address`.
     pub(super) fn joined(&self, address: &Addr, node: NodeId) {
         info!(addr = %address, %node, "joined");
@@ -111,7 +131,11 @@ impl Default for JoinStatus {
     fn default() -> Self {
         let attempts =
             Attempts { by_address: BTreeMap::new(), limiter: LogLimiter::new(MAX_ATTEMPTS) };
-        Self { is_cut_off: AtomicBool::new(false), attempts: Mutex::new(attempts) }
+        Self {
+            is_cut_off: AtomicBool::new(false),
+            is_revoked: AtomicBool::new(false),
+            attempts: Mutex::new(attempts),
+        }
     }
 }
 

@@ -60,6 +60,8 @@ pub struct Invited {
     pub invitation: String,
     /// When it ends, as in RFC 3339.
     pub expires: String,
+    /// The id under which it is listed and cancelled. It is no secret.
+    pub id: String,
 }
 
 /// A member whose ticket was revoked.
@@ -73,6 +75,16 @@ pub struct Removed {
     pub name: String,
     /// Whether the cluster has a secret, with which that machine could join under another key.
     pub has_secret: bool,
+    /// Whether it has shown that it has the issuer's key, with which it could do the same.
+    pub has_issuer_key: bool,
+    /// The other members that were live.
+    pub live: Option<u64>,
+    /// Those of them that have confirmed the removal. At most 256 are asked.
+    pub confirmed: Option<u64>,
+    /// False if the node has no state directory, and forgets the removal when it ends.
+    pub saved: Option<bool>,
+    /// False if the node knows no ticket of this id. Members of version 0.3 may then admit one.
+    pub ticket_known: Option<bool>,
 }
 
 /// The result of a reload.

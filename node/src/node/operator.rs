@@ -12,14 +12,14 @@ use rumormill_transport_api::{Addr, Delivery, NodeId, Transport, sync::Mutex};
 use tokio::time::timeout;
 
 use super::{
-    Inner, InviteError, JoinAttempt, LastReload, Metrics, Node, ReloadError, RemoveError,
-    SourceStatus,
+    AdmissionRecords, CancelError, Inner, InviteError, JoinAttempt, LastReload, Metrics, Node,
+    OpenInvitation, ReloadError, Removal, RemoveError, SourceStatus,
 };
 #[cfg(feature = "admin")]
 use crate::admin::Hooks;
 use crate::{
     config::{Difference, Loaded, Settings, Token},
-    tickets::Invitation,
+    tickets::{Invitation, StateError},
 };
 
 /// What an operator does with a running [`Node`], or a program that runs it for one. [`Node::operator`] returns it.
@@ -69,6 +69,7 @@ impl<'a> Operator<'a> {
     pub fn is_ready(self) -> bool {
         *self.inner().is_ready.borrow()
             && !self.inner().join_status.is_cut_off()
+            && !self.is_removed()
             && self.inner().admitter.own_denial().is_none()
             && !self.inner().is_leaving.load(Relaxed)
             && !self.inner().gossip.is_over()
@@ -154,7 +155,7 @@ impl<'a> Operator<'a> {
 /// # Admission
 impl Operator<'_> {
     /// Returns an invitation with which one machine can join, within `valid_for` and at most 30 days. This
-    /// node has to run when it is used.
+    /// node has to run when it is used. The call blocks until the invitation is noted on the disk.
     ///
     /// # Errors
     /// [`InviteError`].
@@ -163,24 +164,63 @@ impl Operator<'_> {
         self.inner().admitter.invite(valid_for, preset, self.addresses_to_invite())
     }
 
-    /// Removes a member from the cluster for good, whether it runs or not. This node needs the issuer's
-    /// key or the cluster's secret.
+    /// Cancels an invitation of this node by its [`id`](Invitation::id), and returns once that is on the disk.
     ///
-    /// Returns once this node refuses the member. The others follow within a second, and those that are
-    /// away when they return. A machine that has the secret can come back with another key.
+    /// # Errors
+    /// [`CancelError`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future may or may not prevent it.
+    pub async fn cancel_invitation(self, id: NodeId) -> Result<OpenInvitation, CancelError> {
+        self.inner().admitter.cancel(id).await
+    }
+
+    /// Cancels all invitations of this node, even those that it has no record of, and returns those that
+    /// were listed as open. Invitations that it makes later work.
+    ///
+    /// # Errors
+    /// [`CancelError::NoIssuerKey`], [`CancelError::State`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future may or may not prevent it.
+    pub async fn cancel_all_invitations(self) -> Result<Vec<OpenInvitation>, CancelError> {
+        self.inner().admitter.cancel_all().await
+    }
+
+    /// Lists the open invitations of this node, and the tickets and removals that it knows.
+    ///
+    /// # Errors
+    /// [`StateError::Io`] if the ledger or the journal cannot be read.
+    pub async fn admission_records(self) -> Result<AdmissionRecords, StateError> {
+        self.0.admission().records().await
+    }
+
+    /// Removes a member as [`remove_with_report`](Self::remove_with_report) does, without the report.
+    ///
+    /// # Errors
+    /// [`RemoveError`].
+    pub async fn remove(self, member: NodeId) -> Result<(), RemoveError> {
+        self.remove_with_report(member).await.map(drop)
+    }
+
+    /// Removes a member from the cluster for good, whether it runs or not: no ticket admits its key any
+    /// more. This node needs the issuer's key or the cluster's secret.
+    ///
+    /// Returns once the removal is on the disk, and the live members have confirmed it or two seconds have
+    /// passed. The others learn of it when they return. A removal can be repeated.
     ///
     /// # Errors
     /// [`RemoveError`].
     ///
     /// # Cancel safety
     /// Dropping the future may or may not prevent it.
-    pub async fn remove(self, member: NodeId) -> Result<(), RemoveError> {
-        self.inner().admitter.revoke(member).await?;
+    pub async fn remove_with_report(self, member: NodeId) -> Result<Removal, RemoveError> {
+        let removal = self.0.admission().remove(member).await?;
         self.inner().gossip.recheck_tickets().await;
         let unlisted =
             self.0.wait_for_members(|members| members.iter().all(|it| it.node != member));
         drop(timeout(Duration::from_secs(1), unlisted).await);
-        Ok(())
+        Ok(removal)
     }
 
     /// When the ticket of this node ends, unless it is renewed; `None` if the cluster has no tickets.
@@ -249,6 +289,12 @@ impl Operator<'_> {
 impl<'a> Operator<'a> {
     fn inner(self) -> &'a Inner {
         &self.0.0
+    }
+
+    /// Whether the node was told that it is removed. That is not signed, so a live member outweighs it.
+    fn is_removed(self) -> bool {
+        self.inner().join_status.is_revoked()
+            && !self.inner().gossip.read_members(|all| all.iter().any(|it| it.status().is_live()))
     }
 
     /// Returns the advertised addresses of streams, if there are any, since a closed port shows at once there.

@@ -96,6 +96,7 @@ impl Node {
         let (readiness, (protocols, seed)) = (options.readiness, options.apply(&endpoint)?);
         let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
         let config = &settings.config;
+        Box::pin(admitter.catch_up(&registry, loaded)).await;
         let addresses = listen(&endpoint, &config.listen).await?;
         #[cfg(feature = "broker")]
         let (broker, broker_addresses) = start_hosted_broker(&registry, loaded).await?;

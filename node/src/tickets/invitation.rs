@@ -35,6 +35,11 @@ impl Invitation {
         INVITATION.matches(text)
     }
 
+    /// The id under which the node that has invited lists and cancels the invitation. It is no secret.
+    pub fn id(&self) -> NodeId {
+        self.key().node()
+    }
+
     /// The name of the cluster.
     pub fn cluster(&self) -> &str {
         &self.cluster

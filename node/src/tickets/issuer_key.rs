@@ -30,9 +30,7 @@ impl IssuerKey {
     /// Returns a ticket whose serial follows from the node's id. So a node has one serial, however often
     /// it gets a ticket, and one revocation ends them all.
     pub(crate) fn ticket_for(node: NodeId, name: &str, not_after: u64) -> Ticket {
-        let [a, b, c, d, e, f, g, h, ..] = blake3::derive_key("rumormill 1 serial", &node.0);
-        let serial = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
-        Ticket { node, name: name.into(), not_after, serial }
+        Ticket { node, name: name.into(), not_after, serial: Ticket::serial_of(node) }
     }
 
     pub(crate) fn revoke(&self, version: u64, serials: &BTreeSet<u64>) -> Bytes {

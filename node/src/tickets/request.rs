@@ -28,11 +28,17 @@ pub(crate) struct Redeem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IssueRefusal {
+    /// An operator has cancelled the invitation.
+    #[error("the invitation was cancelled; run `rumormill invite` again")]
+    Cancelled = 6,
     /// The request cannot be read, or the caller has neither a valid ticket nor an invitation.
     #[error(
         "the issuer does not accept the request; compare the clocks and versions of both machines"
     )]
     Invalid = 0,
+    /// The name could be taken for the id of another node.
+    #[error("this name looks like the id of a node; choose another one with --name")]
+    NameIsId = 7,
     /// Another node has a ticket with this name.
     #[error(
         "another node has this name; choose another one with --name, or remove that node first"
@@ -103,7 +109,15 @@ impl IssueRefusal {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Self {
-        let all = [Self::NameTaken, Self::NoIssuer, Self::NotSaved, Self::Removed, Self::Used];
+        let all = [
+            Self::Cancelled,
+            Self::NameIsId,
+            Self::NameTaken,
+            Self::NoIssuer,
+            Self::NotSaved,
+            Self::Removed,
+            Self::Used,
+        ];
         all.into_iter().find(|it| bytes.first() == Some(&(*it as u8))).unwrap_or(Self::Invalid)
     }
 }

@@ -74,6 +74,14 @@ impl StateDir {
         self.0.join("revocations")
     }
 
+    pub(crate) fn journal_file(&self) -> PathBuf {
+        self.0.join("journal")
+    }
+
+    pub(crate) fn lifetime_file(&self) -> PathBuf {
+        self.0.join("node.ticket.lifetime")
+    }
+
     /// Creates the directory for its owner alone, unless it exists, and checks its version.
     pub(crate) fn create(&self) -> Result<(), StateError> {
         let mut builder = DirBuilder::new();

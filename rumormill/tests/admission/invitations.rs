@@ -12,7 +12,7 @@ use rumormill::{
 
 use super::{HOUR, Machines, converged, pause};
 
-fn refusal(result: Result<(), SetupError>) -> IssueRefusal {
+pub(super) fn refusal(result: Result<(), SetupError>) -> IssueRefusal {
     match result {
         Err(SetupError::Refused(refusal)) => refusal,
         other => panic!("{other:?}"),

@@ -1,5 +1,7 @@
 //! Admission as operators see it: the four commands, tickets and lists in files, and defaults.
 
+mod remedies;
+
 use std::{fs, process::Command, thread, time::Duration};
 
 use tempfile::TempDir;

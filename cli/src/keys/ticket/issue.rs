@@ -24,7 +24,7 @@ use crate::{
 #[command(after_help = "\
 An existing file is replaced in one step, so that a running node can read it again at any time. With --out, the
 command prints the serial of the ticket. It notes the ticket in the file KEY.issued, so that `ticket revoke` finds
-it by name or id.
+it by name or id. A member that has the issuer's key renews the ticket for as many days, again and again.
 
 Example: rumormill ticket issue --cluster c --key issuer.key --node NODEID --days 30 --out node.ticket")]
 pub(super) struct Args {
@@ -80,6 +80,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     }
     let Ticket { node, serial, .. } = ticket;
     output::note(format_args!("ticket {serial} for {node}, until {}", Timestamp(not_after)));
+    output::note(format_args!(
+        "a member that has this issuer's key renews it, for {} d at a time",
+        args.days
+    ));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -99,7 +103,9 @@ pub(super) fn cluster(text: &str) -> std::result::Result<String, String> {
 }
 
 fn name(text: &str) -> std::result::Result<String, String> {
-    if text.len() <= MAX_NAME && !text.contains(char::is_control) {
+    if text.parse::<NodeId>().is_ok() {
+        Err("that is the id of a node; write a name".into())
+    } else if text.len() <= MAX_NAME && !text.contains(char::is_control) {
         Ok(text.into())
     } else {
         Err(format!("write text of up to {MAX_NAME} bytes without control characters"))

@@ -85,9 +85,10 @@ impl Args {
         issuer: NodeId,
         issued: &[Ticket],
     ) -> std::result::Result<Vec<u64>, Error> {
-        let is_meant = |it: &&Ticket| {
-            !what.is_empty() && *it.name == *what
-                || what.parse().is_ok_and(|node: NodeId| node == it.node)
+        // An id comes first, since a node may have chosen another one's id as its name.
+        let is_meant = |it: &&Ticket| match what.parse::<NodeId>() {
+            Ok(node) => node == it.node,
+            Err(_) => !what.is_empty() && *it.name == *what,
         };
         let serials: Vec<_> = issued.iter().filter(is_meant).map(|ticket| ticket.serial).collect();
         if let Ok(serial) = what.parse() {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use hyper::StatusCode;
 use rumormill_gossip::{ForgetError, JoinError, MemberInfo};
 use rumormill_state::StateError;
-use rumormill_transport_api::{Addr, AddrUse, NodeId, excerpt, with_causes};
+use rumormill_transport_api::{Addr, AddrUse, NodeId, with_causes};
 use tokio::time::timeout;
 
 use super::{Reply, Request};
@@ -16,7 +16,6 @@ use crate::{
         resolve::{self, ResolveError, find_member},
     },
     json,
-    node::{Node, RemoveError},
 };
 
 pub(super) fn node(request: &Request<'_>) -> Reply {
@@ -104,45 +103,6 @@ pub(super) async fn tags(mut request: Request<'_>) -> Reply {
     }
 }
 
-pub(super) fn invite(mut request: Request<'_>) -> Reply {
-    let seconds = request.query.number("seconds", 3600)? as u64;
-    if !(1..=2_592_000).contains(&seconds) {
-        return Err(HttpError::bad_request("an invitation is valid for 1 second to 30 days"));
-    }
-    let invitation = request.node()?.operator().invite(Duration::from_secs(seconds));
-    let invitation = invitation.map_err(|error| HttpError::new(StatusCode::CONFLICT, error))?;
-    let expires = invitation.expires().to_string();
-    Ok(json_response(&json::Invited { invitation: invitation.reveal(), expires }))
-}
-
-pub(super) async fn remove(mut request: Request<'_>) -> Reply {
-    let text = request.query.required("node")?;
-    let node = request.node()?;
-    let _permit = request.handler.acquire_action().await?;
-    let (id, name) = find_to_remove(&node, &text).await?;
-    node.operator().remove(id).await.map_err(|error| remove_error(&error))?;
-    let settings = node.operator().settings();
-    let has_secret = !settings.secrets.is_empty() || settings.secret_file.is_some();
-    Ok(json_response(&json::Removed { node: id.to_string(), name, has_secret }))
-}
-
-/// Finds a member, or a node that the ledger knows by this name: it may have been away for long.
-async fn find_to_remove(node: &Node, text: &str) -> Result<(NodeId, String), HttpError> {
-    let holders = node.admitter().holders_in_ledger(text).await;
-    let holders = holders.map_err(|error| remove_error(&error.into()))?;
-    if let (Some(id), 1) = (holders.first(), holders.len()) {
-        return Ok((*id, text.into()));
-    }
-    match find_member(node, text) {
-        Ok(id) => Ok((id, named(id, &node.gossip().members()).name)),
-        Err(ResolveError::NotFound { .. }) if !holders.is_empty() => {
-            let which = holders.iter().map(NodeId::to_string).collect();
-            Err(ResolveError::Ambiguous { text: excerpt(text), which }.into())
-        }
-        Err(error) => Err(error.into()),
-    }
-}
-
 fn named(id: NodeId, members: &[MemberInfo]) -> json::NamedNode {
     let name = members.iter().find(|member| member.node == id).map(|member| &*member.name);
     json::NamedNode { node: id.to_string(), name: name.unwrap_or_default().into() }
@@ -155,10 +115,6 @@ fn forget_error(error: ForgetError) -> HttpError {
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     HttpError::new(status, error)
-}
-
-fn remove_error(error: &RemoveError) -> HttpError {
-    HttpError::new(StatusCode::CONFLICT, with_causes(error))
 }
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,91 +1,149 @@
-//! Renews the ticket of a node when half of its time is over: with its own key, or by asking members.
+//! Renews the ticket of a node when half of its lifetime is over: with its own key, or by asking members.
+//!
+//! A ticket does not say when it began, so its issuer decides when it is due. A node asks now and then, and
+//! gets the same ticket back until then. From the replies it learns the lifetime, by which it warns.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rumormill_endpoint::Ticket;
 use rumormill_identity::Timestamp;
 use rumormill_protocol::TICKETS_PROTOCOL;
 use rumormill_transport_api::{NodeId, with_causes};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use super::{DAY, is_renewal, task::Context};
-use crate::tickets::{TicketRequest, replace_file};
+use super::{DAY, task::Context};
+use crate::{
+    member_lookup::member_ids,
+    tickets::{StateDir, TicketRequest, read_file, replace_file},
+};
 
 /// What the attempts to renew have shown. Times are in seconds since 1970.
 struct Renewal {
-    /// No attempt is made before this time.
-    not_before: u64,
-    /// The node that has renewed the ticket last.
+    /// No attempt is made in this time. A clock that is set back leaves it.
+    pause: std::ops::Range<u64>,
+    /// The attempts in a row to which no issuer has replied.
+    failures: u32,
+    /// The node that has replied last.
     issuer: Option<NodeId>,
+    lifetime: Option<Lifetime>,
+    /// The other issuers' keys that have signed the tickets of live members, each with some of those members.
+    other_keys: BTreeMap<NodeId, Vec<NodeId>>,
     warned_at: u64,
     rng: StdRng,
+}
+
+/// The lifetime of the ticket with this end. It is a lower bound until the node has seen a renewal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Lifetime {
+    end: u64,
+    seconds: u64,
+}
+
+/// What the members that were asked have replied.
+enum Reply {
+    /// There was no member to ask.
+    Alone,
+    NoIssuer,
+    NotDue,
+    Renewed(Bytes),
 }
 
 impl Context {
     pub(super) async fn keep_renewed(&self) {
         let admitter = &self.admitter;
-        let mut policy = self.admitter.policy.subscribe();
-        let rng = StdRng::seed_from_u64(admitter.endpoint.session());
-        let mut renewal = Renewal { not_before: 0, issuer: None, warned_at: 0, rng };
+        let mut changes = admitter.policy.subscribe();
+        let mut renewal = Renewal {
+            pause: 0..0,
+            failures: 0,
+            issuer: None,
+            lifetime: self.load_lifetime().await,
+            other_keys: BTreeMap::new(),
+            warned_at: 0,
+            rng: StdRng::seed_from_u64(admitter.endpoint.session()),
+        };
         loop {
-            let now = admitter.now();
-            let half = admitter.policy().lifetime / 2;
-            let end = admitter.own_ticket().map(|ticket| ticket.not_after);
-            if let Some(end) = end.filter(|end| *end <= now + half) {
-                match admitter.self_issued_ticket() {
-                    Some(ticket) => self.use_ticket(ticket).await,
-                    None if now < renewal.not_before || admitter.own_denial().is_some() => (),
-                    None => self.renew(&mut renewal, end).await,
+            let policy = admitter.policy();
+            match admitter.own_ticket().map(|ticket| ticket.not_after) {
+                Some(end) if policy.is_self_issued => {
+                    let is_due = end <= admitter.now() + policy.lifetime / 2;
+                    if let Some(ticket) = is_due.then(|| admitter.self_issued_ticket()).flatten() {
+                        self.use_ticket(ticket).await;
+                    }
                 }
+                Some(end) if admitter.own_denial().is_none() => {
+                    renewal.set_other_keys(self.other_keys());
+                    if !renewal.pause.contains(&admitter.now()) {
+                        self.renew(&mut renewal, end).await;
+                    }
+                }
+                _ => (),
             }
-            if timeout(CHECK_INTERVAL, policy.changed()).await.is_ok() {
-                renewal.not_before = 0;
+            if timeout(CHECK_INTERVAL, changes.changed()).await.is_ok() {
+                renewal.ask_now();
             }
         }
     }
 
     async fn renew(&self, renewal: &mut Renewal, end: u64) {
-        let ticket = self.ask_members(renewal).await;
+        let lifetime = renewal.lifetime.filter(|it| it.end == end).map(|it| it.seconds);
+        let assumed = lifetime.unwrap_or_else(|| self.admitter.policy().lifetime);
+        let is_due = end <= self.admitter.now().saturating_add(assumed / 2);
+        let reply = self.ask_members(renewal, is_due).await;
         let now = self.admitter.now();
-        if let Some(ticket) = ticket {
-            self.save_ticket(ticket.clone()).await;
-            self.use_ticket(ticket).await;
-            // The issuer may give less time than this node's own lifetime.
-            let end = self.admitter.own_ticket().map_or(end, |ticket| ticket.not_after);
-            renewal.not_before = now.midpoint(end);
-            return info!(until = %Timestamp(end), "renewed the ticket of this node");
-        }
         let left = end.saturating_sub(now);
-        renewal.not_before = now + (left / 16).min(MAX_RETRY_SECONDS);
-        if left < WARN_SECONDS && now.abs_diff(renewal.warned_at) >= DAY {
-            renewal.warned_at = now;
-            warn!(
-                "the ticket of this node expires at {}, and no member has renewed it; start the node \
-                 that has the issuer's key, or have a new ticket issued",
-                Timestamp(end)
-            );
+        let learned = match reply {
+            Reply::Renewed(ticket) => {
+                self.save_ticket(ticket.clone()).await;
+                self.use_ticket(ticket).await;
+                let end = self.admitter.own_ticket().map_or(end, |ticket| ticket.not_after);
+                info!(until = %Timestamp(end), "renewed the ticket of this node");
+                Lifetime::at_most_half_over(lifetime, end, now)
+            }
+            Reply::NotDue => Lifetime::at_most_half_over(lifetime, end, now),
+            Reply::Alone => return renewal.warn(end, now, lifetime),
+            Reply::NoIssuer => {
+                let max = if is_due { (left / 16).min(MAX_RETRY_SECONDS) } else { left / POLLS };
+                renewal.pause = now..now + (MIN_RETRY_SECONDS << (2 * renewal.failures)).min(max);
+                renewal.failures = (renewal.failures + 1).min(MAX_FAILURES);
+                return renewal.warn(end, now, lifetime);
+            }
+        };
+        renewal.failures = 0;
+        renewal.pause = now..now + learned.end.saturating_sub(now) / POLLS;
+        if renewal.lifetime.replace(learned) != Some(learned) {
+            self.save_lifetime(learned).await;
         }
     }
 
-    /// Returns the ticket with a later end, if one of the nodes that are asked has the issuer's key.
-    async fn ask_members(&self, renewal: &mut Renewal) -> Option<Bytes> {
+    /// Asks until an issuer replies. Any member can send the same ticket back, so that reply suffices only
+    /// while this node expects no new one.
+    async fn ask_members(&self, renewal: &mut Renewal, is_due: bool) -> Reply {
         let endpoint = &self.admitter.endpoint;
-        for node in self.candidates(renewal).await {
+        let candidates = self.candidates(renewal).await;
+        let expects_new = is_due || !renewal.other_keys.is_empty();
+        let mut outcome = if candidates.is_empty() { Reply::Alone } else { Reply::NoIssuer };
+        for node in candidates {
             let request = TicketRequest::Renew(endpoint.ticket()).encode();
             let reply = self.protocols.call_bytes(node, TICKETS_PROTOCOL, request).await;
-            let ticket = reply.inspect_err(|error| debug!(%node, %error, "no ticket was renewed"));
-            let is_valid = |ticket: &Bytes| {
-                is_renewal(ticket, &endpoint.ticket())
-                    && endpoint.admits(endpoint.node(), ticket).is_ok()
-            };
-            if let Some(ticket) = ticket.ok().filter(is_valid) {
+            let reply = reply.inspect_err(|error| debug!(%node, %error, "no ticket was renewed"));
+            let Ok(ticket) = reply else { continue };
+            if ticket == endpoint.ticket() {
                 renewal.issuer = Some(node);
-                return Some(ticket);
+                outcome = Reply::NotDue;
+                if !expects_new {
+                    break;
+                }
+            } else if is_successor(&ticket, &endpoint.ticket())
+                && endpoint.admits(endpoint.node(), &ticket).is_ok()
+            {
+                renewal.issuer = Some(node);
+                return Reply::Renewed(ticket);
             }
         }
-        None
+        outcome
     }
 
     /// Returns the nodes to ask: first those that are likely to be issuers, then random members.
@@ -93,10 +151,13 @@ impl Context {
         let any_live =
             self.gossip.wait_for(|members| members.iter().any(|it| it.status().is_live()));
         drop(timeout(JOIN_TIMEOUT, any_live).await);
-        let live: Vec<_> = self.gossip.live_members().iter().map(|member| member.node).collect();
+        renewal.other_keys = self.other_keys();
+        let live = member_ids(&self.gossip, |member| member.status().is_live());
         let joined = self.join_status.last_attempts();
         let joined = joined.into_iter().filter_map(|attempt| attempt.outcome.ok()).take(MAX_ASKED);
-        let likely = renewal.issuer.into_iter().chain(joined).filter(|node| live.contains(node));
+        let of_other_keys = renewal.other_keys.values().flatten().copied();
+        let likely = renewal.issuer.into_iter().chain(joined).chain(of_other_keys);
+        let likely = likely.filter(|node| live.contains(node));
         let has_key = self.admitter.policy().issuing.issuer.is_some();
         let mut nodes = Vec::from_iter(has_key.then(|| self.admitter.endpoint.node()));
         for node in likely.chain(live.sample(&mut renewal.rng, MAX_ASKED).copied()) {
@@ -107,10 +168,26 @@ impl Context {
         nodes
     }
 
+    /// Returns the value of [`Renewal::other_keys`]. One of those keys may have replaced that of this ticket.
+    fn other_keys(&self) -> BTreeMap<NodeId, Vec<NodeId>> {
+        let admitter = &self.admitter;
+        let mut keys = BTreeMap::<_, Vec<_>>::new();
+        if admitter.policy().tickets().is_none_or(|tickets| tickets.issuers().len() < 2) {
+            return keys;
+        }
+        let own = Ticket::unverified(&admitter.endpoint.ticket()).ok().map(|(_, key)| key);
+        for node in member_ids(&self.gossip, |member| member.status().is_live()) {
+            if let Some((_, key)) = admitter.ticket_of(node).filter(|(_, key)| Some(*key) != own) {
+                let members = keys.entry(key).or_default();
+                members.extend((members.len() < MAX_ASKED).then_some(node));
+            }
+        }
+        keys
+    }
+
     async fn save_ticket(&self, ticket: Bytes) {
         let Some(file) = self.admitter.policy().ticket_file.clone() else { return };
-        if let Some(Err(error)) = self.admitter.on_disk(move |_| replace_file(&file, &ticket)).await
-        {
+        if let Err(error) = self.admitter.on_disk(move |_| replace_file(&file, &ticket)).await {
             warn!("{}; the renewed ticket is lost when this node ends", with_causes(&error));
         }
     }
@@ -121,14 +198,100 @@ impl Context {
         // The record has the ticket, too. The profile was accepted before.
         self.gossip.change(current.profile.clone()).await.unwrap_or_default();
     }
+
+    async fn load_lifetime(&self) -> Option<Lifetime> {
+        let file = self.admitter.state_dir.as_ref()?.lifetime_file();
+        let bytes = self.admitter.on_disk(move |_| read_file(&file)).await.ok()??;
+        let (end, seconds) = str::from_utf8(&bytes).ok()?.trim().split_once(' ')?;
+        Some(Lifetime { end: end.parse().ok()?, seconds: seconds.parse().ok()? })
+    }
+
+    async fn save_lifetime(&self, Lifetime { end, seconds }: Lifetime) {
+        let Some(file) = self.admitter.state_dir.as_ref().map(StateDir::lifetime_file) else {
+            return;
+        };
+        let text = format!("{end} {seconds}\n");
+        if let Err(error) =
+            self.admitter.on_disk(move |_| replace_file(&file, text.as_bytes())).await
+        {
+            debug!("{}", with_causes(&error));
+        }
+    }
+}
+
+impl Renewal {
+    fn ask_now(&mut self) {
+        self.pause = 0..0;
+        self.failures = 0;
+    }
+
+    fn set_other_keys(&mut self, keys: BTreeMap<NodeId, Vec<NodeId>>) {
+        if keys.keys().any(|key| !self.other_keys.contains_key(key)) {
+            self.ask_now();
+        }
+        self.other_keys = keys;
+    }
+
+    /// Warns in the last third of the lifetime: daily, or more often as the end comes near.
+    fn warn(&mut self, end: u64, now: u64, lifetime: Option<u64>) {
+        let left = end.saturating_sub(now);
+        if is_late(left, lifetime) && now.abs_diff(self.warned_at) >= (left / 2).clamp(1, DAY) {
+            self.warned_at = now;
+            warn!(
+                "the ticket of this node expires at {}, and no member has renewed it; start the node \
+                 that has the issuer's key, or have a new ticket issued",
+                Timestamp(end)
+            );
+        }
+    }
+}
+
+impl Lifetime {
+    /// Corrects what was known by the reply of an issuer, whose ticket has at least half of its time left.
+    fn at_most_half_over(known: Option<u64>, end: u64, now: u64) -> Self {
+        let left = end.saturating_sub(now);
+        Self { end, seconds: known.map_or(left, |known| known.clamp(left, left.saturating_mul(2))) }
+    }
+}
+
+fn is_late(left: u64, lifetime: Option<u64>) -> bool {
+    left < lifetime.map_or(DEFAULT_WARN_SECONDS, |lifetime| lifetime / 3)
+}
+
+/// Whether `new` is the ticket `old` with a later end, by the same key or by another.
+fn is_successor(new: &[u8], old: &[u8]) -> bool {
+    let (Ok((new, _)), Ok((old, _))) = (Ticket::unverified(new), Ticket::unverified(old)) else {
+        return false;
+    };
+    new.not_after > old.not_after && Ticket { not_after: old.not_after, ..new } == old
 }
 
 /// How often the date is checked. The system clock may be set at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an attempt waits for a first member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The random members that are asked in one attempt.
+/// The members of each kind that are asked in one attempt.
 const MAX_ASKED: usize = 8;
+/// A node asks its issuer again after this part of the time that is left.
+const POLLS: u64 = 64;
+/// The back-off, which grows fourfold with each failure. The maximum applies once the ticket is due.
+const MIN_RETRY_SECONDS: u64 = 30;
 const MAX_RETRY_SECONDS: u64 = 3600;
-/// How long before the end of its ticket a node warns, once a day.
-const WARN_SECONDS: u64 = 30 * DAY;
+const MAX_FAILURES: u32 = 10;
+/// How long before its end a node warns of a ticket that no issuer has replied about.
+const DEFAULT_WARN_SECONDS: u64 = 30 * DAY;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_begin_in_the_last_third_of_the_lifetime() {
+        for lifetime in [3600, DAY, 365 * DAY] {
+            let first = Lifetime::at_most_half_over(None, lifetime, 0);
+            let later = Lifetime::at_most_half_over(Some(first.seconds), lifetime, lifetime / 3);
+            let left = [lifetime / 3, lifetime / 3 - 1];
+            assert_eq!(left.map(|left| is_late(left, Some(later.seconds))), [false, true]);
+        }
+    }
+}

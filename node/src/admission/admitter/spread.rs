@@ -8,15 +8,16 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rumormill_endpoint::Revocations;
 use rumormill_gossip::Event;
 use rumormill_protocol::{Protocol, REVOCATIONS_PROTOCOL};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, with_causes};
 use tokio::{
     sync::broadcast::error::RecvError,
     task::JoinSet,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout_at},
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{Admitter, task::Context};
 use crate::{
@@ -39,6 +40,10 @@ impl Context {
             async |admitter: Arc<Admitter>, caller: rumormill_protocol::Caller, request: Bytes| {
                 let (digest, lists) = request.split_first_chunk::<32>().ok_or_else(Bytes::new)?;
                 admitter.merge(decode(lists));
+                if !lists.is_empty() {
+                    // The reply confirms a removal, so a crash must not undo it. The task logs errors.
+                    admitter.save_revocations().await.unwrap_or_default();
+                }
                 let is_asked = lists.is_empty() && *digest != admitter.revoked.lock().digest();
                 Ok(admitter.message(caller.node(), |_| is_asked).into())
             };
@@ -59,9 +64,12 @@ impl Context {
             tokio::select! {
                 biased;
                 () = admitter.revoked_changed.notified() => {
+                    let learned = self.log_removals();
                     self.gossip.recheck_tickets().await;
                     exchanges.with_random(|members| members.max(1).ilog2() as usize + EXTRA_FANOUT);
-                    admitter.save_revocations().await;
+                    if let Err(error) = admitter.save_removals(learned).await {
+                        warn!("{}; this node tries again, and may miss removals after a restart until then", with_causes(&error));
+                    }
                 }
                 _ = joined, if !has_joined => {
                     has_joined = true;
@@ -81,12 +89,44 @@ impl Context {
         }
     }
 
+    /// Sends new lists to live members. Returns how many of them confirm in time that `serial` is revoked.
+    pub(super) async fn confirm(&self, live: &[NodeId], lists: &[Bytes], serial: u64) -> usize {
+        let deadline = Instant::now() + CONFIRM_TIMEOUT;
+        let mut waiting = live.iter().take(MAX_CONFIRMATIONS);
+        let lists = Bytes::from(encode(lists.iter(), usize::MAX));
+        let mut running = JoinSet::new();
+        let mut confirmed = 0;
+        loop {
+            for node in waiting.by_ref().take(MAX_EXCHANGES - running.len()) {
+                running.spawn(self.clone().confirm_at(*node, lists.clone(), serial));
+            }
+            match timeout_at(deadline, running.join_next()).await {
+                Ok(Some(reply)) => confirmed += usize::from(matches!(reply, Ok(Some(true)))),
+                Ok(None) | Err(_) => return confirmed,
+            }
+        }
+    }
+
+    async fn confirm_at(self, node: NodeId, lists: Bytes, serial: u64) -> Option<bool> {
+        let digest = self.admitter.revoked.lock().digest();
+        if self.call(node, [&digest[..], &lists].concat()).await?.starts_with(&digest) {
+            return Some(true);
+        }
+        // It knows other lists than this node, or has not accepted these.
+        let reply = self.call(node, digest.into()).await?;
+        let (theirs, lists) = reply.split_first_chunk::<32>()?;
+        let has_serial =
+            |list| Revocations::unverified(list).is_ok_and(|it| it.serials.contains(&serial));
+        Some(*theirs == digest || decode(lists).any(has_serial))
+    }
+
+    async fn call(&self, node: NodeId, request: Vec<u8>) -> Option<Bytes> {
+        let reply = self.protocols.call_bytes(node, REVOCATIONS_PROTOCOL, request).await;
+        reply.inspect_err(|error| debug!(%node, %error, "no revocations were exchanged")).ok()
+    }
+
     async fn exchange(self, node: NodeId) -> Option<()> {
-        let call = async |request: Vec<u8>| {
-            let reply = self.protocols.call_bytes(node, REVOCATIONS_PROTOCOL, request).await;
-            reply.inspect_err(|error| debug!(%node, %error, "no revocations were exchanged")).ok()
-        };
-        let reply = call(self.admitter.message(node, |_| false)).await?;
+        let reply = self.call(node, self.admitter.message(node, |_| false)).await?;
         let (digest, lists) = reply.split_first_chunk::<32>()?;
         self.admitter.merge(decode(lists));
         if *digest == self.admitter.revoked.lock().digest() {
@@ -94,7 +134,9 @@ impl Context {
         }
         let theirs: BTreeSet<_> = decode(lists).collect();
         let missing = self.admitter.message(node, |list| !theirs.contains(list));
-        call(Some(missing).filter(|missing| missing.len() > digest.len())?).await.map(drop)
+        self.call(node, Some(missing).filter(|missing| missing.len() > digest.len())?)
+            .await
+            .map(drop)
     }
 }
 
@@ -142,6 +184,9 @@ const EXTRA_FANOUT: usize = 4;
 const GREETERS: usize = 4;
 /// Exchanges that run at a time. Further ones are left to other members and later rounds.
 const MAX_EXCHANGES: usize = 64;
+/// The members that are asked to confirm a removal, and how long they may take. The others learn it from them.
+const MAX_CONFIRMATIONS: usize = 256;
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two rounds. It grows with the cluster, up to ten minutes.
 const MIN_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_INTERVAL_FACTOR: usize = 20;

@@ -1,6 +1,9 @@
 //! The task that keeps a node admitted. It idles unless the cluster has tickets.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
 use rumormill_endpoint::Denied;
 use rumormill_gossip::Gossip;
@@ -9,55 +12,55 @@ use tokio::{
     sync::Mutex,
     time::{MissedTickBehavior, interval},
 };
-use tracing::error;
+use tracing::{error, info};
 
 use super::Admitter;
 use crate::{addresses::OwnProfile, join::JoinStatus};
 
 /// What the parts of the task share. It does not keep the node running.
 #[derive(Clone)]
-pub(super) struct Context {
-    pub(super) admitter: Arc<Admitter>,
-    pub(super) gossip: Arc<Gossip>,
-    pub(super) protocols: Protocols,
-    pub(super) join_status: Arc<JoinStatus>,
-    pub(super) profile: Arc<Mutex<OwnProfile>>,
-}
-
-impl Admitter {
-    /// Serves the protocols of tickets if the cluster has any, and returns the task.
-    pub(crate) fn keep_admitted(
-        self: Arc<Self>,
-        gossip: Arc<Gossip>,
-        protocols: Protocols,
-        join_status: Arc<JoinStatus>,
-        profile: Arc<Mutex<OwnProfile>>,
-    ) -> impl Future<Output = ()> {
-        let context = Context { admitter: self, gossip, protocols, join_status, profile };
-        if context.admitter.policy().tickets().is_some() {
-            context.serve();
-        }
-        Box::pin(context.run())
-    }
+pub(crate) struct Context {
+    pub(crate) admitter: Arc<Admitter>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) protocols: Protocols,
+    pub(crate) join_status: Arc<JoinStatus>,
+    pub(crate) profile: Arc<Mutex<OwnProfile>>,
 }
 
 impl Context {
+    /// Serves the protocols of tickets if the cluster has any, and returns the task.
+    pub(crate) fn keep_admitted(self) -> impl Future<Output = ()> {
+        if self.admitter.policy().tickets().is_some() {
+            self.serve();
+        }
+        Box::pin(self.run())
+    }
+
     async fn run(self) {
         let mut policy = self.admitter.policy.subscribe();
         if policy.wait_for(|policy| policy.tickets().is_some()).await.is_ok() {
             self.serve();
-            tokio::join!(biased; self.watch_dates(), self.keep_renewed(), self.spread_revocations());
+            tokio::join!(
+                biased;
+                self.watch_dates(),
+                self.keep_renewed(),
+                self.spread_revocations(),
+                self.keep_ledger_current(),
+            );
         }
     }
 
     /// Serves the protocols of tickets, unless they are served already or the node has left.
     fn serve(&self) {
-        for protocol in [self.tickets_protocol(), self.revocations_protocol()] {
+        for protocol in
+            [self.tickets_protocol(), self.revocations_protocol(), self.ledger_protocol()]
+        {
             self.protocols.serve(protocol.reserved()).unwrap_or_default();
         }
     }
 
-    /// Removes the members whose tickets have expired, and logs when that of this node has ended.
+    /// Removes the members whose tickets have expired, and logs when that of this node has ended. Also
+    /// saves the revocations that a full disk has refused.
     async fn watch_dates(&self) {
         let mut ticks = interval(CHECK_INTERVAL);
         let mut before = None;
@@ -72,7 +75,11 @@ impl Context {
             // Otherwise the clock of this machine may be wrong.
             if denial != Some(Denied::Expired) {
                 self.gossip.recheck_tickets().await;
-                self.admitter.prune();
+            }
+            let is_unsaved =
+                self.admitter.state_dir.is_some() && self.admitter.is_unsaved.load(SeqCst);
+            if is_unsaved && self.admitter.save_revocations().await.is_ok() {
+                info!("saved the revocations");
             }
         }
     }

@@ -45,7 +45,7 @@ pub(super) const NODE: &[Key<Draft>] = keys! {
     "node.state_dir", Restart OrKeyword(OFF, file("the path of a directory", "/var/lib/rumormill")), |c| c.settings.state_dir,
         "The directory in which the node keeps what it needs for its next start. Its files node.key, node.ticket and issuer.key are the defaults of node.identity, node.ticket and admission.issuer_key. The first start creates the key.";
     "node.ticket_lifetime", Live duration(S.saturating_mul(10), YEAR.saturating_mul(10)), |c| c.settings.ticket_lifetime,
-        "For how long the tickets that this node issues are valid. A node renews its ticket when half of this time is left.";
+        "For how long the tickets that this node issues are valid. It renews them when half of this time is left. Tickets of `rumormill ticket issue` keep their own lifetime.";
     "node.metadata", Live METADATA, |c| c.node.metadata,
         "Data for applications, which all members receive.";
     "node.tags", Live Tags, |c| c.settings.tags,

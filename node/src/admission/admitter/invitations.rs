@@ -1,0 +1,145 @@
+//! Makes and cancels invitations. Each is in the journal before an operator gets it.
+
+use std::{sync::Arc, time::Duration};
+
+use rand::{RngExt, rand_core::UnwrapErr, rngs::SysRng};
+use rumormill_identity::{SecretKey, Timestamp};
+use rumormill_transport_api::{Addr, NodeId, with_causes};
+use tracing::warn;
+use zeroize::Zeroizing;
+
+use super::{Admitter, DAY, OpenInvitation};
+use crate::{
+    config::Preset,
+    tickets::{
+        Entry, Invitation, StateError,
+        journal::{Kind, Record},
+    },
+};
+
+/// Why a node makes no invitation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InviteError {
+    /// The node has no address at which a new one could reach it.
+    #[error("this node advertises no address; set listen, or advertise")]
+    NoAddress,
+    /// The node does not have the key of an issuer.
+    #[error(
+        "this node has no issuer's key; invite at the node that `rumormill init` has made, or set \
+         admission.issuer_key"
+    )]
+    NoIssuerKey,
+    /// The invitation could not be noted in the journal. The log has the file and the cause.
+    #[error("this node cannot note the invitation on its disk; see its log, and try again")]
+    NotSaved = 3,
+    /// The cluster admits by a secret.
+    #[error("this cluster needs no invitations: give the new node the cluster's secret")]
+    Secret = 2,
+}
+
+/// Why an invitation was not cancelled.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CancelError {
+    /// The node does not have the key of an issuer, so none of its invitations works.
+    #[error("this node has no issuer's key; cancel an invitation at the node that has made it")]
+    NoIssuerKey,
+    /// A file could not be read or written. The invitation may still work.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The node has no record of the invitation.
+    #[error(
+        "this node has no record of that invitation; cancel it at the node that has made it, or use \
+         `rumormill cancel --all` if version 0.3 has made it here"
+    )]
+    Unknown,
+    /// A node has its ticket from the invitation.
+    #[error("{name:?} has used the invitation already; run `rumormill remove {node}`")]
+    Used {
+        /// That node.
+        node: NodeId,
+        /// The name in its ticket.
+        name: Box<str>,
+    },
+}
+
+impl Admitter {
+    /// Returns an invitation that leads to these addresses of this node.
+    pub(crate) fn invite(
+        &self,
+        valid_for: Duration,
+        preset: Preset,
+        addresses: Vec<Addr>,
+    ) -> Result<Invitation, InviteError> {
+        let policy = self.policy();
+        let has_secret = !policy.issuing.of_secrets.is_empty();
+        let no_key = if has_secret { InviteError::Secret } else { InviteError::NoIssuerKey };
+        let issuer = policy.issuer().ok_or(no_key)?;
+        let seed = Zeroizing::new(UnwrapErr(SysRng).random());
+        let now = self.now();
+        let not_after = now + valid_for.as_secs().min(MAX_INVITATION_SECONDS);
+        let id = SecretKey::from_bytes(&seed).node();
+        let invitation = Invitation {
+            seed,
+            ticket: self.endpoint.sign_invitation(issuer.key.key(), id, not_after),
+            issuer: issuer.key.id(),
+            not_after,
+            cluster: self.endpoint.cluster().into(),
+            preset: preset.name().into(),
+            addresses,
+        };
+        let invitation = invitation.shortened();
+        if invitation.addresses.is_empty() {
+            return Err(InviteError::NoAddress);
+        }
+        let record = Record { until: not_after, ..Record::new(Kind::Invited, now, id) };
+        let _disk = self.disk.lock();
+        if let Err(error) = issuer.journal.append(&record) {
+            warn!("{}; this node makes no invitations until that works", with_causes(&error));
+            return Err(InviteError::NotSaved);
+        }
+        warn!(invitation = %id, until = %Timestamp(not_after), "made an invitation");
+        Ok(invitation)
+    }
+
+    pub(crate) async fn cancel(
+        self: &Arc<Self>,
+        id: NodeId,
+    ) -> Result<OpenInvitation, CancelError> {
+        let cancelled = self.on_disk(move |this| {
+            let policy = this.policy();
+            let issuer = policy.issuer().ok_or(CancelError::NoIssuerKey)?;
+            let issued = this.read_ledger()?;
+            if let Some(Entry { ticket, .. }) = issued.use_of(id).filter(|it| !it.is_cancellation())
+            {
+                return Err(CancelError::Used { node: ticket.node, name: ticket.name.clone() });
+            }
+            let records = issuer.journal.read()?.whole;
+            let record = records.iter().find(|it| it.kind == Kind::Invited && it.id == id);
+            let invitation = OpenInvitation::of(record.ok_or(CancelError::Unknown)?);
+            this.note(issuer, vec![Entry::cancellation(id)])?;
+            warn!(invitation = %id, "cancelled an invitation");
+            Ok(invitation)
+        });
+        cancelled.await
+    }
+
+    pub(crate) async fn cancel_all(self: &Arc<Self>) -> Result<Vec<OpenInvitation>, CancelError> {
+        let cancelled = self.on_disk(|this| {
+            let policy = this.policy();
+            let issuer = policy.issuer().ok_or(CancelError::NoIssuerKey)?;
+            let open = this.open_invitations()?;
+            // The journal suffices, but version 0.3 reads only the ledger.
+            this.note(issuer, open.iter().map(|it| Entry::cancellation(it.id)).collect())?;
+            let record = Record::new(Kind::CancelledAll, this.now(), this.endpoint.node());
+            issuer.journal.append(&record)?;
+            warn!(open = open.len(), "cancelled all invitations");
+            Ok(open)
+        });
+        cancelled.await
+    }
+}
+
+/// The longest time for which an invitation is valid.
+const MAX_INVITATION_SECONDS: u64 = 30 * DAY;

@@ -1,0 +1,44 @@
+//! Tickets whose lifetime is not the one in the configuration of their holder.
+
+use rumormill::{Node, NodeBuilder};
+
+use super::{Machines, converged, pause};
+
+fn days_left(machines: &Machines, node: &Node) -> f64 {
+    let end = node.operator().ticket_expires().unwrap().0;
+    ((end - machines.clock.unix_seconds()) as f64 / 8640.0).round() / 10.0
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticket_of_a_year_is_renewed_after_half_a_year() {
+    let machines = Machines::new();
+    machines.dir("a").init("c", &Machines::setup("a")).unwrap();
+    let builder = NodeBuilder::from_state_dir(&machines.dir("a"));
+    let a = machines.start("a", builder.set("node.ticket_lifetime", "8760h")).await;
+    let b = machines.invited("b", &a).await;
+    converged(&[&a, &b]).await;
+    machines.pass_days(180).await;
+    assert_eq!(days_left(&machines, &b), 185.0);
+    machines.pass_days(6).await;
+    assert_eq!(days_left(&machines, &b), 365.0);
+
+    b.crash().await;
+    machines.pass_days(300).await;
+    let b = machines.restart("b").await;
+    pause(6).await;
+    assert_eq!(days_left(&machines, &b), 365.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticket_of_four_days_is_renewed_for_four_days() {
+    let machines = Machines::new();
+    let a = machines.init("a").await;
+    let key = machines.issuer_key("a");
+    let guest = machines.with_ticket("guest", &key, 4 * 86_400, &[key.node()]).await;
+    converged(&[&a, &guest]).await;
+    pause(6).await;
+    for (days, expected) in [(0, 4.0), (1, 3.0), (2, 4.0), (3, 4.0)] {
+        machines.pass_days(days).await;
+        assert_eq!(days_left(&machines, &guest), expected);
+    }
+}

@@ -1,0 +1,126 @@
+//! The remedies for stolen credentials and for a lost issuer, step by step as the docs have them.
+
+use std::{fs, process::Command};
+
+use serde_json::Value;
+
+use super::{LOCAL, Machine};
+use crate::program::node::daemon::Daemon;
+
+impl Machine {
+    fn start_first(&self) -> Daemon {
+        self.run(&format!("init orders --name first {LOCAL}"));
+        self.start("node")
+    }
+
+    fn start_invited(&self, invitation: &str, name: &str) -> Daemon {
+        self.start(&format!("node --join {invitation} --name {name} --listen tcp://127.0.0.1:0"))
+    }
+
+    fn state(&self, file: &str) -> String {
+        self.path(&format!("rumormill/{file}"))
+    }
+
+    /// Returns a field of each row of a list of `rumormill admission`.
+    fn listed(&self, list: &str, field: &str) -> Vec<String> {
+        let records: Value = serde_json::from_str(&self.run("admission --json")).expect("JSON");
+        let rows = records[list].as_array().expect("a list").iter();
+        rows.map(|row| row[field].as_str().unwrap_or_default().into()).collect()
+    }
+
+    fn edit_config(&self, from: &str, to: &str) {
+        let text = fs::read_to_string(self.state("node.toml")).expect("a configuration");
+        fs::write(self.state("node.toml"), text.replace(from, to)).expect("a writable file");
+        self.run("reload");
+    }
+
+    fn copy_dir(&self, from: &str, to: &str) {
+        let copied = Command::new("cp").args(["-Rp", &self.path(from), &self.path(to)]).status();
+        assert!(copied.is_ok_and(|status| status.success()));
+    }
+}
+
+#[test]
+fn what_a_thief_has_done_with_invitations_is_found_and_undone() {
+    let [first, thief, late] = [(); 3].map(|()| Machine::new());
+    let node = first.start_first();
+    let [used, stolen, unknown] = [(); 3].map(|()| first.run("invite"));
+    let _thief = thief.start_invited(&used, "thief");
+    let open = first.listed("invitations", "id");
+    assert_eq!(open.len(), 2);
+    node.wait_for_stderr(|line| line.contains("made an invitation") && line.contains(&open[1]));
+    node.wait_for_stderr(|line| line.contains("issued a ticket") && line.contains("thief"));
+
+    assert_eq!(first.run(&format!("cancel {stolen}")), format!("cancelled {}", open[0]));
+    let refused = first.output(&format!("cancel {used}"));
+    assert!(refused.code == Some(1) && refused.stderr.contains("rumormill remove"), "{refused:?}");
+    assert_eq!(first.run("cancel --all"), format!("cancelled {}", open[1]));
+    for invitation in [stolen, unknown] {
+        let refused = late.output(&format!("node --join {invitation} --listen tcp://127.0.0.1:0"));
+        assert!(refused.stderr.contains("was cancelled"), "{refused:?}");
+    }
+
+    assert_eq!(first.listed("tickets", "name"), ["first", "thief"]);
+    for _ in 0..2 {
+        let removed = first.output("remove thief");
+        let says = ["only this node knows", "a copy of the issuer's key"];
+        assert!(
+            removed.code == Some(0) && says.iter().all(|it| removed.stderr.contains(it)),
+            "{removed:?}"
+        );
+    }
+    node.wait_for_stderr(|line| line.contains("removed a node") && line.contains("thief"));
+    let table = first.run("admission");
+    let (tickets, removals) = table.split_once("REMOVED").unwrap();
+    assert!(tickets.starts_with("no open invitations") && !tickets.contains("thief"), "{table}");
+    assert!(removals.contains(" thief "), "{table}");
+}
+
+#[test]
+fn the_key_of_the_issuer_is_replaced_while_the_cluster_runs() {
+    let [first, second] = [(); 2].map(|()| Machine::new());
+    let _first = first.start_first();
+    let member = second.start_invited(&first.run("invite"), "second");
+    let old = first.run("id rumormill/issuer.key");
+
+    let new = first.run("keygen new.key");
+    for machine in [&first, &second] {
+        machine.edit_config("issuers = [", &format!("issuers = [\"{new}\", "));
+    }
+    fs::rename(first.path("new.key"), first.state("issuer.key")).unwrap();
+    first.run("reload");
+    first.wait_until("admission", |table| table.matches(&new[..13]).count() == 2);
+    for machine in [&first, &second] {
+        machine.edit_config(&format!(", \"{old}\""), "");
+    }
+
+    member.kill();
+    let _member = second.start("node");
+    assert_eq!(second.listed("tickets", "issuer"), [new.clone(), new]);
+}
+
+#[test]
+fn an_issuer_is_restored_from_its_backup() {
+    let [first, second, third] = [(); 3].map(|()| Machine::new());
+    let node = first.start_first();
+    let _second = second.start_invited(&first.run("invite"), "second");
+    let _third = third.start_invited(&first.run("invite"), "third");
+    let remembered = || fs::read_to_string(first.state("members")).unwrap_or_default();
+    first.wait_until("members", |_| remembered().matches("node1").count() == 2);
+    first.copy_dir("rumormill", "backup");
+    let removed = first.output("remove third");
+    assert!(removed.stderr.contains(" of 1 other live members"), "{removed:?}");
+    second.wait_until("admission", |table| table.contains("REMOVED"));
+
+    node.kill();
+    fs::remove_dir_all(first.state("")).unwrap();
+    first.copy_dir("backup", "rumormill");
+    fs::write(first.state("revocations"), "damaged").unwrap();
+    let node = first.start("node");
+    node.wait_for_stderr(|line| line.contains("revocations is damaged"));
+    first.run("cancel --all");
+    assert_eq!(first.listed("removals", "name"), ["third"]);
+    node.wait_for_stdout(|line| line.starts_with("joined ") && line.ends_with("\"second\""));
+    first.run("leave");
+    assert!(!node.finish().stdout.concat().contains("third"));
+}
