@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::node;
-
 /// The open invitations of a node, and the tickets and removals that it knows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -60,43 +58,4 @@ pub struct RemovedNode {
     pub name: String,
     /// When this node has removed it or has learned of that, as in RFC 3339.
     pub at: Option<String>,
-}
-
-impl From<&node::AdmissionRecords> for AdmissionRecords {
-    fn from(records: &node::AdmissionRecords) -> Self {
-        Self {
-            invitations: records.invitations.iter().map(Into::into).collect(),
-            tickets: records.tickets.iter().map(Into::into).collect(),
-            removals: records.removals.iter().map(Into::into).collect(),
-        }
-    }
-}
-
-impl From<&node::OpenInvitation> for OpenInvitation {
-    fn from(node::OpenInvitation { id, made, expires }: &node::OpenInvitation) -> Self {
-        Self { id: id.to_string(), made: made.to_string(), expires: expires.to_string() }
-    }
-}
-
-impl From<&node::KnownTicket> for KnownTicket {
-    fn from(ticket: &node::KnownTicket) -> Self {
-        Self {
-            node: ticket.node.to_string(),
-            name: ticket.name.to_string(),
-            expires: ticket.expires.to_string(),
-            issuer: ticket.issuer.map(|id| id.to_string()),
-            invitation: ticket.invitation.map(|id| id.to_string()),
-        }
-    }
-}
-
-impl From<&node::RemovedNode> for RemovedNode {
-    fn from(removed: &node::RemovedNode) -> Self {
-        Self {
-            serial: removed.serial.to_string(),
-            node: removed.node.map(|id| id.to_string()),
-            name: removed.name.to_string(),
-            at: removed.at.map(|at| at.to_string()),
-        }
-    }
 }

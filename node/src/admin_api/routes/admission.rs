@@ -11,7 +11,7 @@ use crate::{
     admin::response::{HttpError, json_response},
     admin_api::resolve::{ResolveError, find_member},
     json,
-    node::{CancelError, Node},
+    node::{AdmissionRecords, CancelError, KnownTicket, Node, OpenInvitation, RemovedNode},
     tickets::is_like_id,
 };
 
@@ -95,4 +95,43 @@ async fn find_to_remove(node: &Node, text: &str) -> Result<NodeId, HttpError> {
 
 fn conflict(error: impl std::error::Error) -> HttpError {
     HttpError::new(StatusCode::CONFLICT, with_causes(&error))
+}
+
+impl From<&AdmissionRecords> for json::AdmissionRecords {
+    fn from(records: &AdmissionRecords) -> Self {
+        Self {
+            invitations: records.invitations.iter().map(Into::into).collect(),
+            tickets: records.tickets.iter().map(Into::into).collect(),
+            removals: records.removals.iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<&OpenInvitation> for json::OpenInvitation {
+    fn from(OpenInvitation { id, made, expires }: &OpenInvitation) -> Self {
+        Self { id: id.to_string(), made: made.to_string(), expires: expires.to_string() }
+    }
+}
+
+impl From<&KnownTicket> for json::KnownTicket {
+    fn from(ticket: &KnownTicket) -> Self {
+        Self {
+            node: ticket.node.to_string(),
+            name: ticket.name.to_string(),
+            expires: ticket.expires.to_string(),
+            issuer: ticket.issuer.map(|id| id.to_string()),
+            invitation: ticket.invitation.map(|id| id.to_string()),
+        }
+    }
+}
+
+impl From<&RemovedNode> for json::RemovedNode {
+    fn from(removed: &RemovedNode) -> Self {
+        Self {
+            serial: removed.serial.to_string(),
+            node: removed.node.map(|id| id.to_string()),
+            name: removed.name.to_string(),
+            at: removed.at.map(|at| at.to_string()),
+        }
+    }
 }
