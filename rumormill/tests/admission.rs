@@ -5,7 +5,12 @@
 mod invitations;
 mod joining;
 mod moves;
+mod issuers;
 mod years;
+
+mod lifetimes;
+mod model;
+mod removals;
 
 use std::{
     sync::atomic::{AtomicI64, Ordering::Relaxed},
