@@ -2,7 +2,7 @@
 //!
 //! Standard error is written by a thread of its own, so a reader that stalls stops no command. The same
 //! holds for standard output of the commands that serve others ([`announce`]). The data of all other
-//! commands wait for their reader.
+//! commands wait for their reader. A message that is repeated is printed once, and later with its count.
 
 pub(crate) mod columns;
 #[cfg(feature = "node")]
@@ -10,6 +10,7 @@ pub(crate) mod event_text;
 pub(crate) mod line_queue;
 pub(crate) mod log;
 pub(crate) mod quantity;
+mod repeats;
 pub(crate) mod terminal;
 pub(crate) mod timestamp;
 
@@ -20,15 +21,18 @@ use std::{
         OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
+    thread,
     time::Duration,
 };
 
-use rumormill_transport_api::json_line;
+use rumormill_transport_api::{json_line, sync::Mutex};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use self::{
     columns::{Style, wrap},
     line_queue::{AfterError, LineQueue, Stream},
+    repeats::{Message, Repeats},
 };
 use crate::{Error, Result};
 
@@ -51,7 +55,7 @@ fn write_line(text: &dyn Display) -> Result<()> {
 pub(crate) fn exit_when_blocked() -> ! {
     loop {
         let edges = WRITE_EDGES.load(Relaxed);
-        std::thread::sleep(FLUSH_TIMEOUT);
+        thread::sleep(FLUSH_TIMEOUT);
         if !edges.is_multiple_of(2) && edges == WRITE_EDGES.load(Relaxed) {
             note("standard output is not read; the last lines are dropped");
             std::process::exit(0);
@@ -112,10 +116,36 @@ pub(crate) fn error(text: impl Display) {
     message("error", "error: ", &text);
 }
 
-fn message(level: &str, mark: &str, text: &dyn Display) {
-    let text = text.to_string();
+fn message(level: &'static str, mark: &'static str, text: &dyn Display) {
+    let message = Message { level, mark, text: text.to_string() };
+    let mut repeats = REPEATS.lock();
+    let admitted = repeats.admit(message, Instant::now());
+    admitted.iter().for_each(print_message);
+    if !admitted.is_empty() {
+        drop(repeats);
+        wait_for_stderr();
+    } else if !HAS_REPEAT_THREAD.load(Relaxed) {
+        // Without the thread, the count is printed before the next message, or at the end.
+        let spawned = thread::Builder::new().name("repeats".into()).spawn(print_repeats);
+        HAS_REPEAT_THREAD.store(spawned.is_ok(), Relaxed);
+    }
+}
+
+/// Prints the count of a repeated message after growing pauses, until it is repeated no more.
+fn print_repeats() {
+    let mut pause = MIN_REPEAT_PAUSE;
+    loop {
+        thread::sleep(pause);
+        let mut repeats = REPEATS.lock();
+        let Some(message) = repeats.take() else { return HAS_REPEAT_THREAD.store(false, Relaxed) };
+        print_message(&message);
+        pause = (2 * pause).min(MAX_REPEAT_PAUSE);
+    }
+}
+
+fn print_message(Message { level, mark, text }: &Message) {
     if is_json() {
-        object(message_object(level, &text));
+        object(message_object(level, text));
     } else {
         let time = if HAS_TIME.load(Relaxed) { timestamp::now() + " " } else { String::new() };
         let text = format!("{time}{mark}{text}");
@@ -127,7 +157,6 @@ fn message(level: &str, mark: &str, text: &dyn Display) {
             }
         }
     }
-    wait_for_stderr();
 }
 
 /// Prints a line to standard error as it is. Never waits.
@@ -161,6 +190,7 @@ fn wait_for_stderr() {
 
 /// Writes the queued lines before the program ends, as far as their readers take them in time.
 pub(crate) fn flush() {
+    REPEATS.lock().take().iter().for_each(print_message);
     for queue in [&STDOUT, &STDERR].into_iter().filter_map(OnceLock::get).flatten() {
         queue.flush(FLUSH_TIMEOUT).unwrap_or_default();
     }
@@ -214,10 +244,16 @@ pub(crate) static DROPPED_FROM_STDERR: AtomicU64 = AtomicU64::new(0);
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a message waits until it is written. Events of the log do not wait at all.
 const MESSAGE_TIMEOUT: Duration = Duration::from_millis(250);
+/// The first and the longest pause between the counts of a repeated message.
+const MIN_REPEAT_PAUSE: Duration = Duration::from_secs(1);
+const MAX_REPEAT_PAUSE: Duration = Duration::from_secs(30);
 
 /// The queues of both streams, from their first use; `None` if no thread could be started.
 static STDOUT: OnceLock<Option<LineQueue>> = OnceLock::new();
 static STDERR: OnceLock<Option<LineQueue>> = OnceLock::new();
+static REPEATS: Mutex<Repeats> = Mutex::new(Repeats::new());
+/// Whether [`print_repeats`] runs. It changes under the lock of [`REPEATS`].
+static HAS_REPEAT_THREAD: AtomicBool = AtomicBool::new(false);
 static JSON: AtomicBool = AtomicBool::new(false);
 static HAS_TIME: AtomicBool = AtomicBool::new(false);
 /// Counts the start and the end of each [`line`], so it is odd while one is written.

@@ -128,6 +128,8 @@ fn messages_of_pub_arrive_at_sub() {
         refused.stderr.contains("evnts: 1 message refused: there is no such topic"),
         "{refused:?}"
     );
+    let refused = publish(&addrs[0], &["evnts", "x", "--ack", "-n", "500"]);
+    assert!(refused.stderr.matches("1 message refused").count() < 20, "{refused:?}");
     let refused = run(&["sub", "evnts", "--broker", &addrs[0]]);
     assert_eq!(refused.code, Some(1));
     let expected = "error: cannot subscribe to evnts: the broker refused: there is no such topic\n";
