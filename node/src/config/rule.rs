@@ -13,6 +13,8 @@ use super::{
 #[cfg(feature = "broker")]
 pub(super) use number::MillisRange;
 pub(super) use number::{DurationRange, FloatRange, IntegerRange, SizeRange};
+#[cfg(feature = "broker")]
+pub(super) use text::broker_socket;
 #[cfg(feature = "nats")]
 pub(super) use text::hub_address;
 pub(super) use text::{

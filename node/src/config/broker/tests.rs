@@ -80,6 +80,20 @@ fn buffer_and_window_default_to_the_largest_message() {
 }
 
 #[test]
+fn an_address_without_a_port_gets_the_default_one() {
+    for (given, wanted) in [
+        ("127.0.0.1", DEFAULT_ADDRESS),
+        ("::1", "tcp://[::1]:4322"),
+        ("[::1]", "tcp://[::1]:4322"),
+        ("0.0.0.0:80", "tcp://0.0.0.0:80"),
+    ] {
+        let Loaded { config, .. } =
+            loaded(&format!("topics = ['a']\n[server]\nbind_address = '{given}'"));
+        assert_eq!(config.addresses().unwrap(), [wanted.parse().unwrap()]);
+    }
+}
+
+#[test]
 fn a_queue_drops_messages_only_if_its_policy_says_so() {
     for (keys, expected) in [
         ("", OverflowPolicy::DropOldest),

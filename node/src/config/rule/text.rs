@@ -257,6 +257,24 @@ pub(in crate::config) const fn socket() -> ValueParser<SocketAddr> {
     }
 }
 
+/// An IP address, with the default port of brokers unless it has one.
+#[cfg(feature = "broker")]
+pub(in crate::config) const fn broker_socket() -> ValueParser<SocketAddr> {
+    ValueParser {
+        one: "an IP address with or without a port",
+        many: "IP addresses with or without ports",
+        example: "127.0.0.1:4322",
+        parse: |text| {
+            const PORT: u16 = 4322;
+            let problem = || "is no IP address, such as 127.0.0.1, 127.0.0.1:4322 or [::1]:4322";
+            let socket = text.parse().or_else(|_| format!("{text}:{PORT}").parse());
+            let socket = socket.or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, PORT)));
+            socket.map_err(|_| problem().into())
+        },
+        show: SocketAddr::to_string,
+    }
+}
+
 /// One secret of the cluster, or a list of them. They are read and never shown.
 pub(in crate::config) struct Secrets;
 

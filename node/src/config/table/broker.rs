@@ -10,7 +10,7 @@ use crate::config::{
     broker::{BrokerKeys, Draft},
     draft::Draft as NodeDraft,
     key::{Key, keys},
-    rule::{MillisRange, NoDefault, OrKeyword, address, file, socket},
+    rule::{MillisRange, NoDefault, OrKeyword, address, broker_socket, file},
 };
 
 /// The row of the uplink.
@@ -110,8 +110,8 @@ pub(super) const PERFORMANCE: &[Key<NodeDraft>] = performance!(NodeDraft, "broke
 
 const SERVER: &[Key<Draft>] = keys! {
     Draft:
-    "server.bind_address", Restart OrKeyword(OFF, socket()), |c| c.config.server.bind_address,
-        "An address and port at which the broker listens over TCP. If this, server.socket_path and server.listen are all unset: 127.0.0.1:4322.";
+    "server.bind_address", Restart OrKeyword(OFF, broker_socket()), |c| c.config.server.bind_address,
+        "An address at which the broker listens over TCP, by default with the port 4322. If this, server.socket_path and server.listen are all unset: 127.0.0.1:4322.";
     "server.socket_path", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/broker.sock")), |c| c.config.server.socket_path,
         "A Unix socket at which the broker listens. Users who may write to its file can connect (mode 0660; unix:///PATH?mode=0600 in server.listen sets another one). Its directory has to belong to this user or root, and no other user may write to it, unless it is sticky as /tmp is.";
     "server.listen", Restart list(address()), |c| c.config.server.listen,
