@@ -5,6 +5,7 @@ mod halves;
 
 use std::net::SocketAddr;
 
+use data_encoding::BASE64;
 use rumormill_transport_api::excerpt;
 use tokio::io::AsyncWriteExt;
 use tungstenite::handshake::derive_accept_key;
@@ -36,6 +37,10 @@ pub(super) async fn accept(
         refusal.send(&request.method, stream).await?;
         return Ok(None);
     };
+    if !BASE64.decode(key.as_bytes()).is_ok_and(|key| key.len() == KEY_LEN) {
+        drop(Response::text("400 Bad Request", MALFORMED_KEY).send("", stream).await);
+        return Err(ClientError::NoWebSocket);
+    }
     let page_scheme = if settings.tls.is_some() { "https" } else { "http" };
     let is_foreign = |origin: &&str| !settings.origins.admit(origin, local, page_scheme);
     if let Some(origin) = request.headers("Origin").find(is_foreign) {
@@ -61,6 +66,8 @@ fn upgrade_key(request: &Request) -> Option<&str> {
     request.headers("Sec-WebSocket-Key").next().filter(|_| is_upgrade)
 }
 
+const KEY_LEN: usize = 16;
+const MALFORMED_KEY: &str = "The header Sec-WebSocket-Key has to be 16 bytes in base64.";
 const UPGRADE: &str = "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n";
 const NO_UPGRADE: &str = "This port speaks NATS over WebSocket. A proxy before it has to pass on \
     the headers Upgrade and Connection.";

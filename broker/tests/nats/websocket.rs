@@ -86,6 +86,11 @@ async fn other_requests_get_a_status() {
     assert_eq!(http(&addr, "GET / HTTP/1.1").await.0, 426);
     // That was a health check.
     until(|| test.broker.stats().closed == 1).await;
+    let upgrade =
+        "GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13";
+    for key in ["no base64", "c2hvcnQ="] {
+        assert_eq!(http(&addr, &format!("{upgrade}\r\nSec-WebSocket-Key: {key}")).await.0, 400);
+    }
     assert_eq!(http(&addr, "CONNECT {}").await.0, 400);
     assert_eq!(http(&addr, &format!("GET / HTTP/1.1\r\na: {}", "b".repeat(20_000))).await.0, 431);
 }
