@@ -45,6 +45,7 @@ mod nkey;
 mod outbox;
 mod publisher;
 mod read_loop;
+mod reserved;
 mod secrets;
 mod server;
 mod session;

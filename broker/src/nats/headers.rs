@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
+use super::reserved::ACK_PREFIX;
 use crate::{
     TopicName,
     wire::{Annotation, Original},
@@ -48,7 +49,7 @@ pub(super) fn for_nats(annotation: &Annotation) -> (&[u8], [&[u8]; 3]) {
 /// puts a space in place of the `@`. No client can send one there, so none can forge a subject.
 pub(super) fn reply_of_hub(reply_to: &[u8]) -> Cow<'_, [u8]> {
     let mut reply_to = Cow::Borrowed(reply_to);
-    if reply_to.starts_with(ACK_PREFIX) {
+    if reply_to.starts_with(ACK_PREFIX.as_bytes()) {
         // The names of the stream and the consumer come first, and may have an `@`, too.
         let numbers = memchr::memchr_iter(b'.', &reply_to).nth(MIN_ACK_DOTS - 1);
         let at = numbers.and_then(|dot| Some(dot + memchr::memchr(b'@', &reply_to[dot..])?));
@@ -66,6 +67,20 @@ pub(super) fn split_reply(reply_to: &[u8]) -> (&[u8], Option<&[u8]>) {
     space.map_or((reply_to, None), |at| (&reply_to[..at], Some(&reply_to[at + 1..])))
 }
 
+/// Returns whether headers ask nats-server to trace the route of their message, and not to deliver it.
+pub(super) fn is_trace_only(headers: &[u8]) -> bool {
+    let value = |key: &[u8]| {
+        let all = lines(headers).split(|byte| *byte == b'\n');
+        all.filter_map(|line| Some(line.strip_prefix(key)?.trim_ascii()))
+            .find(|value| !value.is_empty())
+    };
+    let is_on = |value: &[u8]| {
+        ["1", "true", "on"].iter().any(|on| value.eq_ignore_ascii_case(on.as_bytes()))
+    };
+    value(b"Nats-Trace-Only:").is_some_and(is_on)
+        && value(b"Nats-Trace-Dest:").is_some_and(|subject| subject != b"trace disabled")
+}
+
 /// Returns headers without their first line, which has the version and a status, and without the
 /// empty last one.
 fn lines(headers: &[u8]) -> &[u8] {
@@ -73,7 +88,5 @@ fn lines(headers: &[u8]) -> &[u8] {
     lines.strip_suffix(b"\r\n").unwrap_or(lines)
 }
 
-/// What the subjects for the acks of JetStream begin with.
-pub(super) const ACK_PREFIX: &[u8] = b"$JS.ACK.";
-/// Such a subject has at least so many dots.
+/// A subject for the acks of JetStream has at least so many dots.
 const MIN_ACK_DOTS: usize = 8;

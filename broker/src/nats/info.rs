@@ -29,7 +29,7 @@ impl Info {
         let mut info = json!({
             "server_id": server.id,
             "server_name": settings.server_name,
-            "version": VERSION,
+            "version": state.version(),
             "go": "",
             "proto": 1,
             "host": self.local.ip().to_string(),
@@ -38,7 +38,7 @@ impl Info {
             "auth_required": settings.auth.is_some(),
             "tls_required": settings.tls.is_some() && !settings.has_optional_tls(),
             "tls_verify": settings.tls.as_ref().is_some_and(|tls| tls.ca.is_some()),
-            "max_payload": state.max_payload,
+            "max_payload": state.announced_max_payload(),
             "client_id": self.conn.0,
             "client_ip": self.peer.ip().to_string(),
         });
@@ -50,12 +50,8 @@ impl Info {
             info["tls_available"] = true.into();
         }
         if let Some(hub) = &state.hub {
-            // Clients choose the features of JetStream by the version.
-            if !hub.version.is_empty() {
-                info["version"] = hub.version.as_str().into();
-            }
-            if (1..state.max_payload).contains(&hub.max_payload) {
-                info["max_payload"] = hub.max_payload.into();
+            if hub.api_level > 0 {
+                info["api_lvl"] = hub.api_level.into();
             }
             if hub.has_jetstream {
                 info["jetstream"] = true.into();
@@ -70,6 +66,3 @@ impl Info {
         format!("INFO {info}\r\n")
     }
 }
-
-/// The version of nats-server whose protocol this is. Clients choose their features by it.
-pub(super) const VERSION: &str = "2.9.0";

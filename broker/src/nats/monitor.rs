@@ -2,7 +2,7 @@
 
 mod connz;
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_identity::Timestamp;
 use rumormill_transport_api::HostPort;
@@ -14,7 +14,6 @@ use super::{
     client_error::ClientError,
     handshake,
     http::{Request, Response},
-    info::VERSION,
     op::MAX_CONTROL_LINE,
     session::Context,
     settings::SCHEME,
@@ -71,7 +70,7 @@ fn varz(Context { server, clients, settings, .. }: &Context) -> Value {
     json!({
         "server_id": server.id,
         "server_name": settings.server_name,
-        "version": VERSION,
+        "version": state.version(),
         "proto": 1,
         "host": socket.map(|socket| socket.ip().to_string()).unwrap_or_default(),
         "port": socket.map_or(0, |socket| socket.port()),
@@ -79,7 +78,7 @@ fn varz(Context { server, clients, settings, .. }: &Context) -> Value {
         "max_connections": limits.max_conns,
         "max_subscriptions": limits.max_subscriptions,
         "max_control_line": MAX_CONTROL_LINE,
-        "max_payload": state.max_payload,
+        "max_payload": state.announced_max_payload(),
         "start": time_before(uptime),
         "now": time_before(Duration::ZERO),
         "uptime": duration(uptime),
@@ -87,7 +86,7 @@ fn varz(Context { server, clients, settings, .. }: &Context) -> Value {
         "total_connections": totals.conns,
         "routes": 0,
         "remotes": 0,
-        "leafnodes": 0,
+        "leafnodes": u8::from(server.is_attached.load(Relaxed)),
         "in_msgs": totals.received[0],
         "in_bytes": totals.received[1],
         "out_msgs": totals.sent[0],

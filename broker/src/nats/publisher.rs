@@ -10,7 +10,7 @@ use super::{
     connect::ClientOptions,
     headers,
     op::{Op, ParseError, Publish, parse},
-    subscriptions,
+    reserved, subscriptions,
 };
 use crate::{
     TopicName,
@@ -35,6 +35,8 @@ pub(super) struct Publisher {
     singles: usize,
     /// What it has done beyond reading bytes, in bytes that take as long.
     pub(super) extra_cost: usize,
+    /// Whether clients are told a version that traces messages.
+    pub(super) has_tracing: bool,
 }
 
 impl Publisher {
@@ -48,6 +50,7 @@ impl Publisher {
             parked_in: None,
             singles: 0,
             extra_cost: 0,
+            has_tracing: false,
         }
     }
 
@@ -74,7 +77,7 @@ impl Publisher {
         following: &mut &[u8],
         options: ClientOptions,
     ) -> Result<(), ParseError> {
-        let forwarded = self.forward_call_with_filter(message);
+        let forwarded = self.forward_to_hub_alone(message);
         let is_valid = forwarded.is_none() && self.set_subject(message.subject, options);
         let headers_len = message.headers.map_or(0, <[u8]>::len);
         self.conn.received.add(1, (headers_len + message.payload.len()) as u64);
@@ -124,23 +127,48 @@ impl Publisher {
         }
     }
 
-    /// Calls of JetStream may end with a filter, as `$JS.API.CONSUMER.CREATE.S.C.orders.>` does. No topic has
-    /// such a name, so they go to the hub alone. Returns the number of receivers, or `None` if the message is
-    /// no such call or may not cross.
+    /// Forwards a message that no local subscriber is to get:
+    /// - a request with wildcards, since no topic has such a name. Calls of JetStream end with a filter, as
+    ///   `$JS.API.CONSUMER.CREATE.S.C.orders.>` does, and an account may import them under any prefix;
+    /// - a message that is only to be traced;
+    /// - a reply to another cluster or account that only the topic of its inbox lets cross.
+    ///
+    /// Returns the number of receivers, or `None` if the message is none of these or is not allowed.
     #[inline]
-    fn forward_call_with_filter(&mut self, message: &Publish<'_>) -> Option<usize> {
-        if !message.subject.starts_with(b"$JS.") {
-            return None;
-        }
-        let subject = subscriptions::subject(message.subject).filter(TopicName::is_pattern)?;
+    fn forward_to_hub_alone(&mut self, message: &Publish<'_>) -> Option<usize> {
         let inner = &self.conn.server.inner;
-        let client = &self.conn.client;
-        if !inner.current_config().entry(&subject)?.1.publish.admits(client.identities()) {
+        inner.bridge.get()?;
+        let subject = str::from_utf8(message.subject).ok()?;
+        let call = direct(subject, message);
+        let admits = |topic| {
+            inner.current_config().entry_of_text(topic).is_some_and(|(_, entry)| {
+                entry.publish.admits(self.conn.client.identities())
+                    && call.headers.len() + call.payload.len() <= entry.max_message_size
+            })
+        };
+        let is_traced = self.is_trace_only(message);
+        let has_filter = !message.reply_to.is_empty()
+            && !TopicName::is_common(message.subject)
+            && !TopicName::is_subject(subject);
+        let topic = if is_traced || has_filter {
+            subject
+        } else {
+            let crosses = || admits(subject) && inner.crossing(subject).is_some();
+            reserved::inbox_of_routed_reply(subject).filter(|_| !crosses())?
+        };
+        if subscriptions::subject(message.subject).is_none() || !admits(topic) {
             return None;
         }
-        let call = [direct(subject.as_str(), message)];
-        let forwarded = inner.crossing(subject.as_str())?.forward(Outgoing::Direct(&call));
-        Some(self.deferred.on_forwarded(forwarded).into())
+        let Some(crossing) = inner.crossing_by_rules_of(subject, topic) else {
+            return is_traced.then_some(1);
+        };
+        let has_crossed = self.deferred.on_forwarded(crossing.forward(Outgoing::Direct(&[call])));
+        Some((has_crossed || is_traced).into())
+    }
+
+    #[inline]
+    fn is_trace_only(&self, message: &Publish<'_>) -> bool {
+        self.has_tracing && message.headers.is_some_and(headers::is_trace_only)
     }
 
     /// Returns whether the subject is valid.
@@ -173,8 +201,8 @@ impl Publisher {
         self.block.push(message.payload);
     }
 
-    /// Gives a message and those that follow it to the same subject directly to their subscribers, with
-    /// one search for them. Returns `false` if it has done nothing.
+    /// Gives a message and those that follow it directly to their subscribers, whatever their subjects, so
+    /// that each lock is taken once for many. Returns `false` if it has done nothing.
     fn publish_run(
         &mut self,
         first: &Publish<'_>,
@@ -182,40 +210,61 @@ impl Publisher {
         options: ClientOptions,
     ) -> bool {
         self.singles = self.singles.saturating_sub(1);
-        if self.singles > 0 || after_subject(following, first.subject).is_none() {
+        if self.singles > 0 || arguments(following).is_none() {
             return false;
         }
         let mut run = Vec::with_capacity(MAX_RUN_MESSAGES);
-        let mut rest = *following;
-        run.push(direct(&self.subject, first));
-        // The read loop finds the errors, when it parses what is left.
-        while run.len() < MAX_RUN_MESSAGES
-            && following.len() - rest.len() < MAX_RUN_LEN
-            && let Ok(Some((Op::Publish(next), len))) = parse(rest, MAX_RUN_LEN)
-            && next.subject == first.subject
-            && (options.headers || next.headers.is_none())
+        let mut last = direct(&self.subject, first);
+        run.push(last);
+        // Where each message ends in `following`.
+        let mut ends = [0; MAX_RUN_MESSAGES];
+        while let Some(&end) = ends.get(run.len() - 1)
+            && run.len() < MAX_RUN_MESSAGES
+            && end < MAX_RUN_LEN
+            && let Some((next, len)) = self.next_in_run(&following[end..], last.topic, options)
         {
-            run.push(direct(&self.subject, &next));
-            rest = &rest[len..];
+            ends[run.len()] = end + len;
+            last = next;
+            run.push(next);
         }
         let receivers = &mut [0; MAX_RUN_MESSAGES][..run.len()];
         let conn = &self.conn;
-        let deferred = &mut self.deferred;
-        let Some(has_crossed) = publish_direct(conn, &run, receivers, deferred) else {
-            self.singles = run.len();
-            return false;
-        };
-        let wants_status = options.no_responders && !has_crossed;
-        let later_len: usize = run[1..].iter().map(|it| it.headers.len() + it.payload.len()).sum();
-        conn.received.add(run.len() as u64 - 1, later_len as u64);
-        for (message, receivers) in run.iter().zip(receivers) {
+        let count = publish_direct(conn, &run, receivers, &mut self.deferred);
+        self.singles = run.len() - count;
+        let Some([_, later @ ..]) = run.get(..count) else { return false };
+        let later_len: usize = later.iter().map(|it| it.headers.len() + it.payload.len()).sum();
+        conn.received.add(later.len() as u64, later_len as u64);
+        for (message, receivers) in run[..count].iter().zip(receivers) {
             self.extra_cost += (DIRECT_COST + message.payload.len()) * *receivers as usize;
-            if *receivers == 0 && wants_status && !message.reply_to.is_empty() {
+            if *receivers == 0 && options.no_responders && !message.reply_to.is_empty() {
                 self.extra_cost += no_responders(conn, message.reply_to);
             }
         }
-        *following = rest;
+        *following = &following[ends[count - 1]..];
         true
+    }
+
+    /// Returns the first message of the input and its length, if it can go on a run whose last message
+    /// has this subject. The read loop finds the errors, when it parses what is left.
+    #[inline]
+    fn next_in_run<'a>(
+        &self,
+        input: &'a [u8],
+        last: &'a str,
+        options: ClientOptions,
+    ) -> Option<(DirectMessage<'a>, usize)> {
+        let Ok(Some((Op::Publish(next), len))) = parse(input, MAX_RUN_LEN) else { return None };
+        if next.headers.is_some() && !options.headers || self.is_trace_only(&next) {
+            return None;
+        }
+        if next.subject == last.as_bytes() {
+            return Some((direct(last, &next), len));
+        }
+        let begins_block = is_plain(&next) && begins_with_plain(&input[len..], next.subject);
+        if begins_block || !TopicName::is_common(next.subject) {
+            return None;
+        }
+        Some((direct(str::from_utf8(next.subject).ok()?, &next), len))
     }
 
     /// Returns the number of subscribers that get the message.
@@ -225,8 +274,8 @@ impl Publisher {
         let DirectMessage { reply_to, headers, payload, .. } = direct;
         let conn = &self.conn;
         let run = slice::from_ref(&direct);
-        if let Some(has_crossed) = publish_direct(conn, run, &mut receivers, &mut self.deferred) {
-            let receivers = receivers[0] as usize + usize::from(has_crossed);
+        if publish_direct(conn, run, &mut receivers, &mut self.deferred) > 0 {
+            let receivers = receivers[0] as usize;
             self.extra_cost += (DIRECT_COST + payload.len()) * receivers;
             return Ok(receivers);
         }
@@ -292,19 +341,33 @@ impl Publisher {
     }
 }
 
-/// Gives messages of one subject directly to their subscribers. Returns whether they have gone to the hub, too,
-/// or `None` if nothing was done.
+/// Gives the first messages directly to their subscribers, and returns their number. The hub counts as one of
+/// the receivers of those that have gone there, too.
 #[inline]
 fn publish_direct(
     conn: &NatsConn,
     run: &[DirectMessage<'_>],
     receivers: &mut [u32],
     deferred: &mut Deferred,
-) -> Option<bool> {
+) -> usize {
     let inner = &conn.server.inner;
-    let crossing = inner.crossing(run.first()?.topic);
-    inner.publish_direct(&conn.client, run, Audience::All, receivers, deferred)?;
-    Some(deferred.on_forwarded(crossing.and_then(|to| to.forward(Outgoing::Direct(run)))))
+    let mut crossings = Vec::new();
+    if inner.bridge.get().is_some() {
+        let mut start = 0;
+        for same in run.chunk_by(|one, next| one.topic == next.topic) {
+            let range = start..start + same.len();
+            start = range.end;
+            crossings.extend(inner.crossing(same[0].topic).map(|crossing| (range, crossing)));
+        }
+    }
+    let count = inner.publish_direct(&conn.client, run, Audience::All, receivers, deferred);
+    for (range, crossing) in crossings.into_iter().take_while(|(range, _)| range.start < count) {
+        let range = range.start..range.end.min(count);
+        if deferred.on_forwarded(crossing.forward(Outgoing::Direct(&run[range.clone()]))) {
+            receivers[range].iter_mut().for_each(|receivers| *receivers += 1);
+        }
+    }
+    count
 }
 
 /// Sends the status 503 to the client's own subscription for the reply. Returns what that has cost.
@@ -338,11 +401,15 @@ fn begins_with_plain(input: &[u8], subject: &[u8]) -> bool {
 
 /// Returns what follows the subject, if the input begins with a message to it.
 fn after_subject<'a>(input: &'a [u8], subject: &[u8]) -> Option<&'a [u8]> {
-    let arguments = input.strip_prefix(b"H").unwrap_or(input).strip_prefix(b"PUB ")?;
-    arguments.strip_prefix(subject)?.strip_prefix(b" ")
+    arguments(input)?.strip_prefix(subject)?.strip_prefix(b" ")
 }
 
-/// After so many messages, or bytes of input, a run ends. Its topic is locked meanwhile.
+/// Returns what follows the name of the operation, if the input begins with a message.
+fn arguments(input: &[u8]) -> Option<&[u8]> {
+    input.strip_prefix(b"H").unwrap_or(input).strip_prefix(b"PUB ")
+}
+
+/// After so many messages, or bytes of input, a run ends. No subscription begins meanwhile.
 const MAX_RUN_MESSAGES: usize = 64;
 const MAX_RUN_LEN: usize = 12 << 10;
 /// The length of the longest block of several messages, in bytes.

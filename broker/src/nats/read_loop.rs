@@ -135,7 +135,10 @@ impl ReadLoop {
 
     /// Handles operations from the front of `rest`, and removes them.
     fn handle_some(&mut self, rest: &mut &[u8]) -> Result<Pause, ClientError> {
-        let max_payload = self.conn.server.state.borrow().max_payload;
+        let state = self.conn.server.state.borrow();
+        let max_payload = state.max_payload;
+        self.publisher.has_tracing = state.hub.is_some() && state.has_tracing();
+        drop(state);
         while let Some((op, len)) = parse(rest, max_payload)? {
             let mut following = rest.get(len..).unwrap_or_default();
             let is_appended = matches!(&op, Op::Publish(message)

@@ -1,6 +1,11 @@
 //! What all NATS listeners and conns of a broker share.
 
-use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use data_encoding::BASE32_NOPAD;
 use rumormill_transport_api::{Addr, LogLimiter, NodeId, sync::Mutex};
@@ -28,6 +33,8 @@ pub(crate) struct Server {
     pub(super) partial_memory: MemoryLimiter,
     /// The other brokers that share all subjects with this one.
     pub(crate) peers: watch::Sender<BTreeSet<NodeId>>,
+    /// Whether the broker is attached to a hub now.
+    pub(super) is_attached: AtomicBool,
     warnings: Mutex<LogLimiter<(&'static str, String)>>,
 }
 
@@ -50,6 +57,29 @@ pub(super) struct HubTraits {
     pub(super) version: String,
     pub(super) max_payload: usize,
     pub(super) has_jetstream: bool,
+    /// The level of the API of JetStream, or 0 if the hub names none.
+    pub(super) api_level: u64,
+}
+
+impl State {
+    /// Returns the version of nats-server that the broker claims. Clients choose their features by it, and
+    /// those of JetStream are the hub's.
+    pub(super) fn version(&self) -> &str {
+        let of_hub = self.hub.as_ref().map(|hub| &*hub.version);
+        of_hub.filter(|version| !version.is_empty()).unwrap_or(VERSION)
+    }
+
+    /// Returns the length of the longest message that reaches all subscribers, including those at the hub.
+    pub(super) fn announced_max_payload(&self) -> usize {
+        let of_hub = self.hub.as_ref().map(|hub| hub.max_payload);
+        of_hub.filter(|len| (1..self.max_payload).contains(len)).unwrap_or(self.max_payload)
+    }
+
+    /// Returns whether the claimed version traces messages.
+    pub(super) fn has_tracing(&self) -> bool {
+        let numbers = self.version().split('.').map_while(|number| number.parse::<u32>().ok());
+        numbers.ge(MIN_TRACING_VERSION)
+    }
 }
 
 impl Server {
@@ -61,6 +91,7 @@ impl Server {
             state: watch::Sender::default(),
             partial_memory: MemoryLimiter::new(0),
             peers: watch::Sender::default(),
+            is_attached: AtomicBool::new(false),
             warnings: Mutex::new(LogLimiter::new(MAX_WARNING_KINDS)),
         };
         server.read_config();
@@ -126,6 +157,9 @@ impl Server {
     }
 }
 
+/// The version of nats-server whose protocol this is.
+const VERSION: &str = "2.9.0";
+const MIN_TRACING_VERSION: [u32; 2] = [2, 11];
 const MAX_WARNING_KINDS: usize = 64;
 /// The characters of a reason that decide its kind. What a client has sent comes after them.
 const MAX_KIND_LEN: usize = 64;

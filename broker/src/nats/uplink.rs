@@ -10,6 +10,7 @@ mod settings;
 
 pub(super) mod op;
 
+mod announcer;
 mod demand;
 mod driver;
 mod handshake;
@@ -17,7 +18,10 @@ mod hub_info;
 mod importer;
 mod login;
 mod outbox;
+#[cfg(feature = "nats-tls")]
+mod pinned;
 mod read_loop;
+mod refusals;
 mod tls;
 mod write_loop;
 
@@ -27,7 +31,7 @@ use std::{
 };
 
 use rumormill_transport_api::{
-    Addr, PeerIdentity,
+    Addr, Counter, PeerIdentity,
     sync::{Mutex, RwLock},
 };
 use tokio::{sync::oneshot, time::timeout};
@@ -75,7 +79,7 @@ pub struct UplinkDropped {
     pub away: u64,
     /// The hub read too slowly, or the broker's memory was full.
     pub slow: u64,
-    /// They were longer than `max_payload` of the hub.
+    /// They were longer than `max_payload` of the hub, or were for more groups than fit into a line.
     pub too_large: u64,
     /// The permissions of the hub do not let the broker publish them.
     pub denied: u64,
@@ -99,6 +103,8 @@ pub(crate) struct Uplink {
     /// It outlasts a conn, so that what the hub misses can be counted.
     demand: RwLock<Demand>,
     outbox: Outbox,
+    /// Grows whenever a hub shows that it reads: by a `PONG`, or by making room for a write that has waited.
+    progress: Counter,
     /// What the conn to the hub reports. The outbox counts the rest.
     status: Mutex<UplinkStats>,
 }
@@ -117,6 +123,7 @@ impl Uplink {
             identities: [PeerIdentity::Name(UPLINK_NAME.into())],
             demand: RwLock::default(),
             outbox: Outbox::new(&server.inner.memory),
+            progress: Counter::default(),
             status: Mutex::default(),
         });
         if server.inner.is_stopping() {
@@ -151,7 +158,7 @@ impl Bridge for Uplink {
     }
 
     fn receivers(&self, topic: &str) -> Option<Receivers> {
-        self.demand.read().receivers(topic).filter(|_| self.settings.export.admits(topic))
+        self.demand.read().receivers(topic).filter(|_| self.settings.exports(topic))
     }
 
     fn forward(&self, topic: &str, groups: &[Arc<str>], messages: Outgoing<'_>) -> Forwarded {

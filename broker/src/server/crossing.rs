@@ -70,11 +70,21 @@ impl BrokerInner {
     /// here is served here. The caller holds no lock.
     #[inline]
     pub(crate) fn crossing<'a>(&'a self, topic: &'a str) -> Option<Crossing<'a>> {
+        self.crossing_by_rules_of(topic, topic)
+    }
+
+    /// Does the same, and asks the configuration of the topic `ruling` whether the message may leave.
+    #[inline]
+    pub(crate) fn crossing_by_rules_of<'a>(
+        &'a self,
+        topic: &'a str,
+        ruling: &str,
+    ) -> Option<Crossing<'a>> {
         let bridge = &**self.bridge.get()?;
         let Receivers { has_plain, mut groups } = bridge.receivers(topic)?;
         let topics = (!groups.is_empty()).then(|| self.topics.read());
         let config = self.current_config();
-        let (_, entry) = config.entry_of_text(topic)?;
+        let (_, entry) = config.entry_of_text(ruling)?;
         if entry.routing != Routing::Fanout || !entry.subscribe.admits(bridge.identities()) {
             return None;
         }

@@ -81,6 +81,13 @@ impl CurrentConfig {
         Some((pattern, config))
     }
 
+    /// Returns whether a topic has the entry of a pattern, and no restrictions of others. All such topics
+    /// have the same rules.
+    pub(crate) fn has_only_entry(&self, name: &str, pattern: &TopicName) -> bool {
+        let first = self.patterns.iter().find(|pattern| pattern.covers_text(name));
+        first == Some(pattern) && self.own_entry(name).is_none() && !self.crossed.contains(pattern)
+    }
+
     fn own_entry(&self, name: &str) -> Option<(&TopicName, &TopicConfig)> {
         self.dead_letters.get_key_value(name).or_else(|| self.config.topics.get_key_value(name))
     }

@@ -61,9 +61,14 @@ impl<T> PatternIndex<T> {
     /// Returns the values of all patterns that cover a name.
     pub(crate) fn find(&self, name: &str) -> Vec<&T> {
         let mut found = Vec::new();
-        self.patterns.find_below(Some(name), &mut found);
-        self.names.get(name).into_iter().for_each(|values| values.append_to(&mut found));
+        self.find_into(name, &mut found);
         found
+    }
+
+    /// Appends these values.
+    pub(crate) fn find_into<'a>(&'a self, name: &str, found: &mut Vec<&'a T>) {
+        self.patterns.find_below(Some(name), found);
+        self.names.get(name).into_iter().for_each(|values| values.append_to(found));
     }
 }
 

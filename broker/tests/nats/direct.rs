@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    CutReason, Limits, Retention, SubscribeOptions, TopicConfig, Traffic, wire::StartAt,
+    Access, CutReason, Limits, Retention, SubscribeOptions, TopicConfig, Traffic, wire::StartAt,
 };
 use rumormill_testkit::{soon, until};
 
-use super::raw_client::{RawClient, any_topic, config, request, start};
+use super::raw_client::{RawClient, any_topic, config, publish, request, start};
 use crate::client::{scripted_broker::message, test_broker::name};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,4 +117,37 @@ async fn a_message_that_cannot_go_directly_keeps_its_place_in_a_run() {
     for payload in payloads {
         assert_eq!(nats.message().await.2, payload);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_subject_of_a_run_has_its_own_subscribers_and_rules() {
+    let closed = TopicConfig { subscribe: Access::Only(Vec::new()), ..TopicConfig::default() };
+    let open = TopicConfig::default;
+    let topics = config([(">", open()), ("a.closed.*", closed), ("a.named", open())]);
+    let (test, addr) = start(topics, "").await;
+    let mut ours = test.subscribe("a.ours").await;
+    let mut all = RawClient::with(&addr, "SUB a.> 1\r\n").await;
+    let mut one = RawClient::with(&addr, "SUB a.3 1\r\n").await;
+    let subjects =
+        ["a.1", "a.2", "a.closed.1", "a.1", "a.3", "a.4", "b", "a.named", "a.5", "a.ours"];
+    let numbered = || subjects.into_iter().cycle().zip(100..400);
+    let ops = numbered().map(|(subject, number)| publish(subject, &number.to_string()));
+    RawClient::with(&addr, &ops.collect::<String>()).await;
+    let messages = |is_wanted: fn(&str) -> bool| -> String {
+        let wanted = numbered().filter(|(subject, _)| is_wanted(subject));
+        wanted.map(|(subject, number)| format!("MSG {subject} 1 3\r\n{number}\r\n")).collect()
+    };
+    assert_eq!(all.exchange("").await, messages(|it| !matches!(it, "b" | "a.closed.1")));
+    assert_eq!(one.exchange("").await, messages(|it| it == "a.3"));
+    assert_eq!(message(&mut ours).await.payload, "109");
+    let published = |entry| test.broker.stats().topics[&name(entry)].published.messages;
+    assert_eq!(["a.closed.*", "a.named"].map(published), [30, 30]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_for_a_request_comes_before_the_later_messages_of_its_run() {
+    let (_test, addr) = start(any_topic(Limits::default()), "").await;
+    let mut nats = RawClient::with(&addr, "SUB back 0\r\nSUB a 1\r\n").await;
+    let got = nats.exchange(&(request("unwanted", "") + &publish("a", ""))).await;
+    assert_eq!(got, "HMSG back 0 16 16\r\nNATS/1.0 503\r\n\r\n\r\nMSG a 1 0\r\n\r\n");
 }

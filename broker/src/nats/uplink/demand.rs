@@ -2,16 +2,17 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
+    mem,
     sync::Arc,
 };
 
 use rumormill_transport_api::NodeId;
 
-use super::{error::HubError, op::Interest};
+use super::op::Interest;
 use crate::{
     ConnId,
     memory::{MemoryLimiter, MemoryPermit},
-    nats::subscriptions::subject,
+    nats::{reserved, subscriptions::subject},
     server::{PatternIndex, Receivers},
 };
 
@@ -25,6 +26,10 @@ pub(super) struct Demand {
     initials: Box<[u32; 256]>,
     serial: u64,
     has_jetstream: bool,
+    /// The subscriptions outside of groups for which there was no memory. While there are any, the hub
+    /// gets all messages.
+    unstored: usize,
+    has_warned: bool,
     /// The other brokers that have announced themselves.
     pub(super) peers: BTreeSet<NodeId>,
 }
@@ -38,13 +43,9 @@ impl Demand {
     }
 
     /// Adds or removes a subscription. One whose subject no topic can have is ignored.
-    pub(super) fn apply(
-        &mut self,
-        interest: Interest<'_>,
-        memory: &MemoryLimiter,
-    ) -> Result<(), HubError> {
-        let Some(pattern) = subject(interest.subject) else { return Ok(()) };
-        let Ok(group) = interest.group.map(str::from_utf8).transpose() else { return Ok(()) };
+    pub(super) fn apply(&mut self, interest: Interest<'_>, memory: &MemoryLimiter) {
+        let Some(pattern) = subject(interest.subject) else { return };
+        let Ok(group) = interest.group.map(str::from_utf8).transpose() else { return };
         let name = format!("{pattern} {}", group.unwrap_or_default());
         let initial = &mut self.initials[usize::from(name.as_bytes()[0])];
         let peer = pattern.as_str().strip_prefix(PEER_PREFIX).and_then(|id| id.parse().ok());
@@ -53,11 +54,19 @@ impl Demand {
                 *initial -= 1;
                 self.index.remove(&pattern, id);
                 peer.inspect(|peer| _ = self.peers.remove(peer));
+            } else if group.is_none() {
+                self.unstored = self.unstored.saturating_sub(1);
             }
         } else if !self.by_name.contains_key(&name) {
             let levels = if pattern.is_pattern() { pattern.levels().count() } else { 0 };
             let len = ENTRY_LEN * (1 + levels) + 2 * name.len();
-            let permit = memory.try_acquire(len).ok_or(HubError::Memory)?;
+            let Some(permit) = memory.try_acquire(len) else {
+                self.unstored += usize::from(group.is_none());
+                if !mem::replace(&mut self.has_warned, true) {
+                    tracing::warn!("{NO_MEMORY}");
+                }
+                return;
+            };
             *initial += 1;
             self.serial += 1;
             self.index.insert(&pattern, ConnId(self.serial), group.map(Arc::from));
@@ -65,7 +74,6 @@ impl Demand {
             self.peers.extend(peer);
             self.has_jetstream |= pattern.as_str() == "$JS.API.>";
         }
-        Ok(())
     }
 
     /// Notes that the hub has JetStream.
@@ -76,9 +84,10 @@ impl Demand {
     #[inline]
     pub(super) fn receivers(&self, topic: &str) -> Option<Receivers> {
         let initial = *topic.as_bytes().first()?;
-        let has_plain = initial == b'$'
+        let is_for_jetstream = initial == b'$'
             && self.has_jetstream
             && UNANNOUNCED.iter().any(|prefix| topic.starts_with(prefix));
+        let has_plain = is_for_jetstream || self.unstored > 0;
         let is_known = |byte: &u8| self.initials[usize::from(*byte)] > 0;
         if !has_plain && ![initial, b'*', b'>'].iter().any(is_known) {
             return None;
@@ -86,6 +95,9 @@ impl Demand {
         let found = self.index.find(topic);
         let has_plain = has_plain || found.iter().any(|group| group.is_none());
         let mut groups: Vec<_> = found.into_iter().flatten().cloned().collect();
+        if is_for_jetstream && reserved::is_direct_get(topic) {
+            groups.push(reserved::SYSTEM_GROUP.into());
+        }
         groups.sort_unstable();
         groups.dedup();
         let is_valid = || !topic.split('.').any(str::is_empty);
@@ -101,6 +113,8 @@ impl Default for Demand {
             initials: Box::new([0; 256]),
             serial: 0,
             has_jetstream: false,
+            unstored: 0,
+            has_warned: false,
             peers: BTreeSet::new(),
         }
     }
@@ -110,3 +124,20 @@ impl Default for Demand {
 const UNANNOUNCED: [&str; 4] = ["$JS.", "$KV.", "$O.", "$OBJ."];
 /// What a subscription, and each level of a pattern, costs in memory, in bytes.
 const ENTRY_LEN: usize = 256;
+const NO_MEMORY: &str = "the hub has more subscriptions than the broker has memory for, so it gets all \
+    messages, and its further groups get none; raise `memory`";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hub_gets_all_messages_while_it_has_a_subscription_that_is_not_stored() {
+        let memory = MemoryLimiter::new(0);
+        let mut demand = Demand::default();
+        for is_wanted in [true, false] {
+            demand.apply(Interest { subject: b"a", group: None, is_wanted }, &memory);
+            assert_eq!(demand.receivers("a").is_some(), is_wanted);
+        }
+    }
+}

@@ -1,6 +1,12 @@
 //! The task that keeps a broker attached to one of its hubs.
 
-use std::{collections::HashSet, mem, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    mem,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use rand::seq::SliceRandom;
 use rumormill_endpoint::{Jitter, Retry};
@@ -16,12 +22,13 @@ use super::{
     handshake::{self, Accepted},
     hub_info::HubInfo,
     read_loop::ReadLoop,
+    refusals::Refusals,
     settings::Hub,
     write_loop::WriteLoop,
 };
 use crate::{
     TopicName,
-    nats::{Server, server::HubTraits},
+    nats::{Server, reserved::INBOX_PREFIX, server::HubTraits},
     server::{ConnGuard, LINGER_TIMEOUT},
 };
 
@@ -34,6 +41,7 @@ struct Driver {
     logged: HashSet<String>,
     /// The last permissions that were logged.
     permissions: String,
+    refusals: Refusals,
     /// Rounds over all hubs since the last conn that has lasted.
     failed_rounds: u32,
     /// Dropped when the first round has a result.
@@ -48,6 +56,7 @@ pub(super) async fn run(server: Arc<Server>, uplink: Arc<Uplink>, tried: oneshot
         siblings: Vec::new(),
         logged: HashSet::new(),
         permissions: String::new(),
+        refusals: Refusals::default(),
         failed_rounds: 0,
         first_round: Some(tried),
     };
@@ -60,6 +69,7 @@ pub(super) async fn run(server: Arc<Server>, uplink: Arc<Uplink>, tried: oneshot
         };
         let began = Instant::now();
         let ended = driver.serve(&hub, accepted).await;
+        driver.server.is_attached.store(false, Relaxed);
         driver.uplink.status.lock().hub = None;
         let Err(error) = ended else { return };
         if began.elapsed() >= MIN_STABLE_TIME {
@@ -82,9 +92,7 @@ impl Driver {
             hubs.extend(self.siblings.iter().cloned());
             hubs.shuffle(&mut rand::rng());
             for hub in hubs {
-                let limit = self.server.inner.limits().handshake;
-                let attempt = handshake::connect(&self.server, &self.uplink.settings, &hub);
-                match timeout(limit, attempt).await.unwrap_or(Err(HubError::Timeout(limit))) {
+                match handshake::connect(&self.server, &self.uplink.settings, &hub).await {
                     Ok(accepted) => return (hub, accepted),
                     Err(error) => {
                         self.fail(&hub, &error.in_login(), "the broker cannot attach to the hub")
@@ -98,7 +106,8 @@ impl Driver {
 
     /// Runs both loops of a conn. Returns `Ok` if the broker has closed it, because it stops.
     async fn serve(&mut self, hub: &Hub, accepted: Accepted) -> Result<(), HubError> {
-        let Accepted { mut input, writer, info, demand } = accepted;
+        let Accepted { mut input, writer, mut info, demand } = accepted;
+        self.refusals.apply(&mut info);
         let server = self.server.clone();
         let uplink = self.uplink.clone();
         let inner = &server.inner;
@@ -115,12 +124,13 @@ impl Driver {
         self.take_over(&info);
         let write_loop = WriteLoop::new(&server, &uplink, &guard.conn, &info, writer);
         let mut read_loop = ReadLoop::new(&server, &uplink, &guard.conn, info);
-        let ended = tokio::select! {
-            biased;
-            error = read_loop.run(&mut input, || self.on_attached(hub)) => Err(error),
-            ended = write_loop.run() => ended,
-        };
-        uplink.outbox.close();
+        let reading = read_loop.run(&mut input, || self.on_attached(hub));
+        let ended = run_loops(reading, write_loop.run()).await;
+        let ended = ended.map_err(|error| read_loop.explain(error));
+        let longest = uplink.outbox.close();
+        if let Err(error) = &ended {
+            self.refusals.learn(error, longest);
+        }
         let urls = read_loop.into_info().urls.unwrap_or_default();
         self.siblings = urls.iter().filter_map(|url| hub.sibling(url)).collect();
         self.siblings.retain(|it| !uplink.settings.hubs.iter().any(|hub| hub.addr == it.addr));
@@ -132,9 +142,10 @@ impl Driver {
 
     /// Lets clients know what the hub can do, and logs what it does not permit.
     fn take_over(&mut self, info: &HubInfo) {
-        let HubInfo { version, max_payload, has_jetstream, import, export, .. } = info.clone();
+        let HubInfo { version, max_payload, has_jetstream, api_level, import, export, .. } =
+            info.clone();
         self.uplink.status.lock().hub_version = Some(version.clone());
-        self.server.set_hub(HubTraits { version, max_payload, has_jetstream });
+        self.server.set_hub(HubTraits { version, max_payload, has_jetstream, api_level });
         let permissions = format!("subscribe to {import}, and publish to {export}");
         if !(import.is_open() && export.is_open()) && permissions != self.permissions {
             tracing::warn!(
@@ -151,10 +162,12 @@ impl Driver {
             // Requests in flight were published after the loss, so they have missed no reply.
             let uplink = &self.uplink;
             let server = &self.server;
-            let is_affected =
-                |it: &TopicName| !it.as_str().starts_with("_INBOX.") && uplink.imports(server, it);
+            let is_affected = |it: &TopicName| {
+                !it.as_str().starts_with(INBOX_PREFIX) && uplink.imports(server, it)
+            };
             server.inner.report_gap(is_affected);
         }
+        self.server.is_attached.store(true, Relaxed);
         let mut status = self.uplink.status.lock();
         status.hub = Some(hub.addr.clone());
         status.problem = None;
@@ -173,6 +186,24 @@ impl Driver {
         status.problem = Some(problem);
         status.failures += 1;
     }
+}
+
+/// Runs both loops of a conn until one has ended.
+async fn run_loops(
+    reading: impl Future<Output = HubError>,
+    writing: impl Future<Output = Result<(), HubError>>,
+) -> Result<(), HubError> {
+    let mut reading = pin!(reading);
+    let written = tokio::select! {
+        biased;
+        error = &mut reading => return Err(error),
+        written = writing => written,
+    };
+    if matches!(written, Err(HubError::Closed | HubError::Io(_))) {
+        // The reason may be among what is not read yet.
+        drop(timeout(LINGER_TIMEOUT, reading).await);
+    }
+    written
 }
 
 impl Uplink {

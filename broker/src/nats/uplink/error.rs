@@ -44,13 +44,28 @@ pub(super) enum HubError {
         "cannot connect ({0}); check that the hub runs, and that its `leafnodes` block has this port"
     )]
     Dial(String),
+    #[error(
+        "another broker with the same name has replaced this one at the hub; give each broker its own \
+         in the option name, or leave that option out"
+    )]
+    DuplicateName,
     #[error(transparent)]
     Files(#[from] Error),
     #[error("the conn is broken")]
     Io(#[from] io::Error),
     #[error("the hub has sent a malformed INFO")]
     MalformedInfo,
-    #[error("the hub has more subscriptions than the broker has memory for; raise `memory`")]
+    #[error(
+        "the hub has refused a message that is longer than the limit of the broker's account or user; \
+         set the option max_payload to that limit"
+    )]
+    MaxPayload,
+    #[error(
+        "the hub has refused a subscription, which gets only local messages; raise `max_subscriptions` of \
+         the hub, or the limit of the broker's account or user there"
+    )]
+    MaxSubscriptions,
+    #[error("the broker has no memory for the conn; raise `memory`")]
     Memory,
     #[error("the hub offers no TLS; add `tls` to its `leafnodes` block")]
     NoTls,
@@ -62,13 +77,14 @@ pub(super) enum HubError {
     #[error("the hub has broken the protocol")]
     Parse(#[from] ParseError),
     #[error(
-        "the hub reports '{0}'; grant this user the subject there, or list it in the option deny_import or \
-         deny_export"
+        "the hub reports '{}'; grant this user the subject there, or list it in the option deny_import or \
+         deny_export",
+        excerpt(.0)
     )]
     Permission(String),
     #[error("the hub reports '{0}'")]
     Reported(String),
-    #[error("the hub has not answered two PINGs")]
+    #[error("the hub has neither answered two PINGs nor read what is before them")]
     Stale,
     #[error("the hub has read nothing for {0:?}")]
     Stuck(Duration),
@@ -99,10 +115,17 @@ impl HubError {
     pub(super) fn reported(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
         let text = text.trim_matches([' ', '\'']);
-        if text.starts_with("Authorization") || text.contains("Authentication") {
+        // A violation quotes a subject, which may contain any of the other texts.
+        if text.starts_with("Permissions Violation") {
+            Self::Permission(text.into())
+        } else if text.starts_with("Authorization") || text.contains("Authentication") {
             Self::Authorization
-        } else if text.contains("Permissions Violation") {
-            Self::Permission(excerpt(text))
+        } else if text.starts_with("Duplicate Remote LeafNode") {
+            Self::DuplicateName
+        } else if text.starts_with("Maximum Payload") {
+            Self::MaxPayload
+        } else if text.starts_with("maximum subscriptions") {
+            Self::MaxSubscriptions
         } else {
             Self::Reported(excerpt(text))
         }

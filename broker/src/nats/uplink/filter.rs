@@ -19,8 +19,13 @@ impl Filter {
 
     #[inline]
     pub(super) fn admits(&self, subject: &str) -> bool {
-        let covers = |patterns: &[TopicName]| patterns.iter().any(|it| it.covers_text(subject));
-        self.allow.as_deref().is_none_or(covers) && !covers(&self.deny)
+        let covers = |allow: &[TopicName]| allow.iter().any(|it| it.covers_text(subject));
+        self.allow.as_deref().is_none_or(covers) && !self.denies(subject)
+    }
+
+    #[inline]
+    pub(super) fn denies(&self, subject: &str) -> bool {
+        self.deny.iter().any(|pattern| pattern.covers_text(subject))
     }
 
     /// Returns the parts of a pattern that are allowed. They may still cover subjects that are denied.

@@ -1,11 +1,14 @@
 //! The beginning of a conn to a hub: TLS, the credentials, and the hub's subscriptions.
 
+use std::time::Duration;
+
 use rumormill_tcp_socket::{Settings as TcpSettings, dial};
 use rumormill_transport_api::with_causes;
 use serde_json::json;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
+    time::timeout,
 };
 
 use super::{
@@ -32,12 +35,32 @@ pub(super) struct Accepted {
     pub(super) demand: Demand,
 }
 
-/// Connects to a hub. The files of the options are read again. The caller sets a deadline.
+/// Connects to a hub. The files of the options are read again.
 pub(super) async fn connect(
     server: &Server,
     settings: &Settings,
     hub: &Hub,
 ) -> Result<Accepted, HubError> {
+    let limit = server.inner.limits().handshake;
+    let mut accepted = within(limit, log_in(server, settings, hub)).await?;
+    // Many subscriptions take long on a slow link, so each step has the whole time.
+    while !within(limit, accepted.step(server)).await? {}
+    if accepted.info.has_jetstream {
+        accepted.demand.add_jetstream();
+    }
+    accepted.info.limit_payload(settings.max_payload);
+    Ok(accepted)
+}
+
+async fn within<T>(
+    limit: Duration,
+    step: impl Future<Output = Result<T, HubError>>,
+) -> Result<T, HubError> {
+    timeout(limit, step).await.unwrap_or(Err(HubError::Timeout(limit)))
+}
+
+/// Opens a conn, and sends the credentials and a `PING`.
+async fn log_in(server: &Server, settings: &Settings, hub: &Hub) -> Result<Accepted, HubError> {
     let login = Login::load(settings.auth.as_deref())?;
     let dialled = dial(&hub.addr, TcpSettings::default()).await;
     let tcp = dialled.map_err(|error| HubError::Dial(with_causes(&error)))?.stream;
@@ -45,47 +68,45 @@ pub(super) async fn connect(
     let name = settings.name.clone().unwrap_or_else(|| format!("rumormill-{}", server.id));
     // With `lang` the hub would take this for a client. The protocol is that of any version, and a hub may
     // require a minimum. With the account, a new conn of this name replaces a stale one.
-    let mut connect =
-        json!({ "name": name, "version": info.version, "headers": true, "remote_account": "$G" });
+    // A cluster of hubs shares the messages of a group fairly only among leaves that name a cluster. Its name
+    // may have no spaces, and must not be that of the hub's cluster.
+    let cluster = format!("leaf-{}", name.replace(char::is_whitespace, "_"));
+    let mut connect = json!({
+        "name": name,
+        "cluster": cluster,
+        "version": info.version,
+        "headers": true,
+        "remote_account": "$G",
+    });
     login.add_to(&mut connect, &info.nonce);
     writer.write_all(format!("CONNECT {connect}\r\nPING\r\n").as_bytes()).await?;
     writer.flush().await?;
-    let mut accepted =
-        Accepted { input: Input::new(reader), writer, info, demand: Demand::default() };
-    accepted.read_until_pong(server).await?;
-    if accepted.info.has_jetstream {
-        accepted.demand.add_jetstream();
-    }
-    Ok(accepted)
+    Ok(Accepted { input: Input::new(reader), writer, info, demand: Demand::default() })
 }
 
 impl Accepted {
-    /// Reads the permissions and the subscriptions, which the hub sends before it handles the `PING`.
-    async fn read_until_pong(&mut self, server: &Server) -> Result<(), HubError> {
-        loop {
-            let Some((op, len)) = parse(self.input.bytes())? else {
-                if self.input.read().await? == 0 {
-                    return Err(HubError::Closed);
-                }
-                continue;
-            };
+    /// Handles the operations that have arrived, and reads more. These are the permissions and the
+    /// subscriptions, which the hub sends before it handles the `PING`. Returns whether the `PONG` has come.
+    async fn step(&mut self, server: &Server) -> Result<bool, HubError> {
+        while let Some((op, len)) = parse(self.input.bytes())? {
             match op {
                 Op::Error(text) => return Err(HubError::reported(text)),
                 Op::Info(json) => self.info.update(json)?,
-                Op::Interest(it) => self.demand.apply(it, &server.inner.subscription_memory)?,
+                Op::Interest(it) => self.demand.apply(it, &server.inner.subscription_memory),
                 Op::Ping => {
                     self.writer.write_all(b"PONG\r\n").await?;
                     self.writer.flush().await?;
                 }
                 Op::Pong => {
                     self.input.consume(len);
-                    return Ok(());
+                    return Ok(true);
                 }
                 // No subscription is announced yet.
                 Op::Message(_) | Op::Ok => (),
             }
             self.input.consume(len);
         }
+        if self.input.read().await? == 0 { Err(HubError::Closed) } else { Ok(false) }
     }
 }
 
@@ -133,7 +154,7 @@ async fn first_info(reader: &mut (impl AsyncRead + Unpin)) -> Result<HubInfo, Hu
         Some((Op::Error(text), _)) => return Err(HubError::reported(text)),
         _ => return Err(HubError::NoHub(ParseError::Unknown)),
     }
-    if info.urls.is_some() { Ok(info) } else { Err(HubError::ClientPort) }
+    if info.is_for_leaves() { Ok(info) } else { Err(HubError::ClientPort) }
 }
 
 const MAX_FIRST_LINE_LEN: usize = 32 << 10;

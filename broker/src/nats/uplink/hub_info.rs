@@ -13,8 +13,14 @@ pub(in crate::nats) struct HubInfo {
     pub(super) nonce: String,
     pub(super) max_payload: usize,
     pub(super) has_jetstream: bool,
+    /// The level of the API of its JetStream, or 0, and the domain, or empty.
+    pub(super) api_level: u64,
+    pub(super) domain: String,
+    /// Whether it has an id for this conn, and whether it answers a `CONNECT` with an `INFO`.
+    has_client_id: bool,
+    answers_connect: bool,
     pub(super) offers_tls: bool,
-    /// Hosts and ports of the servers of its cluster. A port for clients has `None`.
+    /// Hosts and ports of the servers of its cluster. It has `None` if it does not advertise them.
     pub(super) urls: Option<Vec<String>>,
     /// What the broker may subscribe to, and what it may publish.
     pub(super) import: Filter,
@@ -31,6 +37,10 @@ impl HubInfo {
                 "nonce" => self.nonce = value.as_str()?.into(),
                 "max_payload" => self.max_payload = value.as_u64()?.try_into().ok()?,
                 "jetstream" => self.has_jetstream = value.as_bool()?,
+                "api_lvl" => self.api_level = value.as_u64()?,
+                "domain" => self.domain = value.as_str()?.into(),
+                "client_id" => self.has_client_id = true,
+                "info_on_connect" => self.answers_connect = value.as_bool()?,
                 "tls_required" | "tls_available" => self.offers_tls |= value.as_bool()?,
                 "leafnode_urls" => {
                     self.urls = Some(texts(value)?.take(MAX_URLS).map(String::from).collect());
@@ -41,6 +51,23 @@ impl HubInfo {
             }
         }
         Some(())
+    }
+
+    /// Returns whether the first `INFO` is that of a port for leaf nodes, and not for clients or routes.
+    pub(super) fn is_for_leaves(&self) -> bool {
+        self.urls.is_some() || self.answers_connect && self.has_client_id
+    }
+
+    /// Returns the length of the longest message that the hub takes. Its `max_payload` is 0 if it has no limit.
+    pub(super) fn payload_limit(&self) -> usize {
+        if self.max_payload == 0 { usize::MAX } else { self.max_payload }
+    }
+
+    /// Lowers that limit.
+    pub(super) fn limit_payload(&mut self, limit: Option<usize>) {
+        if let Some(limit) = limit {
+            self.max_payload = limit.min(self.payload_limit());
+        }
     }
 
     pub(super) fn update(&mut self, json: &[u8]) -> Result<(), HubError> {

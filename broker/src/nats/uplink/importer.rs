@@ -7,7 +7,7 @@ use rumormill_transport_api::excerpt;
 use super::{filter::Filter, op::Message};
 use crate::{
     ConnId, TopicName,
-    nats::{Server, headers},
+    nats::{Server, headers, reserved::INBOX_PREFIX},
     server::{Audience, ClientConn, Deferred, DirectMessage, SharedTopic, TopicLookup},
     wire::{Block, BlockBuilder, RefusedWhy},
 };
@@ -19,6 +19,8 @@ pub(super) struct Importer<'a> {
     conn: &'a ClientConn,
     /// What the broker imports, and what the hub permits. Old hubs leave that check to the leaf.
     filters: [Filter; 2],
+    /// The length of the longest message that clients of the hub may publish.
+    max_payload: usize,
     topics: TopicLookup,
     deferred: Deferred,
     /// The subject of the last message if it may be published, or empty.
@@ -34,11 +36,17 @@ pub(super) struct Importer<'a> {
 }
 
 impl<'a> Importer<'a> {
-    pub(super) fn new(server: &'a Server, conn: &'a Arc<ClientConn>, filters: [Filter; 2]) -> Self {
+    pub(super) fn new(
+        server: &'a Server,
+        conn: &'a Arc<ClientConn>,
+        filters: [Filter; 2],
+        max_payload: usize,
+    ) -> Self {
         Self {
             server,
             conn,
             filters,
+            max_payload,
             topics: TopicLookup::new(&server.inner, conn),
             deferred: Deferred::new(&server.inner),
             subject: String::new(),
@@ -75,6 +83,9 @@ impl<'a> Importer<'a> {
         }
         self.groups.clear();
         self.groups.extend_from_slice(message.groups);
+        if self.is_enlarged(message) {
+            return self.publish_enlarged(message);
+        }
         let next = following.strip_prefix(b"LMSG ").and_then(|it| it.strip_prefix(message.subject));
         if is_plain(message) && next.is_some_and(|next| next.starts_with(b" ")) {
             let len = message.payload.len();
@@ -89,7 +100,7 @@ impl<'a> Importer<'a> {
         let run = slice::from_ref(&direct);
         let audience = Audience::Groups(message.groups);
         let inner = &self.server.inner;
-        if inner.publish_direct(self.conn, run, audience, &mut [0], &mut self.deferred).is_some() {
+        if inner.publish_direct(self.conn, run, audience, &mut [0], &mut self.deferred) > 0 {
             return;
         }
         if is_plain(message) {
@@ -122,6 +133,33 @@ impl<'a> Importer<'a> {
             let id = self.conn.id;
             topic.wait_until(|state| !state.topic.has_parked_from(id)).await;
             self.parked_in = None;
+        }
+    }
+
+    /// Returns whether a message is too long for its topic only because of what the hub has added: the
+    /// headers of JetStream, or base64 in the reply that has a stored message. The topic is that of an inbox,
+    /// or takes all that can be published at the hub.
+    #[inline]
+    fn is_enlarged(&self, message: &Message<'_>) -> bool {
+        let len = message.headers.len() + message.payload.len();
+        let is_inbox = self.subject.starts_with(INBOX_PREFIX);
+        if len <= self.max_payload && !is_inbox {
+            return false;
+        }
+        let config = self.server.inner.current_config();
+        let limit = config.entry_of_text(&self.subject).map(|(_, entry)| entry.max_message_size);
+        limit.is_some_and(|limit| len > limit && (is_inbox || limit >= self.max_payload))
+    }
+
+    /// Gives such a message to NATS clients, which take any length, as they do from nats-server.
+    fn publish_enlarged(&mut self, message: &Message<'_>) {
+        let Message { headers, payload, .. } = *message;
+        let reply_to = &*headers::reply_of_hub(message.reply_to);
+        let direct = DirectMessage { topic: &self.subject, reply_to, headers, payload };
+        let audience = Audience::Groups(message.groups);
+        let inner = &self.server.inner;
+        if let Err(why) = inner.publish_to_sinks(self.conn, direct, audience, &mut self.deferred) {
+            self.refuse(why, 1);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use memchr::memchr;
 
+use super::announcer::MAX_GROUPS_LEN;
 use crate::nats::op::{ParseError, number};
 
 /// An operation of a hub. Its parts are slices of the input.
@@ -33,7 +34,7 @@ pub(in crate::nats) struct Interest<'a> {
 pub(in crate::nats) struct Message<'a> {
     pub(in crate::nats) subject: &'a [u8],
     pub(in crate::nats) reply_to: &'a [u8],
-    /// The queue groups that are to get it, with white space between them.
+    /// The queue groups that are to get it, with spaces between them.
     pub(in crate::nats) groups: &'a [u8],
     pub(in crate::nats) headers: &'a [u8],
     pub(in crate::nats) payload: &'a [u8],
@@ -45,7 +46,7 @@ pub(in crate::nats) fn parse(input: &[u8]) -> Result<Option<(Op<'_>, usize)>, Pa
     let Some(end) = memchr(b'\n', input.get(..MAX_LINE_LEN).unwrap_or(input)) else {
         return if input.len() < MAX_LINE_LEN { Ok(None) } else { Err(ParseError::LineTooLong) };
     };
-    let mut line = input[..end].trim_ascii_end();
+    let mut line = trim_end(&input[..end]);
     let rest = &input[end + 1..];
     let op = match first_word(&mut line) {
         name @ (b"LMSG" | b"HMSG") => {
@@ -110,23 +111,34 @@ fn interest(mut arguments: &[u8], is_wanted: bool) -> Result<Interest<'_>, Parse
 /// Removes the first word, and the white space after it.
 #[inline]
 fn first_word<'a>(text: &mut &'a [u8]) -> &'a [u8] {
-    let len = text.iter().position(u8::is_ascii_whitespace).unwrap_or(text.len());
+    let len = text.iter().position(is_separator).unwrap_or(text.len());
     let (word, rest) = text.split_at(len);
-    *text = rest.trim_ascii_start();
+    *text = &rest[rest.iter().take_while(|byte| is_separator(byte)).count()..];
     word
 }
 
 /// Removes the last word, and the white space before it.
 #[inline]
 fn last_word<'a>(text: &mut &'a [u8]) -> &'a [u8] {
-    let start = text.iter().rposition(u8::is_ascii_whitespace).map_or(0, |space| space + 1);
+    let start = text.iter().rposition(is_separator).map_or(0, |space| space + 1);
     let (rest, word) = text.split_at(start);
-    *text = rest.trim_ascii_end();
+    *text = trim_end(rest);
     word
 }
 
+#[inline]
+fn trim_end(text: &[u8]) -> &[u8] {
+    &text[..text.iter().rposition(|byte| !is_separator(byte)).map_or(0, |last| last + 1)]
+}
+
+/// All other bytes can be a part of a subject or a group, even a form feed.
+#[inline]
+fn is_separator(byte: &u8) -> bool {
+    matches!(byte, b' ' | b'\t' | b'\r')
+}
+
 /// An `INFO` lists permissions, and a message names groups.
-const MAX_LINE_LEN: usize = 256 << 10;
+const MAX_LINE_LEN: usize = MAX_GROUPS_LEN + (256 << 10);
 /// The highest `max_payload` of nats-server, and room for the headers that JetStream adds.
 const MAX_MESSAGE_LEN: usize = 65 << 20;
 
@@ -151,6 +163,7 @@ mod tests {
             ("LS+ a.*\r\n", interest(None, true)),
             ("LS+ a.* g 3\r\n", interest(Some("g"), true)),
             ("LS+ a.* g 0\r\n", interest(Some("g"), false)),
+            ("LS+ a.* \x0cg\x0ch 1\r\n", interest(Some("\x0cg\x0ch"), true)),
             ("LS- a.* g\r\n", interest(Some("g"), false)),
             ("LMSG a 2\r\n\r\n\r\n", message(["", "", "", "\r\n"])),
             ("LMSG a | 0\r\n\r\n", message(["|", "", "", ""])),

@@ -7,7 +7,7 @@ use rumormill_transport_api::{excerpt, sync::Mutex};
 use super::{UplinkDropped, UplinkStats, filter::Filter, hub_info::HubInfo};
 use crate::{
     memory::{MemoryLimiter, MemoryPermit},
-    nats::headers::{self, ACK_PREFIX},
+    nats::{headers, reserved},
     server::{ClientConn, Forwarded, Outgoing, Pushed},
 };
 
@@ -29,6 +29,8 @@ pub(super) struct Pending {
     pub(super) needs_pong: bool,
     /// Encoded messages.
     pub(super) bytes: Vec<u8>,
+    /// Where the bytes have a `PING` between two messages: the offset after each.
+    pub(super) pings: Vec<usize>,
     pub(super) count: u64,
     pub(super) permit: Option<MemoryPermit>,
 }
@@ -41,6 +43,10 @@ struct State {
     /// What the hub lets the broker publish.
     permitted: Filter,
     pending: Pending,
+    /// The bytes of payloads and lines that were queued since the last `PING` among them.
+    since_ping: usize,
+    /// The length of the longest message of this conn.
+    longest: usize,
     /// The messages that the write loop has taken and not written yet.
     in_flight: u64,
     sent: u64,
@@ -67,18 +73,21 @@ impl Outbox {
     pub(super) fn open(&self, conn: &Arc<ClientConn>, info: &HubInfo) {
         let mut state = self.state.lock();
         state.conn = Some(conn.clone());
-        state.max_payload = if info.max_payload == 0 { usize::MAX } else { info.max_payload };
+        state.max_payload = info.payload_limit();
         state.permitted = info.export.clone();
         state.pending = Pending { has_all_changed: true, needs_ping: true, ..Pending::default() };
+        state.longest = 0;
         state.logged.clear();
     }
 
-    /// Drops what waits, and all that comes until the next conn.
-    pub(super) fn close(&self) {
+    /// Drops what waits, and all that comes until the next conn. Returns the length of the longest message
+    /// that was queued for this one.
+    pub(super) fn close(&self) -> usize {
         let mut state = self.state.lock();
         state.conn = None;
         let unwritten = mem::take(&mut state.pending).count + mem::take(&mut state.in_flight);
         state.dropped.away += unwritten;
+        state.longest
     }
 
     pub(super) fn on_interest(&self, name: Option<&str>) {
@@ -112,11 +121,17 @@ impl Outbox {
             state.dropped.away += count;
             return None;
         };
-        if !state.permitted.admits(subject) {
+        if !state.is_permitted(subject) {
             state.dropped.denied += count;
             state.warn(subject, DENIED);
             return None;
         }
+        let fitting = fitting_groups(groups);
+        if fitting.len() < groups.len() {
+            state.dropped.too_large += count;
+            state.warn(subject, TOO_MANY_GROUPS);
+        }
+        let groups = fitting;
         let head_len = subject.len() + groups.iter().map(|group| 1 + group.len()).sum::<usize>();
         let max_len = len + count as usize * (head_len + LINE_OVERHEAD);
         let has_room = conn.backlog.has_room_without_long_wait(max_len, &self.memory);
@@ -148,6 +163,11 @@ impl Outbox {
         state.sent += mem::replace(&mut state.in_flight, empty.count);
     }
 
+    /// Returns whether the hub waits for a `PONG`, which the caller has to write.
+    pub(super) fn take_pong(&self) -> bool {
+        mem::take(&mut self.state.lock().pending.needs_pong)
+    }
+
     /// Adds its counts to the statistics.
     pub(super) fn count(&self, stats: &mut UplinkStats) {
         let state = self.state.lock();
@@ -165,12 +185,18 @@ impl Pending {
 }
 
 impl State {
+    /// Returns whether the hub takes messages to a subject. It ends the conn on any other.
+    fn is_permitted(&self, subject: &str) -> bool {
+        let admits = |it| reserved::needs_no_permission(it) || self.permitted.admits(it);
+        self.permitted.is_open() || reserved::without_gateway(subject).is_some_and(admits)
+    }
+
     fn encode(&mut self, subject: &str, groups: &[Arc<str>], messages: Outgoing<'_>) {
         let plain = Head { subject, groups, reply_to: b"", headers: &[] };
         match messages {
             Outgoing::Direct(messages) => {
                 for message in messages {
-                    let reply_to = message.reply_to;
+                    let reply_to = usable_reply(message.reply_to);
                     let headers = &[message.headers];
                     self.encode_all(&Head { reply_to, headers, ..plain }, [message.payload]);
                 }
@@ -178,6 +204,7 @@ impl State {
             Outgoing::Block(block) => {
                 let annotation = block.annotation().map(|it| headers::for_nats(it));
                 let (reply_to, headers) = annotation.unwrap_or_default();
+                let reply_to = usable_reply(reply_to);
                 self.encode_all(&Head { reply_to, headers: &headers, ..plain }, block.slices());
             }
         }
@@ -189,13 +216,14 @@ impl State {
         // The last control line, and the length of its payload.
         let mut last = (0..0, usize::MAX);
         for payload in payloads {
-            if head.headers_len() + payload.len() > self.max_payload {
+            let len = head.headers_len() + payload.len();
+            if len > self.max_payload {
                 self.dropped.too_large += 1;
                 self.warn(head.subject, TOO_LARGE);
                 continue;
             }
             // The hub would show its subscribers what follows the `@` as the subject.
-            if head.reply_to.starts_with(ACK_PREFIX) {
+            if head.reply_to.starts_with(reserved::ACK_PREFIX.as_bytes()) {
                 self.dropped.denied += 1;
                 self.warn(head.subject, RESERVED_REPLY);
                 continue;
@@ -211,6 +239,13 @@ impl State {
             bytes.extend_from_slice(payload);
             bytes.extend_from_slice(b"\r\n");
             self.pending.count += 1;
+            self.longest = self.longest.max(len);
+            self.since_ping += last.0.len() + payload.len();
+            if self.since_ping >= MAX_LEN_WITHOUT_PING {
+                self.since_ping = 0;
+                bytes.extend_from_slice(b"PING\r\n");
+                self.pending.pings.push(bytes.len());
+            }
         }
     }
 
@@ -253,6 +288,25 @@ impl Head<'_> {
     }
 }
 
+/// Returns a subject for replies, or nothing if it has wildcards. No reply to such a subject is imported, and
+/// nats-server 2.9 recurses without end when a subscription to it ends.
+#[inline]
+fn usable_reply(reply_to: &[u8]) -> &[u8] {
+    let has_wildcard = memchr::memchr2(b'*', b'>', reply_to).is_some()
+        && reply_to.split(|byte| *byte == b'.').any(|level| matches!(level, b"*" | b">"));
+    if has_wildcard { &[] } else { reply_to }
+}
+
+/// Returns the first groups, as many as fit into a line.
+fn fitting_groups(groups: &[Arc<str>]) -> &[Arc<str>] {
+    let mut len = 0;
+    let fits = |group: &&Arc<str>| {
+        len += 1 + group.len();
+        len <= MAX_NAMED_GROUPS_LEN
+    };
+    &groups[..groups.iter().take_while(fits).count()]
+}
+
 /// Returns the number of messages, and about the bytes of their payloads, headers and subjects for replies.
 fn size(messages: Outgoing<'_>) -> (u64, usize) {
     match messages {
@@ -269,11 +323,19 @@ fn size(messages: Outgoing<'_>) -> (u64, usize) {
 
 /// With more changed names than this, all subscriptions are looked at.
 const MAX_CHANGED: usize = 65_536;
-/// The bytes that a message takes beside its arguments, at most.
-const LINE_OVERHEAD: usize = 32;
+/// The bytes that a message takes beside its arguments, at most, with a `PING` after it.
+const LINE_OVERHEAD: usize = 38;
+/// After so many bytes of messages comes a `PING`. On a slow link the buffers of the systems hold minutes of
+/// messages, and the `PONG`s show that the hub reads them.
+const MAX_LEN_WITHOUT_PING: usize = 128 << 10;
+/// The bytes of the groups in the line of a message; further groups do not get it. A hub ends the conn on a
+/// line of over 64 KiB.
+const MAX_NAMED_GROUPS_LEN: usize = 56 << 10;
 
 const DENIED: &str = "the hub does not let this user publish there; change its permissions, or list \
     the topic in the option deny_export";
 const RESERVED_REPLY: &str = "subjects for replies that begin with $JS.ACK. are reserved";
 const SLOW: &str = "the hub reads more slowly than messages come, or `memory` is full";
+const TOO_MANY_GROUPS: &str =
+    "the names of their groups do not fit into a line, so some get nothing";
 const TOO_LARGE: &str = "a message is longer than max_payload of the hub; raise that";

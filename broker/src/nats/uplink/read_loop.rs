@@ -1,7 +1,8 @@
 //! The read loop of the conn to a hub.
 
-use std::{mem, sync::Arc};
+use std::{mem, sync::Arc, time::Duration};
 
+use rumormill_transport_api::Batch;
 use tokio::{
     task::yield_now,
     time::{Instant, timeout},
@@ -29,6 +30,8 @@ pub(super) struct ReadLoop<'a> {
     importer: Importer<'a>,
     /// Whether the hub has shown that it has the broker's subscriptions.
     is_attached: bool,
+    /// The last error that the hub has reported, and when.
+    reported: Option<(HubError, Instant)>,
 }
 
 impl<'a> ReadLoop<'a> {
@@ -39,8 +42,8 @@ impl<'a> ReadLoop<'a> {
         info: HubInfo,
     ) -> Self {
         let filters = [uplink.settings.import.clone(), info.import.clone()];
-        let importer = Importer::new(server, conn, filters);
-        Self { server, uplink, conn, info, importer, is_attached: false }
+        let importer = Importer::new(server, conn, filters, info.payload_limit());
+        Self { server, uplink, conn, info, importer, is_attached: false, reported: None }
     }
 
     /// Handles the hub's operations until the conn fails. Calls `on_attached` once, when the hub has the
@@ -55,6 +58,7 @@ impl<'a> ReadLoop<'a> {
             if let Err(error) = self.handle_all(input, &mut on_attached).await {
                 return error;
             }
+            let progress = self.uplink.progress.get();
             // Cancel-safe: what has arrived is in `input`.
             match timeout(self.uplink.settings.ping_interval, input.read()).await {
                 Ok(Ok(0)) => return HubError::Closed,
@@ -63,6 +67,7 @@ impl<'a> ReadLoop<'a> {
                     self.conn.set_received_at(Instant::now());
                 }
                 Ok(Err(error)) => return error.into(),
+                Err(_) if self.uplink.progress.get() != progress => pings = 0,
                 Err(_) if pings >= MAX_PINGS => return HubError::Stale,
                 Err(_) => {
                     pings += 1;
@@ -70,6 +75,15 @@ impl<'a> ReadLoop<'a> {
                     self.uplink.outbox.change(|pending| pending.needs_ping = true);
                 }
             }
+        }
+    }
+
+    /// Returns why a conn has ended with an error. A hub that ends it reports the reason just before.
+    pub(super) fn explain(&mut self, error: HubError) -> HubError {
+        let reported = self.reported.take().filter(|(_, at)| at.elapsed() < MAX_REASON_AGE);
+        match (error, reported) {
+            (HubError::Closed | HubError::Io(_), Some((reason, _))) => reason,
+            (error, _) => error,
         }
     }
 
@@ -93,6 +107,8 @@ impl<'a> ReadLoop<'a> {
             // What came before an error is published.
             self.importer.flush();
             self.count();
+            // The replies of topics would pile up while the write loop waits.
+            self.conn.outbox.take_control(&mut Batch::default());
             self.importer.wait().await;
             if consumed >= MIN_YIELD_LEN {
                 yield_now().await;
@@ -124,23 +140,29 @@ impl<'a> ReadLoop<'a> {
                     }
                     self.importer.publish(&message, &rest[len..]);
                 }
-                Op::Interest(interest) => self.on_interest(interest)?,
+                Op::Interest(interest) => self.on_interest(interest),
                 Op::Ping => self.uplink.outbox.change(|pending| pending.needs_pong = true),
                 Op::Info(json) => self.info.update(json)?,
-                Op::Error(text) => return Err(HubError::reported(text)),
-                Op::Ok | Op::Pong => (),
+                Op::Error(text) => self.on_error(HubError::reported(text)),
+                Op::Pong => self.uplink.progress.add(1),
+                Op::Ok => (),
             }
             *rest = &rest[len..];
         }
         Ok(false)
     }
 
-    fn on_interest(&self, interest: Interest<'_>) -> Result<(), HubError> {
-        self.uplink.demand.write().apply(interest, &self.server.inner.subscription_memory)?;
+    /// An error concerns one subscription or message, unless the hub ends the conn.
+    fn on_error(&mut self, error: HubError) {
+        self.server.warn(self.conn, "the hub reports an error", &error);
+        self.reported = Some((error, Instant::now()));
+    }
+
+    fn on_interest(&self, interest: Interest<'_>) {
+        self.uplink.demand.write().apply(interest, &self.server.inner.subscription_memory);
         if interest.subject.starts_with(PEER_PREFIX.as_bytes()) {
             self.uplink.report_peers(self.server);
         }
-        Ok(())
     }
 
     fn count(&mut self) {
@@ -150,7 +172,9 @@ impl<'a> ReadLoop<'a> {
     }
 }
 
-/// A hub that has not answered so many `PING`s is left.
+/// An error of the hub that is older is not the reason for the end of the conn.
+const MAX_REASON_AGE: Duration = Duration::from_secs(5);
+/// A hub that has made no progress during so many `PING`s is left.
 const MAX_PINGS: u32 = 2;
 /// After so many bytes at once, other tasks go first.
 const MIN_YIELD_LEN: usize = 64 << 10;

@@ -11,7 +11,7 @@ use super::{
     login::Login,
     tls::{Connector, TlsSettings},
 };
-use crate::nats::{settings::path, subscriptions::subject};
+use crate::nats::{reserved, settings::path, subscriptions::subject};
 
 /// Checks the addresses for [`Broker::attach`](crate::Broker::attach), and reads the files that their options
 /// name. Opens no socket.
@@ -29,6 +29,8 @@ pub(super) struct Settings {
     pub(super) tls: TlsSettings,
     pub(super) import: Filter,
     pub(super) export: Filter,
+    /// A limit of the hub that is lower than the one that it announces.
+    pub(super) max_payload: Option<usize>,
     pub(super) name: Option<String>,
     pub(super) ping_interval: Duration,
 }
@@ -54,6 +56,7 @@ impl Settings {
             tls: TlsSettings::of(options, addrs.iter().any(|addr| addr.scheme() == "tls"))?,
             import: filter(options, "import", "deny_import")?,
             export: filter(options, "export", "deny_export")?,
+            max_payload: options.size("max_payload", 1..=MAX_PAYLOAD)?,
             name: options.get("name").filter(|name| !name.is_empty()).map(String::from),
             ping_interval: ping_interval.unwrap_or(Duration::from_secs(10)),
         })
@@ -65,6 +68,16 @@ impl Settings {
             Connector::load(&self.tls)?;
         }
         Ok(())
+    }
+
+    /// Returns whether messages to a subject may go to the hub. A reply to another cluster or account may
+    /// if one to its inbox may.
+    #[inline]
+    pub(super) fn exports(&self, subject: &str) -> bool {
+        let admits_inbox = |inbox| self.export.admits(inbox) && !self.export.denies(subject);
+        reserved::inbox_of_routed_reply(subject).is_some_and(admits_inbox)
+            || self.export.admits(subject)
+                && reserved::without_gateway(subject).is_none_or(|rest| !self.export.denies(rest))
     }
 
     /// Returns whether all subjects cross in both directions.
@@ -144,6 +157,7 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::new("export", ">", "patterns whose messages go to the hub, separated by commas"),
     OptionSpec::new("import", ">", "patterns whose messages come from the hub"),
     OptionSpec::new("key", "", "file of the certificate's secret key"),
+    OptionSpec::new("max_payload", "", "the limit of the broker's account or user at the hub"),
     OptionSpec::new("name", "", "the name of the broker at the hub, which no other one may have"),
     OptionSpec::new("ping_interval", "10s", "silence after which the hub gets a PING"),
     OptionSpec::new("tls_first", "false", "TLS before INFO, for a hub with handshake_first"),
@@ -153,6 +167,8 @@ const HAS_SECRET: &str = "has credentials, which logs would show; write `user NA
     `token SECRET` into a file, and add ?auth=FILE";
 const OTHER_OPTIONS: &str =
     "has other options than an earlier address; they hold for all hubs, so write them once";
+/// The highest `max_payload` of nats-server.
+const MAX_PAYLOAD: usize = 64 << 20;
 const MIN_PING: Duration = Duration::from_millis(10);
 const MAX_PING: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -171,6 +187,20 @@ mod tests {
         assert_eq!(settings.import.to_string(), "only a.>, b");
         assert_eq!(settings.hubs[0].sibling("192.0.2.1:3").unwrap().host, "a");
         assert_eq!(settings.hubs[0].sibling("c:3").unwrap().host, "c");
+    }
+
+    #[test]
+    fn a_reply_to_another_cluster_or_account_is_exported_as_its_inbox_is() {
+        let subjects = ["_GR_.abcdef.ghijkl._INBOX.a", "_GR_.abcdef.ghijkl.other", "_R_.a"];
+        for (options, wanted) in [
+            ("export=_INBOX.>", [true, false, true]),
+            ("export=_R_.>", [false, false, true]),
+            ("export=", [false; 3]),
+            ("deny_export=other,_R_.>", [true, false, false]),
+        ] {
+            let settings = settings(&[&format!("nats://a:1?{options}")]).unwrap();
+            assert_eq!(subjects.map(|subject| settings.exports(subject)), wanted, "{options}");
+        }
     }
 
     #[test]

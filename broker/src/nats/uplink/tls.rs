@@ -23,7 +23,7 @@ mod available {
     use std::{io, path::Path, sync::Arc};
 
     use rumormill_identity::{
-        SYSTEM_AUTHORITIES, read_certificate_key, read_certificates,
+        SYSTEM_AUTHORITIES, read_authorities, read_certificate_key, read_certificates,
         tls::{provider, web_verifier},
     };
     use rumormill_transport_api::{Error, Result, with_causes};
@@ -37,18 +37,22 @@ mod available {
     };
 
     use super::TlsSettings;
-    use crate::nats::stream::Stream;
+    use crate::nats::{stream::Stream, uplink::pinned::PinnedVerifier};
 
     pub(in crate::nats::uplink) struct Connector(TlsConnector);
 
     impl Connector {
         pub(in crate::nats::uplink) fn load(files: &TlsSettings) -> Result<Self> {
             let ca = files.ca.as_deref().unwrap_or_else(|| Path::new(SYSTEM_AUTHORITIES));
+            let pinned = files.ca.as_deref().map(read_authorities).transpose();
+            let pinned = pinned.map_err(|error| Error::option("ca", with_causes(&error)))?;
+            let verifier =
+                PinnedVerifier { inner: web_verifier(ca)?, pinned: pinned.unwrap_or_default() };
             let builder = ClientConfig::builder_with_provider(provider())
                 .with_safe_default_protocol_versions()
                 .map_err(|error| Error::option("ca", error.to_string()))?
                 .dangerous()
-                .with_custom_certificate_verifier(web_verifier(ca)?);
+                .with_custom_certificate_verifier(Arc::new(verifier));
             let Some((cert, key)) = &files.certificate else {
                 return Ok(Self(Arc::new(builder.with_no_client_auth()).into()));
             };

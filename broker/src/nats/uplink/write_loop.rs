@@ -1,29 +1,23 @@
 //! The write loop of the conn to a hub.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    io::{self, Write},
-    mem,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, future::poll_fn, io, mem, pin::pin, task::Poll, time::Duration};
 
-use rumormill_transport_api::Batch;
+use rumormill_transport_api::{Batch, excerpt};
 use tokio::{io::AsyncWriteExt, task::yield_now, time::timeout};
 
 use super::{
-    Uplink, demand::PEER_PREFIX, error::HubError, filter::Filter, hub_info::HubInfo,
+    Uplink, announcer::Announcer, demand::PEER_PREFIX, error::HubError, hub_info::HubInfo,
     outbox::Pending,
 };
 use crate::{
     nats::{Server, stream::WriteHalf, subscriptions::subject},
-    server::{BrokerInner, ClientConn, WriteAction},
+    server::{ClientConn, WriteAction},
     wire::SubscriptionName,
 };
 
 /// The write loop of the conn to a hub.
 pub(super) struct WriteLoop<'a> {
-    inner: &'a BrokerInner,
+    server: &'a Server,
     uplink: &'a Uplink,
     conn: &'a ClientConn,
     writer: WriteHalf,
@@ -40,19 +34,13 @@ impl<'a> WriteLoop<'a> {
         info: &HubInfo,
         writer: WriteHalf,
     ) -> Self {
-        let announcer = Announcer::new([uplink.settings.import.clone(), info.import.clone()]);
+        let filters = [uplink.settings.import.clone(), info.import.clone()];
+        let announcer = Announcer::new(filters, &info.domain);
         let shares_all =
             uplink.settings.shares_all() && info.import.is_open() && info.export.is_open();
         let key = server.inner.key.as_ref().filter(|_| shares_all);
         let lines = key.map(|key| format!("LS+ {PEER_PREFIX}{}\r\n", key.node()).into_bytes());
-        Self {
-            inner: &server.inner,
-            uplink,
-            conn,
-            writer,
-            announcer,
-            lines: lines.unwrap_or_default(),
-        }
+        Self { server, uplink, conn, writer, announcer, lines: lines.unwrap_or_default() }
     }
 
     /// Writes what waits for the hub. Returns `Ok` once all is written after the broker has closed the conn.
@@ -68,7 +56,7 @@ impl<'a> WriteLoop<'a> {
                 continue;
             }
             if is_closing {
-                return within_timeout(self.writer.shutdown()).await;
+                return while_hub_reads(self.uplink, self.writer.shutdown()).await;
             }
             match self.conn.outbox.next() {
                 WriteAction::Gather => (),
@@ -93,13 +81,21 @@ impl<'a> WriteLoop<'a> {
             self.lines.extend(b"PONG\r\n");
         }
         for part in mem::take(&mut self.lines).chunks(MAX_WRITE_LEN) {
-            write_all(&mut self.writer, part).await?;
+            self.write_all(part).await?;
         }
-        for part in pending.bytes.chunks(MAX_WRITE_LEN) {
-            write_all(&mut self.writer, part).await?;
-            self.conn.backlog.remove(part.len());
+        let mut start = 0;
+        for &end in pending.pings.iter().chain([&pending.bytes.len()]) {
+            for part in pending.bytes[start..end].chunks(MAX_WRITE_LEN) {
+                self.write_all(part).await?;
+                self.conn.backlog.remove(part.len());
+            }
+            start = end;
+            // The hub leaves a leaf whose `PONG` waits behind too many messages.
+            if end < pending.bytes.len() && self.uplink.outbox.take_pong() {
+                self.write_all(b"PONG\r\n").await?;
+            }
         }
-        within_timeout(self.writer.flush()).await?;
+        while_hub_reads(self.uplink, self.writer.flush()).await?;
         pending.bytes.clear();
         pending.bytes.shrink_to(MAX_KEPT_LEN);
         *pending = Pending { bytes: mem::take(&mut pending.bytes), ..Pending::default() };
@@ -110,7 +106,7 @@ impl<'a> WriteLoop<'a> {
     async fn announce(&mut self, pending: &mut Pending) {
         let mut names = mem::take(&mut pending.changed);
         if pending.has_all_changed {
-            names.extend(self.announcer.names().chain(self.inner.subscribed_names()));
+            names.extend(self.announcer.names().chain(self.server.inner.subscribed_names()));
         }
         for (done, text) in names.iter().enumerate() {
             let (pattern, group) = text
@@ -119,85 +115,52 @@ impl<'a> WriteLoop<'a> {
             // Names with empty levels are no subjects.
             let Some(pattern) = subject(pattern.as_bytes()) else { continue };
             let name = SubscriptionName { text, pattern, group };
-            let weight = self.inner.interest(&name, &self.uplink.identities);
-            self.announcer.set(&name, weight, &mut self.lines);
+            let weight = self.server.inner.interest(&name, &self.uplink.identities);
+            if self.announcer.set(&name, weight, &mut self.lines).is_err() {
+                let reason = format_args!("'{}': there are too many groups", excerpt(text));
+                self.server.warn(self.conn, "a group gets no messages from the hub", reason);
+            }
             if (done + 1) % MAX_NAMES_PER_TURN == 0 {
                 yield_now().await;
             }
         }
     }
-}
 
-/// Writes bytes, for as long as the hub takes any.
-async fn write_all(writer: &mut WriteHalf, mut bytes: &[u8]) -> Result<(), HubError> {
-    while !bytes.is_empty() {
-        match within_timeout(writer.write(bytes)).await? {
-            0 => return Err(HubError::Closed),
-            len => bytes = &bytes[len..],
-        }
-    }
-    Ok(())
-}
-
-async fn within_timeout<T>(write: impl Future<Output = io::Result<T>>) -> Result<T, HubError> {
-    Ok(timeout(WRITE_TIMEOUT, write).await.map_err(|_| HubError::Stuck(WRITE_TIMEOUT))??)
-}
-
-/// Turns the subscriptions of a broker into the lines that announce them to the hub. It knows what
-/// one conn has announced.
-struct Announcer {
-    /// What the broker imports, and what the hub permits.
-    filters: [Filter; 2],
-    /// The weight of each local subscription, by its name.
-    local: HashMap<Arc<str>, usize>,
-    /// The sum of those weights by what the hub was sent. The filters can narrow several to the same.
-    announced: HashMap<String, usize>,
-}
-
-impl Announcer {
-    fn new(filters: [Filter; 2]) -> Self {
-        Self { filters, local: HashMap::new(), announced: HashMap::new() }
-    }
-
-    /// Returns the names of the local subscriptions.
-    fn names(&self) -> impl Iterator<Item = Arc<str>> {
-        self.local.keys().cloned()
-    }
-
-    /// Sets the weight of a subscription, which is 0 if it has ended, and appends the lines that follow.
-    fn set(&mut self, name: &SubscriptionName<'_>, weight: usize, into: &mut Vec<u8>) {
-        let before = match weight {
-            0 => self.local.remove(name.text),
-            _ => self.local.insert(name.shared_text(), weight),
-        };
-        let before = before.unwrap_or(0);
-        if before == weight {
-            return;
-        }
-        let [ours, theirs] = &self.filters;
-        let mut parts: Vec<_> =
-            ours.narrow(&name.pattern).iter().flat_map(|part| theirs.narrow(part)).collect();
-        parts.sort_unstable();
-        parts.dedup();
-        for part in parts {
-            let key = name.group.map_or_else(|| part.to_string(), |it| format!("{part} {it}"));
-            let old_sum = self.announced.remove(&key).unwrap_or(0);
-            let sum = old_sum + weight - before;
-            // Writing to a vector cannot fail.
-            let _ = match (old_sum, sum, name.group) {
-                (_, 0, _) => write!(into, "LS- {key}\r\n"),
-                (_, _, Some(_)) => write!(into, "LS+ {key} {sum}\r\n"),
-                (0, _, None) => write!(into, "LS+ {key}\r\n"),
-                _ => Ok(()),
-            };
-            if sum > 0 {
-                self.announced.insert(key, sum);
+    /// Writes bytes, for as long as the hub reads.
+    async fn write_all(&mut self, mut bytes: &[u8]) -> Result<(), HubError> {
+        while !bytes.is_empty() {
+            match while_hub_reads(self.uplink, self.writer.write(bytes)).await? {
+                0 => return Err(HubError::Closed),
+                len => bytes = &bytes[len..],
             }
         }
+        Ok(())
     }
 }
 
-/// A hub that takes no byte for so long is left.
+/// Waits for a write as long as the hub makes progress. A write that had to wait is progress, too. One that
+/// had not shows nothing: the system takes bytes for a dead hub until its buffer is full.
+async fn while_hub_reads<T>(
+    uplink: &Uplink,
+    write: impl Future<Output = io::Result<T>>,
+) -> Result<T, HubError> {
+    let mut write = pin!(write);
+    if let Poll::Ready(written) = poll_fn(|cx| Poll::Ready(write.as_mut().poll(cx))).await {
+        return Ok(written?);
+    }
+    loop {
+        let progress = uplink.progress.get();
+        if let Ok(written) = timeout(WRITE_TIMEOUT, &mut write).await {
+            uplink.progress.add(1);
+            return Ok(written?);
+        }
+        if uplink.progress.get() == progress {
+            return Err(HubError::Stuck(WRITE_TIMEOUT));
+        }
+    }
+}
+
+/// A hub that makes no progress for so long is left.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// After so long without a write, a buffer is released.
 const IDLE_TIME: Duration = Duration::from_secs(1);
@@ -207,32 +170,3 @@ const MAX_WRITE_LEN: usize = 256 << 10;
 const MAX_KEPT_LEN: usize = 4 << 20;
 /// After so many subscriptions, other tasks go first.
 const MAX_NAMES_PER_TURN: usize = 1_024;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_narrowed_subject_is_announced_until_its_last_subscription_ends() {
-        let ours = Filter { allow: Some(vec!["a.*".parse().unwrap()]), deny: Vec::new() };
-        let theirs = Filter { allow: None, deny: vec!["a.secret".parse().unwrap()] };
-        let mut announcer = Announcer::new([ours, theirs]);
-        for (text, weight, wanted) in [
-            (">", 1, "LS+ a.*\r\n"),
-            ("a.>", 1, ""),
-            ("*.secret", 1, ""),
-            ("b.*", 1, ""),
-            (">", 0, ""),
-            ("a.>", 0, "LS- a.*\r\n"),
-            ("a.b g", 2, "LS+ a.b g 2\r\n"),
-            ("a.b g", 2, ""),
-            ("*.b g", 1, "LS+ a.b g 3\r\n"),
-            ("a.b g", 0, "LS+ a.b g 1\r\n"),
-            ("*.b g", 0, "LS- a.b g\r\n"),
-        ] {
-            let mut lines = Vec::new();
-            announcer.set(&SubscriptionName::parse(text).unwrap(), weight, &mut lines);
-            assert_eq!(String::from_utf8_lossy(&lines), wanted, "{text} {weight}");
-        }
-    }
-}

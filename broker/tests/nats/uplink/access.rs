@@ -96,6 +96,42 @@ async fn a_certificate_admits_a_broker_and_a_missing_one_is_reported_with_its_cu
     start(&files).await.attached().await;
 }
 
+#[cfg(feature = "nats-tls")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_may_show_the_certificate_of_its_authority_if_that_is_valid_for_it() {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    let key = KeyPair::generate().expect("a key");
+    let authority = |host: &str, year| {
+        let mut params = CertificateParams::new([host.into()]).expect("a name");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = date_time_ymd(year, 1, 1);
+        params.self_signed(&key).expect("a certificate").pem()
+    };
+    let [valid, other] = [4096, 4095].map(|year| authority("127.0.0.1", year));
+    let expired = authority("127.0.0.1", 2001);
+    let misnamed = authority("hub.example", 4096);
+    for (shown, trusted, problem) in [
+        (&valid, &valid, None),
+        (&valid, &other, Some("UnknownIssuer")),
+        (&expired, &expired, Some("expired")),
+        (&misnamed, &misnamed, Some("not valid for name")),
+    ] {
+        let folder = tempfile::TempDir::new().expect("a folder");
+        let write = |name, text: &str| write_as(folder.path(), name, text, 0o600);
+        let files = [write("cert", shown), write("key", &key.serialize_pem())];
+        let [cert, key] = files.each_ref().map(|it| it.split_once('=').expect("a path").1);
+        let tls = format!("tls {{ cert_file: \"{cert}\", key_file: \"{key}\", timeout: 30 }}");
+        let Some(hub) = Hub::with("", &tls).await else { return };
+        let options = format!("?{}", write("ca", trusted));
+        let leaf = Leaf::start(any_topic(Limits::default()), &hub.leaves, &options).await;
+        match problem {
+            Some(problem) => leaf.problem(problem).await,
+            None => drop(leaf.attached().await),
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn options_and_the_access_of_topics_decide_what_crosses() {
     let Some(hub) = Hub::start().await else { return };

@@ -1,7 +1,7 @@
 //! nats-server with the configuration in `deploy/`, and brokers that attach to it.
 
 use std::{
-    fs,
+    env, fs,
     net::SocketAddr,
     path::Path,
     process::{Child, Command, Stdio},
@@ -165,11 +165,11 @@ pub(super) async fn sync(from: &Addr, to: &Addr) {
     }
 }
 
-/// Debian installs it outside of the path of users.
-fn program() -> Option<&'static str> {
+/// `NATS_SERVER` names another one than Debian's, which is outside of the path of users.
+fn program() -> Option<String> {
     let is_in_path = || Command::new("nats-server").arg("-v").output().is_ok();
-    match "/usr/sbin/nats-server" {
-        debian if Path::new(debian).exists() => Some(debian),
-        _ => is_in_path().then_some("nats-server"),
-    }
+    env::var("NATS_SERVER").ok().or_else(|| match "/usr/sbin/nats-server" {
+        debian if Path::new(debian).exists() => Some(debian.into()),
+        _ => is_in_path().then(|| "nats-server".into()),
+    })
 }

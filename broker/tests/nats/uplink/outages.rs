@@ -1,47 +1,16 @@
 //! Hubs that are away, slow or broken.
 
-use rumormill_broker::{Config, Limits, Subscription, SubscriptionEvent};
+use rumormill_broker::{Limits, Subscription, SubscriptionEvent};
 use rumormill_testkit::{soon, until};
-use rumormill_transport_api::Addr;
-use tokio::{io::BufReader, net::TcpListener};
 
-use super::hub::{Hub, Leaf, Port, sync};
+use super::{
+    hub::{Hub, Leaf, Port, sync},
+    scripted_hub::ScriptedHub,
+};
 use crate::{
     client::scripted_broker::message,
-    nats::raw_client::{RawClient, any_topic, publish, request},
+    nats::raw_client::{any_topic, publish, request},
 };
-
-/// A hub that does what its test says.
-struct ScriptedHub(TcpListener);
-
-impl ScriptedHub {
-    async fn listen() -> Self {
-        Self(TcpListener::bind("127.0.0.1:0").await.expect("a free port"))
-    }
-
-    fn addr(&self) -> Addr {
-        format!("nats://{}", self.0.local_addr().expect("bound")).parse().expect("an address")
-    }
-
-    /// Accepts a broker, and announces `interest` to it.
-    async fn accept(&self, urls: &str, interest: &str) -> RawClient {
-        let (stream, _) = soon(self.0.accept()).await.expect("a conn");
-        let mut conn = RawClient { stream: BufReader::new(stream), info: String::new() };
-        conn.send(&format!("INFO {{\"leafnode_urls\":[{urls}]}}\r\n")).await;
-        for reply in [interest, ""] {
-            while !matches!(&*conn.line().await, "PING\r\n" | "") {}
-            conn.send(&format!("{reply}PONG\r\n")).await;
-        }
-        conn
-    }
-
-    async fn leaf(&self, config: Config, urls: &str, interest: &str) -> (Leaf, RawClient) {
-        let addr = self.addr();
-        let start = Leaf::start(config, &addr, "?ping_interval=1h");
-        let (leaf, conn) = tokio::join!(start, self.accept(urls, interest));
-        (leaf.attached().await, conn)
-    }
-}
 
 async fn gap(subscription: &mut Subscription) {
     let event = soon(subscription.next()).await;
@@ -121,14 +90,14 @@ async fn bad_bytes_end_only_the_conn_to_the_hub() {
     let hub = ScriptedHub::listen().await;
     let (leaf, mut conn) = hub.leaf(any_topic(Limits::default()), "", "").await;
     let mut local = leaf.nats("SUB a 1\r\n").await;
-    for bad in ["LMSG a 999999999\r\n", "HMSG a 9 1\r\n", "INFO [\r\n", "\0\r\n", "-ERR 'No'\r\n"] {
-        // A subject that no topic can have is dropped, and ends nothing.
-        conn.send(&format!("LMSG a.* 0\r\n\r\nLMSG a 4\r\ngood\r\n{bad}")).await;
+    for bad in ["LMSG a 999999999\r\n", "HMSG a 9 1\r\n", "INFO [\r\n", "\0\r\n"] {
+        // Neither an error of the hub nor a subject that no topic can have ends anything.
+        conn.send(&format!("-ERR 'No'\r\nLMSG a.* 0\r\n\r\nLMSG a 4\r\ngood\r\n{bad}")).await;
         assert_eq!(local.message().await.2, "good");
         conn.rest().await;
         conn = hub.accept("", "").await;
     }
-    until(|| leaf.stats().dropped.refused == 5).await;
+    until(|| leaf.stats().dropped.refused == 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,9 +106,8 @@ async fn a_silent_hub_is_left() {
     let (config, addr) = (any_topic(Limits::default()), hub.addr());
     let start = Leaf::start(config, &addr, "?ping_interval=10ms");
     let silent = async {
-        let (stream, _) = soon(hub.0.accept()).await.expect("a conn");
-        let mut conn = RawClient { stream: BufReader::new(stream), info: String::new() };
-        conn.send("INFO {\"leafnode_urls\":[]}\r\nPONG\r\n").await;
+        let mut conn = hub.open(r#"{"leafnode_urls":[]}"#).await;
+        conn.send("PONG\r\n").await;
         conn.rest().await
     };
     let (leaf, received) = tokio::join!(start, silent);

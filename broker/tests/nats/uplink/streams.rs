@@ -1,11 +1,15 @@
 //! JetStream of the hub, through a broker. `dev/compat/nats/durability.py` does the same with a real client.
 
+use rumormill_broker::Limits;
 use rumormill_testkit::soon;
 
-use super::hub::Hub;
+use super::hub::{Hub, Leaf};
 use crate::{
     client::scripted_broker::message,
-    nats::raw_client::{RawClient, request},
+    nats::{
+        accounts::write_as,
+        raw_client::{RawClient, any_topic, request},
+    },
 };
 
 /// Returns the reply to a request.
@@ -60,4 +64,41 @@ async fn a_bucket_gets_messages_although_the_hub_does_not_announce_it() {
         call(&mut nats, &format!("$JS.API.STREAM.CREATE.{stream}"), &config).await;
         assert!(call(&mut nats, &format!("{subject}.key"), "value").await.contains("\"seq\":1"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_message_of_any_length_is_read_directly_and_in_base64() {
+    let Some(hub) = Hub::start().await else { return };
+    let leaf = hub.leaf().await;
+    let mut nats = leaf.nats("SUB back 1\r\n").await;
+    let config = r#"{"name":"KV_b","subjects":["$KV.b.>"],"allow_direct":true}"#;
+    call(&mut nats, "$JS.API.STREAM.CREATE.KV_b", config).await;
+    // Such a subscription makes the broker publish all replies to their topic.
+    let _all = leaf.test.subscribe("*").await;
+    for len in [4, 1 << 20] {
+        let value = "x".repeat(len);
+        call(&mut nats, "$KV.b.key", &value).await;
+        let stored =
+            call(&mut nats, "$JS.API.STREAM.MSG.GET.KV_b", r#"{"last_by_subj":"$KV.b.key"}"#);
+        assert!(stored.await.len() > len / 3 * 4);
+        nats.send(&request("$JS.API.DIRECT.GET.KV_b.$KV.b.key", "")).await;
+        assert!(nats.line().await.starts_with("HMSG back "));
+        while nats.line().await != "\r\n" {}
+        assert!(nats.line().await.trim_end() == value);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_with_a_wildcard_is_created_under_an_imported_prefix() {
+    let accounts = r#"accounts {
+        A { jetstream: enabled, exports [{ service: "$JS.API.>", response_type: stream }] }
+        B { users [{ user: b, password: p }],
+            imports [{ service: { account: A, subject: "$JS.API.>" }, to: "OF_A.>" }] } }"#;
+    let Some(hub) = Hub::with(accounts, "").await else { return };
+    let auth = format!("?{}", write_as(hub.folder.path(), "auth", "user b p", 0o600));
+    let leaf = Leaf::start(any_topic(Limits::default()), &hub.leaves, &auth).await.attached().await;
+    let mut nats = leaf.nats("SUB back 1\r\n").await;
+    call(&mut nats, "OF_A.STREAM.CREATE.S", r#"{"name":"S","subjects":["orders.>"]}"#).await;
+    let consumer = r#"{"stream_name":"S","config":{"name":"C","filter_subject":"orders.>"}}"#;
+    call(&mut nats, "OF_A.CONSUMER.CREATE.S.C.orders.>", consumer).await;
 }
