@@ -21,6 +21,7 @@
 //! # }
 //! ```
 
+mod partitions;
 mod transports;
 
 use std::{
@@ -32,10 +33,11 @@ use std::{
 use rumormill_endpoint::Clock;
 use rumormill_identity::SecretKey;
 use rumormill_node::{Admission, Node, NodeBuilder, Preset, StartError};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 pub use rumormill_transport_mem::{Link, Network};
 use tokio::time::{Instant, sleep_until};
 
+use self::partitions::Partitions;
 pub use self::transports::Transports;
 
 /// Nodes on a simulated network, by name. Each is a host of the [`Network`] with that name.
@@ -51,6 +53,7 @@ pub struct Cluster {
     keys: BTreeMap<String, SecretKey>,
     running: BTreeMap<String, Node>,
     builders: AtomicU64,
+    partitions: Mutex<Partitions>,
 }
 
 impl Cluster {
@@ -64,7 +67,8 @@ impl Cluster {
         network.set_default_link(Link { latency: Duration::from_millis(1), ..Link::default() });
         let (keys, running) = (BTreeMap::new(), BTreeMap::new());
         let (transports, clock) = (Transports::default(), Clock::at(START_NANOS));
-        Self { seed, network, transports, clock, keys, running, builders: 0.into() }
+        let partitions = Mutex::new(Partitions::new(network.clone()));
+        Self { seed, network, transports, clock, keys, running, builders: 0.into(), partitions }
     }
 
     /// Sets the transports of the nodes that start from now on. The default is streams only.
@@ -96,8 +100,7 @@ impl Cluster {
         }
         let new_key = self.key(KEY_OF_NAME, self.keys.len() as u64);
         let key = self.keys.entry(name.into()).or_insert(new_key).clone();
-        let seeds = self.running.values().take(MAX_SEEDS).filter_map(|node| node.addresses().pop());
-        let builder = self.builder(name, Admission::Open)?.identity(key).join_all(seeds);
+        let builder = self.builder(name, Admission::Open)?.identity(key).join_all(self.seeds(name));
         let node = configure(builder).start().await?;
         self.running.insert(name.into(), node.clone());
         Ok(node)
@@ -107,7 +110,8 @@ impl Cluster {
     /// admission, or a second process with the same key. It listens at the host `name` of the
     /// [`network`](Self::network), has a fresh key and the preset `local`, and joins no node.
     ///
-    /// The methods that take a name do not know such a node. Dropping it is a crash.
+    /// Of the methods that take a name, only [`partition`](Self::partition) knows such a node. Dropping it
+    /// is a crash.
     ///
     /// # Errors
     /// [`StartError::Registry`] if two transports of the program have one scheme.
@@ -116,6 +120,7 @@ impl Cluster {
         name: &str,
         admission: impl Into<Admission>,
     ) -> Result<NodeBuilder, StartError> {
+        self.partitions.lock().add_host(name);
         let number = self.builders.fetch_add(1, Relaxed) + 1;
         let seed = self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number);
         let builder = Node::builder(Self::NAME, admission)
@@ -156,20 +161,18 @@ impl Cluster {
         self.running.get(name).unwrap_or_else(|| panic!("no node '{name}' runs"))
     }
 
-    /// Blocks all traffic between these nodes and the others, until [`heal`](Self::heal).
+    /// Blocks all traffic between these nodes and the others, until [`heal`](Self::heal). A node with a
+    /// new name that starts meanwhile is one of the others, and one that restarts stays on its side.
     pub fn partition(&self, side: &[&str]) {
         for one in side {
-            assert!(self.keys.contains_key(*one), "no node '{one}' was started");
-            let others = self.keys.keys().filter(|other| !side.contains(&other.as_str()));
-            others.for_each(|other| self.network.partition_both(one, other));
+            assert!(self.partitions.lock().has_host(one), "no node '{one}' was started");
         }
+        self.partitions.lock().cut_off(side);
     }
 
     /// Ends all partitions.
     pub fn heal(&self) {
-        for one in self.keys.keys() {
-            self.keys.keys().for_each(|other| self.network.heal(one, other));
-        }
+        self.partitions.lock().heal();
     }
 
     /// The network, on which [`Network::set_default_link`] sets loss, delay and bandwidth.
@@ -196,6 +199,14 @@ impl Cluster {
             );
             sleep_until(Instant::now() + POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns addresses of some running nodes, first of those that the node `name` can reach.
+    fn seeds(&self, name: &str) -> Vec<Addr> {
+        let partitions = self.partitions.lock();
+        let mut running: Vec<_> = self.running.iter().collect();
+        running.sort_by_key(|(other, _)| partitions.separates(name, other));
+        running.iter().take(MAX_SEEDS).filter_map(|(_, node)| node.addresses().pop()).collect()
     }
 
     fn remove(&mut self, name: &str) -> Node {

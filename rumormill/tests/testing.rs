@@ -38,6 +38,44 @@ async fn a_partition_holds_although_an_option_of_mem_is_set() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_starts_during_a_partition_is_on_one_side_of_it() {
+    let mut cluster = Cluster::new(1);
+    for name in ["a", "b", "c", "d"] {
+        cluster.start(name).await.unwrap();
+    }
+    cluster.converged().await;
+    cluster.partition(&["a", "b", "c"]);
+    cluster.start("later").await.unwrap();
+    cluster.start("c").await.unwrap();
+    pause(60 * SECOND).await;
+    let live = |name| cluster.node(name).live_members().len();
+    assert_eq!(["a", "b", "c", "d", "later"].map(live), [2, 2, 2, 1, 1]);
+    cluster.heal();
+    cluster.start("after").await.unwrap();
+    cluster.converged().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_of_the_builder_is_on_one_side_of_a_partition() {
+    for (side, expected) in [("a", [0, 1, 1]), ("own", [1, 1, 0])] {
+        let mut cluster = Cluster::new(1);
+        let a = cluster.start("a").await.unwrap();
+        let b = cluster.start("b").await.unwrap();
+        let builder = cluster.builder("own", Admission::Open).unwrap();
+        let own = builder.join_all(a.addresses()).start().await.unwrap();
+        own.wait_for_members(|members| members.len() == 2).await;
+        pause(5 * SECOND).await;
+        cluster.partition(&[side]);
+        pause(60 * SECOND).await;
+        let live = || [&a, &b, &own].map(|node| node.live_members().len());
+        assert_eq!(live(), expected, "{side}");
+        cluster.heal();
+        pause(60 * SECOND).await;
+        assert_eq!(live(), [2, 2, 2], "{side}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_paused_node_is_reported_failed_and_suspects_no_other() {
     let mut cluster = Cluster::new(1);
     for name in ["a", "b", "c"] {
