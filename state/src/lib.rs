@@ -26,6 +26,7 @@ mod cluster_state;
 
 mod changes;
 mod edit;
+mod hand_over;
 mod member_state;
 mod owners;
 mod ownership;
@@ -47,6 +48,7 @@ pub use changes::{KeyChange, KeyChanges, MemberChange, MemberChanges, Removal};
 pub use cluster_state::ClusterState;
 pub use edit::{Edit, parse_tag};
 pub use error::{SelectorError, StateError};
+pub use hand_over::{HandOver, LocalPartitions};
 pub use member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE, MemberState, Readiness};
 pub use owners::Owners;
 pub use ownership::{Ownership, OwnershipChange};

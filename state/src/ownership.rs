@@ -105,7 +105,7 @@ impl Ownership {
         &self.0.candidates
     }
 
-    fn has(&self, partition: u32) -> bool {
+    pub(crate) fn has(&self, partition: u32) -> bool {
         self.partition_owners(partition).contains(&self.0.own)
     }
 
