@@ -33,6 +33,7 @@ pub struct Placement {
     spread_tag: Option<Box<str>>,
     weight_tag: Option<Box<str>>,
     is_by_name: bool,
+    is_one_per_name: bool,
     min_members: usize,
     pub(crate) settle: Duration,
 }
@@ -59,6 +60,7 @@ impl Placement {
             spread_tag: None,
             weight_tag: None,
             is_by_name: false,
+            is_one_per_name: false,
             min_members: 1,
             settle: Duration::from_secs(1),
         }
@@ -95,8 +97,21 @@ impl Placement {
 
     /// Hashes the names of members instead of their ids, so that one which starts with a fresh key keeps
     /// its share. Members without a name are hashed by their ids.
+    ///
+    /// Two members with one name own the same partitions, as a crashed process and its successor do for
+    /// some seconds. Prefer [`one_per_name`](Self::one_per_name), unless nodes of 0.3 compute owners too.
     pub fn by_name(self) -> Self {
         Self { is_by_name: true, ..self }
+    }
+
+    /// Hashes names as [`by_name`](Self::by_name) does, and counts each name once, so that two processes
+    /// with one name are never two replicas of a key.
+    ///
+    /// Of the candidates with one name, the one that started first counts. Its successor takes over
+    /// exactly its share when it drains, leaves or is reported failed. While all names differ, the owners
+    /// are those of `by_name`.
+    pub fn one_per_name(self) -> Self {
+        Self { is_one_per_name: true, ..self.by_name() }
     }
 
     /// Lets no member own anything while this node sees fewer candidates; one by default. With more than
@@ -116,7 +131,14 @@ impl Placement {
         let mut groups = BTreeMap::new();
         let ready =
             view.iter().filter(|member| member.is_ready() && member.matches(&self.selector));
-        let candidates = ready.filter(|member| self.weight(member) > 0).map(|member| {
+        let mut members: Vec<_> = ready.filter(|member| self.weight(member) > 0).collect();
+        if self.is_one_per_name {
+            members.sort_by_key(|member| (member.name(), member.epoch(), member.id()));
+            members
+                .dedup_by(|later, first| !first.name().is_empty() && later.name() == first.name());
+            members.sort_by_key(|member| member.id());
+        }
+        let candidates = members.into_iter().map(|member| {
             let value = self.spread_tag.as_ref().and_then(|tag| member.tag(tag));
             let next = groups.len();
             let seed = self.seed(member);
@@ -256,6 +278,29 @@ mod tests {
         assert!(before.iter().zip(&after).all(|(old, new)| old == new || *new == 16));
         // 256 each, with a standard deviation of 15.5.
         assert!((1..=16).all(|member| share(&after, member).abs_diff(256) < 55));
+    }
+
+    #[test]
+    fn a_name_counts_once_and_its_successor_takes_over_its_share() {
+        let base = Placement::new("test").partitions(256).replicas(2);
+        let before = owners(&base.clone().by_name(), 4);
+        let placement = base.one_per_name();
+        let assign = |view: &View| -> Vec<u8> {
+            placement.assign(&placement.candidates(view)).iter().map(|node| node.0[0]).collect()
+        };
+        let mut view = view(5);
+        let successor = Arc::make_mut(&mut Arc::make_mut(&mut view.members)[4].info);
+        successor.name = "m2".into();
+        successor.version.epoch += 1;
+        assert_eq!(assign(&view), before);
+
+        let after = assign(&view.filter(|member| member.id().0[0] != 2));
+        assert!(before.iter().map(|owner| if *owner == 2 { 5 } else { *owner }).eq(after));
+
+        for member in Arc::make_mut(&mut view.members) {
+            Arc::make_mut(&mut member.info).name = "".into();
+        }
+        assert_eq!(placement.candidates(&view).len(), 5, "an empty name is no name");
     }
 
     #[test]
