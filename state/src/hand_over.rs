@@ -169,7 +169,8 @@ mod tests {
             let state = Some(MemberState::default());
             Member { info: Arc::new(info), state, kind: MemberKind::Remote }
         };
-        let view = View { members: Arc::new(owners.iter().map(member).collect()), ..View::default() };
+        let view =
+            View { members: Arc::new(owners.iter().map(member).collect()), ..View::default() };
         Ownership::of(&view, &Placement::new("test").partitions(1).replicas(3), id(own))
     }
 
@@ -222,7 +223,8 @@ mod tests {
                     }
                     None => (),
                     Some((hand_over, owners, 2)) => {
-                        deletions += local.finish_hand_over(hand_over, &ownership(own, &owners)).len();
+                        deletions +=
+                            local.finish_hand_over(hand_over, &ownership(own, &owners)).len();
                     }
                     Some((mut hand_over, owners, replies)) => {
                         nodes[usize::from(owners[replies])].accept(0);

@@ -2,17 +2,16 @@
 //!
 //! One rule serves a join, a crash, a drain and the end of a partition: a node sends each shard that it has
 //! to each owner whose copy differs, and removes it once all owners have it and the node is none of them.
+//! Those owners may see other owners, and hand the same shard back at the same time. `LocalPartitions`
+//! makes sure that not both sides delete it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use rumormill::{Call, Never, Node, NodeId, Protocol, Stream};
 use serde::{Deserialize, Serialize};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::{interval, timeout},
+    io::{AsyncReadExt, AsyncWriteExt, copy, sink},
+    time::{MissedTickBehavior, interval, timeout},
 };
 
 use crate::{CALL_TIMEOUT, Error, Store, shards::Shard};
@@ -30,12 +29,11 @@ impl Call for Compare {
 /// Serves the protocols, and starts a task that ends with the node.
 pub(crate) fn start(node: &Node, store: &Store) -> Result<(), Error> {
     node.serve(Protocol::calls(store.clone(), async |store: Store, _, Compare(mut theirs)| {
-        let ours = store.shards.hashes();
-        theirs.retain(|shard, hash| ours.get(shard) != Some(hash));
+        theirs.retain(|shard, hash| !store.shards.accept_if_equal(*shard, *hash));
         Ok(theirs.into_keys().collect())
     }))?;
-    // A failed stream is reset, so its sender keeps the shard.
-    node.serve(Protocol::streams(SHARD, store.clone(), async |store, stream| {
+    // A failed stream is reset, so its sender keeps the shards.
+    node.serve(Protocol::streams(SHARDS, store.clone(), async |store, stream| {
         drop(receive(store, stream).await)
     }))?;
 
@@ -49,55 +47,69 @@ pub(crate) fn start(node: &Node, store: &Store) -> Result<(), Error> {
     Ok(())
 }
 
-/// Repeats rounds until this node has no shard, or no other node could take one.
-pub(crate) async fn until_empty(store: &Store) {
+/// Repeats rounds until this node has no shard. From then on it refuses all data.
+pub(crate) async fn until_empty(store: &Store) -> Result<(), Error> {
     let mut rounds = interval(DRAIN_INTERVAL);
-    while !store.shards.hashes().is_empty() && store.ownership().members().len() > 0 {
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !store.shards.lock().close_if_empty() {
+        if store.ownership().members().len() == 0 {
+            return Err("too few other nodes are ready to take the shards of this one".into());
+        }
         rounds.tick().await;
         round(store).await;
-    }
-}
-
-async fn round(store: &Store) {
-    let (ownership, hashes, mut failed) =
-        (store.ownership(), store.shards.hashes(), BTreeSet::new());
-    for owner in ownership.members().filter(|owner| *owner != store.id) {
-        let mut theirs = hashes.clone();
-        theirs.retain(|shard, _| ownership.partition_owners(*shard).contains(&owner));
-        if !theirs.is_empty() && update(store, owner, theirs).await.is_err() {
-            failed.insert(owner);
-        }
-    }
-    for (shard, hash) in hashes {
-        let owners = ownership.partition_owners(shard);
-        let has_it = |owner: &NodeId| *owner != store.id && !failed.contains(owner);
-        if !owners.is_empty() && owners.iter().all(has_it) {
-            store.shards.remove(shard, hash);
-        }
-    }
-}
-
-/// Sends an owner the shards whose hashes differ there, and waits until it has merged them.
-async fn update(store: &Store, owner: NodeId, hashes: BTreeMap<u32, u64>) -> Result<(), Error> {
-    for shard in store.protocols.call(owner, Compare(hashes)).timeout(CALL_TIMEOUT).await? {
-        let mut stream = store.protocols.open(owner, SHARD).timeout(CALL_TIMEOUT).await?;
-        stream.write_all(&postcard::to_allocvec(&(shard, store.shards.copy(shard)))?).await?;
-        stream.shutdown().await?;
-        stream.read_u8().await?;
     }
     Ok(())
 }
 
+async fn round(store: &Store) {
+    let mut hand_over = store.shards.lock().begin_hand_over();
+    let hashes = store.shards.hashes();
+    let ownership = store.ownership();
+    for owner in ownership.members().filter(|owner| *owner != store.id) {
+        let mut theirs = hashes.clone();
+        theirs.retain(|shard, _| ownership.partition_owners(*shard).contains(&owner));
+        if !theirs.is_empty() && update(store, owner, theirs.clone()).await.is_ok() {
+            theirs.into_keys().for_each(|shard| hand_over.confirm(owner, shard));
+        }
+    }
+    store.shards.lock().finish_hand_over(hand_over, &store.ownership());
+}
+
+/// Sends an owner the shards whose hashes differ there, and waits until it has merged them.
+async fn update(store: &Store, owner: NodeId, hashes: BTreeMap<u32, u64>) -> Result<(), Error> {
+    let differing = store.protocols.call(owner, Compare(hashes)).timeout(CALL_TIMEOUT).await?;
+    if differing.is_empty() {
+        return Ok(());
+    }
+    let mut stream = store.protocols.open(owner, SHARDS).timeout(CALL_TIMEOUT).await?;
+    for shard in differing {
+        // Another round may have removed it meanwhile, and then it is not confirmed.
+        let entries = store.shards.lock().get(shard).cloned().ok_or("the shard is gone")?;
+        let bytes = postcard::to_allocvec(&(shard, entries))?;
+        stream.write_u64(bytes.len() as u64).await?;
+        stream.write_all(&bytes).await?;
+    }
+    stream.write_u64(0).await?;
+    stream.shutdown().await?;
+    stream.read_u8().await?;
+    Ok(())
+}
+
+/// Merges shards, each of which follows its length, and acks them all after the length 0.
 async fn receive(store: Store, mut stream: Stream) -> Result<(), Error> {
-    let mut bytes = Vec::new();
-    (&mut stream).take(MAX_SHARD).read_to_end(&mut bytes).await?;
-    let (shard, entries): (u32, Shard) = postcard::from_bytes(&bytes)?;
-    store.shards.merge(shard, entries);
+    while let len @ 1.. = stream.read_u64().await? {
+        let mut bytes = Vec::new();
+        (&mut stream).take(len.min(MAX_SHARD)).read_to_end(&mut bytes).await?;
+        let (shard, entries): (u32, Shard) = postcard::from_bytes(&bytes)?;
+        store.shards.merge(shard, entries).map_err(|_| "this node is drained")?;
+    }
+    // Reads the end, so that dropping the stream does not reset it.
+    copy(&mut stream, &mut sink()).await?;
     stream.write_u8(0).await?;
     Ok(stream.shutdown().await?)
 }
 
-const SHARD: &str = "kv/shard/1";
+const SHARDS: &str = "kv/shards/1";
 /// A longer shard is refused, and stays where it is.
 const MAX_SHARD: u64 = 1 << 30;
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);

@@ -3,6 +3,8 @@
 //! Each key has three owners. A write is acknowledged once two of them have it, and a read takes the newer
 //! value of two. The write with the latest timestamp wins, as in Cassandra.
 //!
+//! Joins and drains lose no acknowledged write. One is lost only if two nodes that have it crash.
+//!
 //! **It is not linearizable.** Both sides of a partition accept writes, a read can be stale while shards
 //! move, and of two writes that are closer than the error of the clocks the earlier one can win.
 
@@ -12,13 +14,13 @@ mod shards;
 use std::{sync::Arc, time::Duration};
 
 use rumormill::{
-    Call, Never, Node, NodeId, Owners, Placement, Protocol, Readiness, endpoint::Clock,
+    Call, Node, NodeId, Owners, Placement, Protocol, Readiness, endpoint::Clock,
     protocol::Protocols, state::Ownership,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use self::shards::{Entry, Shards};
+use self::shards::{Drained, Entry, Shards};
 
 /// The error of the store's start and leave.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -46,18 +48,19 @@ struct Write(String, Entry);
 impl Call for Read {
     const NAME: &str = "kv/read/1";
     type Reply = Option<Entry>;
-    type Error = Never;
+    type Error = Drained;
 }
 
 impl Call for Write {
     const NAME: &str = "kv/write/1";
     type Reply = ();
-    type Error = Never;
+    type Error = Drained;
 }
 
 impl Store {
     /// Serves the store on a node, and makes the node ready. Start the node with [`Readiness::Starting`],
-    /// so that it owns no shard before.
+    /// so that it owns no shard before. A node that restarts with its name gets the same shards, so names
+    /// have to be unique or empty.
     ///
     /// # Errors
     /// The node has left, or has a store already.
@@ -68,15 +71,14 @@ impl Store {
             id: node.id(),
             clock: node.clock(),
             protocols: node.protocols().clone(),
-            owners: node.owners(placement.min_members(QUORUM)),
+            owners: node.owners(placement.one_per_name().min_members(QUORUM)),
             shards: Arc::default(),
         };
         node.serve(Protocol::calls(store.clone(), async |store: Self, _, Read(key)| {
-            Ok(store.shards.get(store.shard(&key), &key))
+            store.shards.get(store.shard(&key), &key)
         }))?;
         node.serve(Protocol::calls(store.clone(), async |store: Self, _, Write(key, entry)| {
-            store.shards.merge(store.shard(&key), [(key, entry)]);
-            Ok(())
+            store.shards.merge(store.shard(&key), [(key, entry)])
         }))?;
         hand_over::start(node, &store)?;
         node.state().set_readiness(Readiness::Ready)?;
@@ -103,7 +105,7 @@ impl Store {
 
     /// Returns this node's own copy of a value.
     pub fn local(&self, key: &str) -> Option<Vec<u8>> {
-        self.shards.get(self.shard(key), key)?.value
+        self.shards.get(self.shard(key), key).ok()??.value
     }
 
     /// The owners of all keys, as this node sees them.
@@ -114,17 +116,18 @@ impl Store {
     /// Gives all shards to their next owners. The node can then leave without a loss.
     ///
     /// # Errors
-    /// The node has left, or has not handed all shards over within a minute.
+    /// The node has left, fewer than two other nodes are ready, or it has not handed all shards over within
+    /// a minute. It keeps the remaining ones, and the call can be repeated.
     pub async fn drain(&self, node: &Node) -> Result<(), Error> {
         node.state().set_readiness(Readiness::Draining)?;
         let draining = async {
             self.owners.wait_for(|owners| owners.members().all(|owner| owner != self.id)).await;
-            hand_over::until_empty(self).await;
+            hand_over::until_empty(self).await
         };
-        Ok(timeout(DRAIN_TIMEOUT, draining).await?)
+        timeout(DRAIN_TIMEOUT, draining).await?
     }
 
-    async fn quorum<C: Call<Error = Never>>(
+    async fn quorum<C: Call<Error = Drained>>(
         &self,
         key: &str,
         call: C,

@@ -29,7 +29,13 @@ async fn run(args: &[String]) -> Result<(), Error> {
     // Any process on this machine may join. A real cluster has a secret or tickets.
     let builder =
         Node::builder("kv", Admission::Open).preset(Preset::Local).readiness(Readiness::Starting);
-    let node = builder.listen(listen).join_all(join).start().await?;
+    // A node that restarts has a fresh key, and keeps its shards by its name.
+    let node = builder
+        .name(listener.local_addr()?.to_string())
+        .listen(listen)
+        .join_all(join)
+        .start()
+        .await?;
     let store = Store::start(&node)?;
     println!("http://{} {}", listener.local_addr()?, node.addresses()[0]);
 

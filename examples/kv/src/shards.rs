@@ -6,6 +6,7 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
+use rumormill::state::LocalPartitions;
 use serde::{Deserialize, Serialize};
 
 /// A write. The greater one wins, so replicas can merge in any order.
@@ -21,37 +22,48 @@ pub(crate) type Shard = BTreeMap<String, Entry>;
 
 /// The shards that have any data here, by number.
 #[derive(Debug, Default)]
-pub(crate) struct Shards(Mutex<BTreeMap<u32, Shard>>);
+pub(crate) struct Shards(Mutex<LocalPartitions<Shard>>);
+
+/// The node has handed all shards over, and is about to leave.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Drained;
 
 impl Shards {
-    pub(crate) fn get(&self, shard: u32, key: &str) -> Option<Entry> {
-        self.lock().get(&shard)?.get(key).cloned()
+    pub(crate) fn get(&self, shard: u32, key: &str) -> Result<Option<Entry>, Drained> {
+        let shards = self.lock();
+        if shards.is_closed() {
+            return Err(Drained);
+        }
+        Ok(shards.get(shard).and_then(|shard| shard.get(key)).cloned())
     }
 
-    pub(crate) fn merge(&self, shard: u32, entries: impl IntoIterator<Item = (String, Entry)>) {
+    pub(crate) fn merge(
+        &self,
+        shard: u32,
+        entries: impl IntoIterator<Item = (String, Entry)>,
+    ) -> Result<(), Drained> {
         let mut shards = self.lock();
-        let shard = shards.entry(shard).or_default();
+        let shard = shards.accept(shard).ok_or(Drained)?;
         for (key, entry) in entries {
             if shard.get(&key).is_none_or(|known| *known < entry) {
                 shard.insert(key, entry);
             }
         }
+        Ok(())
     }
 
-    pub(crate) fn copy(&self, shard: u32) -> Shard {
-        self.lock().get(&shard).cloned().unwrap_or_default()
+    /// Returns whether the shard has this hash here. The caller may then delete its copy, so this node
+    /// accepts the shard as if it had been sent.
+    pub(crate) fn accept_if_equal(&self, shard: u32, their_hash: u64) -> bool {
+        let mut shards = self.lock();
+        shards.get(shard).map(hash) == Some(their_hash) && shards.accept(shard).is_some()
     }
 
     pub(crate) fn hashes(&self) -> BTreeMap<u32, u64> {
-        self.lock().iter().map(|(number, shard)| (*number, hash(shard))).collect()
+        self.lock().iter().map(|(number, shard)| (number, hash(shard))).collect()
     }
 
-    /// Removes a shard, unless it was written since it had this hash.
-    pub(crate) fn remove(&self, number: u32, unchanged: u64) {
-        self.lock().retain(|other, shard| *other != number || hash(shard) != unchanged);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, Shard>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, LocalPartitions<Shard>> {
         self.0.lock().expect("invariant: nothing panics with the lock")
     }
 }

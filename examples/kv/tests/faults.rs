@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rumormill::{Node, Readiness, testing::Cluster};
+use rumormill::{
+    Node, NodeBuilder, Readiness,
+    testing::{Cluster, Link},
+};
 use rumormill_kv::Store;
 use tokio::time::{Instant, sleep_until};
 
@@ -59,6 +62,54 @@ async fn all_nodes_can_be_replaced_at_once_by_draining() {
     test.check().await;
 }
 
+/// The old nodes hand shards to the joiners while those hand them back.
+#[tokio::test(start_paused = true)]
+async fn joiners_can_be_drained_while_they_get_their_shards() {
+    for millis in [500, 1000, 1500, 2500] {
+        let mut test = Test::start(6, &["a", "b", "c"]).await;
+        let link = Link { latency: Duration::from_millis(100), ..Link::default() };
+        test.cluster.network().set_default_link(link);
+        for name in ["x", "y", "z"] {
+            test.add(name).await;
+        }
+        test.nodes["a"].0.state().wait_for(|view| view.ready().len() == 6).await;
+        pause(Duration::from_millis(millis)).await;
+        let [x, y, z] = ["x", "y", "z"].map(|name| test.nodes.remove(name).unwrap());
+        tokio::try_join!(x.1.drain(&x.0), y.1.drain(&y.0), z.1.drain(&z.0)).unwrap();
+        for name in ["x", "y", "z"] {
+            test.cluster.leave(name).await;
+        }
+        test.check().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_fails_while_no_two_nodes_can_take_the_shards() {
+    let mut test = Test::start(7, &["a", "b"]).await;
+    let (node, store) = test.nodes.remove("a").unwrap();
+    assert!(store.drain(&node).await.unwrap_err().to_string().starts_with("too few"));
+    for name in ["c", "d"] {
+        test.add(name).await;
+    }
+    pause(Duration::from_secs(5)).await;
+    store.drain(&node).await.unwrap();
+    test.cluster.leave("a").await;
+    test.check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_fresh_key_gets_the_shards_of_its_name() {
+    let mut test = Test::start(8, &["a", "b", "c", "d"]).await;
+    let shards = |test: &Test, host| test.nodes[host].1.ownership().my_partitions().collect();
+    let before: Vec<u32> = shards(&test, "d");
+    test.cluster.crash("d").await;
+    test.nodes.remove("d");
+    test.add_with("next-host", |node| node.name("d")).await;
+    assert_eq!(test.write(5).await, 0, "two healthy owners are left");
+    test.check().await;
+    assert_eq!(shards(&test, "next-host"), before);
+}
+
 struct Test {
     cluster: Cluster,
     nodes: BTreeMap<&'static str, (Node, Store)>,
@@ -80,11 +131,12 @@ impl Test {
     }
 
     async fn add(&mut self, name: &'static str) {
-        let node = self
-            .cluster
-            .start_with(name, |node| node.readiness(Readiness::Starting))
-            .await
-            .unwrap();
+        self.add_with(name, |node| node).await;
+    }
+
+    async fn add_with(&mut self, name: &'static str, configure: fn(NodeBuilder) -> NodeBuilder) {
+        let starting = |node| configure(node).readiness(Readiness::Starting);
+        let node = self.cluster.start_with(name, starting).await.unwrap();
         self.nodes.insert(name, (node.clone(), Store::start(&node).unwrap()));
     }
 
