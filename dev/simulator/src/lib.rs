@@ -3,13 +3,15 @@
 //! There are two simulators, since each finds faults that the other cannot. [`network`] has only the
 //! state machines of membership. It runs hundreds of clusters in a second and a thousand members in
 //! one, and shows a checker each step of each member. [`nodes`] has the whole nodes that users start,
-//! on the network of `rumormill::testing`. [`soak`] runs such nodes for days, to find what accumulates,
-//! and [`scale`] runs large clusters of both kinds, to find what grows.
+//! on the network of `rumormill::testing`. [`services`] runs calls, streams, topics and state on such nodes.
+//! [`soak`] runs them for days, to find what accumulates, and [`scale`] runs large clusters of both kinds, to
+//! find what grows.
 
 pub mod figures;
 pub mod network;
 pub mod nodes;
 pub mod scale;
+pub mod services;
 pub mod soak;
 
 mod counts;

@@ -29,11 +29,12 @@ mod ground_truth;
 mod summary;
 
 mod named_scenarios;
-mod random_clocks;
+pub(crate) mod random_clocks;
 mod random_scenario;
 
-mod node;
-mod partitions;
+pub(crate) mod clocks;
+pub(crate) mod node;
+pub(crate) mod partitions;
 mod shared_log;
 
 pub use check::{Check, Violation, checks, violations};

@@ -4,4 +4,5 @@ mod network;
 mod nodes;
 mod peers;
 mod scale;
+mod services;
 mod soak;

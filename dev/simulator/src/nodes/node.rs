@@ -23,7 +23,6 @@ use crate::nodes::{
 /// What all nodes of a run share.
 pub(crate) struct SharedContext {
     pub(crate) hosts: testing::Cluster,
-    pub(crate) clock: Clock,
     pub(crate) seed: u64,
     pub(crate) preset: Preset,
     pub(crate) log: SharedLog,

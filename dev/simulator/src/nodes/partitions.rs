@@ -13,6 +13,8 @@ pub(crate) enum Partition {
     Group(BTreeSet<NodeIndex>),
     /// From the first node to the second one.
     OneWay(NodeIndex, NodeIndex),
+    /// From the first node of each pair to the second one.
+    Pairs(BTreeSet<(NodeIndex, NodeIndex)>),
     /// Around a paused node.
     Paused(NodeIndex),
     /// Around a node whose machine has crashed.
@@ -33,6 +35,7 @@ impl Partition {
         match self {
             Self::Group(indexes) => indexes.contains(&from) != indexes.contains(&to),
             Self::OneWay(one, other) => (*one, *other) == (from, to),
+            Self::Pairs(pairs) => pairs.contains(&(from, to)),
             Self::Paused(index) | Self::Dead(index) => *index == from || *index == to,
         }
     }
@@ -47,6 +50,10 @@ impl Partitions {
         self.hosts.get(&index)
     }
 
+    pub(crate) fn hosts(&self) -> &BTreeMap<NodeIndex, String> {
+        &self.hosts
+    }
+
     /// Assigns a host to a node that starts, and takes it from the node that had it. The node is no
     /// longer paused or dead.
     pub(crate) fn assign_host(&mut self, index: NodeIndex, host: &str) {
@@ -57,7 +64,7 @@ impl Partitions {
             Partition::Dead(dead) | Partition::Paused(dead) => {
                 *dead != index && hosts.contains_key(dead)
             }
-            Partition::Group(_) | Partition::OneWay(..) => true,
+            Partition::Group(_) | Partition::OneWay(..) | Partition::Pairs(_) => true,
         });
         self.apply();
     }

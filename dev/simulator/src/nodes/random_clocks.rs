@@ -33,7 +33,7 @@ pub fn random_clock_scenario(seed: u64) -> Scenario {
 
 /// Returns a step that sets a clock by seconds, hours or days, or to the right time again. `ahead` is
 /// by how many seconds it is ahead.
-fn set_clock(node: NodeIndex, ahead: &mut i64, rng: &mut StdRng) -> Step {
+pub(crate) fn set_clock(node: NodeIndex, ahead: &mut i64, rng: &mut StdRng) -> Step {
     let is_put_right = *ahead != 0 && rng.random_bool(0.4);
     let size = STEPS_SECONDS.choose(rng).copied().unwrap_or_default();
     let by_seconds = match is_put_right {

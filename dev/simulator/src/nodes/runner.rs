@@ -5,13 +5,12 @@ use std::{
     mem,
     sync::{
         Arc,
-        atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use rumormill::testing::{self, Link};
-use rumormill_endpoint::Clock;
 use tokio::{
     runtime::{Builder, Handle},
     task::{JoinSet, yield_now},
@@ -22,8 +21,9 @@ use crate::{
     Counts,
     nodes::{
         check::rumor_delivery::REPAIR_TIMEOUT,
+        clocks::Clocks,
         ground_truth::GroundTruth,
-        log::{Cluster, ExitReason, LogEntry, LogEvent, MessageId, ProcessId, START_MILLIS},
+        log::{Cluster, ExitReason, LogEntry, LogEvent, MessageId, ProcessId},
         network_stats,
         node::{JoinAddrs, Node, NodeSetup, SharedContext, key, name},
         partitions::{Partition, Partitions},
@@ -62,7 +62,7 @@ struct Runner {
     nodes: BTreeMap<NodeIndex, Node>,
     /// The number of starts, the key and the cluster of each node.
     identities: BTreeMap<NodeIndex, (u16, NodeIndex, Cluster)>,
-    clocks: BTreeMap<NodeIndex, SystemClock>,
+    clocks: Clocks,
     starts: usize,
     messages: u32,
     /// The nodes that are leaving.
@@ -76,15 +76,6 @@ struct Runner {
     has_rumors: bool,
 }
 
-/// The system clock of a node.
-#[derive(Clone, Copy, Default)]
-struct SystemClock {
-    /// The seconds by which it is ahead of the right time.
-    ahead: i64,
-    /// The seconds by which it was set since the last start.
-    step: Option<&'static AtomicI64>,
-}
-
 impl Runner {
     fn new(scenario: &Scenario, wakes: Arc<AtomicU64>) -> Self {
         let hosts = testing::Cluster::new(scenario.seed).with_transports(scenario.transports);
@@ -94,7 +85,6 @@ impl Runner {
         let (log, now) = (SharedLog::new(scenario), Instant::now());
         let context = SharedContext {
             hosts,
-            clock: Clock::at(START_MILLIS * 1_000_000),
             seed: scenario.seed,
             preset: scenario.preset,
             log,
@@ -106,7 +96,7 @@ impl Runner {
             began: now,
             nodes: BTreeMap::new(),
             identities: BTreeMap::new(),
-            clocks: BTreeMap::new(),
+            clocks: Clocks::new(),
             starts: 0,
             messages: 0,
             leaving: JoinSet::new(),
@@ -176,7 +166,9 @@ impl Runner {
             Step::Join => self.join_new(step, None).await,
             Step::Clone(of) => self.nodes.contains_key(of) && self.join_new(step, Some(*of)).await,
             Step::StartForeignNode(at) => self.start_foreign_node(step, *at).await,
-            Step::SetClock { node, by_seconds } => self.set_clock(step, *node, *by_seconds),
+            Step::SetClock { node, by_seconds } => {
+                self.clocks.set(*node, *by_seconds) && self.log_done(step)
+            }
             Step::UpdateProfile(index) => self.update_profile(step, *index, None).await,
             Step::Rename { rival, holder } => {
                 self.update_profile(step, *rival, Some(*holder)).await
@@ -184,6 +176,13 @@ impl Runner {
             Step::Send { from, to, count } => self.send(step, *from, *to, *count),
             Step::Request { from, to } => self.request(step, *from, *to),
             Step::Broadcast { from, count, len } => self.broadcast(step, *from, *count, *len).await,
+            Step::Block(_)
+            | Step::Unblock(_)
+            | Step::SetLinksOf(..)
+            | Step::Suspend(_)
+            | Step::Drain(_)
+            | Step::Forget(_)
+            | Step::Idle => false,
         }
     }
 
@@ -206,25 +205,8 @@ impl Runner {
         index
     }
 
-    fn set_clock(&mut self, step: &Step, index: NodeIndex, by_seconds: i64) -> bool {
-        let Some(clock) = self.clocks.get_mut(&index) else { return false };
-        clock.ahead += by_seconds;
-        clock.step.iter().for_each(|step| _ = step.fetch_add(by_seconds, Relaxed));
-        self.log_done(step)
-    }
-
-    /// Returns the clock of a process that starts now. It begins with the node's system clock.
-    fn start_clock(&mut self, index: NodeIndex) -> Clock {
-        let clock = self.clocks.entry(index).or_default();
-        // An endpoint may read it at any time, so it is never freed.
-        let step: &'static AtomicI64 = Box::leak(Box::default());
-        clock.step = Some(step);
-        let ahead_nanos = clock.ahead.saturating_mul(1_000_000_000);
-        Clock::at(self.context.clock.nanos().saturating_add_signed(ahead_nanos)).with_step(step)
-    }
-
     async fn start(&mut self, index: NodeIndex, host: String) {
-        let clock = self.start_clock(index);
+        let clock = self.clocks.start(index);
         let Some((start, key, cluster)) = self.identities.get_mut(&index) else { return };
         let process = ProcessId { node_index: index, start: *start };
         let setup = NodeSetup {

@@ -28,7 +28,7 @@ pub struct Scenario {
 /// The index of a node. A node that restarts keeps it; a process with a copied key has its own.
 pub type NodeIndex = u16;
 
-/// A step of a scenario.
+/// A step of a scenario. Only [`services`](crate::services) carries out those from `Block` on.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     /// These nodes are partitioned from all others, in both directions.
@@ -103,6 +103,20 @@ pub enum Step {
     },
     /// All links have these properties from now on.
     SetLinks(Link),
+    /// Nothing passes from the first node of each pair to the second one.
+    Block(Vec<(NodeIndex, NodeIndex)>),
+    /// The block of these pairs ends, and other partitions go on.
+    Unblock(Vec<(NodeIndex, NodeIndex)>),
+    /// The links of one node have these properties, or with `None` those of all links again.
+    SetLinksOf(NodeIndex, Option<Link>),
+    /// The tasks of a node stop until it is resumed, as after SIGSTOP.
+    Suspend(NodeIndex),
+    /// A node hands the data of its store over, and then leaves.
+    Drain(NodeIndex),
+    /// A node forgets all members that have failed or left.
+    Forget(NodeIndex),
+    /// The nodes begin no further operation.
+    Idle,
 }
 
 /// How a node crashes.

@@ -127,7 +127,14 @@ fn describe(step: &Step) -> Option<String> {
         | Step::SetLinks(_)
         | Step::Send { .. }
         | Step::Request { .. }
-        | Step::Broadcast { .. } => return None,
+        | Step::Broadcast { .. }
+        | Step::Block(_)
+        | Step::Unblock(_)
+        | Step::SetLinksOf(..)
+        | Step::Suspend(_)
+        | Step::Drain(_)
+        | Step::Forget(_)
+        | Step::Idle => return None,
     })
 }
 

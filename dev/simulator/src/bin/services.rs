@@ -1,0 +1,78 @@
+//! Runs a service on whole nodes in virtual time, and prints the checks that fail.
+
+use std::{
+    io::{self, Write},
+    process::ExitCode,
+};
+
+use clap::{Parser, builder::PossibleValuesParser};
+use rumormill_simulator::{
+    Counts,
+    nodes::{self, Scenario},
+    services::{self, run, shrink, violations},
+};
+
+/// Runs calls, streams, topics, state and the example store under faults, and checks their history. The
+/// exit code is 1 if a check fails.
+#[derive(Debug, Parser)]
+#[command(name = "services")]
+struct Options {
+    /// A scenario with fixed steps [default: the random one of each seed]
+    #[arg(value_parser = PossibleValuesParser::new(names()))]
+    scenario: Option<String>,
+    /// The first seed
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    seed: u64,
+    /// The number of seeds
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    seeds: u64,
+    /// Print the steps that the first failed check needs
+    #[arg(long)]
+    shrink: bool,
+}
+
+fn main() -> ExitCode {
+    match sweep(&Options::parse(), &mut io::stdout().lock()) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            drop(writeln!(io::stderr(), "services: {error}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns whether all checks hold.
+fn sweep(options: &Options, out: &mut impl Write) -> io::Result<bool> {
+    let mut counts = Counts::default();
+    for seed in options.seed..options.seed.saturating_add(options.seeds) {
+        let scenario = scenario(options, seed);
+        let history = run(&scenario);
+        let found = violations(&history);
+        counts += history.counts();
+        counts.add("seeds", 1);
+        counts.add("failed seeds", u64::from(!found.is_empty()));
+        let Scenario { nodes, transports, preset, .. } = &scenario;
+        for violation in &found {
+            writeln!(out, "seed {seed}, {nodes} nodes, {transports:?}, {preset:?}: {violation}")?;
+        }
+        if let Some(first) = found.first().filter(|_| options.shrink) {
+            let shortest = shrink(scenario, first.check);
+            shortest.steps.iter().try_for_each(|(at, step)| writeln!(out, "  {at:?} {step:?}"))?;
+            violations(&run(&shortest)).iter().try_for_each(|found| writeln!(out, "  {found}"))?;
+        }
+    }
+    let texts: Vec<String> = counts.iter().map(|(what, count)| format!("{count} {what}")).collect();
+    writeln!(out, "{}", texts.join(", "))?;
+    Ok(counts.get("failed seeds") == 0)
+}
+
+fn scenario(options: &Options, seed: u64) -> Scenario {
+    let Some(name) = &options.scenario else { return services::random_scenario(seed) };
+    let named = services::named_scenario(name).or_else(|| nodes::named_scenario(name));
+    named.expect("invariant: the name was checked").with_seed(seed)
+}
+
+fn names() -> impl Iterator<Item = &'static str> {
+    services::SCENARIOS.iter().chain(nodes::SCENARIOS).map(|(name, _)| *name)
+}

@@ -1,0 +1,121 @@
+//! Checks of the states of members, their watches, the shared value and the owners.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Verdict, ensure};
+use crate::{
+    nodes::ProcessId,
+    services::history::{Change, History},
+};
+
+/// A view shows only states that their member has had.
+pub(super) fn is_genuine(history: &History) -> Verdict {
+    all_changes(history, |_, change| {
+        change.new.is_none_or(|shown| {
+            shown.version.is_none_or(|(writer, number)| {
+                let written = history.processes.get(&writer).and_then(|all| all.states.get(number));
+                written == shown.digest.as_ref()
+            })
+        })
+    })
+}
+
+/// A view never shows an older state after a newer one, even if the member was forgotten between them.
+pub(super) fn never_goes_back(history: &History) -> Verdict {
+    let mut newest = BTreeMap::new();
+    all_changes(history, |process, change| {
+        let Some(shown) = change.new.filter(|shown| shown.digest.is_some()) else { return true };
+        let age = (shown.epoch, shown.version);
+        newest.insert((process, change.node), age).is_none_or(|before| before <= age)
+    })
+}
+
+/// Each change begins where the last one has ended, and another epoch is reported as a restart.
+pub(super) fn changes_follow_each_other(history: &History) -> Verdict {
+    let mut last = BTreeMap::new();
+    all_changes(history, |process, change| {
+        let is_restart =
+            change.old.zip(change.new).is_some_and(|(old, new)| old.epoch != new.epoch);
+        let before = last.insert((process, change.node), change.new).flatten();
+        before == change.old && is_restart == change.is_restart
+    })
+}
+
+/// In an orderly run, the members see the last state of a node before they see it go.
+pub(super) fn leave_delivers(history: &History) -> Verdict {
+    all_changes(history, |process, change| {
+        let is_checked = history.is_orderly && !history.has_stopped(process, change.at);
+        let last_seen = change.old.filter(|_| is_checked && change.new.is_none());
+        let version = last_seen.and_then(|shown| shown.version);
+        version.is_none_or(|(writer, number)| number + 1 == history.processes[&writer].states.len())
+    })
+}
+
+pub(super) fn all_agree(history: &History) -> Verdict {
+    for (writer, lifetime, own) in history.running() {
+        let expected = own.view.get(&writer.node_index);
+        let last = lifetime.states.len().checked_sub(1).map(|number| (writer, number));
+        for (process, _, snapshot) in history.running() {
+            let shown = snapshot.view.get(&writer.node_index);
+            let is_last = shown.is_some_and(|shown| shown.version == last);
+            ensure(is_last && shown == expected, history.observed_at, || {
+                format!("{process} shows {shown:?} of {writer}, which has {expected:?}")
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// The reported changes of the members and of their keys give the view.
+pub(super) fn changes_add_up(history: &History) -> Verdict {
+    history.running().try_for_each(|(process, lifetime, snapshot)| {
+        let mut view = BTreeMap::new();
+        for change in &lifetime.changes {
+            match change.new {
+                Some(shown) => view.insert(change.node, shown),
+                None => view.remove(&change.node),
+            };
+        }
+        let at = history.observed_at;
+        ensure(view == snapshot.view, at, || format!("{process} has missed a change of a member"))?;
+        ensure(lifetime.keys == snapshot.keys, at, || format!("{process} has missed a key"))
+    })
+}
+
+/// All nodes have what any of them has or has merged. In an orderly run that includes nodes that left.
+pub(super) fn shared_values_agree(history: &History) -> Verdict {
+    let mut expected = BTreeSet::new();
+    for lifetime in history.processes.values() {
+        if history.is_orderly || lifetime.stopped_at.is_none() {
+            expected.extend(lifetime.merged.iter().copied());
+        }
+        expected.extend(lifetime.snapshot.iter().flat_map(|snapshot| &snapshot.shared));
+    }
+    history.running().try_for_each(|(process, lifetime, snapshot)| {
+        let at = history.observed_at;
+        ensure(lifetime.is_synced, at, || format!("{process} is not synced"))?;
+        ensure(snapshot.shared == expected, at, || {
+            format!("{process} lacks {:?}", expected.difference(&snapshot.shared))
+        })
+    })
+}
+
+pub(super) fn owners_agree(history: &History) -> Verdict {
+    let expected = history.running().next().map(|(.., snapshot)| snapshot.owners_of_view);
+    history.running().try_for_each(|(process, lifetime, snapshot)| {
+        let at = history.observed_at;
+        ensure(Some(snapshot.owners) == expected, at, || format!("{process} has other owners"))?;
+        ensure(lifetime.partitions == snapshot.partitions, at, || {
+            format!("{process} has missed a change of its partitions")
+        })
+    })
+}
+
+fn all_changes(history: &History, mut holds: impl FnMut(ProcessId, &Change) -> bool) -> Verdict {
+    for (process, lifetime) in &history.processes {
+        for change in &lifetime.changes {
+            ensure(holds(*process, change), change.at, || format!("{process} sees {change:?}"))?;
+        }
+    }
+    Ok(())
+}

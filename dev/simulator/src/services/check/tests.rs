@@ -1,0 +1,157 @@
+//! Plants a defect for each check in the history of a real run.
+
+use std::{collections::BTreeSet, io, time::Duration};
+
+use rumormill::protocol::ErrorKind;
+
+use super::{checks, violations};
+use crate::{
+    nodes::{ProcessId, RestartAddr, Step},
+    services::{
+        history::{Call, Change, Ending, History, Lifetime, Read, Received, Snapshot},
+        named_scenarios::base,
+        run,
+    },
+};
+
+#[test]
+fn each_check_finds_its_planted_defects() {
+    let scenario = base(3)
+        .then(4_000, Step::Drain(2))
+        .then(4_001, Step::Restart(2, RestartAddr::Same))
+        .then(7_000, Step::Idle);
+    let real = run(&scenario);
+    assert_eq!(violations(&real), []);
+    let defects = || OF_PROTOCOLS.iter().chain(OF_TOPICS).chain(OF_STATE).chain(OF_THE_REST);
+    for (number, (check, plant)) in defects().enumerate() {
+        let mut history = real.clone();
+        plant(&mut history);
+        let found = violations(&history);
+        assert!(found.iter().any(|found| found.check == *check), "{number}, {check}: {found:?}");
+    }
+    let planted: BTreeSet<_> = defects().map(|(check, _)| *check).collect();
+    assert_eq!(planted, checks().map(|(check, _)| check).collect());
+
+    let mut history = real.clone();
+    replace_by_gap(&mut history, 1);
+    history.is_orderly = false;
+    assert_eq!(violations(&history), [], "a gap is enough after a fault");
+}
+
+type Defect = (&'static str, fn(&mut History));
+
+const OF_PROTOCOLS: &[Defect] = &[
+    ("calls run at most once", |history| call(history).runs.push(Duration::ZERO)),
+    ("refused calls do not run", |history| call(history).results[0].1 = Err(ErrorKind::NotSent)),
+    ("calls are intact", |history| call(history).is_garbled = true),
+    ("calls succeed in calm", |history| call(history).results[0].1 = Err(ErrorKind::Timeout)),
+    ("calls end in time", |history| call(history).results.clear()),
+    ("calls end in time", |history| call(history).results[0].0 += Duration::from_secs(11)),
+    ("handlers end", |history| snapshot(history).busy.push("call/1".into())),
+    ("opens run at most once", |history| history.accepts.values_mut().for_each(|runs| *runs += 1)),
+    ("opens run at most once", |history| {
+        history.opens.last_mut().unwrap().error = Some(ErrorKind::Unreachable);
+    }),
+    ("streams are intact", |history| read(history).is_garbled = true),
+    ("only complete streams end", |history| read(history).len -= 1),
+    ("only complete streams end", |history| {
+        history.flows.last_mut().unwrap().has_begun_shutdown = false;
+    }),
+    ("a shutdown means delivery", |history| read(history).error = Some(io::ErrorKind::Other)),
+    ("streams succeed in calm", |history| history.opens.last_mut().unwrap().is_complete = false),
+    ("streams end", |history| history.opens[0].ended_at = None),
+];
+
+const OF_TOPICS: &[Defect] = &[
+    ("topics are in order", |history| received(history).reverse()),
+    ("topics are in order", |history| received(history).extend_from_within(..1)),
+    ("topics are in order", |history| received(history)[0].1 = Received::Garbled),
+    ("topics succeed in calm", |history| _ = received(history).pop()),
+    // The last message of a process that has left.
+    ("each message or a gap", |history| {
+        let position = last_of_leaver(history);
+        received(history).remove(position);
+        history.is_orderly = false;
+    }),
+    // A gap that is too short, and a gap in an orderly run.
+    ("each message or a gap", |history| {
+        replace_by_gap(history, 0);
+        history.is_orderly = false;
+    }),
+    ("each message or a gap", |history| replace_by_gap(history, 1)),
+];
+
+const OF_STATE: &[Defect] = &[
+    ("states are genuine", |history| lifetime(history).states.fill([0; 8])),
+    ("states never go back", |history| lifetime(history).changes.reverse()),
+    ("changes follow each other", |history| change(history).old = None),
+    ("changes follow each other", |history| change(history).is_restart ^= true),
+    ("a leave delivers the state", |history| {
+        history.processes.get_mut(&LEAVER).unwrap().states.push([0; 8]);
+    }),
+    ("states agree", |history| snapshot(history).view.get_mut(&1).unwrap().digest = None),
+    ("changes add up", |history| change(history).new = None),
+    ("changes add up", |history| lifetime(history).keys.clear()),
+    ("shared values agree", |history| _ = snapshot(history).shared.pop_first()),
+    ("shared values agree", |history| lifetime(history).is_synced = false),
+    ("shared values agree", |history| {
+        history.processes.get_mut(&LEAVER).unwrap().merged.push(u64::MAX);
+    }),
+    ("owners agree", |history| snapshot(history).owners += 1),
+    ("owners agree", |history| lifetime(history).partitions.clear()),
+];
+
+const OF_THE_REST: &[Defect] = &[
+    ("no task panics", |history| history.panics = 1),
+    ("tasks end with their nodes", |history| history.tasks_left = 1),
+    ("members agree", |history| _ = snapshot(history).live.insert(9, false)),
+    ("leaves end", |history| history.processes.get_mut(&LEAVER).unwrap().ending = None),
+    ("no member fails in calm", |history| {
+        let at = history.observed_at;
+        *change(history) = Change { at, new: None, ..*change(history) };
+    }),
+    ("acked writes survive", |history| {
+        history.processes.values_mut().skip(1).for_each(|lifetime| lifetime.stored.clear());
+    }),
+    ("a drained store is empty", |history| lifetime(history).ending = Some(Ending::Drained)),
+    ("writes succeed in calm", |history| history.puts.last_mut().unwrap().is_acked = Some(false)),
+    ("writes are at their owners", |history| _ = lifetime(history).stored.pop_first()),
+];
+
+const LEAVER: ProcessId = ProcessId { node_index: 2, start: 0 };
+
+/// Returns what the first node has recorded, which runs throughout.
+fn lifetime(history: &mut History) -> &mut Lifetime {
+    history.processes.values_mut().next().unwrap()
+}
+
+fn snapshot(history: &mut History) -> &mut Snapshot {
+    lifetime(history).snapshot.as_mut().unwrap()
+}
+
+fn change(history: &mut History) -> &mut Change {
+    lifetime(history).changes.iter_mut().rfind(|change| change.old.is_some()).unwrap()
+}
+
+fn call(history: &mut History) -> &mut Call {
+    history.calls.values_mut().next_back().unwrap()
+}
+
+fn read(history: &mut History) -> &mut Read {
+    history.reads.iter_mut().rfind(|read| read.len > 0).unwrap()
+}
+
+fn received(history: &mut History) -> &mut Vec<(Duration, Received)> {
+    &mut lifetime(history).received[0]
+}
+
+fn last_of_leaver(history: &mut History) -> usize {
+    let is_of_leaver = |event| matches!(event, Received::Message { origin: LEAVER, .. });
+    received(history).iter().rposition(|(_, event)| is_of_leaver(*event)).unwrap()
+}
+
+fn replace_by_gap(history: &mut History, count: usize) {
+    let position = last_of_leaver(history);
+    let origin = Some(LEAVER.node_index);
+    received(history)[position].1 = Received::Gap { origin, count: Some(count) };
+}

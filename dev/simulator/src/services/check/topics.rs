@@ -1,0 +1,180 @@
+//! Checks of topics.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::{Verdict, ensure};
+use crate::{
+    nodes::{NodeIndex, ProcessId},
+    services::history::{History, Lifetime, Received, TOPICS},
+};
+
+/// A subscriber gets only what was published, at most once, and in the order of each origin.
+pub(super) fn are_in_order(history: &History) -> Verdict {
+    for (process, lifetime) in &history.processes {
+        for (topic, received) in lifetime.received.iter().enumerate() {
+            let mut last = BTreeMap::new();
+            for (at, event) in received {
+                let is_right = match *event {
+                    Received::Message { origin, number } => {
+                        let publisher = history.processes.get(&origin);
+                        let before = last.insert(origin.node_index, (origin, number));
+                        publisher.is_some_and(|all| number < all.published[topic].len())
+                            && before < Some((origin, number))
+                    }
+                    Received::Gap { .. } => true,
+                    Received::Garbled => false,
+                };
+                ensure(is_right, *at, || format!("{process} gets {event:?} on topic {topic}"))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// What is published after the nodes have agreed arrives, and no gap takes its place.
+pub(super) fn succeed_in_calm(history: &History) -> Verdict {
+    let Some(calm_at) = history.calm_at else { return Ok(()) };
+    for (topic, name) in TOPICS.iter().enumerate() {
+        for (process, lifetime, _) in history.running() {
+            let received: BTreeSet<_> = messages(lifetime, topic).collect();
+            for (origin, publisher, _) in history.running() {
+                let published = &publisher.published[topic];
+                let is_received = published.last().is_some_and(|at| *at >= calm_at)
+                    && received.contains(&(origin, published.len() - 1));
+                ensure(is_received, calm_at, || {
+                    format!("{process} lacks the last message of {origin} on '{name}'")
+                })?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A subscriber gets each message that it is owed, or a gap before the next message of that node.
+pub(super) fn each_message_or_a_gap(history: &History) -> Verdict {
+    let nodes: BTreeSet<_> = history.processes.keys().map(|process| process.node_index).collect();
+    for topic in 0..TOPICS.len() {
+        let survivors = history.running().map(|(_, lifetime, _)| lifetime);
+        let kept = survivors.flat_map(|lifetime| messages(lifetime, topic)).collect();
+        let published: Vec<_> = nodes.iter().map(|node| published(history, topic, *node)).collect();
+        for (process, lifetime) in &history.processes {
+            let known = known_processes(lifetime);
+            let subscriber =
+                Subscriber { history, process: *process, lifetime, topic, known, kept: &kept };
+            nodes
+                .iter()
+                .zip(&published)
+                .try_for_each(|(node, all)| subscriber.check(*node, all))?;
+        }
+    }
+    Ok(())
+}
+
+/// A message: its origin, and its number on its topic.
+type MessageId = (ProcessId, usize);
+
+/// One subscription, with what decides which messages it is owed.
+struct Subscriber<'a> {
+    history: &'a History,
+    process: ProcessId,
+    lifetime: &'a Lifetime,
+    topic: usize,
+    /// The processes of which it has seen a message or a state.
+    known: BTreeSet<ProcessId>,
+    /// The messages that have reached a process that ran to the end.
+    kept: &'a BTreeSet<MessageId>,
+}
+
+impl Subscriber<'_> {
+    /// Compares what it got of one node with what that has published in all of its starts.
+    fn check(&self, node: NodeIndex, published: &[(MessageId, Duration)]) -> Verdict {
+        let mut next = 0;
+        let mut in_gaps = 0_usize;
+        for (at, event) in &self.lifetime.received[self.topic] {
+            match *event {
+                Received::Gap { origin, count } if origin.is_none_or(|origin| origin == node) => {
+                    in_gaps = in_gaps.saturating_add(count.unwrap_or(usize::MAX));
+                }
+                Received::Message { origin, number } if origin.node_index == node => {
+                    let position = published.partition_point(|(id, _)| *id < (origin, number));
+                    // Another check reports messages that are out of order or were never published.
+                    if (next..published.len()).contains(&position) {
+                        let (before, missed) = published[..position].split_at(next);
+                        self.check_missed(before, missed, Some(origin), in_gaps, *at)?;
+                        next = position + 1;
+                        in_gaps = 0;
+                    }
+                }
+                _ => (),
+            }
+        }
+        if self.lifetime.snapshot.is_none() || self.history.calm_at.is_none() {
+            return Ok(());
+        }
+        let (before, missed) = published.split_at(next);
+        self.check_missed(before, missed, None, in_gaps, self.history.observed_at)
+    }
+
+    /// Checks the messages between two that have arrived. The last of `before` is the first of those two,
+    /// and `next_origin` has published the second one.
+    fn check_missed(
+        &self,
+        before: &[(MessageId, Duration)],
+        missed: &[(MessageId, Duration)],
+        next_origin: Option<ProcessId>,
+        in_gaps: usize,
+        at: Duration,
+    ) -> Verdict {
+        let last_origin = before.last().map(|((origin, _), _)| *origin);
+        let is_owed = |(id, published_at): &&(MessageId, Duration)| {
+            let is_promised = last_origin == Some(id.0)
+                || self.lifetime.ready_at.is_some_and(|ready_at| *published_at > ready_at);
+            // A process may have come and gone while the subscriber was cut off. Only the messages that
+            // members have kept can tell of it.
+            let is_recent = self.history.joined_at.is_some_and(|at| *published_at + MIN_KEPT > at);
+            let is_kept = self.kept.contains(id) && (next_origin.is_some() || is_recent);
+            is_promised && (self.history.is_orderly || self.known.contains(&id.0) || is_kept)
+        };
+        let owed: Vec<_> = missed.iter().filter(is_owed).collect();
+        let excused = if self.history.is_orderly { 0 } else { in_gaps };
+        ensure(owed.len() <= excused, at, || {
+            let ((origin, number), published_at) = owed[0];
+            format!(
+                "{}, ready at {:?}, misses {} messages on topic {} with {in_gaps} in gaps, from number \
+                 {number} of {origin} at {published_at:?}; known: {}",
+                self.process,
+                self.lifetime.ready_at,
+                owed.len(),
+                self.topic,
+                self.known.contains(origin),
+            )
+        })
+    }
+}
+
+fn messages(lifetime: &Lifetime, topic: usize) -> impl Iterator<Item = MessageId> {
+    lifetime.received[topic].iter().filter_map(|(_, event)| match *event {
+        Received::Message { origin, number } => Some((origin, number)),
+        Received::Gap { .. } | Received::Garbled => None,
+    })
+}
+
+fn published(history: &History, topic: usize, node: NodeIndex) -> Vec<(MessageId, Duration)> {
+    let starts = history.processes.iter().filter(|(process, _)| process.node_index == node);
+    let all = starts.flat_map(|(process, lifetime)| {
+        lifetime.published[topic].iter().enumerate().map(|(number, at)| ((*process, number), *at))
+    });
+    all.collect()
+}
+
+fn known_processes(lifetime: &Lifetime) -> BTreeSet<ProcessId> {
+    let publishers = (0..TOPICS.len()).flat_map(|topic| messages(lifetime, topic));
+    let writers = lifetime.changes.iter().filter_map(|change| change.new?.version);
+    publishers.chain(writers).map(|(process, _)| process).collect()
+}
+
+/// Members keep messages for 120 s, and repair needs some of that time.
+const MIN_KEPT: Duration = Duration::from_secs(100);

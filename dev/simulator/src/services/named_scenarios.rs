@@ -1,0 +1,73 @@
+//! Scenarios with fixed steps, in which something begins or ends while the service works.
+
+use std::time::Duration;
+
+use rumormill::{
+    Preset,
+    testing::{Link, Transports},
+};
+
+use crate::nodes::{CrashKind, NodeIndex, RestartAddr, Scenario, Step};
+
+/// The names and descriptions of all scenarios, in alphabetical order.
+pub const SCENARIOS: &[(&str, &str)] = &[
+    ("clock-set-back", "a node restarts with a clock that is an hour behind"),
+    ("drained-joiners", "three nodes join, and are drained while they get their shards"),
+    ("rolling-restart", "each node in turn leaves and starts again"),
+    ("unseen-restart", "nodes crash, leave and restart while another one is cut off"),
+];
+
+/// Returns the scenario with this name, with the seed 1.
+#[must_use]
+pub fn named_scenario(name: &str) -> Option<Scenario> {
+    let scenario = match name {
+        "clock-set-back" => base(3)
+            .then(3_000, Step::Crash(1, CrashKind::Process))
+            .then(3_100, Step::SetClock { node: 1, by_seconds: -3600 })
+            .then(3_200, Step::Restart(1, RestartAddr::Same))
+            .then(7_000, Step::Idle),
+        "drained-joiners" => drained_joiners(),
+        "rolling-restart" => rolling_restart(),
+        "unseen-restart" => base(4)
+            .then(3_000, Step::Partition(vec![3]))
+            .then(12_000, Step::Crash(1, CrashKind::Machine))
+            .then(12_000, Step::Leave(2))
+            .then(12_500, Step::Restart(1, RestartAddr::New))
+            .then(14_000, Step::Idle)
+            .then(20_000, Step::Forget(3))
+            .then(21_000, Step::Heal),
+        _ => return None,
+    };
+    Some(Scenario { name: name.into(), ..scenario })
+}
+
+/// Returns a cluster on good links, without steps.
+pub(super) fn base(nodes: NodeIndex) -> Scenario {
+    Scenario {
+        name: "".into(),
+        seed: 1,
+        nodes,
+        transports: Transports::Stream,
+        preset: Preset::Local,
+        link: Link { latency: Duration::from_millis(1), ..Link::default() },
+        steps: Vec::new(),
+    }
+}
+
+fn drained_joiners() -> Scenario {
+    let slow = Link { latency: Duration::from_millis(50), ..Link::default() };
+    let scenario = base(3).then(4_000, Step::SetLinks(slow));
+    let scenario = (3..6).fold(scenario, |scenario, _| scenario.then(4_000, Step::Join));
+    let scenario =
+        (3..6).fold(scenario, |scenario, index| scenario.then(7_000, Step::Drain(index)));
+    scenario.then(10_000, Step::Idle)
+}
+
+fn rolling_restart() -> Scenario {
+    let restart = |scenario: Scenario, index: NodeIndex| {
+        let at_ms = 3_000 + 2_000 * u64::from(index);
+        let leave = if index == 1 { Step::Drain(index) } else { Step::Leave(index) };
+        scenario.then(at_ms, leave).then(at_ms, Step::Restart(index, RestartAddr::Same))
+    };
+    (0..3).fold(base(3), restart).then(9_000, Step::Idle)
+}

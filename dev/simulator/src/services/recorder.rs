@@ -1,0 +1,79 @@
+//! The history of a run in progress, shared by all tasks that write it.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use rumormill_transport_api::{
+    NodeId,
+    sync::{Mutex, MutexGuard},
+};
+use tokio::time::Instant;
+
+use crate::{
+    nodes::{NodeIndex, ProcessId},
+    services::history::{History, Lifetime},
+};
+
+/// What all tasks of a run share.
+pub(super) struct Run {
+    /// The ids of all nodes that start at some time, by index.
+    pub(super) ids: Vec<NodeId>,
+    pub(super) is_idle: AtomicBool,
+    history: Mutex<History>,
+    began: Instant,
+    numbers: AtomicU64,
+}
+
+/// Writes the history for one process.
+#[derive(Clone)]
+pub(super) struct Recorder {
+    pub(super) run: Arc<Run>,
+    pub(super) process: ProcessId,
+}
+
+impl Run {
+    pub(super) fn new(ids: Vec<NodeId>, is_orderly: bool) -> Self {
+        let history = Mutex::new(History { is_orderly, ..History::default() });
+        Self { ids, is_idle: false.into(), history, began: Instant::now(), numbers: 0.into() }
+    }
+
+    pub(super) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock()
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    /// Returns a number that is unique in the run.
+    pub(super) fn next_number(&self) -> u64 {
+        self.numbers.fetch_add(1, Relaxed)
+    }
+
+    pub(super) fn id(&self, index: NodeIndex) -> NodeId {
+        self.ids[usize::from(index)]
+    }
+
+    pub(super) fn index(&self, node: NodeId) -> NodeIndex {
+        let index = self.ids.iter().position(|id| *id == node);
+        index.expect("invariant: only the nodes of the run are on its network") as NodeIndex
+    }
+
+    /// Whether operations have to succeed now, so that they must not be cut or be given too little time.
+    pub(super) fn is_calm(&self) -> bool {
+        let history = self.history();
+        history.is_orderly || history.calm_at.is_some()
+    }
+}
+
+impl Recorder {
+    /// Reads or changes what is recorded of this process.
+    pub(super) fn with<T>(&self, change: impl FnOnce(&mut Lifetime) -> T) -> T {
+        change(self.run.history().processes.entry(self.process).or_default())
+    }
+}

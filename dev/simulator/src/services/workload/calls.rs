@@ -1,0 +1,126 @@
+//! Makes and serves calls and queries.
+//!
+//! A request has the number of the call, how long the handler takes, the length of the reply, and padding.
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use rand::{RngExt, rngs::StdRng};
+use rumormill::{CallError, Caller, Protocol};
+
+use crate::{
+    nodes::NodeIndex,
+    services::{
+        history::Call,
+        random::{millis, pattern, pause, scaled},
+        recorder::{Recorder, Run},
+        workload::Workload,
+    },
+};
+
+pub(crate) fn protocol(recorder: &Recorder) -> Protocol {
+    let protocol = Protocol::bytes(NAME, recorder.clone(), handle);
+    // Few permits make calls wait and fail, which an orderly run forbids.
+    if recorder.run.is_calm() { protocol } else { protocol.concurrency(4).queue(64) }
+}
+
+/// Begins a call, or a query unless there is exactly one target.
+pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRng) {
+    let Recorder { run, process } = workload.recorder.clone();
+    let number = run.next_number();
+    let timeout = if run.is_calm() { CALM_TIMEOUT } else { millis(rng, 20, 15_000) };
+    let reply_len = random_len(&run, rng);
+    let mut request = Vec::new();
+    request.put_u64(number);
+    request.put_u64(handler_ms(&run, rng));
+    request.put_u64(reply_len as u64);
+    request.put_slice(pattern(number, random_len(&run, rng)));
+    for to in &targets {
+        let call = Call {
+            from: process,
+            deadline: run.now() + timeout,
+            must_succeed: workload.must_succeed(*to),
+            runs: Vec::new(),
+            is_garbled: false,
+            results: Vec::new(),
+        };
+        run.history().calls.insert((number, *to), call);
+    }
+    let protocols = workload.protocols.clone();
+    tokio::spawn(async move {
+        if let [to] = targets[..] {
+            let result = protocols.call_bytes(run.id(to), NAME, &request).timeout(timeout).await;
+            return record_result(&run, number, to, reply_len, result);
+        }
+        let ids: Vec<_> = targets.iter().map(|to| run.id(*to)).collect();
+        let mut query = protocols.query_bytes(ids, NAME, &request).timeout(timeout);
+        while let Some((to, result)) = query.next().await {
+            record_result(&run, number, run.index(to), reply_len, result);
+        }
+    });
+}
+
+async fn handle(recorder: Recorder, _: Caller, mut request: Bytes) -> Result<Bytes, Bytes> {
+    let own = recorder.process.node_index;
+    let number = request.get_u64();
+    let duration = Duration::from_millis(request.get_u64());
+    let reply_len = request.get_u64() as usize;
+    change(&recorder.run, number, own, |call| {
+        call.runs.push(recorder.run.now());
+        call.is_garbled |= request != pattern(number, request.len());
+    });
+    if !duration.is_zero() {
+        pause(duration).await;
+    }
+    reply(number, own, reply_len)
+}
+
+fn record_result(
+    run: &Run,
+    number: u64,
+    to: NodeIndex,
+    reply_len: usize,
+    result: Result<Bytes, CallError>,
+) {
+    let result = match result {
+        Ok(reply) => Ok(Ok(reply)),
+        Err(CallError::Failed(reply)) => Ok(Err(reply)),
+        Err(error) => Err(error.kind().expect("invariant: only the handler's error has no kind")),
+    };
+    change(run, number, to, |call| {
+        call.is_garbled |= result.as_ref().is_ok_and(|got| *got != reply(number, to, reply_len));
+        call.results.push((run.now(), result.map(drop)));
+    });
+}
+
+fn change(run: &Run, number: u64, to: NodeIndex, change: impl FnOnce(&mut Call)) {
+    let mut history = run.history();
+    change(
+        history.calls.get_mut(&(number, to)).expect("invariant: a call reaches only its targets"),
+    );
+}
+
+/// Returns what a handler replies. Each tenth call gets it as the handler's error.
+fn reply(number: u64, from: NodeIndex, len: usize) -> Result<Bytes, Bytes> {
+    let reply = [&number.to_be_bytes()[..], &from.to_be_bytes(), pattern(!number, len)].concat();
+    if number.is_multiple_of(10) { Err(reply.into()) } else { Ok(reply.into()) }
+}
+
+fn handler_ms(run: &Run, rng: &mut StdRng) -> u64 {
+    match rng.random_range(0..4) {
+        0 => scaled(rng, 1, 1500),
+        1 if run.history().is_orderly => SLOW_HANDLER_MS,
+        _ => 0,
+    }
+}
+
+/// Routes that have only datagrams may refuse a long one, so calls that have to succeed are short.
+fn random_len(run: &Run, rng: &mut StdRng) -> usize {
+    let max = if !run.is_calm() && rng.random_bool(0.04) { 150_000 } else { 200 };
+    rng.random_range(0..max)
+}
+
+const NAME: &str = "call/1";
+const CALM_TIMEOUT: Duration = Duration::from_secs(10);
+/// A leave has to wait for such a handler.
+const SLOW_HANDLER_MS: u64 = 2000;
