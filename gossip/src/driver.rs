@@ -47,6 +47,7 @@ use crate::{
         reachability::Reachability,
         rumor_channel::{RumorChannel, RumorSender},
     },
+    ordered_watch,
     relay::{Relay, RelayHandle},
 };
 
@@ -64,7 +65,7 @@ pub use rumor_channel::{RumorEvent, RumorReceiver};
 pub struct Gossip {
     endpoint: Arc<Endpoint>,
     commands: mpsc::Sender<Command>,
-    members: watch::Receiver<Vec<MemberInfo>>,
+    members: ordered_watch::Receiver<Vec<MemberInfo>>,
     own_member: watch::Receiver<MemberInfo>,
     /// Since when each member has its status, by id.
     status_times: watch::Receiver<Vec<(NodeId, Time)>>,
@@ -314,11 +315,17 @@ impl Gossip {
     /// returns the last known members. Cancel-safe.
     pub async fn wait_for(
         &self,
-        is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
+        mut is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
     ) -> Vec<MemberInfo> {
         let mut members = self.members.clone();
-        let seen = members.wait_for(is_enough).await.map(|members| members.clone());
-        seen.unwrap_or_else(|_| self.members())
+        loop {
+            if let Some(seen) = Some(members.borrow_and_update()).filter(|seen| is_enough(seen)) {
+                return seen.clone();
+            }
+            if members.changed().await.is_err() {
+                return self.members();
+            }
+        }
     }
 
     /// Subscribes to membership events from now on. A slow receiver misses the oldest events, and

@@ -80,6 +80,7 @@ mod signed;
 mod config;
 mod counters;
 mod encoding;
+mod ordered_watch;
 mod time;
 
 mod deprecated;

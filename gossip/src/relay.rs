@@ -20,13 +20,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill_endpoint::{Endpoint, Message};
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinSet,
-};
+use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
-    MemberInfo, RelayCounters,
+    MemberInfo, RelayCounters, ordered_watch,
     relay::{
         inner::RelayInner,
         message::{RelayMessage, is_relay_message},
@@ -47,7 +44,7 @@ pub(crate) struct RelayHandle(Arc<RelayInner>);
 impl Relay {
     pub(crate) fn start(
         endpoint: Arc<Endpoint>,
-        members: watch::Receiver<Vec<MemberInfo>>,
+        members: ordered_watch::Receiver<Vec<MemberInfo>>,
     ) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
         let inner = Arc::new(RelayInner::new(endpoint, members, sender));

@@ -39,7 +39,7 @@ use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
 };
 use tokio::{
-    sync::{OnceCell, watch},
+    sync::{Notify, OnceCell, watch},
     task::{AbortHandle, JoinSet},
     time::Instant,
 };
@@ -144,6 +144,8 @@ struct Inner {
     tokens: watch::Sender<AdminTokens>,
     join_addrs: watch::Sender<Vec<Addr>>,
     is_ready: watch::Receiver<bool>,
+    /// Wakes the callers of `ready`.
+    became_ready: Arc<Notify>,
     join_status: Arc<JoinStatus>,
     discovery: Arc<Discovery>,
     join_task: AbortHandle,
@@ -187,9 +189,9 @@ impl Node {
     /// # }
     /// ```
     pub async fn ready(&self) {
-        let mut is_ready = self.0.is_ready.clone();
-        if is_ready.wait_for(|is_ready| *is_ready).await.is_err() {
-            std::future::pending().await
+        let became_ready = self.0.became_ready.notified();
+        if !*self.0.is_ready.borrow() {
+            became_ready.await;
         }
     }
 

@@ -11,6 +11,7 @@ use rumormill::{
 };
 use tokio::{
     io::{AsyncWriteExt, copy, sink},
+    task::JoinSet,
     time::{Instant, sleep_until},
 };
 
@@ -21,6 +22,30 @@ async fn one_seed_gives_one_run() {
     assert_eq!(events_of(7).await, run);
     assert_eq!(events_of(7).await, run);
     assert_ne!(events_of(8).await, run);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_that_wait_for_a_node_wake_in_the_order_of_their_calls() {
+    let mut cluster = Cluster::new(1);
+    cluster.start("a").await.unwrap();
+    let node = cluster.start("b").await.unwrap();
+    let mut ready = JoinSet::new();
+    let mut with_members = JoinSet::new();
+    for number in 0..20 {
+        let node = node.clone();
+        let other = node.clone();
+        ready.spawn(async move {
+            node.ready().await;
+            number
+        });
+        with_members.spawn(async move {
+            other.wait_for_members(|members| !members.is_empty()).await;
+            number
+        });
+    }
+    for tasks in [ready, with_members] {
+        assert_eq!(tasks.join_all().await, Vec::from_iter(0..20));
+    }
 }
 
 #[tokio::test(start_paused = true)]

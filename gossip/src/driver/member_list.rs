@@ -7,8 +7,8 @@ use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::watch;
 
 use crate::{
-    Member, MemberInfo, MemberStatus, RecordState, Signer, Swim, Time, driver::Gossip, unpack,
-    unpack_broker,
+    Member, MemberInfo, MemberStatus, RecordState, Signer, Swim, Time, driver::Gossip,
+    ordered_watch, unpack, unpack_broker,
 };
 
 impl Gossip {
@@ -21,14 +21,14 @@ impl Gossip {
     /// Returns receivers of this node's own entry and of the other members. Both end with the membership.
     #[doc(hidden)]
     pub fn watch_records(&self) -> (watch::Receiver<MemberInfo>, watch::Receiver<Vec<MemberInfo>>) {
-        (self.own_member.clone(), self.members.clone())
+        (self.own_member.clone(), self.members.unordered())
     }
 }
 
 /// What is published about the members. Each list is sorted by id.
 #[derive(Debug, Default)]
 pub(super) struct MemberList {
-    pub(super) members: watch::Sender<Vec<MemberInfo>>,
+    pub(super) members: ordered_watch::Sender<Vec<MemberInfo>>,
     /// Since when each member has its status.
     pub(super) status_times: watch::Sender<Vec<(NodeId, Time)>>,
     /// The addresses of the brokers of live members.
@@ -150,8 +150,8 @@ mod tests {
             records.iter().for_each(|(byte, n)| bytes.extend(encode_record(&record(*byte, 1, *n))));
             swim.handle(now, Input::Received { from: node(1), bytes: bytes.freeze() }, &mut rng);
             list.update(&swim, &changed.iter().copied().map(node).collect());
-            let members = list.members.borrow();
-            members.iter().map(|info| (info.node.0[0], info.version.n)).collect::<Vec<_>>()
+            let members = list.members.subscribe();
+            members.borrow().iter().map(|info| (info.node.0[0], info.version.n)).collect::<Vec<_>>()
         };
         assert_eq!(learn(&[(3, 1), (1, 1)], &[1, 3, 9]), [(1, 1), (3, 1)]);
         assert_eq!(learn(&[(1, 2), (2, 1), (3, 2)], &[2, 3]), [(1, 1), (2, 1), (3, 2)]);

@@ -13,13 +13,10 @@ use rumormill_transport_api::{
     LogLimiter, NodeId,
     sync::{Mutex, MutexGuard},
 };
-use tokio::{
-    sync::{mpsc, watch},
-    time::Instant,
-};
+use tokio::{sync::mpsc, time::Instant};
 
 use crate::{
-    MemberInfo, MemberStatus, RelayCounters,
+    MemberInfo, MemberStatus, RelayCounters, ordered_watch,
     relay::{
         any_conn::SCHEME,
         carried::{CarriedConns, Verdict},
@@ -30,7 +27,7 @@ use crate::{
 /// The state that the driver and all tasks of a relay share.
 pub(super) struct RelayInner {
     pub(super) endpoint: Arc<Endpoint>,
-    pub(super) members: watch::Receiver<Vec<MemberInfo>>,
+    pub(super) members: ordered_watch::Receiver<Vec<MemberInfo>>,
     is_enabled: AtomicBool,
     /// The conns of other members that this one relays.
     carried: Mutex<CarriedConns>,
@@ -73,7 +70,7 @@ struct State {
 impl RelayInner {
     pub(super) fn new(
         endpoint: Arc<Endpoint>,
-        members: watch::Receiver<Vec<MemberInfo>>,
+        members: ordered_watch::Receiver<Vec<MemberInfo>>,
         accepted: mpsc::Sender<RelayedConn>,
     ) -> Self {
         Self {

@@ -17,7 +17,7 @@ use rumormill_protocol::{Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
 use rumormill_transport_api::{Addr, HostPort, sync::Mutex};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
 
 use super::{Inner, Node, StartError, operator::ReloadStatus, state};
@@ -109,7 +109,7 @@ impl Node {
         let gossip = Arc::new(gossip?);
         gossip.set_relaying(settings.relay);
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
-        let (ready_sender, is_ready) = watch::channel(false);
+        let (ready_sender, is_ready, became_ready) = ready_channel();
         let layers = (&endpoint, &*gossip, &protocols);
         let state = state::start(layers, is_ready.clone(), &settings, (readiness, seed))?;
         let advertised = watch::Sender::new(own.addresses());
@@ -138,6 +138,7 @@ impl Node {
             tokens: watch::Sender::new(loaded.admin_tokens()),
             join_addrs,
             is_ready,
+            became_ready,
             join_status: join_loop.status.clone(),
             discovery: join_loop.discovery.clone(),
             join_task: tokio::spawn(join_loop.run()).abort_handle(),
@@ -251,6 +252,25 @@ async fn start_hosted_broker(
     }
     let (hosted, bound) = HostedBroker::start(of_broker, addrs, loaded.into()).await?;
     Ok((Some(hosted), bound))
+}
+
+/// Returns the join loop's sender, a receiver for the state, and what wakes the callers of `ready`.
+///
+/// tokio wakes the receivers of one channel in a random order, which no seed repeats. So each of these
+/// channels has one task that waits for it.
+fn ready_channel() -> (watch::Sender<bool>, watch::Receiver<bool>, Arc<Notify>) {
+    let (has_joined_sender, mut has_joined) = watch::channel(false);
+    let (is_ready_sender, is_ready) = watch::channel(false);
+    let became_ready = Arc::new(Notify::new());
+    let waiters = became_ready.clone();
+    // It ends with the join loop at the latest.
+    tokio::spawn(async move {
+        if has_joined.wait_for(|has_joined| *has_joined).await.is_ok() {
+            is_ready_sender.send_replace(true);
+            waiters.notify_waiters();
+        }
+    });
+    (has_joined_sender, is_ready, became_ready)
 }
 
 pub(super) fn metadata(config: &Config) -> &[u8] {
