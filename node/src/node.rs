@@ -218,6 +218,9 @@ impl Node {
                 Some(broker) => Some(broker.stop(remaining() / 2).await),
                 None => None,
             };
+            if tokio::time::timeout(remaining() / 2, self.state().flushed()).await.is_err() {
+                tracing::warn!("the node leaves before all changes of its state and shared values are delivered");
+            }
             let leave = self.0.gossip.leave(remaining()).await;
             // Only messages of applications are worth the whole deadline; queued gossip is not.
             let is_idle = self.operator().metrics().endpoint.class(Class::Bulk).in_flight() == 0;

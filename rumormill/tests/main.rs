@@ -14,6 +14,7 @@ mod one_machine;
 mod program;
 mod relay;
 mod reverse_proxies;
+mod shared_values;
 mod started_programs;
 mod state;
 mod streams;

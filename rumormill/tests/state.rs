@@ -89,6 +89,45 @@ async fn a_slow_reader_of_keys_gets_the_present_values() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_is_a_restart_in_every_watch() {
+    let mut cluster = Cluster::new(10);
+    let db = |node: NodeBuilder| node.tag("role", "db");
+    let reader = cluster.start("reader").await.unwrap();
+    cluster.start_with("db", db).await.unwrap();
+    WAIT.soon(reader.state().wait_for(|view| view.ready().len() == 2)).await.unwrap();
+    let (_, mut changes) = reader.state().watch_selected(&"role=db".parse().unwrap());
+    let mut keys = reader.state().watch_keys("tag/");
+    assert_eq!(WAIT.soon(keys.next()).await.unwrap().value.unwrap(), "db");
+
+    cluster.start_with("db", db).await.unwrap();
+    let change = next(&mut changes, |it| !matches!(it, MemberChange::Changed { .. })).await;
+    assert!(matches!(change, MemberChange::Restarted { .. }), "{change:?}");
+    assert_eq!(change.member().tag("role"), Some("db"));
+    assert_eq!(WAIT.soon(keys.next()).await.unwrap().value, None);
+    assert_eq!(WAIT.soon(keys.next()).await.unwrap().value.unwrap(), "db");
+
+    cluster.start("db").await.unwrap();
+    let change = next(&mut changes, |it| !matches!(it, MemberChange::Changed { .. })).await;
+    assert!(matches!(change, MemberChange::Restarted { .. }), "{change:?}");
+    assert_eq!(removal(&mut changes).await, Removal::Deselected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_change_of_a_state_is_delivered_before_the_leave() {
+    let mut cluster = Cluster::new(11);
+    let nodes = start(&mut cluster, 3, |node| node).await;
+    // More than may be signed at once, so the last one has to wait.
+    for step in 0..30 {
+        nodes[0].state().set("step", [step]).unwrap();
+        pause(Duration::from_millis(1)).await;
+    }
+    let has_last = |view: &View| view.get(nodes[0].id())?.state()?.get("step").map(|it| it == [29]);
+    let seeing = nodes[1].state().wait_for(|view| has_last(view) == Some(true));
+    let (seen, ()) = tokio::join!(WAIT.soon(seeing), cluster.leave("n0"));
+    assert!(seen.is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_use_no_state_send_nothing_for_it() {
     let mut cluster = Cluster::new(4);
     let nodes = start(&mut cluster, 3, |node| node).await;

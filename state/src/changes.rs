@@ -3,7 +3,7 @@
 //! A reader keeps the last view that it has seen, and compares it with the present one. So there is no
 //! queue that could overflow, and a slow reader skips the steps in between.
 
-use std::{collections::VecDeque, fmt};
+use std::{collections::VecDeque, fmt, mem, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_gossip::MemberStatus;
@@ -39,6 +39,9 @@ pub enum MemberChange {
         new: Member,
     },
     /// A member has started again with the same key, so it has lost what it held in memory.
+    ///
+    /// A watch with a selector reports this once the new tags have arrived. If they do not match, a
+    /// removal follows.
     Restarted {
         /// The member before its restart.
         old: Member,
@@ -77,7 +80,8 @@ pub struct KeyChanges {
     unread: VecDeque<KeyChange>,
 }
 
-/// A key of a member was set or removed. The keys of a member that fails or leaves are removed.
+/// A key of a member was set or removed. The keys of a member that fails, leaves or restarts are removed,
+/// even if its next start sets the same ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeyChange {
@@ -99,11 +103,45 @@ impl MemberChanges {
     pub async fn next(&mut self) -> Option<MemberChange> {
         while self.unread.is_empty() {
             let all = self.views.changed().await?;
-            let selected = all.select(&self.selector);
-            self.unread.extend(differences(&self.seen, &selected, &all));
-            self.seen = selected;
+            let seen = mem::take(&mut self.seen);
+            let members = join(seen.ids().zip(&seen), all.ids().zip(&all));
+            let selected = members.filter_map(|(_, old, new)| self.add(old, new, &all)).cloned();
+            self.seen = View { members: Arc::new(selected.collect()), ..View::default() };
         }
         self.unread.pop_front()
+    }
+
+    /// Adds the changes from a member as the reader has it to the one in `all`. Returns the member as the
+    /// reader has it afterwards.
+    fn add<'a>(
+        &mut self,
+        old: Option<&'a Member>,
+        new: Option<&'a Member>,
+        all: &View,
+    ) -> Option<&'a Member> {
+        let selected = new.filter(|new| new.matches(&self.selector));
+        let Some(mut old) = old else {
+            self.unread.extend(selected.cloned().map(MemberChange::Added));
+            return selected;
+        };
+        if let Some(new) = new.filter(|new| new.epoch() != old.epoch()) {
+            if selected.is_none() && new.state().is_none() && !self.views.has_given_up_on(new.id())
+            {
+                return Some(old);
+            }
+            self.unread.push_back(MemberChange::Restarted { old: old.clone(), new: new.clone() });
+            old = new;
+        }
+        self.unread.extend(match selected {
+            Some(new) if old.differs_from(new) => {
+                Some(MemberChange::Changed { old: old.clone(), new: new.clone() })
+            }
+            Some(_) => None,
+            None => {
+                Some(MemberChange::Removed { member: old.clone(), reason: removal(all, old.id()) })
+            }
+        });
+        selected
     }
 }
 
@@ -140,14 +178,19 @@ impl KeyChanges {
     }
 
     fn add(&mut self, change: &MemberChange) {
-        let (old, new) = match change {
-            MemberChange::Added(member) => (None, member.state()),
-            MemberChange::Changed { old, new } | MemberChange::Restarted { old, new } => {
-                (old.state(), new.state())
-            }
-            MemberChange::Removed { member, .. } => (member.state(), None),
-        };
         let node = change.member().id();
+        match change {
+            MemberChange::Added(member) => self.add_keys(node, None, member.state()),
+            MemberChange::Changed { old, new } => self.add_keys(node, old.state(), new.state()),
+            MemberChange::Restarted { old, new } => {
+                self.add_keys(node, old.state(), None);
+                self.add_keys(node, None, new.state());
+            }
+            MemberChange::Removed { member, .. } => self.add_keys(node, member.state(), None),
+        }
+    }
+
+    fn add_keys(&mut self, node: NodeId, old: Option<&MemberState>, new: Option<&MemberState>) {
         let empty = MemberState::default();
         let keys = old.unwrap_or(&empty).changes_to(new.unwrap_or(&empty), &self.prefix);
         self.unread.extend(keys.map(|(key, value)| KeyChange {
@@ -156,24 +199,6 @@ impl KeyChanges {
             value: value.map(Bytes::copy_from_slice),
         }));
     }
-}
-
-/// Returns the changes from `old` to `new`, which was selected from `all`.
-fn differences(old: &View, new: &View, all: &View) -> impl Iterator<Item = MemberChange> {
-    let old = old.ids().zip(old);
-    let new = new.ids().zip(new);
-    join(old, new).filter_map(move |(node, old, new)| match (old, new) {
-        (Some(old), Some(new)) if old.epoch() != new.epoch() => {
-            Some(MemberChange::Restarted { old: old.clone(), new: new.clone() })
-        }
-        (Some(old), Some(new)) => old
-            .differs_from(new)
-            .then(|| MemberChange::Changed { old: old.clone(), new: new.clone() }),
-        (Some(old), None) => {
-            Some(MemberChange::Removed { member: old.clone(), reason: removal(all, node) })
-        }
-        (None, new) => new.cloned().map(MemberChange::Added),
-    })
 }
 
 fn removal(all: &View, node: NodeId) -> Removal {

@@ -108,10 +108,10 @@ impl ClusterState {
         self.update(|edit| _ = edit.set_tag(name, value))
     }
 
-    /// Sets whether this node wants work.
+    /// Sets whether this node wants work. Even a full state has room for that.
     ///
     /// # Errors
-    /// [`StateError`]; nothing has changed.
+    /// [`StateError::Closed`]; nothing has changed.
     pub fn set_readiness(&self, readiness: Readiness) -> Result<(), StateError> {
         self.update(|edit| _ = edit.set_readiness(readiness))
     }
@@ -173,19 +173,26 @@ impl ClusterState {
     }
 
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
-    /// Must be called inside a tokio runtime.
     pub fn owners(&self, placement: Placement) -> Owners {
         Owners::start(self.driver.clone(), placement)
     }
 
     /// Holds a value that all members write, beginning with its default. The name has up to 40 ASCII
-    /// characters, and should end with a version. Must be called inside a tokio runtime.
+    /// characters, and should end with a version.
     ///
     /// # Errors
     /// [`SharedError`].
     #[cfg(feature = "typed")]
     pub fn shared<T: Merge>(&self, name: &str) -> Result<Shared<T>, SharedError> {
         Shared::start(self.driver.clone(), name)
+    }
+
+    /// Waits until the state and the shared values have delivered the changes that they have accepted so
+    /// far, or have given up on members that do not reply. On a slow link that takes long, so the caller
+    /// sets a deadline. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn flushed(&self) {
+        self.driver.flushed().await;
     }
 
     /// The counters at this moment.

@@ -5,7 +5,10 @@
 
 use std::{
     future::pending,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
@@ -17,15 +20,17 @@ use rumormill_identity::SIGNATURE_LEN;
 use rumormill_protocol::{ErrorKind, Protocols, ServeError};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{
+    runtime::Handle,
     sync::{Notify, watch},
-    task::JoinSet,
+    task::{JoinHandle, JoinSet},
     time::{Instant, sleep_until},
 };
-use tracing::{Instrument, debug, debug_span};
+use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::{
     exchange::Exchange,
     replica::{Call, Replica, Step},
+    signal::Signal,
     view::View,
     wire::{Message, PURPOSE},
 };
@@ -40,17 +45,32 @@ pub(crate) struct Driver {
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
     locked: Mutex<Locked>,
-    /// Changes with the view. It is true once the node has left.
-    is_closed: watch::Sender<bool>,
+    values: Mutex<Vec<Weak<dyn Flush>>>,
     has_joined: watch::Receiver<bool>,
+    view_changes: AtomicU64,
+    has_ended: AtomicBool,
+    /// Notified when the view changes, and when the node joins or leaves.
+    changed: Signal,
+    /// Notified whenever the task has run.
+    stepped: Signal,
+    ended: Signal,
     wake: Notify,
     start: Instant,
+    runtime: Handle,
+    span: Span,
+}
+
+/// A shared value, as the leave of its node sees it.
+pub(crate) trait Flush: Send + Sync {
+    /// Starts a task that ends when other members have what the value has accepted so far.
+    fn flush(self: Arc<Self>) -> JoinHandle<()>;
 }
 
 /// Waits for changes of the view.
 pub(crate) struct ViewReceiver {
     driver: Arc<Driver>,
-    is_closed: watch::Receiver<bool>,
+    /// The number of changes up to the last view that it has returned.
+    seen: u64,
 }
 
 struct Locked {
@@ -90,27 +110,29 @@ impl Driver {
             protocols: protocols.clone(),
             timeout,
             endpoint: Arc::downgrade(endpoint),
-            exchange: Exchange {
-                calls: CALLS.into(),
-                streams: STREAMS.into(),
-                max_len: MAX_MESSAGE,
-            },
+            exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE),
             locked: Mutex::new(Locked {
                 replica,
                 is_active: false,
                 membership: membership.clone(),
             }),
-            is_closed: watch::Sender::new(false),
+            values: Mutex::default(),
             has_joined,
+            view_changes: AtomicU64::new(0),
+            has_ended: AtomicBool::new(false),
+            changed: Signal::default(),
+            stepped: Signal::default(),
+            ended: Signal::default(),
             wake: Notify::new(),
             start: Instant::now(),
+            runtime: Handle::current(),
+            span: debug_span!(parent: None, "state", local = %node),
         });
         let weak = Arc::downgrade(&driver);
         driver
             .exchange
             .serve(protocols, move |from, request| weak.upgrade()?.on_request(from, request))?;
-        let span = debug_span!(parent: None, "state", local = %node);
-        tokio::spawn(driver.clone().run(membership).instrument(span));
+        tokio::spawn(driver.clone().run(membership).instrument(driver.span.clone()));
         Ok(driver)
     }
 
@@ -139,33 +161,94 @@ impl Driver {
     }
 
     pub(crate) fn views(self: &Arc<Self>) -> ViewReceiver {
-        ViewReceiver { driver: self.clone(), is_closed: self.is_closed.subscribe() }
+        ViewReceiver { driver: self.clone(), seen: self.view_changes.load(SeqCst) }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        *self.is_closed.borrow() || self.locked.lock().membership.own.has_changed().is_err()
+        self.has_ended() || self.locked.lock().membership.own.has_changed().is_err()
+    }
+
+    /// Waits until the node has left.
+    pub(crate) async fn closed(&self) {
+        self.ended.until(|| self.has_ended().then_some(())).await;
+    }
+
+    /// The time on the clock of the replica.
+    pub(crate) fn now(&self) -> Duration {
+        self.start.elapsed()
+    }
+
+    /// Starts a task on the runtime of the node and under its span. It is dropped when the node has left.
+    pub(crate) fn spawn(
+        self: &Arc<Self>,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let driver = self.clone();
+        let task = async move {
+            tokio::select! {
+                biased;
+                () = driver.closed() => (),
+                () = task => (),
+            }
+        };
+        self.runtime.spawn(task.instrument(self.span.clone()))
     }
 
     /// Waits until the node has joined and has the state of each live member. Returns false if it leaves
     /// first.
-    pub(crate) async fn synced(self: &Arc<Self>) -> bool {
-        let mut has_joined = self.has_joined.clone();
-        let mut views = self.views();
-        views.current();
-        if has_joined.wait_for(|has_joined| *has_joined).await.is_err() {
-            return false;
+    pub(crate) async fn synced(&self) -> bool {
+        self.view();
+        let has_joined = || {
+            let cannot_join = self.has_joined.has_changed().is_err() || self.has_ended();
+            let has_joined = *self.has_joined.borrow();
+            (has_joined || cannot_join).then_some(has_joined)
+        };
+        self.changed.until(has_joined).await && self.has_states().await
+    }
+
+    /// Waits until the node has the state of each live member. Returns false if it leaves first.
+    pub(crate) async fn has_states(&self) -> bool {
+        let is_synced = || {
+            let is_synced = self.with(|replica, _| replica.is_synced());
+            (is_synced || self.has_ended()).then_some(is_synced)
+        };
+        self.changed.until(is_synced).await
+    }
+
+    /// Lets [`flushed`](Self::flushed) wait for a shared value, for as long as that exists.
+    #[cfg(feature = "typed")]
+    pub(crate) fn register(&self, value: Weak<dyn Flush>) {
+        let mut values = self.values.lock();
+        values.retain(|value| value.strong_count() > 0);
+        values.push(value);
+    }
+
+    /// Waits until the changes that the state and the shared values have accepted so far are delivered, or
+    /// the node has left.
+    pub(crate) async fn flushed(&self) {
+        let values = self.values.lock().clone();
+        let flushes: Vec<_> = values.iter().filter_map(Weak::upgrade).map(Flush::flush).collect();
+        let before = self.peek(Replica::number);
+        let mut number = None;
+        let mut has_pushed = |replica: &Replica| {
+            // Any later version has the changes, even if the program has made further ones.
+            let later = Some(replica.number()).filter(|number| *number > before);
+            number = number.or(later).or_else(|| replica.signed_number());
+            number.is_some_and(|number| replica.has_pushed(number))
+        };
+        self.stepped.until(|| (self.peek(&mut has_pushed) || self.has_ended()).then_some(())).await;
+        for flush in flushes {
+            flush.await.unwrap_or_default();
         }
-        while !self.with(|replica, _| replica.is_synced()) {
-            if views.changed().await.is_none() {
-                return false;
-            }
-        }
-        true
+    }
+
+    fn has_ended(&self) -> bool {
+        self.has_ended.load(SeqCst)
     }
 
     fn step<T>(&self, locked: &mut Locked, change: impl FnOnce(&mut Replica, Duration) -> T) -> T {
         let Locked { replica, is_active, membership } = locked;
-        let now = self.start.elapsed();
+        let now = self.now();
         {
             let own = membership.own.borrow_and_update();
             let others = membership.others.borrow_and_update();
@@ -175,7 +258,8 @@ impl Driver {
         }
         let result = change(replica, now);
         if replica.take_view_change() {
-            self.is_closed.send_modify(|_| ());
+            self.view_changes.fetch_add(1, SeqCst);
+            self.changed.notify();
         }
         result
     }
@@ -214,19 +298,27 @@ impl Driver {
 
     async fn run(self: Arc<Self>, mut membership: Membership) {
         let mut calls = Calls::new();
+        let mut has_joined = self.has_joined.clone();
+        let mut is_joining = true;
         loop {
             let is_active = self.locked.lock().is_active;
             let deadline = is_active.then(|| self.start_calls(&mut calls)).flatten();
+            self.stepped.notify();
             tokio::select! {
                 biased;
                 changed = membership.own.changed() => if changed.is_err() { break },
                 Some(Ok((call, reply))) = calls.join_next() => self.on_reply(call, reply),
                 changed = membership.others.changed(), if is_active => if changed.is_err() { break },
                 () = self.wake.notified() => (),
+                _ = has_joined.wait_for(|has_joined| *has_joined), if is_active && is_joining => {
+                    is_joining = false;
+                    self.changed.notify();
+                }
                 () = sleep_until_some(deadline) => (),
             }
         }
-        self.is_closed.send_replace(true);
+        self.has_ended.store(true, SeqCst);
+        [&self.ended, &self.changed, &self.stepped].into_iter().for_each(Signal::notify);
     }
 
     /// Wakes the replica and starts its calls. Returns when it has to be woken again.
@@ -235,7 +327,7 @@ impl Driver {
             replica.wake(now);
             for (call, request) in replica.take_calls() {
                 let timeout = match call.step {
-                    Step::Push { .. } if calls.len() >= MAX_CALLS => {
+                    Step::Push(push) if push.origin != self.node && calls.len() >= MAX_CALLS => {
                         replica.count_overflow();
                         continue;
                     }
@@ -244,15 +336,11 @@ impl Driver {
                 };
                 let driver = self.clone();
                 let request = request.encode();
-                calls.spawn(async move {
-                    (
-                        call,
-                        driver
-                            .exchange
-                            .request(&driver.protocols, call.to, &request, timeout)
-                            .await,
-                    )
-                });
+                let calling = async move {
+                    let Self { exchange, protocols, .. } = &*driver;
+                    (call, exchange.request(protocols, call.to, &request, timeout).await)
+                };
+                calls.spawn(calling.in_current_span());
             }
             replica.deadline().map(|deadline| self.start + deadline)
         })
@@ -262,17 +350,21 @@ impl Driver {
 impl ViewReceiver {
     /// Returns the present view. Later changes end the next [`changed`](Self::changed).
     pub(crate) fn current(&mut self) -> View {
-        self.is_closed.mark_unchanged();
+        self.seen = self.driver.view_changes.load(SeqCst);
         self.driver.view()
     }
 
     /// Waits until the view may have changed, and returns it; `None` once the node has left. Cancel-safe.
     pub(crate) async fn changed(&mut self) -> Option<View> {
-        if !*self.is_closed.borrow() {
-            self.is_closed.changed().await.ok()?;
-        }
-        let is_closed = *self.is_closed.borrow();
-        (!is_closed).then(|| self.current())
+        let driver = &self.driver;
+        let has_changed = || driver.view_changes.load(SeqCst) != self.seen;
+        driver.changed.until(|| (driver.has_ended() || has_changed()).then_some(())).await;
+        (!driver.has_ended()).then(|| self.current())
+    }
+
+    /// Whether a live member has no state, and none is expected soon.
+    pub(crate) fn has_given_up_on(&self, node: NodeId) -> bool {
+        self.driver.peek(|replica| replica.has_given_up_on(node))
     }
 }
 
@@ -287,7 +379,8 @@ const CALLS: &str = "rumormill/state/1";
 const STREAMS: &str = "rumormill/state-long/1";
 /// A full page of states is shorter.
 const MAX_MESSAGE: usize = 512 << 10;
-/// The open calls, beyond which pushes are dropped and counted. Repair has a few dozen at most.
+/// The open calls, beyond which pushes for other members are dropped and counted. Repair has a few dozen
+/// at most, and the quota for signing bounds the pushes of this node.
 const MAX_CALLS: usize = 1024;
 /// How many times as long as a short request a page of states may take.
 const PAGE_TIMEOUTS: u32 = 5;

@@ -7,7 +7,7 @@ use rumormill_transport_api::excerpt;
 use crate::{
     error::StateError,
     member_state::{
-        MAX_KEY, MemberState, READINESS_KEY, Readiness, TAG_PREFIX, as_tag, is_tag_name,
+        MAX_KEY, MAX_STATE, MemberState, READINESS_KEY, Readiness, TAG_PREFIX, as_tag, is_tag_name,
         is_tag_value,
     },
 };
@@ -43,8 +43,7 @@ impl Edit {
 
     /// Sets whether this node wants work.
     pub fn set_readiness(&mut self, readiness: Readiness) -> &mut Self {
-        let value = (readiness != Readiness::Ready).then(|| readiness.to_string().into_bytes());
-        self.put_reserved(READINESS_KEY, value)
+        self.put_reserved(READINESS_KEY, readiness.value().map(<[u8]>::to_vec))
     }
 
     pub(crate) fn put_reserved(&mut self, key: &str, value: Option<Vec<u8>>) -> &mut Self {
@@ -56,7 +55,13 @@ impl Edit {
         self.error.clone().map_or(Ok(()), Err)?;
         let changes: Vec<_> =
             self.changes.iter().map(|(key, value)| (key.as_str(), value.as_deref())).collect();
-        state.changed(&changes).map_err(|len| StateError::TooLarge { len })
+        let new = state.changed(&changes).map_err(|len| StateError::TooLarge { len })?;
+        let len = new.encoded().len();
+        // Only a readiness takes a state beyond the limit.
+        if len > MAX_STATE && new.len_without_readiness() > state.len_without_readiness() {
+            return Err(StateError::TooLarge { len });
+        }
+        Ok(new)
     }
 
     fn put(&mut self, key: &str, value: Option<&[u8]>) -> &mut Self {
@@ -88,7 +93,6 @@ fn check(key: &str, value: &[u8]) -> Result<(), StateError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member_state::MAX_STATE;
 
     #[test]
     fn one_invalid_change_refuses_all() {

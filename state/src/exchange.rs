@@ -1,16 +1,24 @@
 //! A request and its reply, of any length and over any route.
 //!
 //! They travel as a call. If either is too long for that, as it is over a route that has only datagrams,
-//! the request is repeated over a stream. So handlers have to be idempotent.
+//! the request is repeated over a stream. So handlers have to be idempotent. A stream has no fixed
+//! deadline: it goes on for as long as it makes progress.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_protocol::{Caller, ErrorKind, Protocol, Protocols, ServeError, Stream};
 use rumormill_transport_api::NodeId;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::debug;
 
@@ -20,10 +28,16 @@ pub(crate) struct Exchange {
     pub(crate) calls: Arc<str>,
     pub(crate) streams: Arc<str>,
     /// The longest request or reply. A longer one fails the exchange.
-    pub(crate) max_len: usize,
+    max_len: usize,
+    /// The streams whose request is being read.
+    arriving: Arc<AtomicUsize>,
 }
 
 impl Exchange {
+    pub(crate) fn new(calls: &str, streams: &str, max_len: usize) -> Self {
+        Self { calls: calls.into(), streams: streams.into(), max_len, arriving: Arc::default() }
+    }
+
     /// Serves requests. A handler that returns `None` fails the exchange.
     pub(crate) fn serve(
         &self,
@@ -37,20 +51,25 @@ impl Exchange {
             std::future::ready(reply.flatten().ok_or_else(Bytes::new))
         };
         protocols.serve(Protocol::bytes(&self.calls, (), on_call).reserved())?;
-        let on_stream = move |(), mut stream: Stream| {
+        let on_stream = move |exchange: Self, mut stream: Stream| {
             let handler = handler.clone();
             async move {
-                let served = timeout(STREAM_TIMEOUT, reply(&mut stream, max_len, handler)).await;
-                if !matches!(served, Ok(Ok(()))) {
-                    debug!(from = %stream.peer(), protocol = stream.protocol(), ?served, "an exchange has failed");
+                if let Err(error) = exchange.reply(&mut stream, handler).await {
+                    debug!(from = %stream.peer(), protocol = stream.protocol(), %error, "an exchange has failed");
                 }
             }
         };
-        let streams = Protocol::streams(&self.streams, (), on_stream);
+        let streams = Protocol::streams(&self.streams, self.clone(), on_stream);
         protocols.serve(streams.concurrency(MAX_STREAMS).reserved())
     }
 
-    /// Sends a request, and returns its reply. `limit` is how long the call may take.
+    /// Whether a request is arriving on a stream.
+    #[cfg(feature = "typed")]
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.arriving.load(Relaxed) > 0
+    }
+
+    /// Sends a request, and returns its reply. `limit` is how long a short call may take.
     pub(crate) async fn request(
         &self,
         protocols: &Protocols,
@@ -58,44 +77,120 @@ impl Exchange {
         request: &[u8],
         limit: Duration,
     ) -> Result<Bytes, ErrorKind> {
-        let reply = protocols.call_bytes(to, &self.calls, request).timeout(limit).await;
-        match reply.map_err(|error| error.kind().unwrap_or(ErrorKind::InvalidRequest)) {
-            Err(ErrorKind::TooLarge | ErrorKind::InvalidReply) => (),
-            Ok(reply) if reply.len() > self.max_len => return Err(ErrorKind::InvalidReply),
-            reply => return reply,
+        if request.len() <= MAX_CALL {
+            let limit = limit * (1 + request.len() / MAX_SHORT) as u32;
+            let reply = protocols.call_bytes(to, &self.calls, request).timeout(limit).await;
+            match reply.map_err(|error| error.kind().unwrap_or(ErrorKind::InvalidRequest)) {
+                Err(ErrorKind::TooLarge | ErrorKind::InvalidReply) => (),
+                Ok(reply) if reply.len() > self.max_len => return Err(ErrorKind::InvalidReply),
+                reply => return reply,
+            }
         }
+        self.transfer(protocols, to, request, limit).await
+    }
+
+    /// Sends a request over a stream, and returns its reply. `limit` is how long the open may take. The
+    /// error is [`ErrorKind::Reset`] only if the other node has dropped the stream.
+    pub(crate) async fn transfer(
+        &self,
+        protocols: &Protocols,
+        to: NodeId,
+        request: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, ErrorKind> {
         let stream = protocols.open(to, &self.streams).timeout(limit).await;
         let mut stream = stream.map_err(|error| error.kind())?;
         let exchanging = async {
             write(&mut stream, request).await?;
             read(&mut stream, self.max_len).await
         };
-        let reply = timeout(STREAM_TIMEOUT, exchanging).await.map_err(|_| ErrorKind::Timeout)?;
-        reply.map_err(|_| ErrorKind::Reset)
+        exchanging.await.map_err(|error| match error.kind() {
+            io::ErrorKind::ConnectionReset => ErrorKind::Reset,
+            io::ErrorKind::InvalidData => ErrorKind::InvalidReply,
+            io::ErrorKind::TimedOut => ErrorKind::Timeout,
+            _ => ErrorKind::PeerGone,
+        })
+    }
+
+    async fn reply(
+        &self,
+        stream: &mut Stream,
+        handler: impl Fn(NodeId, Bytes) -> Option<Bytes>,
+    ) -> io::Result<()> {
+        // This future is dropped early only when the node ends.
+        self.arriving.fetch_add(1, Relaxed);
+        let request = read(&mut *stream, self.max_len).await;
+        self.arriving.fetch_sub(1, Relaxed);
+        let reply = handler(stream.peer(), request?).ok_or(io::ErrorKind::InvalidData)?;
+        write(stream, &reply).await
     }
 }
 
-async fn reply(
-    stream: &mut Stream,
-    max_len: usize,
-    handler: impl Fn(NodeId, Bytes) -> Option<Bytes>,
-) -> io::Result<()> {
-    let request = read(stream, max_len).await?;
-    let reply = handler(stream.peer(), request).ok_or(io::ErrorKind::InvalidData)?;
-    write(stream, &reply).await
-}
-
-async fn read(stream: &mut Stream, max_len: usize) -> io::Result<Bytes> {
+/// Reads up to the end, for as long as bytes keep arriving.
+async fn read(stream: impl AsyncRead + Unpin, max_len: usize) -> io::Result<Bytes> {
+    let start = Instant::now();
+    let mut stream = stream.take(max_len as u64 + 1);
     let mut bytes = Vec::new();
-    stream.take(max_len as u64 + 1).read_to_end(&mut bytes).await?;
+    loop {
+        let deadline = (start + allowance(bytes.len())).min(Instant::now() + IDLE_TIMEOUT);
+        if timeout_at(deadline, stream.read_buf(&mut bytes)).await?? == 0 {
+            break;
+        }
+    }
     if bytes.len() > max_len { Err(io::ErrorKind::InvalidData.into()) } else { Ok(bytes.into()) }
 }
 
+/// Writes and ends a direction. Buffers hide the progress from a writer, but the stream fails sooner if
+/// the reader sees none, or is silent.
 async fn write(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
-    stream.write_all(bytes).await?;
-    stream.shutdown().await
+    let writing = async {
+        stream.write_all(bytes).await?;
+        stream.shutdown().await
+    };
+    timeout(allowance(bytes.len()), writing).await?
 }
 
+/// Returns how long the transfer of so many bytes may take.
+fn allowance(len: usize) -> Duration {
+    IDLE_TIMEOUT + Duration::from_secs((len / MIN_BYTES_PER_SECOND) as u64)
+}
+
+/// The bytes that a call carries within its limit of time. A longer one gets as much again for each.
+pub(crate) const MAX_SHORT: usize = 16 << 10;
+/// The longest request that is tried as a call.
+const MAX_CALL: usize = 64 << 10;
 /// The streams that a node serves at a time. Further ones are refused, and their senders try again later.
 const MAX_STREAMS: usize = 32;
-const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
+/// A transfer fails if nothing arrives for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// It also fails below this average, so that a trickle does not keep a stream for ever.
+const MIN_BYTES_PER_SECOND: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::duplex, time::sleep_until};
+
+    use super::*;
+
+    /// Reads 100 pieces of `len` bytes, each of which is followed by a pause.
+    async fn read_pieces(len: usize, pause: Duration) -> Result<usize, io::ErrorKind> {
+        let (mut writer, reader) = duplex(len);
+        tokio::spawn(async move {
+            for _ in 0..100 {
+                writer.write_all(&vec![0; len]).await?;
+                sleep_until(Instant::now() + pause).await;
+            }
+            io::Result::Ok(())
+        });
+        read(reader, 2 << 20).await.map(|bytes| bytes.len()).map_err(|error| error.kind())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_transfer_goes_on_unless_it_stalls_trickles_or_is_too_long() {
+        let pause = IDLE_TIMEOUT / 2;
+        assert_eq!(read_pieces(20_000, pause).await, Ok(2_000_000));
+        assert_eq!(read_pieces(20_000, pause * 3).await, Err(io::ErrorKind::TimedOut));
+        assert_eq!(read_pieces(1, pause).await, Err(io::ErrorKind::TimedOut));
+        assert_eq!(read_pieces(30_000, pause).await, Err(io::ErrorKind::InvalidData));
+    }
+}

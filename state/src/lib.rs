@@ -41,6 +41,7 @@ mod driver;
 mod exchange;
 mod replica;
 mod ring;
+mod signal;
 mod wire;
 
 pub use changes::{KeyChange, KeyChanges, MemberChange, MemberChanges, Removal};
@@ -53,6 +54,9 @@ pub use ownership::{Ownership, OwnershipChange};
 pub use placement::Placement;
 pub use replica::Stats;
 pub use selector::Selector;
+#[cfg(feature = "typed")]
+#[doc(hidden)]
+pub use shared::recode_shared;
 #[cfg(feature = "typed")]
 pub use shared::{MAX_SHARED, Merge, Shared, SharedError};
 pub use view::{Member, View};

@@ -4,7 +4,8 @@ use std::{cmp::Ordering, fmt, iter, sync::Arc};
 
 use bytes::BufMut;
 
-/// The most bytes of a member's state: all keys and values, and three more for each key.
+/// The most bytes of a member's state: all keys and values, and three more for each key. A full state
+/// can still change its [`Readiness`].
 pub const MAX_STATE: usize = 56 << 10;
 /// The longest key, in bytes.
 pub const MAX_KEY: usize = 255;
@@ -104,14 +105,15 @@ impl MemberState {
         &self.0.bytes
     }
 
-    /// Applies changes that are in the order of their keys. The error is a length beyond [`MAX_STATE`].
+    /// Applies changes that are in the order of their keys. The error is a length beyond [`MAX_STATE`]
+    /// and the room for a readiness.
     pub(crate) fn changed(&self, changes: &[Entry<'_>]) -> Result<Self, usize> {
         let merged = || {
             join(self.iter(), changes.iter().copied())
                 .filter_map(|(key, old, new)| Some((key, new.unwrap_or(old)?)))
         };
         let len = merged().map(|(key, value)| 3 + key.len() + value.len()).sum();
-        if len > MAX_STATE {
+        if len > MAX_STATE + MAX_READINESS {
             return Err(len);
         }
         let mut bytes = Vec::with_capacity(len);
@@ -121,6 +123,17 @@ impl MemberState {
             encode_entry((key, Some(value)), &mut bytes);
         }
         Ok(Self(Arc::new(Encoded { bytes: bytes.into(), offsets: offsets.into() })))
+    }
+
+    /// Returns this state with another readiness, for which the rest of a valid state always has room.
+    pub(crate) fn with_readiness(&self, readiness: Readiness) -> Self {
+        self.changed(&[(READINESS_KEY, readiness.value())]).unwrap_or_else(|_| self.clone())
+    }
+
+    /// The length of the encoding without the readiness.
+    pub(crate) fn len_without_readiness(&self) -> usize {
+        let readiness = self.get(READINESS_KEY).map(|value| 3 + READINESS_KEY.len() + value.len());
+        self.encoded().len() - readiness.unwrap_or_default()
     }
 
     /// Returns the encoded changes that make `new` of this state.
@@ -159,6 +172,17 @@ impl fmt::Debug for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let entries = self.iter().map(|(key, value)| (key, String::from_utf8_lossy(value)));
         f.debug_map().entries(entries).finish()
+    }
+}
+
+impl Readiness {
+    /// The value of its key in a state.
+    pub(crate) fn value(self) -> Option<&'static [u8]> {
+        match self {
+            Self::Starting => Some(b"starting"),
+            Self::Ready => None,
+            Self::Draining => Some(b"draining"),
+        }
     }
 }
 
@@ -236,6 +260,8 @@ fn decode_entry<'a>(from: &mut &'a [u8]) -> Option<Entry<'a>> {
 
 pub(crate) const TAG_PREFIX: &str = "tag/";
 pub(crate) const READINESS_KEY: &str = "rumormill/readiness";
+/// The length of the entry of a readiness.
+const MAX_READINESS: usize = 3 + READINESS_KEY.len() + "draining".len();
 /// The length of the value of a key that a delta removes.
 const REMOVED: u16 = u16::MAX;
 

@@ -1,13 +1,18 @@
 //! Follows the members, and computes the owners of keys when they have settled.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::SeqCst},
+};
 
-use tokio::{sync::watch, time::Instant};
+use rumormill_transport_api::sync::RwLock;
+use tokio::{task::AbortHandle, time::Instant};
 
 use crate::{
     driver::{Driver, sleep_until_some},
     ownership::{Ownership, OwnershipChange},
     placement::Placement,
+    signal::Signal,
 };
 
 /// Which members are responsible for a key. It follows the members until its last clone is dropped.
@@ -31,28 +36,43 @@ use crate::{
 /// ```
 #[derive(Clone, Debug)]
 pub struct Owners {
-    current: watch::Receiver<Ownership>,
+    latest: Arc<Latest>,
     /// What [`changed`](Self::changed) has last returned.
     reported: Ownership,
+    _task: Arc<AbortOnDrop>,
 }
+
+#[derive(Debug)]
+struct Latest {
+    ownership: RwLock<Ownership>,
+    /// Whether the task has ended.
+    is_final: AtomicBool,
+    changed: Signal,
+}
+
+/// The task's side of [`Latest`], which ends all waits when it is dropped.
+struct Publisher(Arc<Latest>);
+
+#[derive(Debug)]
+struct AbortOnDrop(AbortHandle);
 
 impl Owners {
     pub(crate) fn start(driver: Arc<Driver>, placement: Placement) -> Self {
         let reported = Ownership::among(Vec::new(), &placement, driver.node);
-        let (sender, current) = watch::channel(reported.clone());
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = sender.closed() => (),
-                () = follow(&driver, &placement, &sender) => (),
-            }
+        let latest = Arc::new(Latest {
+            ownership: RwLock::new(reported.clone()),
+            is_final: AtomicBool::new(false),
+            changed: Signal::default(),
         });
-        Self { current, reported }
+        let publisher = Publisher(latest.clone());
+        let task =
+            driver.clone().spawn(async move { follow(&driver, &placement, publisher).await });
+        Self { latest, reported, _task: Arc::new(AbortOnDrop(task.abort_handle())) }
     }
 
     /// The present owners. Keep the result for many look-ups, or to use one view for all of them.
     pub fn current(&self) -> Ownership {
-        self.current.borrow().clone()
+        self.latest.ownership.read().clone()
     }
 
     /// Waits until the owners differ from what the last call has returned, or a candidate has restarted.
@@ -65,13 +85,40 @@ impl Owners {
 
     /// Waits until the owners satisfy `is_enough`, and returns them. Returns `None` if the node leaves
     /// first. Cancel-safe.
-    pub async fn wait_for(&self, is_enough: impl FnMut(&Ownership) -> bool) -> Option<Ownership> {
-        let mut current = self.current.clone();
-        current.wait_for(is_enough).await.ok().map(|ownership| ownership.clone())
+    pub async fn wait_for(
+        &self,
+        mut is_enough: impl FnMut(&Ownership) -> bool,
+    ) -> Option<Ownership> {
+        let check = || {
+            let is_final = self.latest.is_final.load(SeqCst);
+            let enough = Some(self.current()).filter(&mut is_enough);
+            (enough.is_some() || is_final).then_some(enough)
+        };
+        self.latest.changed.until(check).await
     }
 }
 
-async fn follow(driver: &Arc<Driver>, placement: &Placement, sender: &watch::Sender<Ownership>) {
+impl Publisher {
+    fn publish(&self, ownership: Ownership) {
+        *self.0.ownership.write() = ownership;
+        self.0.changed.notify();
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.0.is_final.store(true, SeqCst);
+        self.0.changed.notify();
+    }
+}
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+async fn follow(driver: &Arc<Driver>, placement: &Placement, publisher: Publisher) {
     if !driver.synced().await {
         return;
     }
@@ -84,8 +131,8 @@ async fn follow(driver: &Arc<Driver>, placement: &Placement, sender: &watch::Sen
             biased;
             () = sleep_until_some(due.map(|(settled, latest)| settled.min(latest))) => {
                 due = None;
-                if sender.borrow().candidates() != candidates {
-                    sender.send_replace(Ownership::among(candidates.clone(), placement, driver.node));
+                if publisher.0.ownership.read().candidates() != candidates {
+                    publisher.publish(Ownership::among(candidates.clone(), placement, driver.node));
                 }
             }
             view = views.changed() => {

@@ -23,7 +23,7 @@ use crate::{
     error::StateError,
     member_state::MemberState,
     replica::{repair::Repair, store::Store},
-    ring::Ring,
+    ring::{Hop, Ring},
     view::View,
     wire::{Head, Message, Version},
 };
@@ -59,6 +59,10 @@ pub(crate) struct Replica {
     /// The present state of this node, which may be ahead of what it has signed.
     local: MemberState,
     has_unsigned: bool,
+    /// The number of the version that this node has signed last.
+    number: u64,
+    /// How many pushes of its own state are open, by the number of the version with which they began.
+    own_pushes: BTreeMap<u64, usize>,
     signing_quota: RateUsage<Duration>,
     /// Whether the program reads states, so that members are asked for those that are missing.
     is_wanted: bool,
@@ -84,17 +88,23 @@ pub(crate) struct Call {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    Push {
-        origin: NodeId,
-        bound: NodeId,
-        is_delta: bool,
-    },
+    Push(Push),
     Sum,
     Versions,
     /// A fetch of the states that the other node has shown to have.
     Fetch,
     /// A fetch of a missing state from its member.
     Ask,
+}
+
+/// A push of the latest version of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Push {
+    pub(crate) origin: NodeId,
+    /// The number of the version for which the range was first served.
+    number: u64,
+    hop: Hop,
+    is_delta: bool,
 }
 
 impl Replica {
@@ -106,6 +116,8 @@ impl Replica {
             rng,
             local: MemberState::default(),
             has_unsigned: false,
+            number: 0,
+            own_pushes: BTreeMap::new(),
             signing_quota: RateUsage::default(),
             is_wanted: false,
             view: View::default(),
@@ -132,6 +144,28 @@ impl Replica {
         self.missing.values().all(|failures| *failures >= repair::MAX_FAILED_ASKS)
     }
 
+    /// Whether a live member has no state in the view, and none is expected soon.
+    pub(crate) fn has_given_up_on(&self, node: NodeId) -> bool {
+        let is_stateless = self.view.get(node).is_some_and(|member| member.state.is_none());
+        let failures = self.missing.get(&node);
+        is_stateless && failures.is_none_or(|failures| *failures >= repair::MAX_FAILED_ASKS)
+    }
+
+    /// Returns the number of the version that has the present state of this node, if it is signed.
+    pub(crate) fn signed_number(&self) -> Option<u64> {
+        (!self.has_unsigned).then_some(self.number)
+    }
+
+    /// The number of the version that this node has signed last.
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Whether the pushes of this node's versions up to `number` have ended.
+    pub(crate) fn has_pushed(&self, number: u64) -> bool {
+        self.own_pushes.range(..=number).next().is_none()
+    }
+
     pub(crate) fn stats(&self) -> Stats {
         Stats { bytes: self.store.bytes(), skipped: self.store.skipped(), ..self.stats }
     }
@@ -144,10 +178,10 @@ impl Replica {
         self.stats.overflowed += 1;
     }
 
-    /// Returns a random item, by the seed of the node.
+    /// The source of random choices, which has the seed of the node.
     #[cfg(feature = "typed")]
-    pub(crate) fn choose<T: Copy>(&mut self, items: &[T]) -> Option<T> {
-        rand::seq::IndexedRandom::choose(items, &mut self.rng).copied()
+    pub(crate) fn rng(&mut self) -> &mut StdRng {
+        &mut self.rng
     }
 
     /// Returns whether the view, or what is missing from it, has changed since the last call.
@@ -224,13 +258,7 @@ impl Replica {
     /// Handles the reply to a call, or its failure.
     pub(crate) fn on_reply(&mut self, now: Duration, call: Call, reply: Option<Message>) {
         match (call.step, reply) {
-            (Step::Push { .. }, Some(Message::Done)) => (),
-            (Step::Push { origin, bound, is_delta: true }, Some(Message::Behind)) => {
-                self.push_whole(origin, call.to, bound);
-            }
-            (Step::Push { origin, bound, .. }, _) => {
-                self.push_to_substitute(origin, call.to, bound)
-            }
+            (Step::Push(push), reply) => self.on_pushed(push, reply.as_ref()),
             (Step::Sum, Some(Message::Ranges(sums))) => self.on_ranges(now, call.to, &sums),
             (_, Some(Message::States { has_more, states })) => {
                 self.on_states(now, call, has_more, states);
@@ -247,12 +275,13 @@ impl Replica {
         }
         self.has_unsigned = false;
         self.stats.signed += 1;
-        let version = Version { epoch, number: self.stats.signed };
-        let mut head = Head::unsigned(self.own, version, &self.local);
+        let (version, state) = Version { epoch, number: self.number }.next(&self.local);
+        self.number = version.number;
+        let mut head = Head::unsigned(self.own, version, &state);
         head.signature = (self.sign)(&head.digest(&self.cluster));
         let previous = self.store.state(self.own);
-        let delta = previous.map(|previous| Bytes::from(previous.delta_to(&self.local)));
-        self.keep(now, head, self.local.clone(), delta);
+        let delta = previous.map(|previous| Bytes::from(previous.delta_to(&state)));
+        self.keep(now, head, state, delta);
         self.push_to_children(self.own, self.own);
     }
 

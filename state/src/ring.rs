@@ -1,4 +1,5 @@
-//! The tree over which a change reaches all members. Pure.
+//! How a change of a state or of a shared value reaches all members: who is next, when to give up, and what
+//! was passed on already. Pure.
 //!
 //! The members are a ring in the order of their ids. A node sends a change to the members 1, 2, 3, 4, 8,
 //! 12, 16, 32 … places after it, and each of them is responsible for the members up to the next one, its
@@ -9,12 +10,27 @@ use std::iter;
 
 use rumormill_transport_api::NodeId;
 
+use crate::view::{Member, View};
+
 /// The other members, in the order in which they follow this node.
 #[derive(Debug)]
 pub(crate) struct Ring {
     own: NodeId,
     members: Vec<NodeId>,
 }
+
+/// A push to one member, which passes it on to the members before `bound`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hop {
+    pub(crate) to: NodeId,
+    pub(crate) bound: NodeId,
+    /// How many members of the range have failed to take the push.
+    takeovers: u8,
+}
+
+/// The widest bound up to which one change was passed on, and how often that was done.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Forwarded(Option<(NodeId, u8)>);
 
 impl Ring {
     /// `members` are the other members, by id.
@@ -45,20 +61,82 @@ impl Ring {
         children.iter().copied().zip(bounds).collect()
     }
 
+    /// Returns the pushes that pass a change on to the members before `bound`. A suspected child gets the
+    /// change, too, but the next member serves its range.
+    pub(crate) fn hops(&self, bound: NodeId, view: &View) -> Vec<Hop> {
+        let hop = |to, bound| Hop { to, bound, takeovers: 0 };
+        let mut hops = Vec::new();
+        for (child, bound) in self.children(bound) {
+            let is_suspected = view.get(child).is_some_and(Member::is_suspected);
+            match self.substitute(child, bound).filter(|_| is_suspected) {
+                Some(next) => hops.extend([hop(child, next), hop(next, bound)]),
+                None => hops.push(hop(child, bound)),
+            }
+        }
+        hops
+    }
+
+    /// Returns the push that replaces a failed one; `None` if the rest of its range is left to repair.
+    pub(crate) fn takeover(&self, failed: Hop) -> Option<Hop> {
+        let to = self.substitute(failed.to, failed.bound)?;
+        let takeovers = failed.takeovers + 1;
+        (takeovers <= MAX_TAKEOVERS).then_some(Hop { to, bound: failed.bound, takeovers })
+    }
+
     /// Returns the member that takes over the range of `child`.
-    pub(crate) fn substitute(&self, child: NodeId, bound: NodeId) -> Option<NodeId> {
+    fn substitute(&self, child: NodeId, bound: NodeId) -> Option<NodeId> {
         let next = self.members.partition_point(|member| !self.is_before(child, *member));
         self.members.get(next).copied().filter(|member| self.is_before(*member, bound))
     }
 
-    pub(crate) fn is_before(&self, a: NodeId, b: NodeId) -> bool {
+    fn is_before(&self, a: NodeId, b: NodeId) -> bool {
         (a <= self.own, a) < (b <= self.own, b)
     }
 }
 
+impl Forwarded {
+    /// Returns whether a copy of the change has to be passed on up to `bound`, and notes that it is. Bounds
+    /// are not signed, so a wider one is served once more, and a replay causes nothing beyond that.
+    pub(crate) fn admit(&mut self, ring: &Ring, bound: NodeId) -> bool {
+        let count = match self.0 {
+            None => 1,
+            Some((widest, count)) if count < MAX_FORWARDS && ring.is_before(widest, bound) => {
+                count + 1
+            }
+            Some(_) => return false,
+        };
+        self.0 = Some((bound, count));
+        true
+    }
+}
+
+/// How many further members of a range are tried. If they fail too, the sender is probably at fault.
+const MAX_TAKEOVERS: u8 = 6;
+/// How often a node passes one change on.
+const MAX_FORWARDS: u8 = 2;
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn ring() -> Ring {
+        Ring::new(NodeId([0; 32]), (1..64).map(|byte| NodeId([byte; 32])))
+    }
+
+    #[test]
+    fn few_members_take_over_a_range() {
+        let ring = ring();
+        let last = ring.hops(NodeId([0; 32]), &View::default()).pop();
+        let tried = iter::successors(last, |hop| ring.takeover(*hop));
+        assert!(tried.map(|hop| hop.to.0[0]).eq(48..=54));
+    }
+
+    #[test]
+    fn a_change_is_passed_on_again_only_once_and_for_a_wider_range() {
+        let mut forwarded = Forwarded::default();
+        let admitted = [8, 8, 4, 16, 32].map(|byte| forwarded.admit(&ring(), NodeId([byte; 32])));
+        assert_eq!(admitted, [true, false, false, true, false]);
+    }
 
     #[test]
     fn each_member_gets_one_copy_within_few_hops() {

@@ -2,17 +2,24 @@
 
 mod holder;
 
-use std::{fmt, future::pending, sync::Arc};
+mod backlog;
+mod holders;
+mod journal;
+mod value;
+mod wire;
+
+use std::{fmt, sync::Arc};
 
 use rumormill_protocol::ServeError;
-use rumormill_transport_api::excerpt;
+use rumormill_transport_api::{NodeId, excerpt};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{sync::watch, task::AbortHandle};
+use tokio::sync::watch;
 
 use self::holder::Holder;
+pub use self::wire::recode_shared;
 use crate::driver::Driver;
 
-/// The longest encoding of a shared value, in bytes.
+/// The longest encoding to which [`Shared::merge`] lets a value grow, in bytes.
 pub const MAX_SHARED: usize = 16 << 20;
 
 /// A value that members change independently of each other, and that converges by merging.
@@ -39,14 +46,16 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
     ///
     /// The result must not depend on the order or the grouping of merges, and merging a value twice, or
     /// the default, must change nothing. It must not block, or use the [`Shared`] that it is called for.
+    /// If it panics for a change of another member, the panic is logged and the change is tried again later.
     fn merge(&mut self, other: Self) -> bool;
 }
 
 /// This node's copy of a value that all members write. Cheap to clone.
 ///
-/// A change goes to all members that hold the value. The whole value is exchanged with one of them when
-/// this node joins, and whenever their hashes differ, as after a lost change or a partition. It lives in
-/// memory for as long as any member holds it. This node holds it until the last clone is dropped.
+/// A change goes once to each member that holds the value, and a lost one is sent again. The whole value
+/// is sent to a joiner, and to a holder that has missed more than the others still keep. It lives in
+/// memory for as long as any member holds it. This node holds it until the last clone is dropped, and then
+/// still delivers the changes that it has accepted, as it does when it leaves.
 ///
 /// Each member is trusted with the value: changes are not signed.
 pub struct Shared<T: Merge>(Arc<Held<T>>);
@@ -64,6 +73,16 @@ pub enum SharedError {
         /// The name.
         name: Box<str>,
     },
+    /// The value of another holder cannot be used: it has another type, has outgrown its limit, or makes
+    /// [`Merge::merge`] panic. This node goes on with what it has.
+    #[error(
+        "the shared value of {node} cannot be merged; give a changed type a new name, and look for a \
+         panic or a full value in the logs of both nodes"
+    )]
+    Incompatible {
+        /// The holder.
+        node: NodeId,
+    },
     /// The name is not allowed.
     #[error(
         "'{name}' is no name of a shared value; write 1 to {MAX_NAME} ASCII characters without spaces, \
@@ -73,18 +92,31 @@ pub enum SharedError {
         /// The name, shortened and escaped.
         name: Box<str>,
     },
+    /// Live holders have not sent the value for a minute. This node goes on with what it has.
+    #[error("{node} holds the shared value but does not send it; check the connection to it")]
+    NoReply {
+        /// The holder that was asked last.
+        node: NodeId,
+    },
     /// The state of this node has no room for the key that says that it holds the value.
     #[error(transparent)]
     State(#[from] crate::error::StateError),
+    /// The change would make the value grow beyond [`MAX_SHARED`].
+    #[error(
+        "the shared value would take {len} bytes, and {MAX_SHARED} are the limit; remove entries, or split it"
+    )]
+    TooLarge {
+        /// The length that its encoding would have.
+        len: usize,
+    },
     /// The change is longer than [`MAX_SHARED`], or postcard cannot encode its type.
     #[error("the change cannot be encoded by postcard in {MAX_SHARED} bytes")]
     Unencodable,
 }
 
-/// Ends the holder when the last handle is dropped.
+/// Releases the holder when the last handle is dropped.
 struct Held<T: Merge> {
     holder: Arc<Holder<T>>,
-    task: AbortHandle,
 }
 
 impl<T: Merge> Shared<T> {
@@ -94,11 +126,11 @@ impl<T: Merge> Shared<T> {
         {
             return Err(SharedError::InvalidName { name: excerpt(name).into() });
         }
-        let (holder, task) = Holder::start(driver, name).map_err(|error| match error {
+        let holder = Holder::start(driver, name).map_err(|error| match error {
             ServeError::Closed => SharedError::Closed,
             _ => SharedError::Duplicate { name: name.into() },
         })?;
-        let held = Held { holder, task };
+        let held = Held { holder };
         held.holder.announce(true)?;
         Ok(Self(Arc::new(held)))
     }
@@ -107,27 +139,36 @@ impl<T: Merge> Shared<T> {
     /// is new. Never waits: changes that cannot be sent at once are merged with each other.
     ///
     /// # Errors
-    /// [`SharedError::Closed`] and [`SharedError::Unencodable`].
+    /// [`SharedError::Closed`], [`SharedError::TooLarge`] and [`SharedError::Unencodable`]. A full value
+    /// still takes the changes that do not make it longer.
     pub fn merge(&self, change: T) -> Result<(), SharedError> {
         self.0.holder.merge_local(change)
     }
 
     /// Reads the present value. Changes wait meanwhile, so `read` must not make one.
     pub fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
-        read(&self.0.holder.value.borrow())
+        read(&self.0.holder.current.borrow())
     }
 
     /// Returns a receiver of the value, which can wait for its changes.
     pub fn subscribe(&self) -> watch::Receiver<T> {
-        self.0.holder.value.subscribe()
+        self.0.holder.current.subscribe()
     }
 
     /// Waits until this node has joined, and has merged the value of a member that is synced itself, or of
-    /// all members that hold it. Never returns if the node leaves before that. Cancel-safe.
+    /// all members that hold it. It also returns if that fails, which
+    /// [`try_synced`](Self::try_synced) reports. Cancel-safe.
     pub async fn synced(&self) {
-        if self.0.holder.is_synced.subscribe().wait_for(|is_synced| *is_synced).await.is_err() {
-            pending().await
-        }
+        self.try_synced().await.unwrap_or_default();
+    }
+
+    /// Waits like [`synced`](Self::synced), and returns whether this node has got the value. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`SharedError::Closed`], [`SharedError::Incompatible`] and [`SharedError::NoReply`]. After the last
+    /// two the node keeps trying, so a later call may succeed.
+    pub async fn try_synced(&self) -> Result<(), SharedError> {
+        self.0.holder.synced().await
     }
 }
 
@@ -145,8 +186,7 @@ impl<T: Merge> fmt::Debug for Shared<T> {
 
 impl<T: Merge> Drop for Held<T> {
     fn drop(&mut self) {
-        self.task.abort();
-        self.holder.stop();
+        self.holder.release();
     }
 }
 

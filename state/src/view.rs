@@ -157,6 +157,10 @@ impl Member {
         }
     }
 
+    pub(crate) fn is_suspected(&self) -> bool {
+        self.info.standing == MemberStatus::Suspected
+    }
+
     /// Whether a program would see a difference. The number of the record is none.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
         let a = &self.info;

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::NodeId;
 
-use crate::member_state::{MAX_STATE, MemberState};
+use crate::member_state::{MAX_STATE, MemberState, Readiness};
 
 /// A request, or the reply to one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +51,34 @@ pub(crate) enum Contents {
     Whole(Bytes),
     /// The changes since the previous version.
     Delta(Bytes),
+}
+
+impl Version {
+    /// Returns the next version, and the state to sign with it.
+    ///
+    /// Nodes of 0.3 refuse a state beyond [`MAX_STATE`]. So a readiness that does not fit is in the number,
+    /// which they only compare.
+    pub(crate) fn next(self, state: &MemberState) -> (Self, MemberState) {
+        let fits = state.encoded().len() <= MAX_STATE;
+        if fits && self.number & HAS_READINESS == 0 {
+            return (Self { number: self.number + 1, ..self }, state.clone());
+        }
+        let number = (self.number | HAS_READINESS | READINESS_BITS) + 1;
+        if fits {
+            return (Self { number, ..self }, state.clone());
+        }
+        let bits = if state.readiness() == Readiness::Draining { DRAINING } else { STARTING };
+        (Self { number: number | bits, ..self }, state.with_readiness(Readiness::Ready))
+    }
+
+    /// Returns the state that the member had when it signed `signed` with this version.
+    pub(crate) fn restore(self, signed: &MemberState) -> MemberState {
+        match self.number & READINESS_BITS {
+            bits if bits == 0 || self.number & HAS_READINESS == 0 => signed.clone(),
+            DRAINING => signed.with_readiness(Readiness::Draining),
+            _ => signed.with_readiness(Readiness::Starting),
+        }
+    }
 }
 
 impl Head {
@@ -209,7 +237,11 @@ fn decode_state(from: &mut Bytes) -> Option<(Head, Bytes)> {
 }
 
 /// Decodes items up to the end, or until there are `max` of them.
-fn list<T>(from: &mut Bytes, max: usize, item: fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
+pub(crate) fn list<T>(
+    from: &mut Bytes,
+    max: usize,
+    item: fn(&mut Bytes) -> Option<T>,
+) -> Option<Vec<T>> {
     let mut items = Vec::new();
     while !from.is_empty() && items.len() < max {
         items.push(item(from)?);
@@ -217,7 +249,7 @@ fn list<T>(from: &mut Bytes, max: usize, item: fn(&mut Bytes) -> Option<T>) -> O
     Some(items)
 }
 
-fn array<const N: usize>(from: &mut Bytes) -> Option<[u8; N]> {
+pub(crate) fn array<const N: usize>(from: &mut Bytes) -> Option<[u8; N]> {
     let mut array = [0; N];
     from.try_copy_to_slice(&mut array).ok().map(|()| array)
 }
@@ -229,6 +261,11 @@ pub(crate) const RANGES: usize = 64;
 pub(crate) const MAX_STATES: usize = 128;
 /// The versions in one message. A node that has more compares its ranges in several rounds.
 pub(crate) const MAX_VERSIONS: usize = 4096;
+/// The bit of a version's number which says that its lowest bits are a readiness.
+const HAS_READINESS: u64 = 1 << 63;
+const READINESS_BITS: u64 = 3;
+const STARTING: u64 = 1;
+const DRAINING: u64 = 2;
 
 #[cfg(test)]
 mod tests {

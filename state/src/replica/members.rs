@@ -102,7 +102,7 @@ impl Replica {
         let is_remote = self.view.get(node).is_some_and(|member| member.kind == MemberKind::Remote);
         let is_missing = is_remote && entry.is_none_or(|entry| entry.held == Held::Dropped);
         if let Some(entry) = entry.filter(|_| node != self.own) {
-            self.show(node, entry.state().cloned());
+            self.show(node, entry.state().map(|state| entry.head.version.restore(state)));
         }
         if !is_missing {
             self.has_view_changed |= self.missing.remove(&node).is_some();
@@ -120,7 +120,7 @@ impl Replica {
             // The head of this node has to have the epoch of its record.
             self.has_unsigned |= node == self.own && self.store.get(node).is_some();
             if self.view.get(node).is_none() && self.view.departed(node).is_none() {
-                self.store.remove(node);
+                self.store.forget(now, node);
             }
             self.reconcile(now, node);
         }

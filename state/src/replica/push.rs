@@ -1,14 +1,13 @@
 //! Takes new versions, and passes them on over the tree. Only what was verified is passed on.
 
-use std::{cmp::Ordering, time::Duration};
+use std::{cmp::Ordering, collections::btree_map::Entry, time::Duration};
 
 use bytes::Bytes;
-use rumormill_gossip::MemberStatus;
 use rumormill_transport_api::NodeId;
 
 use crate::{
     member_state::{MemberState, decode_entries},
-    replica::{ACCEPTED_RATE, Call, Replica, Step, members::Relation, store::Held},
+    replica::{ACCEPTED_RATE, Call, Push, Replica, Step, members::Relation, store::Held},
     wire::{Contents, Head, Message},
 };
 
@@ -79,64 +78,61 @@ impl Replica {
     }
 
     pub(super) fn push_to_children(&mut self, origin: NodeId, bound: NodeId) {
-        for (child, bound) in self.ring.children(bound) {
-            let is_suspected = self.view.get(child).map(|member| member.info.standing)
-                == Some(MemberStatus::Suspected);
-            match self.ring.substitute(child, bound).filter(|_| is_suspected) {
-                Some(substitute) => {
-                    self.push(origin, child, substitute);
-                    self.push(origin, substitute, bound);
+        let Some(number) = self.store.get(origin).map(|entry| entry.head.version.number) else {
+            return;
+        };
+        for hop in self.ring.hops(bound, &self.view) {
+            self.send_push(Push { origin, number, hop, is_delta: true });
+        }
+    }
+
+    /// Sends the whole state to a member that is behind, and lets the next member of the range take over
+    /// from one that has declined or has not replied.
+    pub(super) fn on_pushed(&mut self, push: Push, reply: Option<&Message>) {
+        if push.origin == self.own
+            && let Entry::Occupied(mut open) = self.own_pushes.entry(push.number)
+        {
+            *open.get_mut() -= 1;
+            if *open.get() == 0 {
+                open.remove();
+            }
+        }
+        match reply {
+            Some(Message::Done) => (),
+            Some(Message::Behind) if push.is_delta => {
+                self.send_push(Push { is_delta: false, ..push })
+            }
+            _ => {
+                if let Some(hop) = self.ring.takeover(push.hop) {
+                    self.send_push(Push { hop, is_delta: true, ..push });
                 }
-                None => self.push(origin, child, bound),
             }
         }
     }
 
-    /// Lets the next member of a range take over from one that has not replied.
-    pub(super) fn push_to_substitute(&mut self, origin: NodeId, child: NodeId, bound: NodeId) {
-        if let Some(substitute) = self.ring.substitute(child, bound) {
-            self.push(origin, substitute, bound);
+    /// Sends the latest version, as a delta if the push allows that and there is one.
+    fn send_push(&mut self, push: Push) {
+        let Some(entry) = self.store.get(push.origin) else { return };
+        let contents = match (entry.delta.clone().filter(|_| push.is_delta), entry.state()) {
+            (Some(delta), _) => Contents::Delta(delta),
+            (None, Some(state)) => Contents::Whole(Bytes::copy_from_slice(state.encoded())),
+            (None, None) => return,
+        };
+        if push.origin == self.own {
+            *self.own_pushes.entry(push.number).or_default() += 1;
         }
+        let step = Step::Push(Push { is_delta: matches!(contents, Contents::Delta(_)), ..push });
+        let message = Message::Push { bound: push.hop.bound, head: entry.head.clone(), contents };
+        self.calls.push((Call { to: push.hop.to, step }, message));
     }
 
-    pub(super) fn push_whole(&mut self, origin: NodeId, to: NodeId, bound: NodeId) {
-        if let Some(state) = self.store.state(origin) {
-            self.send_push(
-                origin,
-                to,
-                bound,
-                Contents::Whole(Bytes::copy_from_slice(state.encoded())),
-            );
-        }
-    }
-
-    fn push(&mut self, origin: NodeId, to: NodeId, bound: NodeId) {
-        match self.store.get(origin).and_then(|entry| entry.delta.clone()) {
-            Some(delta) => self.send_push(origin, to, bound, Contents::Delta(delta)),
-            None => self.push_whole(origin, to, bound),
-        }
-    }
-
-    fn send_push(&mut self, origin: NodeId, to: NodeId, bound: NodeId, contents: Contents) {
-        let Some(head) = self.store.get(origin).map(|entry| entry.head.clone()) else { return };
-        let step = Step::Push { origin, bound, is_delta: matches!(contents, Contents::Delta(_)) };
-        self.calls.push((Call { to, step }, Message::Push { bound, head, contents }));
-    }
-
-    /// Passes the known version on, even if repair has brought it first. Bounds are not signed, so a
-    /// wider one is served once more, and a replay causes nothing beyond that.
+    /// Passes the known version on, even if repair has brought it first.
     fn forward(&mut self, origin: NodeId, bound: NodeId) -> Message {
         let entry = self.store.get_mut(origin).filter(|entry| entry.state().is_some());
         let Some(entry) = entry else { return Message::Declined };
-        let count = match entry.forwarded {
-            None => 1,
-            Some((widest, count)) if count < MAX_FORWARDS && self.ring.is_before(widest, bound) => {
-                count + 1
-            }
-            Some(_) => return Message::Done,
-        };
-        entry.forwarded = Some((bound, count));
-        self.push_to_children(origin, bound);
+        if entry.forwarded.admit(&self.ring, bound) {
+            self.push_to_children(origin, bound);
+        }
         Message::Done
     }
 
@@ -144,7 +140,8 @@ impl Replica {
     fn check_version(&mut self, head: &Head) -> Result<(), Refusal> {
         let relation = self.relation(head);
         let known = self.store.get(head.node);
-        if head.node == self.own || relation == Relation::Obsolete {
+        let is_outdated = self.store.is_before_forgotten(head.node, head.version);
+        if head.node == self.own || relation == Relation::Obsolete || is_outdated {
             return Err(Refusal::Unwanted);
         }
         match known.map(|known| (head.version.cmp(&known.head.version), &known.held)) {
@@ -162,6 +159,3 @@ impl Replica {
         self.store.state(node)?.changed(&decode_entries(delta)?).ok()
     }
 }
-
-/// How often a node passes one version on.
-const MAX_FORWARDS: u8 = 2;

@@ -168,7 +168,7 @@ impl Replica {
                 let pause = self.count_failed_ask(call.to);
                 self.repair.next_asks = self.repair.next_asks.max(Some(now + pause));
             }
-            Step::Push { .. } => (),
+            Step::Push(_) => (),
         }
     }
 
@@ -234,7 +234,7 @@ impl Replica {
             version > known.head.version
                 || (version == known.head.version && known.held == Held::Dropped)
         });
-        node != self.own && is_live && is_newer
+        node != self.own && is_live && is_newer && !self.store.is_before_forgotten(node, version)
     }
 
     /// Returns the states of these members, as far as they are held and fit one message.

@@ -8,12 +8,16 @@ use tracing::warn;
 
 use crate::{
     member_state::MemberState,
-    wire::{Head, RANGES, range_of},
+    ring::Forwarded,
+    wire::{Head, RANGES, Version, range_of},
 };
 
 #[derive(Debug)]
 pub(super) struct Store {
     entries: BTreeMap<NodeId, Box<Entry>>,
+    /// The last version of each member that is no longer listed, and since when. It may return in the same
+    /// start, while other members still have an older version.
+    forgotten: BTreeMap<NodeId, (Version, Duration)>,
     bytes: usize,
     max_bytes: usize,
     next_expiry: Option<Duration>,
@@ -28,8 +32,7 @@ pub(super) struct Entry {
     pub(super) delta: Option<Bytes>,
     /// Whether its member is live in the epoch of the head. Other entries are neither shown nor offered.
     pub(super) is_current: bool,
-    /// The widest bound up to which this version was passed on, and how often that was done.
-    pub(super) forwarded: Option<(NodeId, u8)>,
+    pub(super) forwarded: Forwarded,
     pub(super) quota: RateUsage<Duration>,
     expiry: Option<Duration>,
     fingerprint: u64,
@@ -48,6 +51,7 @@ impl Store {
     pub(super) fn new(max_bytes: usize) -> Self {
         Self {
             entries: BTreeMap::new(),
+            forgotten: BTreeMap::new(),
             bytes: 0,
             max_bytes,
             next_expiry: None,
@@ -120,7 +124,7 @@ impl Store {
             held: Held::State(state),
             delta: delta.filter(|delta| delta.len() < len.min(MAX_DELTA)),
             is_current: true,
-            forwarded: None,
+            forwarded: Forwarded::default(),
             quota,
             expiry: None,
             fingerprint,
@@ -132,6 +136,24 @@ impl Store {
 
     pub(super) fn remove(&mut self, node: NodeId) {
         self.bytes -= self.entries.remove(&node).map_or(0, |entry| entry.len());
+    }
+
+    /// Removes the entry of a member that is no longer listed, and keeps its version.
+    pub(super) fn forget(&mut self, now: Duration, node: NodeId) {
+        let Some(version) = self.get(node).map(|entry| entry.head.version) else { return };
+        self.remove(node);
+        self.forgotten.insert(node, (version, now));
+        if self.forgotten.len() > MAX_FORGOTTEN
+            && let Some((&oldest, _)) = self.forgotten.iter().min_by_key(|(_, (_, since))| *since)
+        {
+            self.forgotten.remove(&oldest);
+        }
+    }
+
+    /// Whether this node had a later version of that start before it forgot the member.
+    pub(super) fn is_before_forgotten(&self, node: NodeId, version: Version) -> bool {
+        let last = self.forgotten.get(&node);
+        last.is_some_and(|(last, _)| last.epoch == version.epoch && version < *last)
     }
 
     /// Marks an entry as current, or hides it and sets when it expires.
@@ -212,5 +234,7 @@ impl Entry {
 
 /// Hidden entries, beyond which versions of members that are not known yet are dropped and counted.
 const MAX_EARLY: usize = 1024;
+/// The versions of forgotten members that are kept. Beyond that, the oldest is dropped.
+const MAX_FORGOTTEN: usize = 16_384;
 /// The length from which a change is pushed as the whole state.
 const MAX_DELTA: usize = 4096;

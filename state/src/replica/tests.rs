@@ -11,7 +11,7 @@ use rumormill_transport_api::NodeId;
 use super::{Call, Replica, store::Store};
 use crate::{
     edit::Edit,
-    member_state::{MAX_STATE, MemberState},
+    member_state::{MAX_STATE, MemberState, Readiness},
     wire::{Contents, Head, Message, PURPOSE, Version},
 };
 
@@ -315,6 +315,47 @@ fn a_deleted_key_never_returns() {
     assert_eq!(network.state(2, 0), None);
     network.run(10 * SECOND);
     assert!(network.agrees());
+}
+
+#[test]
+fn a_deleted_key_does_not_return_with_a_forgotten_member() {
+    let mut network = Network::new(1, 3);
+    network.set(0, "deleted", "1");
+    network.run(SECOND);
+    let replay = network.push_of(0);
+    network.update(0, Edit::default().remove("deleted").set("kept", "1"));
+    network.run(SECOND);
+
+    network.detect_at(2, |other| other != 0);
+    network.request(2, 1, replay.clone());
+    network.detect();
+    network.request(2, 1, replay);
+    assert_eq!(network.state(2, 0), None);
+    network.run(10 * SECOND);
+    assert!(network.agrees());
+}
+
+#[test]
+fn a_full_state_changes_its_readiness_within_the_limit_of_the_wire() {
+    let mut network = Network::new(1, 3);
+    network.set(0, "key", vec![0; MAX_STATE - 6]);
+    for readiness in
+        [Readiness::Draining, Readiness::Ready, Readiness::Starting, Readiness::Draining]
+    {
+        network.update(0, Edit::default().set_readiness(readiness));
+        network.run(SECOND);
+        assert!(network.agrees());
+        assert_eq!(network.state(2, 0).unwrap().readiness(), readiness);
+    }
+    assert!(network.nodes[0].update(Edit::default().set("a", "")).is_err());
+    network.restart(2);
+    network.run(SECOND);
+    assert!(network.agrees());
+
+    network.set(0, "key", "short");
+    network.run(SECOND);
+    let signed = network.nodes[2].store.state(network.id(0)).unwrap();
+    assert!(network.agrees() && signed.readiness() == Readiness::Draining, "as 0.3 reads it");
 }
 
 #[test]

@@ -1,72 +1,116 @@
-//! Spreads the changes of one shared value, and repairs it.
+//! Holds one shared value: its task, and the replies to other holders.
 //!
-//! A member that holds a value has a key for it in its state. The holders are a ring, over whose tree
-//! changes are pushed. docs/reference/wire.md specifies the requests.
+//! `push.rs` spreads changes over the tree of the holders, and `repair.rs` brings what that has missed.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+mod push;
+mod repair;
 
-use bytes::Bytes;
-use rumormill_protocol::ServeError;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::{Buf, Bytes};
+use rand::RngExt;
+use rumormill_protocol::{ErrorKind, ServeError};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{
     sync::{Notify, mpsc, watch},
-    task::{AbortHandle, JoinSet},
-    time::{Instant, sleep_until},
+    task::JoinHandle,
+    time::timeout,
 };
 use tracing::{debug, warn};
 
-use super::{MAX_SHARED, Merge, SharedError};
+use self::push::{Forward, MAX_FORWARDS};
+use super::{
+    MAX_SHARED, Merge, SharedError,
+    backlog::{Backlog, Pending},
+    holders::{HAS_JOURNAL, Holders},
+    journal::{Change, ChangeId, Journal, Summary},
+    value::{Fault, MAX_MERGED, Value},
+    wire::{DIFFERS, Message, SYNCED, Status},
+};
 use crate::{
-    driver::Driver, edit::Edit, error::StateError, exchange::Exchange, ring::Ring, view::View,
+    driver::{Driver, Flush},
+    edit::Edit,
+    error::StateError,
+    exchange::{Exchange, MAX_SHORT},
+    signal::Signal,
 };
 
-/// One node's copy of a value.
+/// What the handles of a value, its task and its handlers share.
 pub(super) struct Holder<T> {
-    pub(super) value: watch::Sender<T>,
-    pub(super) is_synced: watch::Sender<bool>,
+    pub(super) current: watch::Sender<T>,
     driver: Arc<Driver>,
     exchange: Exchange,
-    /// The changes of this node that are not sent yet, merged.
-    unsent: Mutex<Option<T>>,
+    /// The program's code runs under this lock, and may use the driver.
+    value: Mutex<Value<T>>,
+    /// Stands for the unsent changes of the value. It is locked after the value.
+    unsent: Mutex<Option<Pending>>,
+    backlog: Arc<Backlog>,
+    forwards: mpsc::Sender<Forward>,
+    /// The offered changes that this node has asked for, and when.
+    expected: Mutex<BTreeMap<ChangeId, Duration>>,
+    /// Each open pull or fetch has a clone of this.
+    pulls: Arc<()>,
+    /// The result of the first sync, once that has ended.
+    sync: Mutex<Option<Result<(), SharedError>>>,
+    sync_ended: Signal,
     has_unsent: Notify,
-    /// Changes of others that this node passes on, each with its bound.
-    forwards: mpsc::Sender<(NodeId, Bytes)>,
-    has_warned: Mutex<bool>,
+    has_changed: Notify,
+    is_released: Notify,
+    logged: Mutex<BTreeSet<Fault>>,
+}
+
+/// Why a request to another holder has not done its job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Failure {
+    /// It serves as many transfers as it may.
+    Busy,
+    NoReply,
+    /// One of the two holders cannot use the value of the other, or cannot send its own.
+    Refused,
 }
 
 impl<T: Merge> Holder<T> {
-    pub(super) fn start(
-        driver: Arc<Driver>,
-        name: &str,
-    ) -> Result<(Arc<Self>, AbortHandle), ServeError> {
-        let exchange = Exchange {
-            calls: format!("rumormill/shared/{name}").into(),
-            streams: format!("rumormill/shared-long/{name}").into(),
-            max_len: MAX_SHARED + 33,
-        };
+    /// Serves the value, and starts its task, which ends after [`release`](Self::release).
+    pub(super) fn start(driver: Arc<Driver>, name: &str) -> Result<Arc<Self>, ServeError> {
+        let calls = format!("rumormill/shared/{name}");
+        let streams = format!("rumormill/shared-long/{name}");
+        let current = watch::Sender::default();
+        let journal = Journal::new(new_source(&driver));
         let (forwards, forwarded) = mpsc::channel(MAX_FORWARDS);
         let holder = Arc::new(Self {
-            value: watch::Sender::default(),
-            is_synced: watch::Sender::new(false),
+            value: Mutex::new(Value::new(driver.now(), current.clone(), journal)),
+            current,
             driver,
-            exchange,
-            unsent: Mutex::new(None),
-            has_unsent: Notify::new(),
+            exchange: Exchange::new(&calls, &streams, MAX_MESSAGE),
+            unsent: Mutex::default(),
+            backlog: Arc::default(),
             forwards,
-            has_warned: Mutex::new(false),
+            expected: Mutex::default(),
+            pulls: Arc::default(),
+            sync: Mutex::default(),
+            sync_ended: Signal::default(),
+            has_unsent: Notify::new(),
+            has_changed: Notify::new(),
+            is_released: Notify::new(),
+            logged: Mutex::default(),
         });
         let weak = Arc::downgrade(&holder);
-        let handler = move |_, request| weak.upgrade()?.on_request(&request);
+        holder.driver.register(weak.clone());
+        let handler = move |_, request| weak.upgrade()?.on_request(request);
         holder.exchange.serve(&holder.driver.protocols, handler)?;
         let running = holder.clone();
-        let task = tokio::spawn(async move {
+        holder.driver.spawn(async move {
             tokio::select! {
                 biased;
                 () = running.spread(forwarded) => (),
-                _ = running.repair() => (),
+                () = running.hold() => (),
             }
         });
-        Ok((holder, task.abort_handle()))
+        Ok(holder)
     }
 
     /// The key in the states of the holders, which is also the name of the protocol.
@@ -76,221 +120,236 @@ impl<T: Merge> Holder<T> {
 
     pub(super) fn announce(&self, is_held: bool) -> Result<(), StateError> {
         let mut edit = Edit::default();
-        edit.put_reserved(self.key(), is_held.then(Vec::new));
+        edit.put_reserved(self.key(), is_held.then(|| HAS_JOURNAL.to_vec()));
         self.driver.with(|replica, _| replica.update(&edit))
     }
 
-    pub(super) fn stop(&self) {
+    /// Frees the name at once. The task still delivers the changes that it has accepted.
+    pub(super) fn release(&self) {
         self.announce(false).expect("invariant: a state without a key is no larger");
         self.driver.protocols.stop_serving(&self.exchange.streams);
         self.driver.protocols.stop_serving(&self.exchange.calls);
+        self.is_released.notify_one();
     }
 
     pub(super) fn merge_local(&self, change: T) -> Result<(), SharedError> {
         if self.driver.is_closed() {
             return Err(SharedError::Closed);
         }
-        encode(&[], &change).ok_or(SharedError::Unencodable)?;
-        if self.value.send_if_modified(|value| value.merge(change.clone())) {
-            self.unsent.lock().get_or_insert_default().merge(change);
+        let mut value = self.value.lock();
+        value.merge_local(self.driver.now(), change)?;
+        if value.has_unsent() {
+            self.unsent.lock().get_or_insert_with(|| self.backlog.add());
             self.has_unsent.notify_one();
+            self.has_changed.notify_one();
         }
         Ok(())
     }
 
-    fn on_request(&self, request: &Bytes) -> Option<Bytes> {
-        match request.split_first() {
-            Some((&CHANGE, rest)) if rest.len() >= 32 => {
-                self.merge_encoded(&rest[32..])?;
-                let bound = NodeId(*rest.first_chunk()?);
-                if self.forwards.try_send((bound, request.slice(33..))).is_err() {
-                    self.driver.with(|replica, _| replica.count_overflow());
-                }
-                Some(Bytes::new())
-            }
-            Some((&COMPARE, hash)) if hash.len() == 32 => {
-                let is_synced = if *self.is_synced.borrow() { SYNCED } else { 0 };
-                let reply = self.encoded(&[is_synced | DIFFERS])?;
-                let is_same = blake3::hash(&reply[1..]).as_bytes() == hash;
-                Some(if is_same { vec![is_synced] } else { reply }.into())
-            }
-            Some((&WHOLE, value)) => self.merge_encoded(value).map(|()| Bytes::new()),
-            _ => {
-                self.driver.with(|replica, _| replica.count_malformed());
-                None
-            }
+    pub(super) async fn synced(&self) -> Result<(), SharedError> {
+        tokio::select! {
+            biased;
+            result = self.sync_ended.until(|| self.sync.lock().clone()) => result,
+            () = self.driver.closed() => Err(SharedError::Closed),
         }
     }
 
-    /// Pushes the changes of this node and passes those of others on.
-    async fn spread(self: &Arc<Self>, mut forwarded: mpsc::Receiver<(NodeId, Bytes)>) {
-        let mut pushes = JoinSet::new();
-        loop {
-            let has_room = pushes.len() < MAX_PUSHES;
-            let (bound, change) = tokio::select! {
-                biased;
-                Some(_) = pushes.join_next() => continue,
-                () = self.has_unsent.notified(), if has_room => {
-                    let unsent = self.unsent.lock().take();
-                    let Some(change) = unsent.and_then(|unsent| encode(&[], &unsent)) else { continue };
-                    (self.driver.node, change.into())
-                }
-                Some(forward) = forwarded.recv(), if has_room => forward,
-            };
-            let ring = Arc::new(self.ring(&self.driver.view()));
-            for (child, bound) in ring.children(bound) {
-                pushes.spawn(self.clone().push(ring.clone(), child, bound, change.clone()));
+    /// Repairs the value until it is released, and then hands it over.
+    async fn hold(&self) {
+        tokio::select! {
+            biased;
+            () = self.is_released.notified() => (),
+            () = self.repair() => (),
+        }
+        if !self.value.lock().is_default() {
+            // A node that has just started knows no holder yet.
+            timeout(JOIN_TIMEOUT, self.driver.synced()).await.unwrap_or_default();
+        }
+        self.hand_over().await;
+    }
+
+    fn on_request(&self, request: Bytes) -> Option<Bytes> {
+        let reply = match Message::decode(request) {
+            Some(Message::Push { bound, change }) => {
+                // The holders behind this one may be able to merge what it cannot.
+                self.merge_changes(std::slice::from_ref(&change)).unwrap_or_default();
+                self.forward(bound, change);
+                Ok(Message::Done)
             }
-        }
-    }
-
-    /// Sends a change to the first member of a range that replies.
-    async fn push(self: Arc<Self>, ring: Arc<Ring>, child: NodeId, bound: NodeId, change: Bytes) {
-        let request = [&[CHANGE][..], &bound.0, &change].concat();
-        let mut next = Some(child);
-        while let Some(to) = next
-            && self.request(to, &request, self.driver.timeout).await.is_none()
-        {
-            next = ring.substitute(to, bound);
-        }
-    }
-
-    /// Compares the value with a child: a second after a change of it or of the holders, and then more
-    /// and more rarely. Returns once the node has left.
-    async fn repair(&self) -> Option<()> {
-        self.first_sync().await?;
-        let mut views = self.driver.views();
-        let mut changes = self.value.subscribe();
-        let mut holders = self.holders(&views.current());
-        let mut due = Instant::now() + MIN_INTERVAL;
-        let mut interval = MIN_INTERVAL;
-        loop {
-            tokio::select! {
-                biased;
-                () = sleep_until(due) => {
-                    let children = self.ring(&self.driver.view()).children(self.driver.node);
-                    if let Some((to, _)) = self.driver.with(|replica, _| replica.choose(&children)) {
-                        self.compare(to).await;
-                    }
-                    let max = MAX_INTERVAL + MAX_INTERVAL_PER_HOLDER * holders.len().min(2000) as u32;
-                    due = Instant::now() + interval;
-                    interval = (interval * 4).min(max);
-                    continue;
-                }
-                view = views.changed() => {
-                    let new = self.holders(&view?);
-                    if std::mem::replace(&mut holders, new) == holders {
-                        continue;
-                    }
-                }
-                _ = changes.changed() => (),
+            Some(Message::Compare(hash)) => return self.on_compare(hash).ok(),
+            Some(Message::Whole(bytes)) => self.merge_whole(&bytes, None).map(|()| Message::Done),
+            Some(Message::Offer { bound, id }) => Ok(self.on_offer(bound, id)),
+            Some(Message::Probe(digest)) => Ok(Message::Status(self.status(digest))),
+            Some(Message::Pull(theirs)) => {
+                let missing = self.value.lock().journal.missing(self.driver.now(), &theirs);
+                Ok(Message::Changes(missing.changes))
             }
-            due = due.min(Instant::now() + MIN_INTERVAL);
-            interval = MIN_INTERVAL;
-        }
-    }
-
-    /// Merges the values of holders until one of them is synced, or none is left.
-    async fn first_sync(&self) -> Option<()> {
-        self.driver.synced().await.then_some(())?;
-        let mut merged = BTreeSet::new();
-        loop {
-            let holders = self.holders(&self.driver.view()).into_iter().map(|(node, _)| node);
-            let rest: Vec<_> = holders.filter(|node| !merged.contains(node)).collect();
-            let Some(to) = self.driver.with(|replica, _| replica.choose(&rest)) else { break };
-            match self.compare(to).await {
-                Some(true) => break,
-                Some(false) => _ = merged.insert(to),
-                None if self.driver.is_closed() => return None,
-                None => sleep_until(Instant::now() + MIN_INTERVAL / 4).await,
+            Some(Message::Changes(changes)) => self.merge_changes(&changes).map(|()| Message::Done),
+            Some(Message::Check { digest, hash }) => self.on_check(digest, hash),
+            Some(Message::Fetch) => self.snapshot(),
+            Some(Message::Snapshot { summary, value, .. }) => {
+                self.merge_whole(&value, Some(&summary)).map(|()| Message::Done)
             }
-        }
-        self.is_synced.send_replace(true);
-        Some(())
-    }
-
-    /// Makes the value of this node and of another one equal. Returns whether the other one is synced.
-    async fn compare(&self, to: NodeId) -> Option<bool> {
-        let hash = blake3::hash(&self.encoded(&[])?);
-        let timeout = self.driver.timeout * WHOLE_TIMEOUTS;
-        let reply = self.request(to, &[&[COMPARE][..], hash.as_bytes()].concat(), timeout).await?;
-        let (flags, theirs) = reply.split_first()?;
-        if flags & DIFFERS != 0 {
-            self.merge_encoded(theirs)?;
-            if let Some(whole) = self.encoded(&[WHOLE]).filter(|whole| whole[1..] != *theirs) {
-                self.request(to, &whole, timeout).await;
-            }
-        }
-        Some(flags & SYNCED != 0)
-    }
-
-    async fn request(&self, to: NodeId, request: &[u8], timeout: Duration) -> Option<Bytes> {
-        let reply = self.exchange.request(&self.driver.protocols, to, request, timeout).await;
-        reply
-            .inspect_err(|error| debug!(%to, value = self.key(), %error, "a request has failed"))
-            .ok()
-    }
-
-    fn merge_encoded(&self, bytes: &[u8]) -> Option<()> {
-        let Ok((other, [])) = postcard::take_from_bytes(bytes) else {
-            self.driver.with(|replica, _| replica.count_malformed());
-            self.warn_once(
-                "a member holds another type under this name; a changed type needs a new name",
-            );
-            return None;
+            _ => Err(self.malformed()),
         };
-        self.value.send_if_modified(|value| value.merge(other));
-        Some(())
+        reply.ok().as_ref().map(Message::encode)
     }
 
-    fn encoded(&self, head: &[u8]) -> Option<Vec<u8>> {
-        let encoded = encode(head, &*self.value.borrow());
-        if encoded.is_none() {
-            self.warn_once(
-                "the value is longer than 16 MiB, so joiners do not get it, and it is not repaired",
-            );
+    fn on_compare(&self, hash: [u8; 32]) -> Result<Bytes, Failure> {
+        let flags = if self.is_synced() { SYNCED } else { 0 };
+        if self.with_value(|value, _| value.hash())? == hash {
+            return Ok(vec![flags].into());
         }
-        encoded
+        Ok([&[flags | DIFFERS][..], &self.encode_for_old()?].concat().into())
     }
 
-    fn warn_once(&self, problem: &str) {
-        if !std::mem::replace(&mut *self.has_warned.lock(), true) {
-            warn!(value = self.key(), "{problem}");
+    fn on_check(&self, digest: [u8; 32], hash: [u8; 32]) -> Result<Message, Failure> {
+        self.with_value(|value, now| {
+            if value.has_unsent() || value.journal.summary(now).digest() != digest {
+                Ok(Message::Busy)
+            } else if value.hash()? == hash {
+                value.verify(now);
+                Ok(Message::Done)
+            } else {
+                Ok(Message::Wanted)
+            }
+        })
+    }
+
+    fn status(&self, digest: [u8; 32]) -> Status {
+        let is_syncing = self.sync.lock().is_none();
+        Status {
+            is_synced: self.is_synced(),
+            is_busy: is_syncing || self.is_receiving(),
+            summary: Some(self.summary()).filter(|summary| summary.digest() != digest),
         }
     }
 
-    /// Returns the other holders with their epochs, by id.
-    fn holders(&self, view: &View) -> Vec<(NodeId, u64)> {
-        let others = view.iter().filter(|member| !member.is_local());
-        let holders = others
-            .filter(|member| member.state().is_some_and(|state| state.get(self.key()).is_some()));
-        holders.map(|member| (member.id(), member.epoch())).collect()
+    fn snapshot(&self) -> Result<Message, Failure> {
+        let is_synced = self.is_synced();
+        self.with_value(|value, now| {
+            let summary = value.journal.summary(now);
+            Ok(Message::Snapshot { is_synced, summary, value: value.encode()? })
+        })
     }
 
-    fn ring(&self, view: &View) -> Ring {
-        Ring::new(self.driver.node, self.holders(view).into_iter().map(|(node, _)| node))
+    /// Encodes the value for a node of 0.3, which takes none beyond [`MAX_SHARED`].
+    fn encode_for_old(&self) -> Result<Bytes, Failure> {
+        self.with_value(|value, _| {
+            Some(value.encode()?).filter(|bytes| bytes.len() <= MAX_SHARED).ok_or(Fault::TooLarge)
+        })
+    }
+
+    /// Merges all changes that can be merged.
+    fn merge_changes(&self, changes: &[Change]) -> Result<(), Failure> {
+        let mut result = Ok(());
+        for change in changes {
+            let merged = self.with_value(|value, now| value.merge_change(now, change));
+            result = result.and(merged);
+            if let Some(id) = change.id {
+                self.expected.lock().remove(&id);
+            }
+            self.has_changed.notify_one();
+        }
+        result
+    }
+
+    fn merge_whole(&self, bytes: &[u8], summary: Option<&Summary>) -> Result<(), Failure> {
+        if self.with_value(|value, now| value.merge_whole(now, bytes, summary))? {
+            self.has_changed.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Calls `work` with the value and the time. Each kind of fault is logged once.
+    fn with_value<R>(
+        &self,
+        work: impl FnOnce(&mut Value<T>, Duration) -> Result<R, Fault>,
+    ) -> Result<R, Failure> {
+        let result = work(&mut self.value.lock(), self.driver.now());
+        result.map_err(|fault| {
+            if self.logged.lock().insert(fault) {
+                warn!(value = self.key(), "{fault}");
+            }
+            if fault == Fault::OtherType { self.malformed() } else { Failure::Refused }
+        })
+    }
+
+    /// Sends a request, and returns its reply. All that may be long goes over a stream.
+    async fn request(&self, to: NodeId, request: &Message) -> Result<Message, Failure> {
+        Message::decode(self.request_bytes(to, request).await?).ok_or_else(|| self.malformed())
+    }
+
+    async fn request_bytes(&self, to: NodeId, request: &Message) -> Result<Bytes, Failure> {
+        let Driver { protocols, timeout, .. } = &*self.driver;
+        let is_pull = matches!(request, Message::Compare(_) | Message::Pull(_) | Message::Fetch);
+        let _pull = is_pull.then(|| self.pulls.clone());
+        let request = request.encode();
+        let reply = if is_pull || request.len() > MAX_SHORT {
+            self.exchange.transfer(protocols, to, &request, *timeout * OPEN_TIMEOUTS).await
+        } else {
+            self.exchange.request(protocols, to, &request, *timeout).await
+        };
+        reply.map_err(|error| {
+            debug!(%to, value = self.key(), %error, "a request has failed");
+            match error {
+                ErrorKind::Busy => Failure::Busy,
+                ErrorKind::InvalidReply
+                | ErrorKind::InvalidRequest
+                | ErrorKind::Panicked
+                | ErrorKind::Reset => Failure::Refused,
+                _ => Failure::NoReply,
+            }
+        })
+    }
+
+    fn malformed(&self) -> Failure {
+        self.driver.with(|replica, _| replica.count_malformed());
+        Failure::Refused
+    }
+
+    fn summary(&self) -> Summary {
+        self.value.lock().journal.summary(self.driver.now())
+    }
+
+    fn holders(&self) -> Holders {
+        Holders::new(self.driver.node, self.driver.view(), self.key())
+    }
+
+    fn is_synced(&self) -> bool {
+        *self.sync.lock() == Some(Ok(()))
+    }
+
+    fn is_pulling(&self) -> bool {
+        Arc::strong_count(&self.pulls) > 1
+    }
+
+    /// Whether something long is on its way to this node.
+    fn is_receiving(&self) -> bool {
+        self.expire_offers();
+        self.is_pulling() || self.exchange.is_receiving() || !self.expected.lock().is_empty()
     }
 }
 
-fn encode(head: &[u8], value: &impl Merge) -> Option<Vec<u8>> {
-    postcard::to_extend(value, head.to_vec())
-        .ok()
-        .filter(|bytes| bytes.len() - head.len() <= MAX_SHARED)
+impl<T: Merge> Flush for Holder<T> {
+    fn flush(self: Arc<Self>) -> JoinHandle<()> {
+        self.driver.clone().spawn(async move { self.hand_over().await })
+    }
 }
 
-/// The first bytes of requests.
-const CHANGE: u8 = 0;
-const COMPARE: u8 = 1;
-const WHOLE: u8 = 2;
-/// The flags of the reply to a comparison.
-const SYNCED: u8 = 1;
-const DIFFERS: u8 = 2;
-/// The pushes that are open, beyond which changes of this node are merged and those of others wait.
-const MAX_PUSHES: usize = 64;
-/// The changes of others that wait. Further ones are not passed on but counted, and repair brings them.
-const MAX_FORWARDS: usize = 256;
-const MIN_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_INTERVAL: Duration = Duration::from_secs(30);
-const MAX_INTERVAL_PER_HOLDER: Duration = Duration::from_millis(100);
-/// How many times as long as a change the whole value may take.
-const WHOLE_TIMEOUTS: u32 = 10;
+/// Returns a random source that differs even between nodes with the same seed.
+fn new_source(driver: &Driver) -> u64 {
+    let epoch = driver.view().get(driver.node).map_or(0, |own| own.epoch());
+    let random: u64 = driver.with(|replica, _| replica.rng().random());
+    let parts = [&driver.node.0[..], &epoch.to_be_bytes(), &random.to_be_bytes()];
+    blake3::hash(&parts.concat()).as_bytes().as_slice().get_u64()
+}
+
+/// A snapshot with a full summary is shorter.
+const MAX_MESSAGE: usize = MAX_MERGED + (128 << 10);
+/// How many times as long as a short request the open of a stream may take.
+const OPEN_TIMEOUTS: u32 = 5;
+/// How long a released value waits for its node to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a holder holds back because a transfer is open, which may bring the same changes.
+const MAX_DEFERRAL: Duration = Duration::from_secs(300);

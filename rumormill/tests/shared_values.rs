@@ -1,0 +1,302 @@
+//! What shared values cost, and what they do at their limits and ends. Whole nodes, in virtual time.
+#![cfg(all(feature = "testing", feature = "typed"))]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::{
+    collections::BTreeMap,
+    num::NonZeroU64,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use rumormill::{
+    Node, NodeBuilder, Preset,
+    state::{MAX_SHARED, Merge, Shared, SharedError},
+    testing::{Cluster, Link},
+};
+use rumormill_testkit::Wait;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep_until};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Texts(BTreeMap<u32, String>);
+
+impl Merge for Texts {
+    fn merge(&mut self, other: Self) -> bool {
+        let before = self.0.len();
+        self.0.extend(other.0);
+        self.0.len() > before
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_change_crosses_slow_links_once_for_each_holder() {
+    let mut cluster = Cluster::new(1);
+    let (nodes, values) = start(&mut cluster, 10).await;
+    cluster.network().set_default_link(slow_link(125_000));
+    let before = sent(&nodes);
+    values[0].merge(text(0, 400_000)).unwrap();
+    have(&values, 1).await;
+    pause(20 * SECOND).await;
+    let copies = (sent(&nodes) - before) / 400_000;
+    assert!((9..=10).contains(&copies), "{copies}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_changes_cost_little_even_if_some_are_lost() {
+    let mut cluster = Cluster::new(2);
+    let (nodes, values) = start(&mut cluster, 4).await;
+    values[0].merge(text(0, 2_000_000)).unwrap();
+    have(&values, 1).await;
+    let before = sent(&nodes);
+    for key in 1..=200 {
+        match key {
+            20 => cluster.partition(&["n0"]),
+            120 => cluster.heal(),
+            _ => (),
+        }
+        values[key as usize % 4].merge(text(key, 4)).unwrap();
+        pause(SECOND / 10).await;
+    }
+    have(&values, 201).await;
+    pause(40 * SECOND).await;
+    let cost = sent(&nodes) - before;
+    assert!(cost < 1_000_000, "{cost}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn holders_converge_after_a_partition_that_outlasts_their_journals() {
+    for minutes in [15, 70] {
+        let mut cluster = Cluster::new(3);
+        let (_, values) = start_with(&mut cluster, 2, |node| node.preset(Preset::Wan)).await;
+        cluster.partition(&["n0"]);
+        values[0].merge(text(0, 1)).unwrap();
+        values[1].merge(text(1, 1)).unwrap();
+        pause(minutes * 60 * SECOND).await;
+        cluster.heal();
+        have(&values, 2).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_takes_as_long_as_the_link_needs() {
+    let mut cluster = Cluster::new(4);
+    let (nodes, values) = start_with(&mut cluster, 1, |node| node.preset(Preset::Wan)).await;
+    values[0].merge(text(0, 2_000_000)).unwrap();
+    cluster.network().set_default_link(slow_link(16_000));
+    let joiner =
+        hold(&cluster.start_with("joiner", |node| node.preset(Preset::Wan)).await.unwrap());
+    assert_eq!(WAIT.soon(joiner.try_synced()).await, Ok(()));
+    assert_eq!(joiner.read(|texts| texts.0.len()), 1);
+    assert!(sent(&nodes) < 3_000_000, "{}", sent(&nodes));
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_are_refused_at_the_limit_and_a_joiner_gets_all_that_they_wrote() {
+    let mut cluster = Cluster::new(5);
+    let (_, values) = start(&mut cluster, 2).await;
+    values[0].merge(text(0, MAX_SHARED / 2)).unwrap();
+    let refused = values[0].merge(text(2, MAX_SHARED / 2));
+    assert!(matches!(refused, Err(SharedError::TooLarge { .. })), "{refused:?}");
+    values[1].merge(text(1, MAX_SHARED / 2)).unwrap();
+    have(&values, 2).await;
+
+    let joiner = hold(&cluster.start("joiner").await.unwrap());
+    assert_eq!(WAIT.soon(joiner.try_synced()).await, Ok(()));
+    assert!(joiner.read(|texts| texts.0.keys().eq(&[0, 1])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joiner_with_another_type_gets_an_error() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Flag(bool);
+
+    impl Merge for Flag {
+        fn merge(&mut self, other: Self) -> bool {
+            other.0 && !std::mem::replace(&mut self.0, true)
+        }
+    }
+
+    let mut cluster = Cluster::new(6);
+    let (nodes, values) = start(&mut cluster, 1).await;
+    values[0].merge(text(0, 1)).unwrap();
+    let joiner = cluster.start("joiner").await.unwrap().state().shared::<Flag>(NAME).unwrap();
+    WAIT.soon(joiner.synced()).await;
+    assert_eq!(joiner.try_synced().await, Err(SharedError::Incompatible { node: nodes[0].id() }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_in_merge_is_an_error_from_which_the_holder_recovers() {
+    static PANICS: AtomicBool = AtomicBool::new(false);
+
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Fragile(Texts);
+
+    impl Merge for Fragile {
+        fn merge(&mut self, other: Self) -> bool {
+            assert!(!PANICS.load(Relaxed), "as planned");
+            self.0.merge(other.0)
+        }
+    }
+
+    let mut cluster = Cluster::new(7);
+    let (_, values) = start(&mut cluster, 1).await;
+    values[0].merge(text(0, 1)).unwrap();
+    PANICS.store(true, Relaxed);
+    let joiner = cluster.start("joiner").await.unwrap().state().shared::<Fragile>(NAME).unwrap();
+    assert!(matches!(WAIT.soon(joiner.try_synced()).await, Err(SharedError::Incompatible { .. })));
+    PANICS.store(false, Relaxed);
+    pause(60 * SECOND).await;
+    assert_eq!((joiner.try_synced().await, joiner.read(|value| value.0.0.len())), (Ok(()), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_ends_if_the_holder_never_sends_the_value_or_the_node_leaves() {
+    let mut cluster = Cluster::new(8);
+    let (nodes, _values) = start(&mut cluster, 1).await;
+    assert!(nodes[0].protocols().stop_serving("rumormill/shared-long/texts/1"));
+    let joiner = hold(&cluster.start("joiner").await.unwrap());
+    let result = WAIT.soon(joiner.try_synced()).await;
+    assert_eq!(result, Err(SharedError::NoReply { node: nodes[0].id() }));
+
+    let leaver = hold(&cluster.start("leaver").await.unwrap());
+    cluster.leave("leaver").await;
+    assert_eq!(WAIT.soon(leaver.try_synced()).await, Err(SharedError::Closed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn accepted_changes_are_delivered_after_a_drop_and_before_a_leave() {
+    let mut cluster = Cluster::new(9);
+    let (_, mut values) = start(&mut cluster, 3).await;
+    let leaver = values.pop().unwrap();
+    leaver.merge(text(0, 1_000_000)).unwrap();
+    cluster.leave("n2").await;
+    assert!(values.iter().all(|value| value.read(|texts| texts.0.len()) == 1));
+
+    // It knows no holder when it writes.
+    let brief = cluster.start("brief").await.unwrap();
+    hold(&brief).merge(text(1, 100_000)).unwrap();
+    hold(&brief).merge(text(2, 1)).unwrap();
+    have(&values, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_synced_holder_hands_the_value_over_when_it_leaves() {
+    let mut cluster = Cluster::new(10);
+    let (nodes, values) = start(&mut cluster, 1).await;
+    values[0].merge(text(0, 1_000_000)).unwrap();
+    let joiner = cluster.start("joiner").await.unwrap();
+    let value = hold(&joiner);
+    let is_known = |view: &rumormill::View| view.ready().len() == 2;
+    WAIT.soon(nodes[0].state().wait_for(is_known)).await.unwrap();
+    cluster.leave("n0").await;
+    assert_eq!(value.read(|texts| texts.0.len()), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_requests_of_version_0_3_are_served() {
+    let mut cluster = Cluster::new(11);
+    let (nodes, values) = start(&mut cluster, 2).await;
+    let old = cluster.start("old").await.unwrap();
+    cluster.converged().await;
+    let call = async |parts: &[&[u8]]| {
+        old.call_bytes(nodes[0].id(), "rumormill/shared/texts/1", parts.concat()).await.unwrap()
+    };
+    assert_eq!(call(&[&[0], &nodes[0].id().0, b"\x01\x05\x01a"]).await, "");
+    assert_eq!(call(&[&[1], &[0; 32]]).await, b"\x03\x01\x05\x01a"[..]);
+    assert_eq!(call(&[&[2], b"\x01\x06\x01b"]).await, "");
+    have(&values, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_outlives_the_runtime_from_which_it_was_first_used() {
+    let mut cluster = Cluster::new(12);
+    let (_, values) = start(&mut cluster, 1).await;
+    values[0].merge(text(0, 1)).unwrap();
+    let node = cluster.start("joiner").await.unwrap();
+    let use_briefly = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        runtime.block_on(async { (hold(&node), node.owners(rumormill::Placement::new("test"))) })
+    };
+    let (value, mut owners) = std::thread::spawn(use_briefly).join().unwrap();
+    have(&[value], 1).await;
+    assert!(WAIT.soon(owners.changed()).await.is_some());
+}
+
+#[test]
+fn a_seed_repeats_with_several_values() {
+    let run = async || {
+        let mut cluster = Cluster::new(13);
+        cluster.network().record(1 << 20);
+        let mut values = Vec::new();
+        for name in ["a", "b", "c"] {
+            let node = cluster.start(name).await.unwrap();
+            values.extend(["one/1", "two/1"].map(|name| node.state().shared(name).unwrap()));
+        }
+        for (key, value) in (0..).zip(&values) {
+            Shared::merge(value, text(key, key as usize)).unwrap();
+            pause(SECOND / 3).await;
+        }
+        format!("{:?}", cluster.network().take_events())
+    };
+    let history = || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_time().start_paused(true).build().unwrap().block_on(run())
+    };
+    let first = history();
+    assert!((0..5).all(|_| history() == first));
+}
+
+async fn start(cluster: &mut Cluster, len: usize) -> (Vec<Node>, Vec<Shared<Texts>>) {
+    start_with(cluster, len, |node| node).await
+}
+
+/// Starts nodes that all hold the value, and know that of each other.
+async fn start_with(
+    cluster: &mut Cluster,
+    len: usize,
+    configure: fn(NodeBuilder) -> NodeBuilder,
+) -> (Vec<Node>, Vec<Shared<Texts>>) {
+    let mut nodes = Vec::new();
+    for index in 0..len {
+        nodes.push(cluster.start_with(&format!("n{index}"), configure).await.unwrap());
+    }
+    cluster.converged().await;
+    let values: Vec<_> = nodes.iter().map(hold).collect();
+    pause(5 * SECOND).await;
+    (nodes, values)
+}
+
+fn hold(node: &Node) -> Shared<Texts> {
+    node.state().shared(NAME).unwrap()
+}
+
+fn text(key: u32, len: usize) -> Texts {
+    Texts([(key, "x".repeat(len))].into())
+}
+
+async fn have(values: &[Shared<Texts>], len: usize) {
+    for value in values {
+        WAIT.soon(value.subscribe().wait_for(|texts| texts.0.len() == len)).await.unwrap();
+    }
+}
+
+fn slow_link(bytes_per_second: u64) -> Link {
+    Link { latency: SECOND / 1000, bandwidth: NonZeroU64::new(bytes_per_second), ..Link::default() }
+}
+
+/// Returns the bytes that the nodes have sent over all transports.
+fn sent(nodes: &[Node]) -> u64 {
+    let pages: String = nodes.iter().map(Node::prometheus).collect();
+    let lines = pages.lines().filter(|line| line.starts_with("rumormill_transport_bytes_total"));
+    let sent = lines.filter(|line| line.contains("\"out\""));
+    sent.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+}
+
+async fn pause(duration: Duration) {
+    sleep_until(Instant::now() + duration).await;
+}
+
+const NAME: &str = "texts/1";
+const SECOND: Duration = Duration::from_secs(1);
+const WAIT: Wait = Wait::within(Duration::from_secs(300));

@@ -1,0 +1,191 @@
+//! Pushes the changes of a shared value over the tree of its holders.
+//!
+//! A long change is offered first, so that it crosses the network once for each holder, even if repair or
+//! a takeover brings it too.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use rumormill_transport_api::NodeId;
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+use tracing::Instrument;
+
+use super::{Failure, Holder, MAX_DEFERRAL, OPEN_TIMEOUTS};
+use crate::{
+    exchange::MAX_SHORT,
+    ring::{Forwarded, Hop},
+    shared::{
+        Merge,
+        backlog::Pending,
+        holders::{Holders, Peer},
+        journal::{Change, ChangeId},
+        wire::Message,
+    },
+};
+
+/// A change that this node has to pass on to the holders before `bound`.
+pub(super) struct Forward {
+    bound: NodeId,
+    change: Change,
+    _pending: Pending,
+}
+
+/// How far the latest changes were passed on.
+#[derive(Default)]
+struct Seen {
+    forwarded: BTreeMap<Key, Forwarded>,
+    /// The oldest first.
+    keys: VecDeque<Key>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Id(ChangeId),
+    Hash([u8; 32]),
+}
+
+impl<T: Merge> Holder<T> {
+    /// Pushes the changes of this node, and passes those of others on.
+    pub(super) async fn spread(self: &Arc<Self>, mut forwards: mpsc::Receiver<Forward>) {
+        let mut pushes = JoinSet::new();
+        let mut seen = Seen::default();
+        loop {
+            let has_room = pushes.len() < MAX_PUSHES;
+            let forward = tokio::select! {
+                biased;
+                Some(_) = pushes.join_next() => None,
+                () = self.has_unsent.notified(), if has_room => self.take_unsent(),
+                forward = forwards.recv(), if has_room => forward,
+            };
+            let Some(forward) = forward.map(Arc::new) else { continue };
+            let holders = Arc::new(self.holders());
+            let hops = holders.hops(forward.bound);
+            if !hops.is_empty() && seen.of(&forward.change).admit(&holders.ring, forward.bound) {
+                for hop in hops {
+                    let push = self.clone().push(holders.clone(), hop, forward.clone());
+                    pushes.spawn(push.in_current_span());
+                }
+            }
+        }
+    }
+
+    /// Queues a change of another holder to be passed on.
+    pub(super) fn forward(&self, bound: NodeId, change: Change) {
+        let forward = Forward { bound, change, _pending: self.backlog.add() };
+        if self.forwards.try_send(forward).is_err() {
+            self.driver.with(|replica, _| replica.count_overflow());
+        }
+    }
+
+    pub(super) fn on_offer(&self, bound: NodeId, id: ChangeId) -> Message {
+        let (kept, is_included) = {
+            let journal = &self.value.lock().journal;
+            (journal.get(id), journal.has(id))
+        };
+        if let Some(change) = kept {
+            self.forward(bound, change);
+            return Message::Done;
+        }
+        if is_included && self.holders().hops(bound).is_empty() {
+            return Message::Done;
+        }
+        self.expire_offers();
+        let mut expected = self.expected.lock();
+        if self.is_pulling() || expected.contains_key(&id) || expected.len() >= MAX_EXPECTED {
+            return Message::Busy;
+        }
+        expected.insert(id, self.driver.now());
+        Message::Wanted
+    }
+
+    /// Stops expecting the changes whose transfer has not begun in time, or has failed.
+    pub(super) fn expire_offers(&self) {
+        if !self.exchange.is_receiving() {
+            let timeout = self.driver.timeout * OPEN_TIMEOUTS;
+            let now = self.driver.now();
+            self.expected.lock().retain(|_, since| *since + timeout > now);
+        }
+    }
+
+    /// Sends a change to one holder, which passes it on to those before `bound`.
+    pub(super) async fn deliver(
+        &self,
+        to: Peer,
+        bound: NodeId,
+        change: &Change,
+    ) -> Result<(), Failure> {
+        let id = change.id.filter(|_| to.has_journal);
+        if let Some(id) = id.filter(|_| is_long(&change.bytes)) {
+            let deadline = Instant::now() + MAX_DEFERRAL;
+            let mut pause = self.driver.timeout / 64;
+            loop {
+                match self.request(to.node, &Message::Offer { bound, id }).await? {
+                    Message::Done => return Ok(()),
+                    Message::Busy if Instant::now() < deadline => {
+                        sleep_until(Instant::now() + pause).await;
+                        pause = (pause * 2).min(self.driver.timeout);
+                    }
+                    _ => break,
+                }
+            }
+        }
+        let change = Change { id, bytes: change.bytes.clone() };
+        self.request(to.node, &Message::Push { bound, change }).await.map(drop)
+    }
+
+    fn take_unsent(&self) -> Option<Forward> {
+        let unsent = self.with_value(|value, now| {
+            let pending = self.unsent.lock().take();
+            Ok(value.take_unsent(now)?.zip(pending))
+        });
+        let (change, pending) = unsent.ok()??;
+        Some(Forward { bound: self.driver.node, change, _pending: pending })
+    }
+
+    /// Sends a change to the first holder of a range that takes it.
+    async fn push(self: Arc<Self>, holders: Arc<Holders>, hop: Hop, forward: Arc<Forward>) {
+        let mut next = Some(hop);
+        while let Some(hop) = next
+            && let Some(to) = holders.get(hop.to)
+            && self.deliver(to, hop.bound, &forward.change).await.is_err()
+        {
+            next = holders.ring.takeover(hop);
+        }
+    }
+}
+
+impl Seen {
+    fn of(&mut self, change: &Change) -> &mut Forwarded {
+        let key = change.id.map_or_else(|| Key::Hash(blake3::hash(&change.bytes).into()), Key::Id);
+        if !self.forwarded.contains_key(&key) {
+            self.keys.push_back(key);
+            if self.keys.len() > MAX_SEEN
+                && let Some(oldest) = self.keys.pop_front()
+            {
+                self.forwarded.remove(&oldest);
+            }
+        }
+        self.forwarded.entry(key).or_default()
+    }
+}
+
+/// Whether a change is offered before it is sent.
+pub(super) fn is_long(change: &Bytes) -> bool {
+    change.len() > MAX_SHORT
+}
+
+/// The changes of others that wait. Further ones are not passed on but counted, and repair brings them.
+pub(super) const MAX_FORWARDS: usize = 256;
+/// The pushes that are open, beyond which changes of this node are merged and those of others wait.
+const MAX_PUSHES: usize = 64;
+/// The long changes that a holder receives at a time. Further ones are offered again.
+const MAX_EXPECTED: usize = 8;
+/// The changes of which a holder remembers that it has passed them on. An older one is passed on again.
+const MAX_SEEN: usize = 4096;

@@ -1,0 +1,58 @@
+//! The other members that hold a shared value, at one moment. Pure.
+//!
+//! A member that holds a value has a key for it in its state, which says what it understands.
+
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    ring::{Hop, Ring},
+    view::{Member, View},
+};
+
+pub(super) struct Holders {
+    pub(super) ring: Ring,
+    /// By id.
+    pub(super) peers: Vec<Peer>,
+    view: View,
+}
+
+/// One start of another holder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Peer {
+    pub(super) node: NodeId,
+    epoch: u64,
+    /// Whether it knows the ids of changes, which nodes of 0.3 do not.
+    pub(super) has_journal: bool,
+}
+
+impl Holders {
+    pub(super) fn new(own: NodeId, view: View, key: &str) -> Self {
+        let peer = |member: &Member| {
+            let has_journal = !member.state()?.get(key)?.is_empty();
+            Some(Peer { node: member.id(), epoch: member.epoch(), has_journal })
+        };
+        let peers: Vec<_> =
+            view.iter().filter(|member| !member.is_local()).filter_map(peer).collect();
+        Self { ring: Ring::new(own, peers.iter().map(|peer| peer.node)), peers, view }
+    }
+
+    pub(super) fn get(&self, node: NodeId) -> Option<Peer> {
+        let index = self.peers.binary_search_by_key(&node, |peer| peer.node).ok()?;
+        Some(self.peers[index])
+    }
+
+    pub(super) fn hops(&self, bound: NodeId) -> Vec<Hop> {
+        self.ring.hops(bound, &self.view)
+    }
+
+    /// Returns the holders to which this node pushes its own changes, and so has conns. Those under
+    /// suspicion come last.
+    pub(super) fn children(&self, own: NodeId) -> Vec<Peer> {
+        let mut children = self.ring.children(own);
+        children.sort_by_key(|(child, _)| self.view.get(*child).is_some_and(Member::is_suspected));
+        children.into_iter().filter_map(|(child, _)| self.get(child)).collect()
+    }
+}
+
+/// The value of a holder's key. That of a node of 0.3 is empty, and it does not read those of others.
+pub(super) const HAS_JOURNAL: &[u8] = &[1];
