@@ -5,18 +5,25 @@
 use std::{
     collections::BTreeMap,
     num::NonZeroU64,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use rumormill::{
-    Node, NodeBuilder, Preset,
+    Node, NodeBuilder, Preset, Protocol, Stream,
+    identity::Purpose,
     state::{MAX_SHARED, Merge, Shared, SharedError},
     testing::{Cluster, Link},
 };
 use rumormill_testkit::Wait;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::{Instant, sleep_until},
+};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Texts(BTreeMap<u32, String>);
@@ -209,6 +216,28 @@ async fn the_requests_of_version_0_3_are_served() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_holder_of_version_0_3_gets_only_the_requests_that_it_knows() {
+    let mut cluster = Cluster::new(14);
+    let node = cluster.start("new").await.unwrap();
+    let old = cluster.start("old").await.unwrap();
+    cluster.converged().await;
+    let requests = hold_as_version_0_3(&old, &node, b"\x01\x05\x01a").await;
+    let value = hold(&node);
+    assert_eq!(WAIT.soon(value.try_synced()).await, Ok(()));
+    assert!(value.read(|texts| texts.0[&5] == "a"));
+
+    value.merge(text(6, 1)).unwrap();
+    value.merge(text(7, 100_000)).unwrap();
+    pause(5 * SECOND).await;
+    cluster.leave("new").await;
+    let requests = requests.lock().unwrap();
+    let kinds: Vec<_> = requests.iter().map(|request| request[0]).collect();
+    assert_eq!(kinds[..4], [1, 0, 1, 2], "compare, change, compare, whole");
+    assert!(kinds.iter().all(|kind| *kind <= 2), "{kinds:?}");
+    assert!(requests[1][33..].starts_with(b"\x02\x06\x01x\x07"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_value_outlives_the_runtime_from_which_it_was_first_used() {
     let mut cluster = Cluster::new(12);
     let (_, values) = start(&mut cluster, 1).await;
@@ -265,6 +294,46 @@ async fn start_with(
     let values: Vec<_> = nodes.iter().map(hold).collect();
     pause(5 * SECOND).await;
     (nodes, values)
+}
+
+/// Lets `old` hold a constant value with the wire format of 0.3, as `reader` sees it. Returns its requests.
+async fn hold_as_version_0_3(
+    old: &Node,
+    reader: &Node,
+    value: &'static [u8],
+) -> Arc<Mutex<Vec<Vec<u8>>>> {
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let log = requests.clone();
+    let reply = move |request: Vec<u8>| {
+        let is_compare = request[0] == 1;
+        log.lock().unwrap().push(request);
+        if is_compare { [&[3], value].concat() } else { Vec::new() }
+    };
+    let key = format!("rumormill/shared/{NAME}");
+    let calls = Protocol::bytes(&key, reply.clone(), |reply, _, request| {
+        std::future::ready(Ok(reply(request.to_vec()).into()))
+    });
+    let name = format!("rumormill/shared-long/{NAME}");
+    let streams = Protocol::streams(&name, reply, |reply, mut stream: Stream| async move {
+        let mut request = Vec::new();
+        stream.read_to_end(&mut request).await.unwrap();
+        stream.write_all(&reply(request)).await.unwrap();
+        stream.shutdown().await.unwrap_or_default();
+    });
+    old.serve(calls.reserved()).unwrap();
+    old.serve(streams.reserved()).unwrap();
+
+    // A later version of its state than the node itself signs, in which the key has no value.
+    let state = [&[key.len() as u8], key.as_bytes(), &[0, 0]].concat();
+    let epoch = reader.state().view().get(old.id()).unwrap().epoch();
+    let version = [&old.id().0[..], &epoch.to_be_bytes(), &1000_u64.to_be_bytes()].concat();
+    let head = [&version[..], &[0, state.len() as u8], blake3::hash(&state).as_bytes()].concat();
+    let signed = [&head, Cluster::NAME.as_bytes()].concat();
+    let digest = blake3::derive_key("rumormill state head 1", &signed);
+    let signature = old.endpoint().sign(Purpose::Record, &digest);
+    let push = [&[0][..], &old.id().0, &head, &signature, &state].concat();
+    old.call_bytes(reader.id(), "rumormill/state/1", push).await.unwrap();
+    requests
 }
 
 fn hold(node: &Node) -> Shared<Texts> {

@@ -2,7 +2,7 @@
 #![cfg(feature = "testing")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, num::NonZeroU64, time::Duration};
 
 use rumormill::{
     Admission, MemberChange, Node, NodeBuilder, Placement, Preset, Readiness, View,
@@ -153,6 +153,21 @@ async fn the_largest_state_crosses_a_network_of_lossy_datagrams() {
     for node in nodes.iter().chain([&joiner]) {
         WAIT.soon(node.state().wait_for(|view| has_it(view) == Some(true))).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joiner_gets_large_states_over_a_slow_link() {
+    let mut cluster = Cluster::new(12);
+    let lan = |node: NodeBuilder| node.preset(Preset::Lan);
+    for node in start(&mut cluster, 5, lan).await {
+        node.state().set("key", vec![7; MAX_STATE - 6]).unwrap();
+    }
+    pause(MINUTE).await;
+    // Neither one state nor a page of them arrives within the time of a call.
+    let bandwidth = NonZeroU64::new(16_000);
+    cluster.network().set_default_link(Link { bandwidth, ..Link::default() });
+    let joiner = cluster.start_with("joiner", lan).await.unwrap();
+    WAIT.soon(joiner.state().wait_for(|view| view.ready().len() == 6)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

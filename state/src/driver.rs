@@ -76,6 +76,8 @@ pub(crate) struct ViewReceiver {
 struct Locked {
     replica: Replica,
     is_active: bool,
+    /// Until when states are fetched over streams, because a call for them was too slow.
+    slow_until: Duration,
     membership: Membership,
 }
 
@@ -114,6 +116,7 @@ impl Driver {
             locked: Mutex::new(Locked {
                 replica,
                 is_active: false,
+                slow_until: Duration::ZERO,
                 membership: membership.clone(),
             }),
             values: Mutex::default(),
@@ -247,7 +250,7 @@ impl Driver {
     }
 
     fn step<T>(&self, locked: &mut Locked, change: impl FnOnce(&mut Replica, Duration) -> T) -> T {
-        let Locked { replica, is_active, membership } = locked;
+        let Locked { replica, is_active, membership, .. } = locked;
         let now = self.now();
         {
             let own = membership.own.borrow_and_update();
@@ -326,24 +329,40 @@ impl Driver {
         self.step(&mut self.locked.lock(), |replica, now| {
             replica.wake(now);
             for (call, request) in replica.take_calls() {
-                let timeout = match call.step {
-                    Step::Push(push) if push.origin != self.node && calls.len() >= MAX_CALLS => {
-                        replica.count_overflow();
-                        continue;
-                    }
-                    Step::Versions | Step::Fetch => self.timeout * PAGE_TIMEOUTS,
-                    _ => self.timeout,
-                };
+                let is_forward = matches!(call.step, Step::Push(push) if push.origin != self.node);
+                if is_forward && calls.len() >= MAX_CALLS {
+                    replica.count_overflow();
+                    continue;
+                }
                 let driver = self.clone();
                 let request = request.encode();
-                let calling = async move {
-                    let Self { exchange, protocols, .. } = &*driver;
-                    (call, exchange.request(protocols, call.to, &request, timeout).await)
-                };
+                let calling = async move { (call, driver.request(call, &request).await) };
                 calls.spawn(calling.in_current_span());
             }
             replica.deadline().map(|deadline| self.start + deadline)
         })
+    }
+
+    async fn request(&self, call: Call, request: &[u8]) -> Result<Bytes, ErrorKind> {
+        let Self { exchange, protocols, .. } = self;
+        let limit = match call.step {
+            Step::Push(_) | Step::Sum => {
+                return exchange.request(protocols, call.to, request, self.timeout).await;
+            }
+            Step::Ask => self.timeout,
+            Step::Versions | Step::Fetch => self.timeout * PAGE_TIMEOUTS,
+        };
+        let start = self.now();
+        let is_slow = start < self.locked.lock().slow_until;
+        let reply = if is_slow {
+            exchange.transfer(protocols, call.to, request, limit).await
+        } else {
+            exchange.request(protocols, call.to, request, limit).await
+        };
+        if self.now() >= start + limit {
+            self.locked.lock().slow_until = self.now() + SLOW_PERIOD;
+        }
+        reply
     }
 }
 
@@ -382,5 +401,7 @@ const MAX_MESSAGE: usize = 512 << 10;
 /// The open calls, beyond which pushes for other members are dropped and counted. Repair has a few dozen
 /// at most, and the quota for signing bounds the pushes of this node.
 const MAX_CALLS: usize = 1024;
-/// How many times as long as a short request a page of states may take.
+/// How many times as long as a short request the call for a page of states may take.
 const PAGE_TIMEOUTS: u32 = 5;
+/// How long states are fetched over streams after a request for them has exceeded its time.
+const SLOW_PERIOD: Duration = Duration::from_secs(60);

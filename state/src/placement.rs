@@ -109,7 +109,7 @@ impl Placement {
     ///
     /// Of the candidates with one name, the one that started first counts. Its successor takes over
     /// exactly its share when it drains, leaves or is reported failed. While all names differ, the owners
-    /// are those of `by_name`.
+    /// are those of `by_name`. A name is what a member says about itself: its ticket is not consulted.
     pub fn one_per_name(self) -> Self {
         Self { is_one_per_name: true, ..self.by_name() }
     }

@@ -212,6 +212,8 @@ impl Progress {
 
 /// The sources that are remembered. Beyond that, the one that has been silent for longest is forgotten.
 pub(super) const MAX_SOURCES: usize = 4096;
+/// The changes that are kept at most.
+pub(super) const MAX_CHANGES: usize = MAX_BYTES / CHANGE_OVERHEAD;
 /// What a change costs beside its bytes, in memory and on the wire.
 pub(super) const CHANGE_OVERHEAD: usize = 128;
 /// How long a source is remembered after its last change.

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
-use super::journal::{Change, ChangeId, MAX_SOURCES, Progress, Summary};
+use super::journal::{Change, ChangeId, MAX_CHANGES, MAX_SOURCES, Progress, Summary};
 use crate::wire::{array, list};
 
 /// A request, or the reply to one. Nodes of 0.3 know only the first three, and changes without an id.
@@ -101,7 +101,7 @@ impl Message {
             4 => Self::Offer { bound: NodeId(array(from)?), id: decode_id(from)? },
             5 => Self::Probe(array(from)?),
             6 => Self::Pull(decode_summary(from)?),
-            7 => Self::Changes(list(from, usize::MAX, decode_change)?),
+            7 => Self::Changes(list(from, MAX_CHANGES, decode_change)?),
             8 => Self::Check { digest: array(from)?, hash: array(from)? },
             9 => Self::Fetch,
             10 => Self::Snapshot {
