@@ -49,6 +49,8 @@ impl Features {
     pub const RANGES: Self = Self(1 << 4);
     /// The state of members: signed keys and values, and tags.
     pub const STATE: Self = Self(1 << 5);
+    /// Origins of topic messages announce their last number, and members reply to inquiries about it.
+    pub const TOPIC_ENDS: Self = Self(1 << 7);
     /// All features of this version.
     pub const SUPPORTED: Self = {
         let mut all = Self::NONE;
@@ -115,6 +117,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::TREE, "tree"),
     (Features::RANGES, "ranges"),
     (Features::STATE, "state"),
+    (Features::TOPIC_ENDS, "topic-ends"),
 ];
 
 #[cfg(test)]
@@ -127,7 +130,7 @@ mod tests {
         assert_eq!(Features::PIECES.union(Features::STATE).to_bytes(), [33]);
         assert_eq!(Features(1 << 8).to_bytes(), [0, 1]);
         assert_eq!(Features::from_bytes(&[]), Features::NONE);
-        assert_eq!(Features::from_bytes(&[0x81, 0xff]), Features::PIECES);
+        assert_eq!(Features::from_bytes(&[1, 0, 0, 0x80, 0xff]), Features::PIECES);
         assert_eq!(Features::from_bytes(&[0xff; 100]), Features::SUPPORTED);
     }
 

@@ -16,6 +16,7 @@ pub(crate) mod typed_topic;
 
 use std::{
     future::{pending, ready},
+    panic::resume_unwind,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -31,11 +32,12 @@ use rumormill_endpoint::{
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::{
+    runtime::Handle,
     sync::{broadcast, mpsc, oneshot, watch},
-    task::{JoinHandle, yield_now},
+    task::{JoinHandle, JoinSet, yield_now},
     time::{Instant, sleep_until, timeout},
 };
-use tracing::{Instrument, debug_span};
+use tracing::{Instrument, Span, debug_span};
 
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
@@ -77,6 +79,9 @@ pub struct Gossip {
     unsent: Arc<AtomicU64>,
     relay: RelayHandle,
     task: Mutex<Option<JoinHandle<()>>>,
+    /// Where tasks run, whichever task has called for them.
+    runtime: Handle,
+    span: Span,
 }
 
 /// The process that continues with this node's key, after this one has ended for it.
@@ -194,7 +199,8 @@ impl Gossip {
         let (key_conflict_sender, key_conflict) = watch::channel(None);
         let (own_member_sender, own_member) = watch::channel(member_list::own_info(&swim));
         let endpoint_events = endpoint.events();
-        let relay = Relay::start(endpoint.clone(), members.clone());
+        let span = debug_span!(parent: None, "gossip", local = %endpoint.node());
+        let relay = Relay::start(endpoint.clone(), members.clone(), span.clone());
         let relay_handle = relay.handle();
         let driver = Driver {
             endpoint: endpoint.clone(),
@@ -215,9 +221,8 @@ impl Gossip {
             leave_reply: None,
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
-        let span = debug_span!(parent: None, "gossip", local = %endpoint.node());
         let run = driver.run(inboxes, command_receiver, endpoint_events, rng);
-        let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
+        let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span.clone()))));
         let task = Mutex::new(Some(task));
         Ok(Self {
             endpoint,
@@ -234,12 +239,14 @@ impl Gossip {
             unsent,
             relay: relay_handle,
             task,
+            runtime: Handle::current(),
+            span,
         })
     }
 
     /// Joins the cluster of the node at `addr`. Returns once the members that this node knows are
-    /// known here, itself included. [`events`](Self::events) reports each of them, and those that
-    /// come later.
+    /// known here, itself included, and how far their topics have come. [`events`](Self::events)
+    /// reports each of them, and those that come later.
     ///
     /// # Errors
     /// [`JoinError`].
@@ -247,7 +254,7 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future may leave a conn to the node, and members may still be added.
     pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
-        let node = self.endpoint.connect(addr).await?;
+        let node = self.connect(addr.clone()).await?;
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
         for _ in 0..MAX_JOIN_ATTEMPTS {
             self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
@@ -259,10 +266,25 @@ impl Gossip {
                 timeout(JOIN_REPLY_TIMEOUT, self.wait_for(|members| members.iter().any(is_here)))
                     .await;
             if seen.is_ok_and(|members| members.iter().any(is_here)) {
+                self.topics.watermarks_settled().await;
                 return Ok(node);
             }
         }
         Err(JoinError::Silent(node))
+    }
+
+    /// Dials on the node's runtime: a socket works only while the runtime runs that has opened it.
+    async fn connect(&self, addr: Addr) -> Result<NodeId, JoinError> {
+        let endpoint = self.endpoint.clone();
+        let dial = async move { endpoint.connect(&addr).await };
+        // Dropping the set ends the dial.
+        let mut task = JoinSet::new();
+        task.spawn_on(dial.instrument(self.span.clone()), &self.runtime);
+        match task.join_next().await {
+            Some(Ok(connected)) => Ok(connected?),
+            Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),
+            Some(Err(_)) | None => Err(JoinError::Over),
+        }
     }
 
     /// All other known members by id, including those that failed or left.

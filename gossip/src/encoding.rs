@@ -178,7 +178,7 @@ pub(crate) mod tests {
         let address = pack(&address).unwrap();
         assert_eq!(unpack_features(std::slice::from_ref(&address)), Features::NONE);
         assert_eq!(unpack_features(&[address, entry]), Features::PIECES);
-        assert_eq!(unpack_features(&[vec![0, 0x40, 0x81, 7, 7].into()]), Features::PIECES);
+        assert_eq!(unpack_features(&[vec![0, 0x40, 1, 0, 0, 7, 7].into()]), Features::PIECES);
     }
 
     fn check(text: &str, len: usize) {

@@ -24,6 +24,7 @@ use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
 };
+use tracing::{Instrument, Span};
 
 use crate::{
     MemberInfo, RelayCounters,
@@ -48,11 +49,12 @@ impl Relay {
     pub(crate) fn start(
         endpoint: Arc<Endpoint>,
         members: watch::Receiver<Vec<MemberInfo>>,
+        span: Span,
     ) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
         let inner = Arc::new(RelayInner::new(endpoint, members, sender));
         let mut task = JoinSet::new();
-        task.spawn(dialer::run(inner.clone(), accepted));
+        task.spawn(dialer::run(inner.clone(), accepted).instrument(span));
         Self { inner, _task: task }
     }
 

@@ -240,7 +240,7 @@ impl<S: Signer> Swim<S> {
             self.table.next_due(),
             self.metadata.next_due(),
             self.rumors_due(),
-            self.tree_due(),
+            self.tree.next_due(),
             self.leave.as_ref().map(Leave::next_due),
         ];
         regular.into_iter().flatten().min()

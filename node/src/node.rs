@@ -178,7 +178,8 @@ impl Node {
     }
 
     /// Waits until the node has joined, if its configuration has addresses to join. Never returns
-    /// if the node leaves before that. Cancel-safe.
+    /// if the node leaves before that. From then on, a subscription to a topic gets each message that
+    /// is published, or a gap. Cancel-safe.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) {
@@ -191,6 +192,7 @@ impl Node {
         if is_ready.wait_for(|is_ready| *is_ready).await.is_err() {
             std::future::pending().await
         }
+        self.0.gossip.topics_ready().await;
     }
 
     /// Leaves the cluster: stops the hosted broker, tells the members, sends queued messages, and

@@ -48,7 +48,12 @@ impl EventText<'_> {
             }
             EventKind::TopicGap(gap) => {
                 let from = gap.origin.as_ref().map(|id| format!(" from {}", node(id)));
-                format!("missed {}{}", counted(gap.count, "message"), from.unwrap_or_default())
+                let from = from.unwrap_or_default();
+                if gap.count == rumormill_gossip::TopicGap::UNKNOWN_COUNT {
+                    format!("may have missed messages{from}")
+                } else {
+                    format!("missed {}{from}", counted(gap.count, "message"))
+                }
             }
             EventKind::Message(message) => {
                 let what = if message.is_request { "request" } else { "message" };

@@ -1,26 +1,37 @@
 //! The topic messages of all origins: their numbers, and their delivery in order.
 //!
-//! An origin numbers the messages of all its topics together. A batch that arrives early is held until
-//! repair has brought those before it, or until they are given up as a gap.
+//! An origin numbers the messages of all its topics together, from 1 in each [start]. A batch that arrives
+//! early is held until repair has brought those before it, or until they are given up as a gap.
+//!
+//! For each subscriber, the messages of an origin have a beginning and an end. The [baseline] says where
+//! they begin for a joiner. A start ends with a [marker] if its node leaves. Without one, the members are
+//! asked what they have kept, and the rest is a gap of unknown size.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    time::Duration,
-};
+pub(crate) mod baseline;
+pub(crate) mod marker;
+mod origin;
+mod start;
+mod strangers;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
-        cost,
         quota::{Quota, QuotaUsage},
         rumors::{RumorPrecheck, delivery_window::NumberRange},
-        watermarks::Watermarks,
+        topics::{
+            baseline::Baseline,
+            origin::{Inquiry, Origin, Timeouts},
+            start::{Phase, Sink, Start},
+            strangers::Strangers,
+        },
         wire::{DigestEntry, Watermark},
     },
     config::{Config, Dissemination},
     signed::{
-        accusation::short_id,
+        accusation::{ShortId, short_id},
         batch::{Batch, BatchId, Entry},
         rumor::{BroadcastError, Gap, MAX_RUMOR},
     },
@@ -31,24 +42,23 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Topics {
     config: Dissemination,
+    timeouts: Timeouts,
     own: NodeId,
     /// The state of each origin. This node is one, since its subscribers get its own messages.
     origins: BTreeMap<NodeId, Origin>,
     origins_max: usize,
-    /// When the first missing messages of each origin are given up.
+    /// The timer of each origin that waits for something.
     due: BTreeSet<(Time, NodeId)>,
-    /// The bytes of all held batches. Beyond `kept_bytes`, missing messages are given up at once.
-    held_bytes: usize,
+    /// The origins about which members are to be asked.
+    inquiries: BTreeSet<NodeId>,
+    strangers: Strangers,
+    /// After a member was away for long: until when digests name the messages since which time.
+    catch_up: Option<CatchUp>,
     /// The epoch and the number of this node's last message.
     last: (u64, u64),
     usage: QuotaUsage,
-    pub(crate) watermarks: Watermarks,
-    /// Whether a member was asked for watermarks.
-    pub(crate) has_asked: bool,
-    /// What the driver takes after each call; `None` without a driver.
-    pub(crate) deliveries: Option<VecDeque<Delivery>>,
-    /// The numbers in all gaps.
-    pub(crate) lost: u64,
+    pub(crate) baseline: Baseline,
+    sink: Sink,
 }
 
 /// What the subscribers get next.
@@ -60,20 +70,36 @@ pub(crate) enum Delivery {
         after: u64,
     },
     Gap(Gap),
+    /// An unknown number of messages may be missing, of this origin or of any.
+    Uncertain(Option<NodeId>),
+    /// The messages from before the join are left out. That is a gap if the node was ready before.
+    Skipped,
 }
 
-#[derive(Debug)]
-struct Origin {
-    epoch: u64,
-    /// The highest number that was delivered or given up.
-    settled: u64,
-    /// From this number on, each message is delivered or reported in a gap.
-    promised: u64,
-    /// The batches that wait for earlier ones, by their first number, with the time of their arrival.
-    held: BTreeMap<u64, (Time, Batch)>,
-    last_delivered: Time,
-    last_received: Time,
-    usage: QuotaUsage,
+/// What the table of members says of an origin.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Standing {
+    /// The epoch of its record.
+    pub(crate) epoch: u64,
+    pub(crate) presence: Presence,
+    /// Whether it has the feature `TOPIC_ENDS`.
+    pub(crate) announces_end: bool,
+    /// Whether this node has known it in another epoch.
+    pub(crate) has_restarted: bool,
+}
+
+/// Whether the start of a record still runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Presence {
+    Live,
+    Failed { since: Time },
+    Left,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct CatchUp {
+    since: Time,
+    until: Time,
 }
 
 /// By how many bytes the longest topic message is shorter than the longest rumor. That is room for its
@@ -84,22 +110,114 @@ const GAP_TIMEOUT_MULT: u32 = 5;
 
 impl Topics {
     pub(crate) fn new(config: &Config, own: NodeId, epoch: u64) -> Self {
+        let Dissemination { pull_timeout, kept, kept_bytes, .. } = config.rumors;
+        let gap = pull_timeout.saturating_mul(GAP_TIMEOUT_MULT);
+        let origins_max = config.members_max.saturating_add(1);
         Self {
             config: config.rumors.clone(),
+            timeouts: Timeouts { inquiry: pull_timeout, gap, silence: kept },
             own,
             origins: BTreeMap::new(),
-            origins_max: config.members_max.saturating_add(1),
+            origins_max,
             due: BTreeSet::new(),
-            held_bytes: 0,
+            inquiries: BTreeSet::new(),
+            strangers: Strangers::default(),
+            catch_up: None,
             last: (epoch, 0),
             usage: QuotaUsage::default(),
-            watermarks: Watermarks::new(config.members_max),
-            has_asked: false,
-            deliveries: None,
-            lost: 0,
+            baseline: Baseline::new(origins_max),
+            sink: Sink::new(kept_bytes),
         }
     }
 
+    /// Returns what the subscribers get next. Nothing is kept for them before the first call.
+    pub(crate) fn poll(&mut self) -> Option<Delivery> {
+        self.sink.deliveries.get_or_insert_default().pop_front()
+    }
+
+    /// The numbers in all gaps whose size is known.
+    pub(crate) fn lost(&self) -> u64 {
+        self.sink.lost
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Time> {
+        self.due.first().map(|(due, _)| *due).into_iter().chain(self.strangers.next_due()).min()
+    }
+
+    /// Gives up what has not come in time. `is_member` says whether the table has an origin.
+    pub(crate) fn on_timer(&mut self, now: Time, is_member: impl Fn(ShortId) -> bool) {
+        while let Some((_, node)) = self.due.first().copied().filter(|(due, _)| *due <= now) {
+            self.update(node, now, |topics, origin| {
+                if origin.on_timer(topics.timeouts, now, &mut topics.sink) {
+                    topics.inquire(node, origin, now);
+                }
+            });
+        }
+        let overdue = std::iter::from_fn(|| self.strangers.take_due(now));
+        if overdue.filter(|by| !is_member(*by)).count() > 0 {
+            self.sink.emit(Delivery::Uncertain(None));
+        }
+        self.catch_up.take_if(|catch_up| catch_up.until <= now);
+    }
+
+    /// Changes the state of an origin, delivers what follows from that, and sets its timer.
+    fn update<T>(
+        &mut self,
+        node: NodeId,
+        now: Time,
+        change: impl FnOnce(&mut Self, &mut Origin) -> T,
+    ) -> T {
+        let mut origin = self.take(node).unwrap_or_else(|| {
+            self.make_room(now);
+            Origin::new(node, now)
+        });
+        let result = change(self, &mut origin);
+        origin.advance(now, &mut self.sink);
+        while self.sink.held_bytes > self.sink.max_bytes && origin.force(now, &mut self.sink) {}
+        if !origin.starts.is_empty() {
+            origin.due = origin.next_due(self.timeouts);
+            self.due.extend(origin.due.map(|due| (due, node)));
+            self.origins.insert(node, origin);
+        }
+        result
+    }
+
+    fn take(&mut self, node: NodeId) -> Option<Origin> {
+        let origin = self.origins.remove(&node)?;
+        if let Some(due) = origin.due {
+            self.due.remove(&(due, node));
+        }
+        Some(origin)
+    }
+
+    /// If the table is full, drops the origin that has been silent longest, a removed one first.
+    fn make_room(&mut self, now: Time) {
+        if self.origins.len() < self.origins_max {
+            return;
+        }
+        let others = self.origins.iter().filter(|(node, _)| **node != self.own);
+        let oldest = others.min_by_key(|(_, origin)| (!origin.is_removed, origin.last_received));
+        if let Some(mut origin) = oldest.map(|(node, _)| *node).and_then(|node| self.take(node)) {
+            while origin.force(now, &mut self.sink) {}
+            origin.starts.iter_mut().for_each(|start| start.keep_last(None, &mut self.sink));
+        }
+    }
+
+    fn start(&self, node: NodeId, epoch: u64) -> Option<&Start> {
+        self.origins.get(&node)?.start(epoch)
+    }
+
+    /// The origins that a short id may stand for.
+    fn matching(&self, by: ShortId) -> impl Iterator<Item = &Origin> {
+        let mut first = NodeId([0; 32]);
+        first.0[..by.len()].copy_from_slice(&by);
+        let from = self.origins.range(first..);
+        from.take_while(move |(node, _)| short_id(**node) == by).map(|(_, origin)| origin)
+    }
+}
+
+/// This node as an origin.
+impl Topics {
     /// Takes the epoch and the number of this node's next message, if the quota allows it.
     pub(crate) fn reserve_number(
         &mut self,
@@ -112,20 +230,53 @@ impl Topics {
             return Err(BroadcastError::TooLong { len, most });
         }
         self.usage.reserve(len + entry.topic.len(), Quota::new(&self.config, 1), now)?;
+        Ok(self.next_number())
+    }
+
+    /// Takes the epoch and the number of this node's next entry, without a quota.
+    pub(crate) fn next_number(&mut self) -> (u64, u64) {
         self.last.1 += 1;
-        Ok(self.last)
+        self.last
     }
 
-    /// Starts another epoch of this node. If no member can have received its messages, they keep their
-    /// numbers, and their earlier epoch is returned.
-    pub(crate) fn restart(&mut self, epoch: u64, is_unheard: bool) -> Option<u64> {
-        let (earlier, last) = self.last;
-        self.last = (epoch, if is_unheard { last } else { 0 });
-        let own = self.origins.get_mut(&self.own).filter(|_| is_unheard)?;
-        own.epoch = epoch;
-        Some(earlier)
+    /// The epoch and the number of this node's last entry.
+    pub(crate) fn last(&self) -> (u64, u64) {
+        self.last
     }
 
+    /// Counts from 1 in another epoch.
+    pub(crate) fn restart(&mut self, epoch: u64) {
+        self.last = (epoch, 0);
+    }
+
+    /// Moves this node's messages to another epoch, with their numbers.
+    pub(crate) fn rename(&mut self, epoch: u64) {
+        let earlier = std::mem::replace(&mut self.last.0, epoch);
+        if let Some(own) = self.origins.get_mut(&self.own) {
+            own.front = epoch;
+            own.start_mut(earlier).into_iter().for_each(|start| start.epoch = epoch);
+        }
+    }
+
+    /// Delivers a batch of this node, unless it was only signed again.
+    pub(crate) fn accept_own(&mut self, batch: Batch, now: Time) {
+        let BatchId { origin: node, epoch, first, .. } = batch.id;
+        self.update(node, now, |topics, origin| {
+            let sink = &mut topics.sink;
+            if origin.start(epoch).is_none() {
+                origin.insert(Start::new(node, epoch, first, now), now, sink);
+            }
+            match origin.start_mut(epoch) {
+                Some(start) if batch.last > start.received => start.hold(batch, now, sink),
+                Some(start) => start.keep_last(Some(batch), sink),
+                None => (),
+            }
+        });
+    }
+}
+
+/// The batches of other origins.
+impl Topics {
     /// Checks a batch up to the number `last`. `current_epoch` is that of its origin's record.
     pub(crate) fn precheck(
         &self,
@@ -135,14 +286,11 @@ impl Topics {
         now: Time,
     ) -> RumorPrecheck {
         let origin = self.origins.get(&id.origin);
-        let is_stale = match origin {
-            Some(it) if it.epoch == id.epoch => {
-                last <= it.settled || it.held.contains_key(&id.first)
-            }
-            Some(it) => id.epoch < current_epoch.max(it.epoch),
-            None => id.epoch < current_epoch,
+        let is_wanted = match origin.and_then(|origin| origin.start(id.epoch)) {
+            Some(start) => start.wants(id.first, last),
+            None => self.is_owed(id.origin, id.epoch, current_epoch),
         };
-        if is_stale {
+        if !is_wanted {
             RumorPrecheck::Stale
         } else if origin.is_some_and(|it| it.usage.is_exceeded(Quota::new(&self.config, 2), now)) {
             RumorPrecheck::Excessive
@@ -151,42 +299,148 @@ impl Topics {
         }
     }
 
-    /// Accepts a batch that is wanted and verified, or of this node. Returns whether the message before
-    /// it is missing.
-    pub(crate) fn accept(&mut self, batch: Batch, now: Time) -> bool {
-        let BatchId { origin: node, first, .. } = batch.id;
-        let mut origin = self.take_for(batch.id, now);
-        origin.usage.take_batch(&batch, Quota::new(&self.config, 2), now);
-        origin.last_received = now;
-        self.held_bytes += cost(&batch);
-        origin.held.insert(first, (now, batch));
-        if first <= origin.next() {
-            origin.last_delivered = now;
+    /// Whether no batch of this start has arrived yet.
+    pub(crate) fn is_first(&self, id: BatchId) -> bool {
+        self.start(id.origin, id.epoch).is_none_or(|start| start.received == 0)
+    }
+
+    /// Accepts a batch that is wanted and verified. The [first](Self::is_first) of a start comes with the
+    /// standing of its origin. Returns whether the message before it is missing.
+    pub(crate) fn accept(&mut self, batch: Batch, standing: Option<Standing>, now: Time) -> bool {
+        let BatchId { origin: node, epoch, first, .. } = batch.id;
+        self.update(node, now, |topics, origin| {
+            origin.usage.take_batch(&batch, Quota::new(&topics.config, 2), now);
+            origin.last_received = now;
+            if let Some(standing) = standing.filter(|_| origin.start(epoch).is_none()) {
+                topics.add_by_batch(origin, batch.id, standing, now);
+            }
+            let Some(start) = origin.start_mut(epoch) else { return };
+            start.hold(batch, now, &mut topics.sink);
+            let Some(standing) = standing else { return };
+            // An earlier start may have come and gone unnoticed.
+            let is_doubtful = standing.has_restarted || epoch != standing.epoch;
+            let is_unasked = start.is_open() && !(start.is_inquired && epoch < standing.epoch);
+            if is_unasked && (is_doubtful || topics.catch_up.is_some()) {
+                topics.inquire(node, origin, now);
+            }
+            origin.review(Some(standing), topics.timeouts, now, &mut topics.sink);
+        });
+        self.start(node, epoch).is_some_and(|start| start.is_early(first))
+    }
+
+    fn add_by_batch(&mut self, origin: &mut Origin, id: BatchId, standing: Standing, now: Time) {
+        let mut start = self.new_start(id.origin, id.epoch, standing, now);
+        if self.baseline.is_requesting() && origin.starts.is_empty() {
+            // It was signed before this node is ready, so it is as good as a watermark.
+            start = Start::new(id.origin, id.epoch, id.first, now);
+            origin.floor = id.epoch;
+            if id.first > 1 {
+                self.sink.emit(Delivery::Skipped);
+            }
         }
-        self.deliver(&mut origin);
-        while self.held_bytes > self.config.kept_bytes && self.skip(&mut origin) {}
-        let before = origin.held.range(..first).next_back();
-        let follows = before.is_some_and(|(_, (_, batch))| batch.last + 1 >= first);
-        let is_early = origin.held.contains_key(&first) && !follows;
-        self.put(node, origin);
-        is_early
+        origin.insert(start, now, &mut self.sink);
     }
 
-    pub(crate) fn next_due(&self) -> Option<Time> {
-        self.due.first().map(|(due, _)| *due)
+    fn new_start(&self, node: NodeId, epoch: u64, standing: Standing, now: Time) -> Start {
+        let promised = self.baseline.promised(short_id(node), epoch);
+        let mut start = Start::new(node, epoch, promised, now);
+        start.announces_end = standing.announces_end;
+        start
     }
 
-    /// Gives up the messages that repair has not brought in time.
-    pub(crate) fn give_up(&mut self, now: Time) {
-        while let Some((_, node)) = self.due.first().copied().filter(|(due, _)| *due <= now)
-            && let Some(mut origin) = self.take(node)
-        {
-            self.skip(&mut origin);
-            self.put(node, origin);
+    /// Whether the subscribers are owed the messages of a start that this node does not know yet.
+    fn is_owed(&self, node: NodeId, epoch: u64, current_epoch: u64) -> bool {
+        let floor = self.origins.get(&node).map_or(0, |origin| origin.floor);
+        let joined_at = match self.baseline.get(short_id(node)) {
+            Some((epoch, _)) => epoch,
+            None if self.baseline.is_requesting() => current_epoch,
+            None => 0,
+        };
+        epoch == current_epoch || epoch >= floor.max(joined_at)
+    }
+}
+
+/// The ends of starts.
+impl Topics {
+    /// Whether an origin is known to have published, in any start.
+    pub(crate) fn has_published(&self, node: NodeId) -> bool {
+        self.origins.contains_key(&node) || self.baseline.get(short_id(node)).is_some()
+    }
+
+    /// Follows a change of an origin in the table of members; `None` if it was removed.
+    pub(crate) fn review(&mut self, node: NodeId, standing: Option<Standing>, now: Time) {
+        let joined_at = self.baseline.get(short_id(node)).map(|(epoch, _)| epoch);
+        let has_published = |it: &Standing| Some(it.epoch) == joined_at;
+        let running = standing.filter(|it| has_published(it) && it.presence != Presence::Left);
+        if running.is_none() && !self.origins.contains_key(&node) {
+            return;
+        }
+        self.update(node, now, |topics, origin| {
+            if let Some(standing) = running.filter(|_| origin.starts.is_empty()) {
+                let mut start = topics.new_start(node, standing.epoch, standing, now);
+                if standing.presence != Presence::Live {
+                    // It has failed before this node joined.
+                    start.phase = Phase::Reported;
+                }
+                origin.insert(start, now, &mut topics.sink);
+            }
+            origin.review(standing, topics.timeouts, now, &mut topics.sink);
+        });
+    }
+
+    /// Notes that a start which goes silent may have published, although no message has arrived.
+    pub(crate) fn doubt(&mut self, node: NodeId, standing: Standing, now: Time) {
+        if standing.announces_end && self.start(node, standing.epoch).is_none() {
+            self.update(node, now, |topics, origin| {
+                if standing.epoch >= origin.front {
+                    let start = topics.new_start(node, standing.epoch, standing, now);
+                    origin.insert(start, now, &mut topics.sink);
+                }
+            });
         }
     }
 
-    /// The promised numbers up to `highest` that are missing.
+    /// Returns an origin about which members are to be asked. [`await_replies`](Self::await_replies)
+    /// has to follow.
+    pub(crate) fn take_inquiry(&mut self) -> Option<NodeId> {
+        self.inquiries.pop_first()
+    }
+
+    /// Notes which members were asked about an origin.
+    pub(crate) fn await_replies(&mut self, node: NodeId, members: Vec<NodeId>, now: Time) {
+        self.update_inquiry(node, now, |pending| *pending = members);
+    }
+
+    /// Notes that a member has named all starts that it knows of an origin.
+    pub(crate) fn note_reply(&mut self, node: NodeId, from: NodeId, now: Time) {
+        self.update_inquiry(node, now, |pending| pending.retain(|member| *member != from));
+    }
+
+    fn inquire(&mut self, node: NodeId, origin: &mut Origin, now: Time) {
+        if origin.inquiry.is_none() {
+            let deadline = now + self.timeouts.inquiry;
+            origin.inquiry = Some(Inquiry { pending: Vec::new(), deadline });
+            self.inquiries.insert(node);
+        }
+    }
+
+    fn update_inquiry(&mut self, node: NodeId, now: Time, change: impl FnOnce(&mut Vec<NodeId>)) {
+        if !self.origins.contains_key(&node) {
+            return;
+        }
+        self.update(node, now, |_, origin| {
+            let Some(inquiry) = &mut origin.inquiry else { return };
+            change(&mut inquiry.pending);
+            if inquiry.pending.is_empty() {
+                origin.finish_inquiry(now);
+            }
+        });
+    }
+}
+
+/// Repair.
+impl Topics {
+    /// The owed numbers up to `highest` that are missing.
     pub(crate) fn missing(
         &self,
         node: NodeId,
@@ -194,139 +448,131 @@ impl Topics {
         highest: u64,
         current_epoch: u64,
     ) -> Vec<NumberRange> {
-        let mut ranges = Vec::new();
-        let next = match self.origins.get(&node) {
-            Some(origin) if origin.epoch == epoch => {
-                origin.held.values().fold(origin.next(), |next, (_, batch)| {
-                    ranges.push((next, highest.min(batch.id.first - 1)));
-                    next.max(batch.last + 1)
-                })
-            }
-            Some(origin) if epoch >= current_epoch.max(origin.epoch) => 1,
-            None if epoch >= current_epoch && !self.watermarks.is_requesting() => {
-                self.watermarks.promised(short_id(node), epoch, highest)
-            }
-            _ => return ranges,
-        };
-        ranges.push((next, highest));
-        ranges.retain(|(from, to)| from <= to);
-        ranges
+        let origin = self.origins.get(&node);
+        if let Some(start) = origin.and_then(|origin| origin.start(epoch)) {
+            return start.missing(highest);
+        }
+        let promised = self.baseline.promised(short_id(node), epoch);
+        let is_unsettled = origin.is_none() && self.baseline.is_requesting();
+        if highest < promised || is_unsettled || !self.is_owed(node, epoch, current_epoch) {
+            return Vec::new();
+        }
+        // Of a start that comes too late, one batch proves the gap.
+        let is_late = origin.is_some_and(|origin| epoch < origin.front);
+        vec![(if is_late { highest } else { promised }, highest)]
     }
 
-    /// The entries for a digest: the origins with recent messages, each with the time of its last one.
+    /// Notes that a member says it has messages of an origin, so that their start does not end without
+    /// them or a gap. Returns whether no member has claimed as many before.
+    pub(crate) fn note_claim(
+        &mut self,
+        node: NodeId,
+        entry: DigestEntry,
+        standing: Standing,
+        now: Time,
+    ) -> bool {
+        let DigestEntry { epoch, highest, .. } = entry;
+        if self.missing(node, epoch, highest, standing.epoch).is_empty() {
+            return false;
+        }
+        self.update(node, now, |topics, origin| {
+            // Claims are not signed, so they cannot keep a later start waiting again and again.
+            let is_in_time = origin.inquiry.is_some() || !origin.starts.iter().any(Start::has_held);
+            let is_possible = (origin.front..=standing.epoch).contains(&epoch);
+            if origin.start(epoch).is_none() && is_possible && is_in_time {
+                let mut start = topics.new_start(node, epoch, standing, now);
+                start.claimed = highest;
+                origin.insert(start, now, &mut topics.sink);
+                origin.review(Some(standing), topics.timeouts, now, &mut topics.sink);
+                return true;
+            }
+            origin.start_mut(epoch).is_none_or(|start| {
+                let is_more = highest > start.claimed;
+                start.claimed = start.claimed.max(highest);
+                is_more
+            })
+        })
+    }
+
+    /// Notes that a member has messages of an origin that the table lacks.
+    pub(crate) fn note_stranger(&mut self, entry: DigestEntry, now: Time) {
+        let DigestEntry { by, epoch, highest, .. } = entry;
+        let is_settled = |origin: &Origin| match origin.start(epoch) {
+            Some(start) => !start.is_open() || highest <= start.highest(),
+            None => epoch < origin.floor,
+        };
+        let is_owed = highest > 0
+            && by != short_id(self.own)
+            && !self.baseline.is_requesting()
+            && self.baseline.get(by).is_none_or(|joined_at| joined_at < (epoch, highest));
+        if is_owed && !self.matching(by).any(is_settled) {
+            self.strangers.note(by, (epoch, highest), now + self.timeouts.gap);
+        }
+    }
+
+    /// The last batch of a start, which outlasts the store.
+    pub(crate) fn last_batch(&self, node: NodeId, epoch: u64) -> Option<&Batch> {
+        self.start(node, epoch)?.last_batch.as_ref()
+    }
+
+    /// Has digests name older messages for a while, because a member is back that was away since then.
+    pub(crate) fn catch_up(&mut self, away_since: Time, now: Time) {
+        // It was cut off for some time before it was declared failed.
+        let since = Time(away_since.0.saturating_sub(self.config.kept));
+        let since = self.catch_up.map_or(since, |earlier| earlier.since.min(since));
+        if !self.origins.is_empty() {
+            self.catch_up = Some(CatchUp { since, until: now + self.config.kept });
+        }
+    }
+
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.catch_up.is_some()
+    }
+
+    /// The entries for a digest: the starts with recent messages, each with the time of its last one.
     pub(crate) fn recent(&self, now: Time) -> Vec<(Time, DigestEntry)> {
-        let entry = |(node, origin): (&NodeId, &Origin)| {
-            let by = short_id(*node);
-            let epoch = origin.epoch;
-            let prefix = origin.settled;
-            (origin.last_received, DigestEntry { by, epoch, prefix, highest: origin.highest() })
+        let starts = self.origins.values().flat_map(|origin| &origin.starts);
+        let is_recent = |time: Time| {
+            now.since(time) < self.config.kept || self.catch_up.is_some_and(|it| time >= it.since)
         };
-        let entries = self.origins.iter().map(entry);
-        entries.filter(|(time, _)| now.since(*time) < self.config.kept).collect()
+        starts.filter_map(Start::digest_entry).filter(|(time, _)| is_recent(*time)).collect()
     }
 
+    /// The entries of all starts of an origin, however old.
+    pub(crate) fn entries_of(&self, by: ShortId) -> impl Iterator<Item = DigestEntry> {
+        let starts = self.matching(by).flat_map(|origin| &origin.starts);
+        starts.filter_map(Start::digest_entry).map(|(_, entry)| entry)
+    }
+}
+
+/// Joining.
+impl Topics {
     /// The watermarks of all origins, for a joiner.
-    pub(crate) fn all_watermarks(&self) -> Vec<Watermark> {
-        let mut all: BTreeMap<_, _> = self.watermarks.received().map(|it| (it.by, *it)).collect();
+    pub(crate) fn all_watermarks(&self, now: Time) -> Vec<Watermark> {
+        let mut all: BTreeMap<_, _> = self.baseline.watermarks().map(|it| (it.by, it)).collect();
         for (node, origin) in &self.origins {
+            let Some(start) = origin.latest() else { continue };
+            // The joiner may not know of the leave yet, and then needs the end marker.
+            let has_just_ended = start.phase == Phase::Complete
+                && !origin.is_removed
+                && now.since(start.last_progress) < self.timeouts.gap;
             let by = short_id(*node);
-            let highest = origin.highest().max(origin.promised - 1);
-            all.insert(by, Watermark { by, epoch: origin.epoch, highest });
+            let highest = start.highest() - u64::from(has_just_ended);
+            all.insert(by, Watermark { by, epoch: start.epoch, highest });
         }
         all.into_values().collect()
     }
 
-    /// Takes the state of a batch's origin for its epoch. An earlier epoch ends.
-    fn take_for(&mut self, id: BatchId, now: Time) -> Origin {
-        let (promised, usage) = match self.take(id.origin) {
-            Some(origin) if origin.epoch == id.epoch => return origin,
-            Some(mut earlier) => {
-                while self.skip(&mut earlier) {}
-                (1, earlier.usage)
-            }
-            None => {
-                self.make_room();
-                let promised = self.watermarks.promised(short_id(id.origin), id.epoch, id.first);
-                (if id.origin == self.own { id.first } else { promised }, QuotaUsage::default())
-            }
-        };
-        let epoch = id.epoch;
-        let held = BTreeMap::new();
-        Origin { epoch, settled: 0, promised, held, last_delivered: now, last_received: now, usage }
-    }
-
-    /// If the table is full, removes the other origin that has been silent longest.
-    fn make_room(&mut self) {
-        if self.origins.len() < self.origins_max {
-            return;
-        }
-        let others = self.origins.iter().filter(|(node, _)| **node != self.own);
-        let oldest = others.min_by_key(|(_, origin)| origin.last_received).map(|(node, _)| *node);
-        if let Some(mut origin) = oldest.and_then(|node| self.take(node)) {
-            while self.skip(&mut origin) {}
+    /// Ends the request for watermarks.
+    pub(crate) fn finish_baseline(&mut self) {
+        self.baseline.finish();
+        if self.baseline.watermarks().any(|it| it.by != short_id(self.own)) {
+            self.sink.emit(Delivery::Skipped);
         }
     }
 
-    /// Delivers the held batches before which nothing is missing.
-    fn deliver(&mut self, origin: &mut Origin) {
-        while origin.held.first_key_value().is_some_and(|(first, _)| *first <= origin.next())
-            && let Some((_, (_, batch))) = origin.held.pop_first()
-        {
-            self.held_bytes -= cost(&batch);
-            let after = origin.settled;
-            origin.settled = after.max(batch.last);
-            self.emit(Delivery::Batch { batch, after });
-        }
-    }
-
-    /// Gives up the messages before the first held batch. Returns whether there is one.
-    fn skip(&mut self, origin: &mut Origin) -> bool {
-        let Some((_, batch)) = origin.held.values().next() else { return false };
-        let BatchId { origin: node, epoch, first, .. } = batch.id;
-        let gap = Gap { origin: node, epoch, from: origin.next(), to: first - 1 };
-        self.lost = self.lost.saturating_add(first - gap.from);
-        origin.settled = gap.to;
-        self.emit(Delivery::Gap(gap));
-        self.deliver(origin);
-        true
-    }
-
-    fn emit(&mut self, delivery: Delivery) {
-        if let Some(deliveries) = &mut self.deliveries {
-            deliveries.push_back(delivery);
-        }
-    }
-
-    fn take(&mut self, node: NodeId) -> Option<Origin> {
-        let origin = self.origins.remove(&node)?;
-        if let Some(due) = origin.due(self.gap_timeout()) {
-            self.due.remove(&(due, node));
-        }
-        Some(origin)
-    }
-
-    fn put(&mut self, node: NodeId, origin: Origin) {
-        let due = origin.due(self.gap_timeout());
-        self.due.extend(due.map(|due| (due, node)));
-        self.origins.insert(node, origin);
-    }
-
-    fn gap_timeout(&self) -> Duration {
-        self.config.pull_timeout.saturating_mul(GAP_TIMEOUT_MULT)
-    }
-}
-
-impl Origin {
-    /// The lowest promised number that is not settled.
-    fn next(&self) -> u64 {
-        self.promised.max(self.settled + 1)
-    }
-
-    fn highest(&self) -> u64 {
-        self.held.values().next_back().map_or(self.settled, |(_, batch)| batch.last)
-    }
-
-    fn due(&self, timeout: Duration) -> Option<Time> {
-        self.held.values().next().map(|(arrived, _)| self.last_delivered.max(*arrived) + timeout)
+    /// Reports that a watermark may hide messages.
+    pub(crate) fn report_unconfirmed(&mut self) {
+        self.sink.emit(Delivery::Uncertain(None));
     }
 }

@@ -13,7 +13,8 @@
 //!   ends before the origin and the sender, and a node passes a batch to each part of the ring once,
 //!   however often it arrives.
 //! - **An ack** by a forwarder that withholds the batch leaves its range to repair.
-//! - **Digests and watermarks** only cause requests, as those of [rumors](crate::broadcast::rumors) do.
+//! - **Digests and watermarks** cause requests, as those of [rumors](crate::broadcast::rumors) do. Those of
+//!   [topics](crate::broadcast::topics) can also cause a gap, but those of one member hide none.
 
 pub(crate) mod forwards;
 pub(crate) mod ring;
@@ -69,7 +70,7 @@ pub(crate) struct Claim {
 }
 
 /// Each peer has claims of its own, so that a false one displaces no other.
-type ClaimKey = (NodeId, Sequence, NodeId);
+type ClaimKey = (NodeId, Sequence, NodeId, u64);
 
 /// The entries of the next batch of one sequence.
 ///
@@ -104,7 +105,12 @@ impl Tree {
         &mut self.pending[sequence as usize]
     }
 
-    /// When the next task is due, apart from the request for watermarks.
+    /// Whether digests are to be sent.
+    pub(crate) fn is_repairing(&self) -> bool {
+        !self.store.is_empty() || self.topics.is_catching_up()
+    }
+
+    /// When the next task is due.
     pub(crate) fn next_due(&self) -> Option<Time> {
         let due = [
             self.pending[0].due(),
@@ -112,7 +118,8 @@ impl Tree {
             self.forwards.next_due(),
             self.claims.next_due(),
             self.topics.next_due(),
-            (!self.store.is_empty()).then_some(self.repair_at),
+            self.topics.baseline.next_due(),
+            self.is_repairing().then_some(self.repair_at),
         ];
         due.into_iter().flatten().min()
     }
@@ -121,7 +128,7 @@ impl Tree {
 impl Claims {
     /// Adds a claim, in place of an earlier one of that peer. Returns whether there was room.
     pub(crate) fn insert(&mut self, claim: Claim, due: Time) -> bool {
-        let key = (claim.peer, claim.sequence, claim.origin);
+        let key = (claim.peer, claim.sequence, claim.origin, claim.epoch);
         let has_room = self.due.len() < MAX_CLAIMS;
         if has_room && self.waiting.insert(key, claim).is_none() {
             self.due.push_back((due, key));

@@ -92,6 +92,7 @@ impl Driver {
         while let Some(delivery) = self.swim.poll_topics() {
             self.broadcasts.hub.deliver(delivery);
         }
+        self.broadcasts.hub.set_awaits_watermarks(self.swim.awaits_watermarks());
         *self.broadcasts.hub.counters.lock() = self.swim.broadcast_counters();
     }
 

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, future::pending, sync::Arc};
 use rumormill_endpoint::{Endpoint, Presence};
 use rumormill_transport_api::NodeId;
 use tokio::task::JoinSet;
-use tracing::warn;
+use tracing::{Instrument, warn};
 
 use crate::{
     Config, Dissemination, MAX_RUMOR, MAX_RUMORS_MESSAGE, MemberStatus, driver::Driver, unpack,
@@ -65,7 +65,8 @@ impl FormerMembers {
     pub(super) fn dial(&mut self, endpoint: &Arc<Endpoint>, node: NodeId) {
         if self.dialling.len() < MAX_DIALS && self.dialling.insert(node) {
             let endpoint = endpoint.clone();
-            self.dials.spawn(async move { (node, endpoint.dial_peer(node).await) });
+            let dial = async move { (node, endpoint.dial_peer(node).await) };
+            self.dials.spawn(dial.in_current_span());
         }
     }
 

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
-use crate::{RumorEvent, RumorReceiver, driver::topic_hub::TopicHub};
+use crate::{Gap, RumorEvent, RumorReceiver, driver::topic_hub::TopicHub};
 
 /// Receives the messages of a [`Topic`](crate::Topic).
 ///
@@ -32,7 +32,7 @@ pub struct Subscription<T = Bytes> {
 pub enum TopicEvent<T = Bytes> {
     /// A member, or this node, has published a message.
     Message(TopicMessage<T>),
-    /// Messages are missing at this point, and will not arrive later.
+    /// Messages are missing at this point and will not arrive later, or they [may be](GapCause::Uncertain).
     Gap(TopicGap),
 }
 
@@ -54,7 +54,8 @@ pub struct TopicGap {
     pub cause: GapCause,
     /// The node that published them; `None` if there may be several.
     pub origin: Option<NodeId>,
-    /// Their number. An earlier gap that a slow subscriber has missed counts as one.
+    /// Their number, or [`UNKNOWN_COUNT`](Self::UNKNOWN_COUNT). An earlier gap that a slow subscriber has
+    /// missed counts as one.
     pub count: u64,
 }
 
@@ -69,6 +70,24 @@ pub enum GapCause {
     Slow,
     /// The message is not of the subscriber's type.
     Undecodable,
+    /// Any number of messages may be missing, or none: their origin has ended or gone silent without
+    /// announcing its last one, or this node could not learn how far it had come. The subscribers of all
+    /// topics get this gap.
+    Uncertain,
+}
+
+impl TopicGap {
+    /// The count of a gap that is [uncertain](GapCause::Uncertain). It is high, so that a program that
+    /// compares it with a limit assumes the worst, and low enough to be summed.
+    pub const UNKNOWN_COUNT: u64 = u32::MAX as u64;
+}
+
+/// Stands for any origin in an [`uncertain_gap`].
+const ANY_ORIGIN: NodeId = NodeId([0; 32]);
+
+/// Encodes an uncertain gap for the channel, which has the events of rumors. No message has the number 0.
+pub(super) fn uncertain_gap(origin: Option<NodeId>) -> Gap {
+    Gap { origin: origin.unwrap_or(ANY_ORIGIN), epoch: 0, from: 0, to: 0 }
 }
 
 impl<T> Subscription<T> {
@@ -99,10 +118,14 @@ impl<T> Subscription<T> {
                 }
                 None => (GapCause::Undecodable, Some(rumor.origin), 1),
             },
+            RumorEvent::Gap(Gap { origin, from: 0, .. }) => {
+                let origin = Some(origin).filter(|origin| *origin != ANY_ORIGIN);
+                (GapCause::Uncertain, origin, TopicGap::UNKNOWN_COUNT)
+            }
             RumorEvent::Gap(gap) => (GapCause::Lost, Some(gap.origin), gap.to - gap.from + 1),
             RumorEvent::Missed(count) => (GapCause::Slow, None, count),
         };
-        if cause != GapCause::Lost {
+        if matches!(cause, GapCause::Slow | GapCause::Undecodable) {
             self.hub.missed.fetch_add(count, Relaxed);
         }
         TopicEvent::Gap(TopicGap { cause, origin, count })

@@ -1,6 +1,9 @@
 //! Topics of the cluster: named broadcasts that arrive in order.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::excerpt;
@@ -92,6 +95,14 @@ impl Gossip {
         }
         let name = Bytes::copy_from_slice(name.as_bytes());
         Ok(Topic { name, commands: self.commands.clone(), hub: Arc::clone(&self.topics) })
+    }
+
+    /// Waits until this node knows how far the topics of the members that it has joined have come, for a
+    /// few seconds at most. From then on, a subscription gets each message that is published, or a gap.
+    /// Cancel-safe.
+    pub async fn topics_ready(&self) {
+        self.topics.watermarks_settled().await;
+        self.topics.is_promised.store(true, Relaxed);
     }
 }
 

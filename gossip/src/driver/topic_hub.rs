@@ -4,16 +4,18 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
 use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
+use tokio::sync::watch;
 
 use crate::{
-    BroadcastCounters, RumorEvent, RumorReceiver, broadcast::topics::Delivery,
-    driver::rumor_channel::RumorSender,
+    BroadcastCounters, RumorEvent, RumorReceiver,
+    broadcast::topics::Delivery,
+    driver::{rumor_channel::RumorSender, subscription::uncertain_gap},
 };
 
 /// The topics of a node.
@@ -25,6 +27,10 @@ pub(super) struct TopicHub {
     pub(super) counters: Mutex<BroadcastCounters>,
     /// Messages that subscribers have missed.
     pub(super) missed: AtomicU64,
+    /// Whether the node waits for the watermarks of the members that it has joined.
+    awaits_watermarks: watch::Sender<bool>,
+    /// Whether the program was told that it gets each message or a gap from now on.
+    pub(super) is_promised: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -48,8 +54,8 @@ impl TopicHub {
 
     pub(super) fn deliver(&self, delivery: Delivery) {
         let subscribers = self.subscribers.lock();
-        match delivery {
-            Delivery::Batch { .. } if subscribers.channels.is_empty() => (),
+        let gap = match delivery {
+            Delivery::Batch { .. } if subscribers.channels.is_empty() => return,
             Delivery::Batch { batch, after } => {
                 for (topic, rumor) in batch.entries().filter(|(_, rumor)| rumor.number > after) {
                     if let Some(sender) = subscribers.channels.get(&topic) {
@@ -57,17 +63,31 @@ impl TopicHub {
                         sender.send(RumorEvent::Rumor(rumor.detached()));
                     }
                 }
+                return;
             }
-            // The topics of lost messages are not known.
-            Delivery::Gap(gap) => {
-                subscribers.channels.values().for_each(|sender| sender.send(RumorEvent::Gap(gap)))
-            }
-        }
+            Delivery::Gap(gap) => gap,
+            Delivery::Uncertain(origin) => uncertain_gap(origin),
+            Delivery::Skipped if self.is_promised.load(Relaxed) => uncertain_gap(None),
+            Delivery::Skipped => return,
+        };
+        // The topics of lost messages are not known.
+        subscribers.channels.values().for_each(|sender| sender.send(RumorEvent::Gap(gap)));
+    }
+
+    pub(super) fn set_awaits_watermarks(&self, awaits: bool) {
+        self.awaits_watermarks.send_if_modified(|it| std::mem::replace(it, awaits) != awaits);
+    }
+
+    /// Waits until the node requests no watermarks. Cancel-safe.
+    pub(super) async fn watermarks_settled(&self) {
+        // There is no error, since `self` has the sender.
+        drop(self.awaits_watermarks.subscribe().wait_for(|awaits| !awaits).await);
     }
 
     /// Ends all subscriptions, those to come included.
     pub(super) fn close(&self) {
         *self.subscribers.lock() = Subscribers { channels: BTreeMap::new(), is_closed: true };
+        self.set_awaits_watermarks(false);
     }
 
     pub(super) fn counters(&self) -> BroadcastCounters {

@@ -14,6 +14,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, timeout},
 };
+use tracing::Instrument;
 
 use crate::{
     MemberStatus,
@@ -61,7 +62,7 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
                 continue;
             }
             Some(conn) = accepted.recv() => {
-                tasks.spawn(accept(conn));
+                tasks.spawn(accept(conn).in_current_span());
                 continue;
             }
             changed = members.changed() => match changed {
@@ -88,7 +89,7 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
             },
         };
         if inner.needs_relay(stuck) && dials.begin(stuck, Instant::now()) {
-            tasks.spawn(dial(inner.clone(), stuck, dials.failures(stuck)));
+            tasks.spawn(dial(inner.clone(), stuck, dials.failures(stuck)).in_current_span());
         }
     }
 }
@@ -201,7 +202,7 @@ async fn first_accepted(
         while requests.len() < MAX_REQUESTS
             && let Some(relay) = candidates.pop_front()
         {
-            requests.spawn(request(inner.clone(), relay, node));
+            requests.spawn(request(inner.clone(), relay, node).in_current_span());
         }
         if let Ok(Some(conn)) = requests.join_next().await? {
             return Some(conn);

@@ -196,6 +196,14 @@ impl Kind {
     }
 }
 
+/// Returns the payload of an encoded batch whose only entry is a topic message without a topic.
+pub(crate) fn unnamed_payload(whole: &[u8]) -> Option<&[u8]> {
+    let mut rest = body(whole);
+    let (topic, payload) = read_entry(Kind::Topics, &mut rest).ok()?;
+    let is_topics = whole.first() == Some(&(Kind::Topics as u8));
+    (is_topics && topic.is_empty() && rest.is_empty()).then_some(payload)
+}
+
 fn body(whole: &[u8]) -> &[u8] {
     whole.get(HEAD..whole.len().saturating_sub(SIGNATURE_LEN)).unwrap_or_default()
 }

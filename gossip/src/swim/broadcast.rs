@@ -7,6 +7,9 @@ mod origin;
 mod batch_repair;
 mod rumor_repair;
 
+mod topic_ends;
+mod topic_join;
+
 use bytes::Bytes;
 use rand::Rng;
 use rumormill_transport_api::NodeId;
@@ -61,7 +64,7 @@ impl<S: Signer> Swim<S> {
 
     /// What the tree has carried.
     pub fn broadcast_counters(&self) -> BroadcastCounters {
-        BroadcastCounters { topic_lost: self.tree.topics.lost, ..self.tree.counters }
+        BroadcastCounters { topic_lost: self.tree.topics.lost(), ..self.tree.counters }
     }
 
     /// Removes the rumors that are too old to be requested.
@@ -112,7 +115,7 @@ impl<S: Signer> Swim<S> {
 
     /// Returns what the subscribers of topics get next. Nothing is kept for them before the first call.
     pub(crate) fn poll_topics(&mut self) -> Option<Delivery> {
-        self.tree.topics.deliveries.get_or_insert_default().pop_front()
+        self.tree.topics.poll()
     }
 
     pub(super) fn receive_tree(
@@ -142,17 +145,17 @@ impl<S: Signer> Swim<S> {
                     self.reply_topic_digest(now, from, &entries, rng);
                 }
             }
-            TreeMessage::DigestReply(entries) => _ = self.compare_topic_digest(now, from, &entries),
+            TreeMessage::DigestReply(entries) => {
+                if self.compare_topic_digest(now, from, &entries) {
+                    self.note_topic_reply(now, from, &entries);
+                }
+            }
             TreeMessage::WatermarksRequest => self.send_topic_watermarks(now, from),
             TreeMessage::Watermarks { pages_left, watermarks } => {
-                self.handle_topic_watermarks(watermarks, pages_left)
+                self.handle_topic_watermarks(now, from, &watermarks, pages_left)
             }
         }
-    }
-
-    pub(super) fn tree_due(&self) -> Option<Time> {
-        let watermarks = self.tree.topics.watermarks.next_due().filter(|_| self.live() > 0);
-        self.tree.next_due().into_iter().chain(watermarks).min()
+        self.send_inquiries(Some(from), now, rng);
     }
 
     pub(super) fn on_tree_timer(&mut self, now: Time, rng: &mut impl Rng) {
@@ -160,7 +163,9 @@ impl<S: Signer> Swim<S> {
             self.sign_if_due(sequence, now);
         }
         self.on_forward_timer(now);
-        self.tree.topics.give_up(now);
+        self.on_watermarks_timer(now, rng);
+        self.tree.topics.on_timer(now, |by| self.table.matching(by).next().is_some());
+        self.send_inquiries(None, now, rng);
         self.on_batch_repair_timer(now, rng);
     }
 

@@ -1,6 +1,9 @@
 //! When a node exchanges state, with which member, and in which form.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::Duration,
+};
 
 use rand::{Rng, seq::IndexedRandom};
 use rumormill_endpoint::Features;
@@ -16,7 +19,7 @@ use crate::{
             member::{Member, MemberStatus},
             ranges::{MIN_MEMBERS, RangeSums},
         },
-        message::{Body, encode_body},
+        message::{Body, StateRequest, encode_body},
         output::Via,
         queue::UpdateKey,
     },
@@ -41,6 +44,21 @@ pub(super) struct Exchanges {
 /// partner costs a stream and its handshake, which a starved node can afford least.
 #[derive(Debug, Default)]
 struct Partners(Vec<(NodeId, Time)>);
+
+/// How a state exchange shows the members that a peer lacks.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lacking<'a> {
+    /// It asks for these fingerprints.
+    Wanted(&'a [u64]),
+    /// They are in the range of its request, and not among its fingerprints.
+    NotIn(&'a StateRequest),
+}
+
+/// How long exchanges may fail to make the digests agree before this node doubts its own table.
+const DISAGREEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a member has been alive before all others should know it, and it should know them.
+const MIN_SETTLED_AGE: Duration = Duration::from_secs(30);
 
 /// How long digests have to differ before they cause an exchange: two acks in a row, if a probe is
 /// sent every second.
@@ -87,6 +105,46 @@ impl<S: Signer> Swim<S> {
             self.exchanges.not_before = now + MIN_EXCHANGE_INTERVAL.mul_f64(factor);
             debug!(%from, "a member knows other members; exchanging state");
             self.exchange_out_of_turn(from, now, rng);
+        }
+    }
+
+    /// Probes one of the members that a peer lacks although this node has long listed them as alive.
+    ///
+    /// They may have ended while this node was away. Once the others have dropped them, they refuse their
+    /// records without a reply, and only a probe finds out. Neighbors get one anyway.
+    pub(super) fn probe_lacking(
+        &mut self,
+        peer: NodeId,
+        lacking: Lacking<'_>,
+        now: Time,
+        rng: &mut impl Rng,
+    ) {
+        let is_settled = |member: &&Member| {
+            member.status() == MemberStatus::Alive && now.since(member.since) >= MIN_SETTLED_AGE
+        };
+        let differs_for = self.exchanges.differs_since.map(|since| now.since(since));
+        if differs_for.is_none_or(|time| time < DISAGREEMENT_TIMEOUT)
+            || self.prober.has_only_neighbors()
+            || self.table.get(peer).filter(is_settled).is_none()
+        {
+            return;
+        }
+        let listed: BTreeSet<&u64> = match lacking {
+            Lacking::Wanted(wanted) => wanted.iter().collect(),
+            Lacking::NotIn(request) => request.fingerprints.iter().collect(),
+        };
+        let is_lacking = |member: &&Member| match lacking {
+            Lacking::Wanted(_) => listed.contains(&member.fingerprint),
+            Lacking::NotIn(request) => {
+                (request.first..=request.last).contains(&member.record.node)
+                    && !listed.contains(&member.fingerprint)
+            }
+        };
+        let members = self.table.iter().filter(is_settled).filter(is_lacking);
+        let nodes: Vec<NodeId> = members.map(|member| member.record.node).collect();
+        if let Some(node) = nodes.choose(rng) {
+            debug!(%node, %peer, "a member lacks another one that it should know; probing that");
+            self.prober.prioritize(*node);
         }
     }
 

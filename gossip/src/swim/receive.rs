@@ -11,6 +11,7 @@ use crate::{
     swim::{
         Swim,
         detector::probe::AckMatch,
+        exchange::Lacking,
         members::member::MemberStatus,
         message::{Body, Message, StateRequest, encode_body},
         output::{Event, Via},
@@ -62,7 +63,7 @@ impl<S: Signer> Swim<S> {
         }
         self.handle_body(now, from, body, rng);
         self.request_rumors(now);
-        self.ask_topic_watermarks(from);
+        self.ask_topic_watermarks(from, now);
     }
 
     fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut impl Rng) {
@@ -75,9 +76,9 @@ impl<S: Signer> Swim<S> {
             Body::Nack { number } => self.prober.on_nack(from, number),
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
-            Body::StateRequest(request) => self.handle_state_request(now, from, &request),
+            Body::StateRequest(request) => self.handle_state_request(now, from, &request, rng),
             Body::RangeSums(sums) => self.handle_range_sums(now, from, &sums),
-            Body::State { wanted } => self.send_wanted_state(now, from, &wanted),
+            Body::State { wanted } => self.send_wanted_state(now, from, &wanted, rng),
             Body::MetadataRequest { about, hash } => {
                 self.handle_metadata_request(now, from, about, &hash)
             }
@@ -150,15 +151,23 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn send_wanted_state(&mut self, now: Time, from: NodeId, wanted: &[u64]) {
+    fn send_wanted_state(&mut self, now: Time, from: NodeId, wanted: &[u64], rng: &mut impl Rng) {
         if !wanted.is_empty() && self.may_serve(from, now) {
+            self.probe_lacking(from, Lacking::Wanted(wanted), now, rng);
             let pages = push_pull::wanted_entries(self.local_state(), wanted);
             self.serve(from, pages);
         }
     }
 
-    fn handle_state_request(&mut self, now: Time, from: NodeId, request: &StateRequest) {
+    fn handle_state_request(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        request: &StateRequest,
+        rng: &mut impl Rng,
+    ) {
         if self.may_serve(from, now) {
+            self.probe_lacking(from, Lacking::NotIn(request), now, rng);
             let pages = push_pull::reply(self.local_state(), request);
             self.serve(from, pages);
         }

@@ -7,6 +7,7 @@ mod former_members;
 mod identity;
 mod large;
 mod rumors;
+mod topics;
 mod tree;
 
 use bytes::Bytes;

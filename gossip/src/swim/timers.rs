@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
-use tracing::{debug, trace};
+use tracing::{debug, info, trace};
 
 use crate::{
     signed::{record::RecordState, signer::Signer},
@@ -251,7 +251,9 @@ impl<S: Signer> Swim<S> {
         debug!(?timeout, "this node leaves");
         self.reissue(RecordState::Leaving, now);
         let members = self.prober.random_members(self.config.leave_asked, self.node(), rng);
-        self.leave = Some(Leave::new(members, self.table.live_count(), now, timeout));
+        let subscribers = self.end_topics(&members, now);
+        let leave = Leave::new(members, self.table.live_count(), now, timeout);
+        self.leave.insert(leave).await_topics(subscribers);
         self.on_leave_timer(now);
     }
 
@@ -265,12 +267,22 @@ impl<S: Signer> Swim<S> {
         if is_heard && self.legacy.has_queued_from(self.own.node) {
             leave.extend_until(now + LEAVE_RETRY_INTERVAL);
         }
+        let is_live = |node| standing(node).is_some_and(MemberStatus::is_live);
+        let requests = leave.due_topic_requests(now, is_live);
+        let behind = leave.behind();
         let unconfirmed = leave.due_requests(now, LEAVE_RETRY_INTERVAL);
         let report = leave.report(now);
         for node in unconfirmed {
             self.send_own_record(node, Via::Packet, &Body::Leave);
         }
+        requests.into_iter().for_each(|(node, progress)| self.ask_topic_progress(node, progress));
         if let Some(report) = report {
+            if behind > 0 {
+                info!(
+                    members = behind,
+                    "the leave has ended before members confirmed all topic messages"
+                );
+            }
             debug!(?report, "this node has left");
             // Not by `emit`: there is only one, and its receiver waits for it.
             self.outputs.push_back(Output::Left(report));

@@ -146,7 +146,9 @@ impl<S: Signer> Swim<S> {
         let addresses = record.addresses.clone();
         let is_alive = record.state == RecordState::Alive;
         let was_forgotten = self.table.requested_forget(&record).is_some();
+        self.on_origin_record(&record, now);
         let (change, evicted) = self.table.admit(record, &grant, now);
+        self.review_origin(node, now);
         self.clean_up(evicted);
         if was_forgotten {
             // Others reject this version.
@@ -301,6 +303,7 @@ impl<S: Signer> Swim<S> {
                 let failure = raw.resolve(record.node, by);
                 let Record { node, session, addresses, .. } = record.clone();
                 let evicted = self.table.admit_failed(record, &grant, failure, now);
+                self.review_origin(node, now);
                 self.clean_up(evicted);
                 debug!(%node, %by, "learned of a member that has failed before");
                 self.emit(Output::Learn { node, session, addresses });
@@ -447,6 +450,7 @@ impl<S: Signer> Swim<S> {
         self.member_queue.put_accusation(node, by, encode_accusation(&accusation));
         self.table.fail(accusation, now);
         self.prober.remove(node);
+        self.on_origin_failed(node, now);
         debug!(%node, %by, "a member has failed");
         self.event(Event::Failed { node, by });
     }
@@ -458,6 +462,7 @@ impl<S: Signer> Swim<S> {
             self.accusation_counts.remove(&node);
             self.metadata.forget(node);
             self.forget_rumors_of(node);
+            self.review_origin(node, self.last_call);
             self.emit(Output::Forget(node));
         }
     }

@@ -178,9 +178,9 @@ pub struct TopicMessage {
 pub struct TopicGap {
     /// The name of the topic.
     pub topic: String,
-    /// The member whose messages never arrived at this node; null if the reader was too slow.
+    /// The member whose messages never arrived at this node; null if there may be several.
     pub origin: Option<String>,
-    /// How many they are.
+    /// How many they are; 4294967295 if that is not known.
     pub count: u64,
 }
 

@@ -5,7 +5,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_transport_api::cursor::array;
 
 use crate::{
-    broadcast::wire::{DigestEntry, ListItem, Watermark, put_all, read_all},
+    broadcast::{
+        topics::marker::Marker,
+        wire::{DigestEntry, ListItem, Watermark, put_all, read_all},
+    },
     encoding::{Malformed, end},
     signed::{
         accusation::ShortId,
@@ -63,7 +66,12 @@ pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
 /// Decodes a message of the tree, and encodes it again. For fuzz targets.
 #[doc(hidden)]
 pub fn recode_tree_message(whole: &[u8]) -> Option<Bytes> {
-    TreeMessage::read(whole).ok().map(|message| message.encode())
+    let message = TreeMessage::read(whole).ok()?;
+    if let TreeMessage::Batches(batches) = &message {
+        // Markers are passed on as they are, so they need only be decoded.
+        batches.iter().for_each(|batch| _ = Marker::read(batch.whole));
+    }
+    Some(message.encode())
 }
 
 impl<B: AsRef<[u8]>> TreeMessage<B> {
@@ -185,7 +193,14 @@ mod tests {
         let batch = |sequence| {
             Batch::sign(BatchId { sequence, origin, epoch, first: 3 }, &entries, &signer).whole
         };
+        let marker = |marker: Marker, first| {
+            let id = BatchId { sequence: Sequence::Topics, origin, epoch, first };
+            let whole = Batch::sign(id, &[marker.entry()], &signer).whole;
+            assert_eq!(Marker::read(&whole), Some(marker));
+            TreeMessage::Batches(vec![whole])
+        };
         let by = short_id(origin);
+        let inquiry = vec![DigestEntry { by, epoch: 0, prefix: 0, highest: 0 }];
         let wanted = WantedRange { sequence: Sequence::Topics, by, epoch, from: 3, to: 4 };
         let digest = vec![DigestEntry { by, epoch, prefix: 2, highest: 4 }];
         let watermarks = vec![Watermark { by, epoch, highest: 4 }];
@@ -201,6 +216,9 @@ mod tests {
             ("topic digest reply", TreeMessage::DigestReply(digest)),
             ("topic watermarks request", TreeMessage::WatermarksRequest),
             ("topic watermarks", TreeMessage::Watermarks { pages_left: 0, watermarks }),
+            ("end marker", marker(Marker::End, 5)),
+            ("moved marker", marker(Marker::Moved { epoch: 0x0101, last: 4 }, 1)),
+            ("topic inquiry", TreeMessage::Digest(inquiry)),
         ];
         messages.into_iter().map(|(name, message)| (name, message.encode())).collect()
     }

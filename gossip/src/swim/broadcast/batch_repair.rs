@@ -1,5 +1,5 @@
-//! Repair among members with the tree: requests for ranges of numbers, and the digests and watermarks of
-//! topics. The digests of rumors are those that older members send, too.
+//! Repair among members with the tree: requests for ranges of numbers, and the digests of topics.
+//! The digests of rumors are those that older members send, too.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::{
             Claim,
             wire::{TreeMessage, WantedRange},
         },
-        wire::{DigestEntry, ListItem, Watermark},
+        wire::{DigestEntry, ListItem},
     },
     signed::{
         accusation::short_id,
@@ -23,7 +23,7 @@ use crate::{
     },
     swim::{
         EXPIRE_EVERY, Swim,
-        broadcast::{DIGEST_COST, LOOKUP_COST},
+        broadcast::{DIGEST_COST, LOOKUP_COST, topic_ends::inquired},
         output::Via,
         timers::next_tick,
     },
@@ -39,16 +39,14 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    /// Asks the first member with the tree that a joiner hears from how far the topics have come.
-    pub(in crate::swim) fn ask_topic_watermarks(&mut self, node: NodeId) {
-        let topics = &self.tree.topics;
-        if topics.watermarks.is_requesting() && !topics.has_asked && self.has_tree(node) {
-            self.tree.topics.has_asked = true;
-            self.send_tree(node, Via::Stream, &TreeMessage::WatermarksRequest);
+    /// Sets the timer of digests, unless it runs.
+    pub(super) fn resume_batch_repair(&mut self, now: Time) {
+        if !self.tree.is_repairing() {
+            self.tree.repair_at = next_tick(self.timers.repair, self.batch_repair_interval(), now);
         }
     }
 
-    pub(super) fn batch_repair_interval(&self) -> Duration {
+    fn batch_repair_interval(&self) -> Duration {
         self.config.rumors.repair_interval.unwrap_or(EXPIRE_EVERY)
     }
 
@@ -56,10 +54,7 @@ impl<S: Signer> Swim<S> {
         while let Some(claim) = self.tree.claims.take_due(now) {
             self.request_batches(claim);
         }
-        if self.live() > 0 && self.tree.topics.watermarks.is_due(now) {
-            self.repeat_watermarks_request(rng);
-        }
-        if self.tree.store.is_empty() || now < self.tree.repair_at {
+        if !self.tree.is_repairing() || now < self.tree.repair_at {
             return;
         }
         self.tree.repair_at = next_tick(self.tree.repair_at, self.batch_repair_interval(), now);
@@ -89,13 +84,26 @@ impl<S: Signer> Swim<S> {
         peer: NodeId,
         entries: &[DigestEntry],
     ) -> bool {
-        if !self.may_serve_batches(peer, DIGEST_COST, now) {
+        let is_inquiry = inquired(entries).is_some();
+        // An inquiry concerns one origin, and many are due when a partition heals.
+        let share = if is_inquiry { entries.len() } else { DigestEntry::MAX_COUNT };
+        if !self.may_serve_batches(peer, DIGEST_COST / DigestEntry::MAX_COUNT * share, now) {
             return false;
         }
-        for &DigestEntry { by, epoch, highest, .. } in entries {
-            for (origin, _) in self.origins(by) {
-                let sequence = Sequence::Topics;
-                self.note_claim(Claim { peer, sequence, origin, epoch, highest }, now);
+        for &entry in entries {
+            let DigestEntry { by, epoch, highest, .. } = entry;
+            let origins = self.origins(by);
+            if origins.is_empty() {
+                self.tree.topics.note_stranger(entry, now);
+            }
+            for (origin, _) in origins {
+                let Some(standing) = self.standing(origin) else { continue };
+                let is_more = self.tree.topics.note_claim(origin, entry, standing, now);
+                // Several members reply to an inquiry at once, and one copy is enough.
+                if is_more || !is_inquiry || peer == origin {
+                    let sequence = Sequence::Topics;
+                    self.note_claim(Claim { peer, sequence, origin, epoch, highest }, now);
+                }
             }
         }
         true
@@ -108,9 +116,12 @@ impl<S: Signer> Swim<S> {
         theirs: &[DigestEntry],
         rng: &mut impl Rng,
     ) {
+        if let Some(by) = inquired(theirs) {
+            return self.reply_inquiry(to, by);
+        }
         let mut ours = self.topic_digest(now, rng);
         let covers = |their: &DigestEntry, our: &DigestEntry| {
-            their.by == our.by && (their.epoch, their.prefix) >= (our.epoch, our.highest)
+            (their.by, their.epoch) == (our.by, our.epoch) && their.prefix >= our.highest
         };
         ours.retain(|our| !theirs.iter().any(|their| covers(their, our)));
         if !ours.is_empty() {
@@ -170,7 +181,11 @@ impl<S: Signer> Swim<S> {
         let own = Some(self.node()).filter(|own| short_id(*own) == by);
         for origin in own.into_iter().chain(self.table.matching(by)) {
             let first = BatchId { sequence, origin, epoch, first: from };
-            for batch in self.tree.store.covering(first, to) {
+            let last = self.tree.topics.last_batch(origin, epoch).filter(|batch| {
+                let is_wanted = batch.id.sequence == sequence && batch.last >= from;
+                is_wanted && !self.tree.store.contains(batch.id)
+            });
+            for batch in self.tree.store.covering(first, to).chain(last) {
                 if !self.rumors.may_serve(peer, LOOKUP_COST + batch.whole.len(), now) {
                     self.counters.rumors_unserved += 1;
                     return found;
@@ -185,46 +200,5 @@ impl<S: Signer> Swim<S> {
         let is_served = self.table.get(peer).is_some() && self.rumors.may_serve(peer, cost, now);
         self.counters.rumors_unserved += u64::from(!is_served);
         is_served
-    }
-
-    fn repeat_watermarks_request(&mut self, rng: &mut impl Rng) {
-        if self.tree.topics.watermarks.is_exhausted() {
-            return self.tree.topics.watermarks.finish();
-        }
-        self.refresh_ring();
-        if let Some(to) =
-            self.tree.ring.members().choose(rng).filter(|_| self.has_tree(self.node()))
-        {
-            self.send_tree(*to, Via::Stream, &TreeMessage::WatermarksRequest);
-        }
-    }
-
-    /// Sends the watermarks of the topics, unless this node is still waiting for those of others.
-    pub(super) fn send_topic_watermarks(&mut self, now: Time, to: NodeId) {
-        if self.tree.topics.watermarks.is_requesting() || !self.may_serve(to, now) {
-            return;
-        }
-        let mut all = self.tree.topics.all_watermarks();
-        self.drop_forgotten_watermarks(&mut all, now);
-        let count = all.len().div_ceil(Watermark::MAX_COUNT).max(1);
-        let mut chunks = all.chunks(Watermark::MAX_COUNT);
-        let page = |pages_left: usize| {
-            let watermarks = chunks.next().unwrap_or_default().to_vec();
-            let pages_left = u16::try_from(pages_left).unwrap_or(u16::MAX);
-            TreeMessage::<Bytes>::Watermarks { pages_left, watermarks }.encode()
-        };
-        self.serve(to, (0..count).rev().map(page).collect());
-    }
-
-    pub(super) fn handle_topic_watermarks(&mut self, page: Vec<Watermark>, pages_left: u16) {
-        let watermarks = &mut self.tree.topics.watermarks;
-        if !watermarks.is_requesting() {
-            self.counters.rumors_stale += 1;
-            return;
-        }
-        page.into_iter().for_each(|watermark| watermarks.insert(watermark));
-        if pages_left == 0 {
-            watermarks.finish();
-        }
     }
 }

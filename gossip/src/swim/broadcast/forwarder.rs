@@ -22,7 +22,6 @@ use crate::{
         broadcast::RumorRejection,
         members::member::MemberStatus,
         output::{Output, Via},
-        timers::next_tick,
     },
     time::Time,
 };
@@ -81,9 +80,7 @@ impl<S: Signer> Swim<S> {
     }
 
     pub(in crate::swim) fn store_batch(&mut self, batch: Batch, now: Time) {
-        if self.tree.store.is_empty() {
-            self.tree.repair_at = next_tick(self.timers.repair, self.batch_repair_interval(), now);
-        }
+        self.resume_batch_repair(now);
         self.tree.store.put(batch, now);
     }
 
@@ -143,7 +140,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn is_alive(&self, node: NodeId) -> bool {
+    pub(super) fn is_alive(&self, node: NodeId) -> bool {
         self.table.get(node).is_some_and(|member| member.standing == MemberStatus::Alive)
     }
 
@@ -201,7 +198,11 @@ impl<S: Signer> Swim<S> {
         let BatchId { sequence, origin, epoch, first } = batch.id;
         self.tree.counters.received += batch.count();
         let (is_early, gossiped) = match sequence {
-            Sequence::Topics => (self.tree.topics.accept(batch.clone(), now), None),
+            Sequence::Topics => {
+                let is_first = self.tree.topics.is_first(batch.id);
+                let standing = is_first.then(|| self.standing(origin)).flatten();
+                (self.tree.topics.accept(batch.clone(), standing, now), None)
+            }
             Sequence::Rumors => {
                 self.resume_repair(now);
                 let (rumors, gaps) = self.rumors.accept_batch(&batch, now);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::{
+    broadcast::topics::marker::Marker,
     signed::{
         batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
         record::RecordState,
@@ -51,16 +52,38 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Continues the topics in another epoch. If no member can have received their messages, those are
-    /// signed again.
+    /// signed again. Otherwise some members have them, and markers show the others their gap.
     pub(in crate::swim) fn restart_topics(&mut self, epoch: u64, is_unheard: bool, now: Time) {
-        let Some(earlier) = self.tree.topics.restart(epoch, is_unheard) else { return };
-        let from =
-            BatchId { sequence: Sequence::Topics, origin: self.node(), epoch: earlier, first: 1 };
-        let batches: Vec<Batch> = self.tree.store.covering(from, u64::MAX).cloned().collect();
+        let (earlier, last) = self.tree.topics.last();
+        if is_unheard || last == 0 {
+            return self.sign_topics_again(earlier, epoch, now);
+        }
+        self.publish_marker(Marker::End, now);
+        self.tree.topics.restart(epoch);
+        self.publish_marker(Marker::Moved { epoch: earlier, last }, now);
+    }
+
+    /// Sends a marker at once, behind all topic messages and in a batch of its own.
+    pub(super) fn publish_marker(&mut self, marker: Marker, now: Time) {
+        self.sign_pending(Sequence::Topics, now);
+        let id = self.tree.topics.next_number();
+        self.tree.pending(Sequence::Topics).push(marker.entry(), id, now);
+        self.sign_pending(Sequence::Topics, now);
+    }
+
+    fn sign_topics_again(&mut self, earlier: u64, epoch: u64, now: Time) {
+        let origin = self.node();
+        let from = BatchId { sequence: Sequence::Topics, origin, epoch: earlier, first: 1 };
+        let last = self.tree.topics.last_batch(origin, earlier);
+        let last = last.filter(|batch| !self.tree.store.contains(batch.id));
+        let kept = self.tree.store.covering(from, u64::MAX).chain(last);
+        let batches: Vec<Batch> = kept.cloned().collect();
+        self.tree.topics.rename(epoch);
         for batch in batches {
             let entry = |(topic, rumor): (Bytes, Rumor)| Entry { topic, payload: rumor.bytes };
             let entries: Vec<Entry> = batch.entries().map(entry).collect();
             let batch = Batch::sign(BatchId { epoch, ..batch.id }, &entries, &self.signer);
+            self.tree.topics.accept_own(batch.clone(), now);
             self.keep_batch(batch, now);
         }
     }
@@ -92,7 +115,7 @@ impl<S: Signer> Swim<S> {
         let batch = Batch::sign(id, &entries, &self.signer);
         match sequence {
             Sequence::Rumors => self.legacy.batched_at = Some(now),
-            Sequence::Topics => _ = self.tree.topics.accept(batch.clone(), now),
+            Sequence::Topics => self.tree.topics.accept_own(batch.clone(), now),
         }
         self.keep_batch(batch, now);
         self.start_on_tree(id, now);

@@ -123,8 +123,8 @@ impl<S: Signer> Swim<S> {
     /// node sends its own.
     pub(in crate::swim) fn exchange_watermarks(&mut self, node: NodeId, now: Time) {
         let has_no_members = self.table.iter().next().is_none();
-        if has_no_members && self.has_tree(self.node()) {
-            self.tree.topics.watermarks.begin(now);
+        if has_no_members {
+            self.want_topic_watermarks();
         }
         if has_no_members && self.rumors.is_fresh() {
             self.rumors.watermarks.begin(now);
@@ -192,8 +192,8 @@ impl<S: Signer> Swim<S> {
             self.counters.rumors_stale += 1;
             return;
         }
-        if is_new_node && self.has_tree(self.node()) {
-            self.tree.topics.watermarks.begin(now);
+        if is_new_node {
+            self.want_topic_watermarks();
         }
         self.rumors.watermarks.begin(now);
         watermarks.into_iter().for_each(|watermark| self.rumors.watermarks.insert(watermark));

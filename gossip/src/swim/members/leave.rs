@@ -1,6 +1,9 @@
 //! Leaving the cluster, with confirmations of other members.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rumormill_transport_api::NodeId;
 
@@ -30,6 +33,8 @@ impl LeaveReport {
 #[derive(Debug)]
 pub(crate) struct Leave {
     unconfirmed: BTreeSet<NodeId>,
+    /// The members that have not confirmed all topic messages of this node.
+    behind: BTreeMap<NodeId, Behind>,
     report: LeaveReport,
     /// When the leave ends, whatever was confirmed.
     deadline: Time,
@@ -39,13 +44,68 @@ pub(crate) struct Leave {
     end: Option<Time>,
 }
 
+/// Whether a member is still receiving the topic messages of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Receiving,
+    Stalled,
+}
+
+#[derive(Debug, Default)]
+struct Behind {
+    /// Up to this number it lacks none.
+    prefix: u64,
+    /// The requests since that has risen.
+    requests: u32,
+}
+
+/// The requests without progress after which a member counts as stalled, once.
+const STALLED_AFTER: u32 = 3;
+
 impl Leave {
     /// Starts a leave that the members in `asked` are to confirm.
     pub(crate) fn new(asked: Vec<NodeId>, live: usize, now: Time, timeout: Duration) -> Self {
         let report = LeaveReport { asked: asked.len(), confirmed: 0, live };
         let unconfirmed: BTreeSet<NodeId> = asked.into_iter().collect();
         let end = unconfirmed.is_empty().then_some(now);
-        Self { unconfirmed, report, deadline: now + timeout, next_request: now, end }
+        let behind = BTreeMap::new();
+        Self { unconfirmed, behind, report, deadline: now + timeout, next_request: now, end }
+    }
+
+    /// Keeps the leave from ending before these members have all topic messages, or until its deadline.
+    pub(crate) fn await_topics(&mut self, members: Vec<NodeId>) {
+        self.behind = members.into_iter().map(|node| (node, Behind::default())).collect();
+    }
+
+    /// Notes that a member lacks no topic message up to `prefix`, of those up to `last`.
+    pub(crate) fn confirm_topics(&mut self, by: NodeId, prefix: u64, last: u64) {
+        if prefix >= last {
+            self.behind.remove(&by);
+        } else if let Some(behind) = self.behind.get_mut(&by).filter(|it| prefix > it.prefix) {
+            *behind = Behind { prefix, requests: 0 };
+        }
+    }
+
+    /// Returns the live members to ask about topics now. Call it before [`due_requests`](Self::due_requests).
+    pub(crate) fn due_topic_requests(
+        &mut self,
+        now: Time,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> Vec<(NodeId, Progress)> {
+        self.behind.retain(|node, _| is_live(*node));
+        if now < self.next_request {
+            return Vec::new();
+        }
+        let request = |(node, behind): (&NodeId, &mut Behind)| {
+            behind.requests = (behind.requests + 1) % STALLED_AFTER;
+            (*node, if behind.requests == 0 { Progress::Stalled } else { Progress::Receiving })
+        };
+        self.behind.iter_mut().map(request).collect()
+    }
+
+    /// How many members have not confirmed all topic messages.
+    pub(crate) fn behind(&self) -> usize {
+        self.behind.len()
     }
 
     /// Handles a confirmation. After the last one, the node still answers probes for the time
@@ -96,7 +156,7 @@ impl Leave {
 
     /// When the next task of the leave is due.
     pub(crate) fn next_due(&self) -> Time {
-        if self.unconfirmed.is_empty() {
+        if self.unconfirmed.is_empty() && self.behind.is_empty() {
             self.ends_at()
         } else {
             self.next_request.min(self.ends_at())
@@ -104,7 +164,8 @@ impl Leave {
     }
 
     fn ends_at(&self) -> Time {
-        self.end.map_or(self.deadline, |end| end.min(self.deadline))
+        let end = self.end.filter(|_| self.behind.is_empty());
+        end.map_or(self.deadline, |end| end.min(self.deadline))
     }
 }
 

@@ -31,6 +31,8 @@ pub struct Member {
     /// node joined are known without an event, so that this node looks for them and does not take
     /// them for new.
     pub(crate) is_announced: bool,
+    /// Whether this node has known it in another epoch.
+    pub(crate) has_restarted: bool,
     /// What its claim to its name is based on.
     pub(crate) name_basis: ClaimBasis,
     /// Its part in digests and state exchanges.
@@ -90,6 +92,7 @@ impl Member {
             since: now,
             suspicion: None,
             failure: None,
+            has_restarted: false,
             is_announced: standing == MemberStatus::Alive,
         }
     }

@@ -81,6 +81,8 @@ pub(super) struct ClockSigner {
 }
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
+/// A gap of unknown size, among the topic messages of a process.
+pub(super) const UNCERTAIN: Result<u64, (u64, u64)> = Err((0, 0));
 const BEGIN: u64 = 1_800_000_000;
 
 /// Kinds of messages. Those about rumors and topics begin with the digest.
@@ -360,6 +362,8 @@ impl World {
                     topics.extend((batch.id.first.max(after + 1)..=batch.last).map(Ok))
                 }
                 Delivery::Gap(gap) => topics.push(Err((gap.from, gap.to))),
+                Delivery::Uncertain(_) => topics.push(UNCERTAIN),
+                Delivery::Skipped => (),
             }
         }
         let swim = &self.processes[at].swim;

@@ -10,10 +10,10 @@ use crate::{
     signed::batch::{Batch, BatchId, Entry, Sequence},
 };
 
-const MILLI: Duration = Duration::from_millis(1);
+pub(super) const MILLI: Duration = Duration::from_millis(1);
 
 impl World {
-    fn mixed(features: &[Features], rumors: Dissemination) -> Self {
+    pub(super) fn mixed(features: &[Features], rumors: Dissemination) -> Self {
         Self::with_features(features, Config { rumors, ..Config::lan() }, 900)
     }
 
@@ -28,7 +28,7 @@ impl World {
         }
     }
 
-    fn publish(&mut self, count: usize) {
+    pub(super) fn publish(&mut self, count: usize) {
         for _ in 0..count {
             self.call(0, |swim, now| swim.publish(now, entry())).unwrap();
         }
@@ -66,7 +66,7 @@ impl World {
     }
 }
 
-fn entry() -> Entry {
+pub(super) fn entry() -> Entry {
     Entry { topic: "topic".into(), payload: vec![7; 256].into() }
 }
 

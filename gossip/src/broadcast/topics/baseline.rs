@@ -1,0 +1,187 @@
+//! Where the topic messages that a joiner is owed begin.
+//!
+//! A joiner asks members how far each origin has come. An honest watermark is never ahead of its origin, so
+//! all that is published after the reply lies above it. Watermarks are not signed, and one that is too high
+//! would hide a loss. So each needs the word of its origin, or of two members.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    broadcast::wire::Watermark,
+    signed::accusation::{ShortId, short_id},
+    time::Time,
+};
+
+/// How far each origin had come when this node joined.
+#[derive(Debug)]
+pub(crate) struct Baseline {
+    watermarks: Positions,
+    request: Option<Request>,
+    capacity: usize,
+}
+
+/// An epoch and a number, by origin.
+type Positions = BTreeMap<ShortId, (u64, u64)>;
+
+#[derive(Debug, Default)]
+struct Request {
+    /// The members that were asked.
+    replies: BTreeMap<NodeId, Reply>,
+    /// When the wait for them ends; `None` until a member is known.
+    deadline: Option<Time>,
+    timeouts: u32,
+    has_asked_witnesses: bool,
+}
+
+#[derive(Debug, Default)]
+struct Reply {
+    watermarks: Positions,
+    /// Whether the member is joining, too, and knows only its own number.
+    is_partial: bool,
+    has_last_page: bool,
+}
+
+/// How long a member may take to reply before another one is asked.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often that happens before all messages count as owed.
+const MAX_TIMEOUTS: u32 = 4;
+
+impl Baseline {
+    /// Creates the baseline of a node that starts a cluster: all messages are owed. At most `capacity`
+    /// watermarks of a member are stored; other origins count as new.
+    pub(super) fn new(capacity: usize) -> Self {
+        Self { watermarks: Positions::new(), request: None, capacity }
+    }
+
+    /// The entry by which a member says that it is joining, too.
+    pub(crate) fn partial_mark(own: NodeId) -> Watermark {
+        Watermark { by: short_id(own), epoch: 0, highest: 0 }
+    }
+
+    /// Starts to request watermarks, because this node joins others.
+    pub(crate) fn begin(&mut self) {
+        self.request.get_or_insert_default();
+    }
+
+    pub(crate) fn is_requesting(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// Whether watermarks are wanted, and no member was asked yet.
+    pub(crate) fn is_unasked(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| request.replies.is_empty())
+    }
+
+    pub(crate) fn was_asked(&self, node: NodeId) -> bool {
+        self.request.as_ref().is_some_and(|request| request.replies.contains_key(&node))
+    }
+
+    /// Whether a member that was asked has not replied.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.replies().any(|(_, reply)| !reply.has_last_page)
+    }
+
+    /// Whether a member has sent the watermarks of all origins.
+    pub(crate) fn has_reply(&self) -> bool {
+        self.complete_replies().next().is_some()
+    }
+
+    /// When the wait for replies ends.
+    pub(crate) fn next_due(&self) -> Option<Time> {
+        self.request.as_ref()?.deadline
+    }
+
+    /// Waits for the replies of further members until `deadline`.
+    pub(crate) fn wait_for(&mut self, members: &[NodeId], deadline: Time) {
+        if let Some(request) = &mut self.request {
+            request.deadline = Some(deadline);
+            members.iter().for_each(|node| _ = request.replies.entry(*node).or_default());
+        }
+    }
+
+    /// Counts a wait that was in vain. Returns whether another one may follow.
+    pub(crate) fn retry(&mut self) -> bool {
+        self.request.as_mut().is_some_and(|request| {
+            request.timeouts += 1;
+            request.timeouts < MAX_TIMEOUTS
+        })
+    }
+
+    /// Returns true once: witnesses are asked only one time.
+    pub(crate) fn may_ask_witnesses(&mut self) -> bool {
+        let request = self.request.as_mut();
+        request.is_some_and(|request| !std::mem::replace(&mut request.has_asked_witnesses, true))
+    }
+
+    /// Stores a page of a member. Returns whether it was requested.
+    pub(crate) fn take_page(&mut self, from: NodeId, page: &[Watermark], pages_left: u16) -> bool {
+        let reply = self.request.as_mut().and_then(|request| request.replies.get_mut(&from));
+        let Some(reply) = reply else { return false };
+        let partial_mark = Self::partial_mark(from);
+        reply.is_partial = page.contains(&partial_mark);
+        reply.has_last_page = pages_left == 0;
+        let room = self.capacity.saturating_sub(reply.watermarks.len());
+        let watermarks = page.iter().filter(|it| **it != partial_mark).take(room);
+        reply.watermarks.extend(watermarks.map(|it| (it.by, (it.epoch, it.highest))));
+        true
+    }
+
+    /// The watermarks for which there is only the word of one member that is not their origin.
+    pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = Watermark> {
+        let mut complete = self.complete_replies();
+        let only = complete.next().filter(|_| complete.next().is_none());
+        let stated: Positions = self.stated_by_origins().collect();
+        only.into_iter().flat_map(list).filter(move |it| !stated.contains_key(&it.by))
+    }
+
+    /// Ends the request. Each origin gets its own word, or else the second highest, which one member
+    /// cannot raise.
+    pub(super) fn finish(&mut self) {
+        let replies: Vec<&Positions> = self.complete_replies().collect();
+        let agreed = |by: &ShortId| {
+            let mut all: Vec<_> = replies.iter().map(|reply| reply.get(by).copied()).collect();
+            all.sort_unstable();
+            Some((*by, all[all.len().saturating_sub(2)]?))
+        };
+        let origins = replies.iter().flat_map(|reply| reply.keys());
+        self.watermarks = origins.filter_map(agreed).chain(self.stated_by_origins()).collect();
+        self.request = None;
+    }
+
+    /// The epoch and the number up to which the messages of an origin are not owed.
+    pub(super) fn get(&self, by: ShortId) -> Option<(u64, u64)> {
+        self.watermarks.get(&by).copied()
+    }
+
+    /// The first owed number of a start.
+    pub(super) fn promised(&self, by: ShortId, epoch: u64) -> u64 {
+        let watermark = self.get(by).filter(|(of, _)| *of == epoch);
+        watermark.map_or(1, |(_, highest)| highest.saturating_add(1))
+    }
+
+    pub(crate) fn watermarks(&self) -> impl Iterator<Item = Watermark> {
+        list(&self.watermarks)
+    }
+
+    fn replies(&self) -> impl Iterator<Item = (&NodeId, &Reply)> {
+        self.request.iter().flat_map(|request| &request.replies)
+    }
+
+    fn complete_replies(&self) -> impl Iterator<Item = &Positions> {
+        let complete = self.replies().filter(|(_, reply)| reply.has_last_page && !reply.is_partial);
+        complete.map(|(_, reply)| &reply.watermarks)
+    }
+
+    fn stated_by_origins(&self) -> impl Iterator<Item = (ShortId, (u64, u64))> {
+        self.replies().filter_map(|(node, reply)| {
+            let by = short_id(*node);
+            Some((by, *reply.watermarks.get(&by)?))
+        })
+    }
+}
+
+fn list(positions: &Positions) -> impl Iterator<Item = Watermark> {
+    positions.iter().map(|(&by, &(epoch, highest))| Watermark { by, epoch, highest })
+}

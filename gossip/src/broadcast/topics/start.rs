@@ -1,0 +1,268 @@
+//! The topic messages of one start of an origin: which are delivered, which are held, and how they end.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    broadcast::{
+        cost,
+        rumors::delivery_window::NumberRange,
+        topics::{Delivery, marker::Marker},
+        wire::DigestEntry,
+    },
+    signed::{
+        accusation::short_id,
+        batch::{Batch, unnamed_payload},
+        rumor::Gap,
+    },
+    time::Time,
+};
+
+/// The messages of one epoch of an origin.
+#[derive(Debug)]
+pub(super) struct Start {
+    origin: NodeId,
+    pub(super) epoch: u64,
+    pub(super) phase: Phase,
+    /// Whether the origin would announce its last number. One of 0.3 ends without a gap.
+    pub(super) announces_end: bool,
+    /// Whether members were asked what they have of it, since it has ended.
+    pub(super) is_inquired: bool,
+    /// The highest number that was delivered or given up.
+    pub(super) settled: u64,
+    /// Until a message is delivered, those below this number are not owed.
+    promised: u64,
+    /// The highest number in a batch that has arrived.
+    pub(super) received: u64,
+    /// The highest number that a member says it has. It is not signed.
+    pub(super) claimed: u64,
+    /// The batches that wait for earlier ones, by their first number, with the time of their arrival.
+    held: BTreeMap<u64, (Time, Batch)>,
+    /// The batch with the highest number. It stays when the store drops it, and proves to a member that
+    /// returns late how many messages it has missed.
+    pub(super) last_batch: Option<Batch>,
+    /// When a message was delivered or the phase has changed.
+    pub(super) last_progress: Time,
+    last_received: Time,
+}
+
+/// How far a start is from its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Running,
+    /// The origin has failed or was removed, and may return. A gap is reported at `due`.
+    Silent {
+        due: Time,
+    },
+    /// That gap was reported.
+    Reported,
+    /// The origin has left or started again. Members may still have messages.
+    Ending,
+    /// All messages up to the end marker are delivered or in a gap.
+    Complete,
+    /// The last number is not known, and no further message is delivered.
+    Abandoned,
+}
+
+/// What all starts share: the queue for the subscribers, and the bounds of memory.
+#[derive(Debug)]
+pub(super) struct Sink {
+    /// What the driver takes after each call; `None` without a driver.
+    pub(super) deliveries: Option<VecDeque<Delivery>>,
+    /// The numbers in all gaps whose size is known.
+    pub(super) lost: u64,
+    /// The bytes of all held batches. Beyond `max_bytes`, missing messages are given up at once.
+    pub(super) held_bytes: usize,
+    /// The bytes of all last batches. Beyond `max_bytes`, a start keeps none.
+    pub(super) last_bytes: usize,
+    pub(super) max_bytes: usize,
+}
+
+impl Start {
+    pub(super) fn new(origin: NodeId, epoch: u64, promised: u64, now: Time) -> Self {
+        Self {
+            origin,
+            epoch,
+            phase: Phase::Running,
+            announces_end: true,
+            is_inquired: false,
+            settled: 0,
+            promised,
+            received: 0,
+            claimed: 0,
+            held: BTreeMap::new(),
+            last_batch: None,
+            last_progress: now,
+            last_received: now,
+        }
+    }
+
+    /// Whether further messages can be delivered.
+    pub(super) fn is_open(&self) -> bool {
+        !matches!(self.phase, Phase::Complete | Phase::Abandoned)
+    }
+
+    pub(super) fn has_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Whether nothing shows that it has published.
+    pub(super) fn is_unheard(&self) -> bool {
+        self.highest() == 0 && self.claimed == 0
+    }
+
+    /// Whether all that members have is delivered.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.is_inquired && self.held.is_empty() && self.claimed < self.next()
+    }
+
+    /// Whether a batch with these numbers has anything new.
+    pub(super) fn wants(&self, first: u64, last: u64) -> bool {
+        self.is_open() && last > self.settled && !self.held.contains_key(&first)
+    }
+
+    /// The highest number that it is known to have reached.
+    pub(super) fn highest(&self) -> u64 {
+        self.received.max(self.next() - 1)
+    }
+
+    /// The marker that is its first entry, until that is delivered.
+    pub(super) fn first_marker(&self) -> Option<Marker> {
+        Marker::read(&self.held.get(&1)?.1.whole)
+    }
+
+    /// Holds a verified batch until it is delivered.
+    pub(super) fn hold(&mut self, batch: Batch, now: Time, sink: &mut Sink) {
+        self.last_received = now;
+        if batch.last > self.received {
+            self.received = batch.last;
+            self.keep_last(Some(batch.clone()), sink);
+        }
+        if self.is_open() {
+            sink.held_bytes += cost(&batch);
+            self.held.insert(batch.id.first, (now, batch));
+        }
+    }
+
+    /// Replaces the last batch, if there is room for the new one.
+    pub(super) fn keep_last(&mut self, batch: Option<Batch>, sink: &mut Sink) {
+        sink.last_bytes -= self.last_batch.as_ref().map_or(0, cost);
+        self.last_batch = batch.filter(|batch| sink.last_bytes + cost(batch) <= sink.max_bytes);
+        sink.last_bytes += self.last_batch.as_ref().map_or(0, cost);
+    }
+
+    /// Whether the batch with this first number is held, and the message before it is missing.
+    pub(super) fn is_early(&self, first: u64) -> bool {
+        let before = self.held.range(..first).next_back();
+        let follows = before.is_some_and(|(_, (_, batch))| batch.last + 1 >= first);
+        first > self.next() && self.held.contains_key(&first) && !follows
+    }
+
+    /// Delivers the held batches before which nothing is missing.
+    pub(super) fn deliver(&mut self, now: Time, sink: &mut Sink) {
+        while self.held.first_key_value().is_some_and(|(first, _)| *first <= self.next())
+            && let Some((_, (_, batch))) = self.held.pop_first()
+        {
+            sink.held_bytes -= cost(&batch);
+            let after = self.settled;
+            self.settled = after.max(batch.last);
+            self.last_progress = now;
+            if unnamed_payload(&batch.whole).is_none() {
+                sink.emit(Delivery::Batch { batch, after });
+            } else if Marker::read(&batch.whole) == Some(Marker::End) {
+                self.close(Phase::Complete, sink);
+            }
+        }
+    }
+
+    /// Gives up the messages before the first held batch. That is no progress, so the next missing ones
+    /// do not wait again.
+    pub(super) fn skip(&mut self, sink: &mut Sink) {
+        if let Some(&first) = self.held.keys().next().filter(|first| **first > self.next()) {
+            let Self { origin, epoch, .. } = *self;
+            sink.report(Gap { origin, epoch, from: self.next(), to: first - 1 });
+            self.settled = first - 1;
+        }
+        self.deliver(self.last_progress, sink);
+    }
+
+    /// Ends it without its last number.
+    pub(super) fn abandon(&mut self, sink: &mut Sink) {
+        while self.has_held() {
+            self.skip(sink);
+        }
+        if self.is_open() {
+            self.report_silence(sink);
+            self.close(Phase::Abandoned, sink);
+        }
+    }
+
+    /// Reports that the origin may have published more than has arrived.
+    pub(super) fn report_silence(&mut self, sink: &mut Sink) {
+        self.phase = Phase::Reported;
+        if self.announces_end {
+            sink.emit(Delivery::Uncertain(Some(self.origin)));
+        }
+    }
+
+    /// The owed numbers up to `highest` that are missing.
+    pub(super) fn missing(&self, highest: u64) -> Vec<NumberRange> {
+        let mut ranges = Vec::new();
+        let next = self.held.values().fold(self.next(), |next, (_, batch)| {
+            ranges.push((next, highest.min(batch.id.first - 1)));
+            next.max(batch.last + 1)
+        });
+        ranges.push((next, highest));
+        ranges.retain(|(from, to)| self.is_open() && from <= to);
+        ranges
+    }
+
+    /// Its entry in a digest with the time of its last batch, if one has arrived.
+    pub(super) fn digest_entry(&self) -> Option<(Time, DigestEntry)> {
+        let by = short_id(self.origin);
+        let prefix = if self.is_open() { self.settled } else { u64::MAX };
+        let entry = DigestEntry { by, epoch: self.epoch, prefix, highest: self.received };
+        (self.received > 0).then_some((self.last_received, entry))
+    }
+
+    /// When it has waited long enough for missing messages, if it does wait.
+    pub(super) fn wait_ends(&self, timeout: Duration) -> Option<Time> {
+        match self.held.values().next() {
+            Some((arrived, _)) => Some(self.last_progress.max(*arrived) + timeout),
+            None => (self.phase == Phase::Ending).then(|| self.last_progress + timeout),
+        }
+    }
+
+    fn close(&mut self, phase: Phase, sink: &mut Sink) {
+        self.phase = phase;
+        // Only a faulty origin signs messages behind its end marker.
+        let held = std::mem::take(&mut self.held);
+        sink.held_bytes -= held.values().map(|(_, batch)| cost(batch)).sum::<usize>();
+    }
+
+    /// The lowest owed number that is not settled.
+    fn next(&self) -> u64 {
+        if self.settled == 0 { self.promised } else { self.settled + 1 }
+    }
+}
+
+impl Sink {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { deliveries: None, lost: 0, held_bytes: 0, last_bytes: 0, max_bytes }
+    }
+
+    pub(super) fn emit(&mut self, delivery: Delivery) {
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.push_back(delivery);
+        }
+    }
+
+    pub(super) fn report(&mut self, gap: Gap) {
+        self.lost = self.lost.saturating_add(gap.to - gap.from + 1);
+        self.emit(Delivery::Gap(gap));
+    }
+}

@@ -1,0 +1,174 @@
+//! The ends of topics: what follows when an origin leaves, fails or starts again, this node included.
+//!
+//! An *inquiry* is a digest with an entry whose epoch and numbers are 0. Its receiver names all starts that
+//! it knows of that origin, and returns the entry. A member of 0.3 takes it for a digest of a node that
+//! lacks all messages of the origin.
+
+use std::time::Duration;
+
+use rand::Rng;
+use rumormill_endpoint::Features;
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    broadcast::{
+        topics::{Presence, Standing, marker::Marker},
+        tree::wire::TreeMessage,
+        wire::DigestEntry,
+    },
+    encoding::unpack_features,
+    signed::{
+        accusation::{ShortId, short_id},
+        record::{Record, RecordState},
+        signer::Signer,
+    },
+    swim::{
+        Swim,
+        members::{leave::Progress, member::MemberStatus},
+        output::Via,
+    },
+    time::Time,
+};
+
+/// The members that are asked what they have kept of an origin.
+const MAX_INQUIRED: usize = 8;
+
+impl<S: Signer> Swim<S> {
+    /// Has the topics follow a change of a member in the table.
+    pub(in crate::swim) fn review_origin(&mut self, node: NodeId, now: Time) {
+        self.tree.topics.review(node, self.standing(node), now);
+    }
+
+    /// Handles a valid record before it enters the table.
+    pub(in crate::swim) fn on_origin_record(&mut self, record: &Record, now: Time) {
+        let node = record.node;
+        let known = self.standing(node);
+        let was_live = self.is_live(node);
+        if let Some(known) = known.filter(|it| it.epoch != record.version.epoch) {
+            let is_same_process =
+                self.table.get(node).map(|it| it.record.session) == Some(record.session);
+            let has_witness = self.live() > usize::from(was_live);
+            let may_have_published = !has_witness || self.tree.topics.has_published(node);
+            if was_live && !is_same_process && may_have_published {
+                self.tree.topics.doubt(node, known, now);
+            }
+        }
+        // What a younger process is owed, members still keep.
+        let started = Duration::from_millis(record.version.epoch);
+        let age = Duration::from_secs(self.signer.unix_seconds(now)).saturating_sub(started);
+        if !was_live && record.state == RecordState::Alive && age >= self.config.rumors.kept / 2 {
+            let away_since = self.table.get(node).map(|member| member.since);
+            self.resume_batch_repair(now);
+            self.tree.topics.catch_up(away_since.unwrap_or_default(), now);
+        }
+    }
+
+    /// Handles that a member was declared failed. A start of which no message has arrived ends without a
+    /// gap, unless its node has published before, or no member is left that could know better.
+    pub(in crate::swim) fn on_origin_failed(&mut self, node: NodeId, now: Time) {
+        let mut doubted = Vec::new();
+        if self.live() == 0 {
+            let failed = self.table.failed().iter().filter_map(|node| self.table.get(*node));
+            let recent = failed.filter(|it| now.since(it.since) < self.config.rumors.kept);
+            doubted.extend(recent.filter(|it| it.is_announced).map(|it| it.record.node));
+        } else if self.tree.topics.has_published(node) {
+            doubted.push(node);
+        }
+        for node in doubted {
+            if let Some(standing) = self.standing(node) {
+                self.tree.topics.doubt(node, standing, now);
+                self.review_origin(node, now);
+            }
+        }
+    }
+
+    /// Asks members about the origins that wait for that. `sender` has just sent a batch.
+    pub(super) fn send_inquiries(&mut self, sender: Option<NodeId>, now: Time, rng: &mut impl Rng) {
+        while let Some(origin) = self.tree.topics.take_inquiry() {
+            let mut members = self.prober.random_members(MAX_INQUIRED, origin, rng);
+            members.extend(sender.filter(|node| *node != origin && !members.contains(node)));
+            members.retain(|node| self.has_tree(*node));
+            let inquiry = TreeMessage::Digest(vec![inquiry(short_id(origin))]);
+            members.iter().for_each(|member| self.send_tree(*member, Via::Packet, &inquiry));
+            // Only these are sure to reply.
+            members.retain(|node| self.is_alive(*node) && self.has_topic_ends(*node));
+            self.tree.topics.await_replies(origin, members, now);
+        }
+    }
+
+    pub(super) fn reply_inquiry(&mut self, to: NodeId, by: ShortId) {
+        let known = self.tree.topics.entries_of(by).take(self.max_digest_entries() - 1);
+        let entries = known.chain([inquiry(by)]).collect();
+        self.send_tree(to, Via::Packet, &TreeMessage::DigestReply(entries));
+    }
+
+    /// Notes what a reply says of this node's own messages, and which inquiry it ends.
+    pub(super) fn note_topic_reply(&mut self, now: Time, from: NodeId, entries: &[DigestEntry]) {
+        if let Some(by) = inquired(entries) {
+            for (origin, _) in self.origins(by) {
+                self.tree.topics.note_reply(origin, from, now);
+            }
+        }
+        let own = (short_id(self.node()), self.tree.topics.last().0);
+        if let Some(leave) = &mut self.leave
+            && let Some(entry) = entries.iter().find(|entry| (entry.by, entry.epoch) == own)
+        {
+            leave.confirm_topics(from, entry.prefix, self.tree.topics.last().1);
+        }
+    }
+
+    /// Announces the last number of a node that leaves. Returns those of `members` that have to confirm it.
+    pub(in crate::swim) fn end_topics(&mut self, members: &[NodeId], now: Time) -> Vec<NodeId> {
+        if self.tree.topics.last().1 == 0 {
+            return Vec::new();
+        }
+        self.publish_marker(Marker::End, now);
+        members.iter().copied().filter(|node| self.has_tree(*node)).collect()
+    }
+
+    /// Asks a member how far it has come with the messages of this node, which leaves.
+    pub(in crate::swim) fn ask_topic_progress(&mut self, to: NodeId, progress: Progress) {
+        let (epoch, highest) = self.tree.topics.last();
+        let by = short_id(self.node());
+        // As a packet, the marker passes the batches that may not leave before the deadline.
+        if let Some(marker) = self.tree.topics.last_batch(self.node(), epoch) {
+            self.send_tree(to, Via::Packet, &TreeMessage::Batches(vec![marker.whole.clone()]));
+        }
+        let mut entries = vec![inquiry(by)];
+        // This makes it request what it lacks, which would double what is still under way.
+        if progress == Progress::Stalled {
+            entries.push(DigestEntry { by, epoch, prefix: 0, highest });
+        }
+        self.send_tree(to, Via::Packet, &TreeMessage::Digest(entries));
+    }
+
+    /// What the table says of an origin.
+    pub(super) fn standing(&self, node: NodeId) -> Option<Standing> {
+        let member = self.table.get(node)?;
+        let presence = match member.standing {
+            MemberStatus::Alive | MemberStatus::Suspected => Presence::Live,
+            MemberStatus::Failed => Presence::Failed { since: member.since },
+            MemberStatus::Left => Presence::Left,
+        };
+        Some(Standing {
+            epoch: member.record.version.epoch,
+            presence,
+            announces_end: self.has_topic_ends(node),
+            has_restarted: member.has_restarted,
+        })
+    }
+
+    pub(super) fn has_topic_ends(&self, node: NodeId) -> bool {
+        let features = self.table.get(node).map(|it| unpack_features(&it.record.addresses));
+        features.is_some_and(|features| features.contains(Features::TOPIC_ENDS))
+    }
+}
+
+/// The origin that a digest asks about, or that its reply is about.
+pub(super) fn inquired(entries: &[DigestEntry]) -> Option<ShortId> {
+    entries.iter().find(|entry| **entry == inquiry(entry.by)).map(|entry| entry.by)
+}
+
+fn inquiry(by: ShortId) -> DigestEntry {
+    DigestEntry { by, epoch: 0, prefix: 0, highest: 0 }
+}

@@ -1,0 +1,160 @@
+//! The watermarks of topics: how a joiner requests them, and what members reply.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use rand::{Rng, seq::IndexedRandom};
+use rumormill_transport_api::NodeId;
+use tracing::debug;
+
+use crate::{
+    broadcast::{
+        topics::baseline::{Baseline, REPLY_TIMEOUT},
+        tree::{ring::has_tree, wire::TreeMessage},
+        wire::{ListItem, Watermark},
+    },
+    signed::{accusation::short_id, signer::Signer},
+    swim::{Swim, members::member::MemberStatus, output::Via},
+    time::Time,
+};
+
+/// The members that are asked if the first reply is not enough. One of them may have crashed.
+const MAX_WITNESSES: usize = 2;
+
+impl<S: Signer> Swim<S> {
+    /// Whether this node knows members, and waits for their watermarks of topics.
+    pub(crate) fn awaits_watermarks(&self) -> bool {
+        self.tree.topics.baseline.next_due().is_some()
+    }
+
+    /// Has a node that was never a member request watermarks, once it knows one.
+    pub(super) fn want_topic_watermarks(&mut self) {
+        if self.process.member_since.is_none() && self.has_tree(self.node()) {
+            self.tree.topics.baseline.begin();
+        }
+    }
+
+    /// Asks the first member that a joiner hears from how far the topics have come.
+    pub(in crate::swim) fn ask_topic_watermarks(&mut self, from: NodeId, now: Time) {
+        if !self.tree.topics.baseline.is_unasked() || self.live() == 0 {
+            return;
+        }
+        if self.is_live(from) && self.has_tree(from) {
+            self.request_topic_watermarks(&[from], now + REPLY_TIMEOUT);
+        } else if self.table.get(from).is_some() {
+            self.weigh_topic_watermarks(now);
+        } else if !self.awaits_watermarks() {
+            // Its record is on a later page.
+            self.request_topic_watermarks(&[], now + REPLY_TIMEOUT);
+        }
+    }
+
+    pub(super) fn handle_topic_watermarks(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        page: &[Watermark],
+        pages_left: u16,
+    ) {
+        if !self.tree.topics.baseline.take_page(from, page, pages_left) {
+            self.counters.rumors_stale += 1;
+        } else if pages_left == 0 {
+            self.weigh_topic_watermarks(now);
+        }
+    }
+
+    /// Asks another member if none has replied, and otherwise stops waiting for the witnesses.
+    pub(super) fn on_watermarks_timer(&mut self, now: Time, rng: &mut impl Rng) {
+        let baseline = &mut self.tree.topics.baseline;
+        if baseline.next_due().is_none_or(|due| now < due) {
+            return;
+        }
+        if baseline.has_reply() || !baseline.retry() {
+            return self.finish_topic_watermarks(now);
+        }
+        self.refresh_ring();
+        let member = self.tree.ring.members().choose(rng).copied();
+        self.request_topic_watermarks(member.as_slice(), now + REPLY_TIMEOUT);
+    }
+
+    /// Sends the watermarks of the topics. A node that still waits for those of others says so, which
+    /// a joiner of 0.3 would not understand.
+    pub(super) fn send_topic_watermarks(&mut self, now: Time, to: NodeId) {
+        let is_partial = self.tree.topics.baseline.is_requesting();
+        if (is_partial && !self.has_topic_ends(to)) || !self.may_serve(to, now) {
+            return;
+        }
+        let topics = &self.tree.topics;
+        let mut all = topics.all_watermarks(now);
+        if is_partial {
+            all.retain(|it| it.by == short_id(self.node()));
+            all.push(Baseline::partial_mark(self.node()));
+        } else {
+            // The joiner will find these in digests, even if they are forgotten.
+            let recent: BTreeSet<_> = topics.recent(now).iter().map(|(_, it)| it.by).collect();
+            let mut kept: Vec<_> = all.extract_if(.., |it| recent.contains(&it.by)).collect();
+            self.drop_forgotten_watermarks(&mut all, now);
+            all.append(&mut kept);
+        }
+        let count = all.len().div_ceil(Watermark::MAX_COUNT).max(1);
+        let mut chunks = all.chunks(Watermark::MAX_COUNT);
+        let page = |pages_left: usize| {
+            let watermarks = chunks.next().unwrap_or_default().to_vec();
+            let pages_left = u16::try_from(pages_left).unwrap_or(u16::MAX);
+            TreeMessage::<Bytes>::Watermarks { pages_left, watermarks }.encode()
+        };
+        self.serve(to, (0..count).rev().map(page).collect());
+    }
+
+    fn request_topic_watermarks(&mut self, members: &[NodeId], deadline: Time) {
+        self.tree.topics.baseline.wait_for(members, deadline);
+        for member in members {
+            self.send_tree(*member, Via::Stream, &TreeMessage::WatermarksRequest);
+        }
+    }
+
+    /// Ends the request if the replies suffice or no further one can come, and otherwise asks witnesses.
+    fn weigh_topic_watermarks(&mut self, now: Time) {
+        if !self.tree.topics.baseline.has_reply() || self.has_unconfirmed_watermark() {
+            if self.tree.topics.baseline.may_ask_witnesses() {
+                self.request_topic_watermarks(&self.witnesses(), now + self.config.probe_interval);
+            }
+            if self.tree.topics.baseline.is_waiting() {
+                return;
+            }
+        }
+        self.finish_topic_watermarks(now);
+    }
+
+    /// The oldest members that were not asked. They are the least likely to be joining themselves.
+    fn witnesses(&self) -> Vec<NodeId> {
+        let alive = self.table.iter().filter(|member| member.standing == MemberStatus::Alive);
+        let mut records: Vec<_> = alive.map(|member| &member.record).collect();
+        records.retain(|it| has_tree(it) && !self.tree.topics.baseline.was_asked(it.node));
+        records.sort_by_key(|record| record.version.epoch);
+        records.iter().take(MAX_WITNESSES).map(|record| record.node).collect()
+    }
+
+    /// Whether one member alone has stated the watermark of a start that may still publish.
+    fn has_unconfirmed_watermark(&self) -> bool {
+        self.tree.topics.baseline.unconfirmed().any(|Watermark { by, epoch, .. }| {
+            let mut members = self.table.matching(by).filter_map(|node| self.table.get(node));
+            let has_ended = members.any(|member| {
+                let current = member.record.version.epoch;
+                current > epoch || (current == epoch && member.standing == MemberStatus::Left)
+            });
+            !has_ended && by != short_id(self.node())
+        })
+    }
+
+    fn finish_topic_watermarks(&mut self, now: Time) {
+        if self.has_unconfirmed_watermark() {
+            debug!("no second member has confirmed the watermarks of topics");
+            self.tree.topics.report_unconfirmed();
+        }
+        self.tree.topics.finish_baseline();
+        let watermarks = self.tree.topics.baseline.watermarks();
+        let origins: Vec<NodeId> = watermarks.flat_map(|it| self.table.matching(it.by)).collect();
+        origins.into_iter().for_each(|node| self.review_origin(node, now));
+    }
+}

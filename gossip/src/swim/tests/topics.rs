@@ -1,0 +1,281 @@
+//! Tests of where topics begin and end. Node 0 is the origin.
+
+use rumormill_endpoint::Features;
+
+use super::{network::UNCERTAIN, tree::MILLI, *};
+use crate::{
+    broadcast::{tree::wire::TreeMessage, wire::Watermark},
+    signed::accusation::short_id,
+};
+
+/// What a subscriber got: the numbers of messages, and those of gaps as errors.
+type Got = Vec<Result<u64, (u64, u64)>>;
+
+const CURRENT: Features = Features::SUPPORTED;
+
+impl World {
+    fn current(size: usize) -> Self {
+        Self::mixed(&vec![CURRENT; size], Dissemination::default())
+    }
+
+    /// Publishes, and waits until the messages have spread.
+    fn spread(&mut self, count: usize) {
+        self.publish(count);
+        self.pass(SECOND);
+    }
+
+    fn leave(&mut self, at: usize) {
+        self.handle(at, Input::Leave(5 * SECOND));
+        self.pass(5 * SECOND);
+    }
+
+    fn start_origin_again(&mut self, epoch: u64) {
+        self.join(0, epoch, CURRENT);
+        self.pass(SECOND);
+    }
+
+    fn got(&self, at: usize) -> Got {
+        self.processes[at].topics.clone()
+    }
+
+    /// Starts a node that joins node 1, which lies about the origin. Returns once it is ready.
+    fn join_liar(&mut self, at: usize, epoch: u64, highest: u64) {
+        self.start_at(at, 2, CURRENT);
+        self.contact(at, 1);
+        while !self.processes[at].swim.awaits_watermarks() {
+            self.pass(MILLI / 10);
+        }
+        self.in_flight
+            .retain(|_, (_, _, bytes)| *bytes != TreeMessage::<Bytes>::WatermarksRequest.encode());
+        let watermarks = vec![Watermark { by: short_id(node(0)), epoch, highest }];
+        let bytes = TreeMessage::<Bytes>::Watermarks { pages_left: 0, watermarks }.encode();
+        self.handle(at, Input::Received { from: node(1), bytes });
+        while self.processes[at].swim.awaits_watermarks() {
+            self.pass(MILLI);
+        }
+    }
+}
+
+#[test]
+fn an_orderly_restart_causes_neither_a_gap_nor_a_wait() {
+    let mut world = World::current(4);
+    world.spread(2);
+    world.leave(0);
+    world.start_origin_again(2);
+    world.publish(1);
+    world.pass(10 * MILLI);
+    assert_eq!(world.got(3), [Ok(1), Ok(2), Ok(1)]);
+    world.pass(300 * SECOND);
+    assert_eq!(world.got(3), [Ok(1), Ok(2), Ok(1)]);
+}
+
+#[test]
+fn starts_that_a_subscriber_has_missed_arrive_in_their_order() {
+    let mut world = World::current(4);
+    world.spread(1);
+    world.leave(0);
+    world.processes[3].is_cut_off = true;
+    world.start_origin_again(2);
+    world.spread(3);
+    world.leave(0);
+    world.processes[3].is_cut_off = false;
+    // The next start publishes before a digest can name the one in between.
+    world.processes[3].is_deaf = true;
+    world.start_origin_again(3);
+    world.pass(20 * SECOND);
+    world.processes[3].is_deaf = false;
+    world.spread(2);
+    assert_eq!(world.got(3), [Ok(1), Ok(1), Ok(2), Ok(3), Ok(1), Ok(2)]);
+}
+
+#[test]
+fn after_a_crash_come_what_members_have_kept_and_an_uncertain_gap() {
+    let mut world = World::current(4);
+    world.spread(1);
+    world.processes[3].is_deaf = true;
+    world.spread(2);
+    world.start_origin_again(2);
+    world.processes[3].is_deaf = false;
+    world.spread(1);
+    for at in 1..4 {
+        assert_eq!(world.got(at), [Ok(1), Ok(2), Ok(3), UNCERTAIN, Ok(1)]);
+    }
+}
+
+#[test]
+fn an_origin_that_stays_failed_is_one_gap_and_a_member_that_never_published_is_none() {
+    let mut world = World::current(4);
+    world.spread(1);
+    world.join(4, 1, CURRENT);
+    world.pass(5 * SECOND);
+    world.stop(0, ProcessState::Ended);
+    world.stop(2, ProcessState::Ended);
+    world.pass(100 * SECOND);
+    assert_eq!(world.got(3), [Ok(1)], "it may only be cut off");
+    world.start_at(5, 1, CURRENT);
+    world.contact(5, 1);
+    world.pass(600 * SECOND);
+    assert_eq!(world.got(3), [Ok(1), UNCERTAIN]);
+    assert_eq!(world.got(4), [UNCERTAIN], "it knows of the origin by its watermark");
+    assert_eq!(world.got(5), [], "it has joined after the failure");
+}
+
+#[test]
+fn without_a_witness_even_the_first_message_of_a_start_is_not_lost_unseen() {
+    for away in [1, 60] {
+        let mut world = World::current(2);
+        world.processes[1].is_cut_off = true;
+        world.publish(1);
+        world.pass(away * SECOND);
+        world.processes[1].is_cut_off = false;
+        world.start_origin_again(2);
+        world.pass(15 * SECOND);
+        assert_eq!(world.got(1), [UNCERTAIN], "away for {away} s");
+    }
+}
+
+#[test]
+fn a_subscriber_that_was_away_for_long_learns_of_its_gap_without_a_further_message() {
+    let mut world = World::current(3);
+    world.spread(1);
+    world.processes[2].is_cut_off = true;
+    world.pass(200 * SECOND);
+    world.spread(3);
+    world.pass(200 * SECOND);
+    world.processes[2].topics.clear();
+    world.processes[2].is_cut_off = false;
+    world.pass(60 * SECOND);
+    assert_eq!(world.got(2), [Err((2, 3)), Ok(4)]);
+}
+
+#[test]
+fn an_origin_that_has_come_and_gone_unnoticed_is_a_gap() {
+    let mut world = World::current(3);
+    world.processes[2].is_cut_off = true;
+    world.join(3, 1, CURRENT);
+    world.pass(SECOND);
+    let entry = tree::entry();
+    world.call(3, |swim, now| swim.publish(now, entry)).unwrap();
+    world.leave(3);
+    world.call(0, |swim, now| swim.forget(now, node(3))).unwrap();
+    world.pass(10 * SECOND);
+    world.processes[2].is_cut_off = false;
+    world.join(4, 1, CURRENT);
+    world.pass(200 * SECOND);
+    assert_eq!([1, 2, 4].map(|at| world.got(at)), [vec![Ok(1)], vec![UNCERTAIN], vec![]]);
+}
+
+#[test]
+fn a_leave_waits_until_the_members_have_all_messages() {
+    for features in [CURRENT, Features::TREE] {
+        let mut world = World::mixed(&[CURRENT, features], Dissemination::default());
+        world.processes[1].is_deaf = true;
+        world.publish(3);
+        world.handle(0, Input::Leave(9 * SECOND));
+        world.pass(6 * SECOND);
+        assert!(world.processes[0].is_running());
+        world.processes[1].is_deaf = false;
+        world.pass(SECOND);
+        assert!(!world.processes[0].is_running());
+        world.pass(300 * SECOND);
+        assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(3)]);
+    }
+}
+
+#[test]
+fn a_leave_keeps_its_deadline_and_its_marker_counts_what_is_lost() {
+    let mut world = World::current(2);
+    world.publish(3);
+    world.in_flight.clear();
+    world.handle(0, Input::Leave(50 * MILLI));
+    world.pass(51 * MILLI);
+    assert!(!world.processes[0].is_running());
+    world.pass(300 * SECOND);
+    assert_eq!(world.got(1), [Err((1, 3))]);
+}
+
+#[test]
+fn an_origin_of_0_3_ends_without_a_gap() {
+    let mut world = World::mixed(&[Features::TREE, CURRENT, CURRENT], Dissemination::default());
+    world.spread(1);
+    world.start_origin_again(2);
+    world.spread(1);
+    assert_eq!(world.got(2), [Ok(1), Ok(1)]);
+}
+
+#[test]
+fn messages_of_an_epoch_that_a_member_refuses_are_a_gap_there() {
+    let mut world = World::current(3);
+    world.processes[2].is_cut_off = true;
+    world.spread(2);
+    // Only now the origin learns of a start with a clock that was ahead.
+    let features = vec![vec![0].into(), crate::pack_features(CURRENT)];
+    let profile = Profile { addresses: features, ..Profile::default() };
+    let issued = world.time_of(0).seconds();
+    let header = RecordHeader { session: 99, issued, ..header(9, 1) };
+    world.replay(0, node(1), &[Record::sign(header, profile, &signer(0))]);
+    world.pass(SECOND);
+    world.processes[2].is_cut_off = false;
+    // Of all that members have, only the first entry of the new epoch reaches it.
+    let moved = world.processes[0].swim.own().version.epoch;
+    let marker = world.processes[0].swim.tree.topics.last_batch(node(0), moved).unwrap().clone();
+    let bytes = TreeMessage::Batches(vec![marker.whole]).encode();
+    world.processes[2].is_deaf = true;
+    world.handle(2, Input::Received { from: node(1), bytes });
+    world.pass(5 * SECOND);
+    world.processes[2].is_deaf = false;
+    world.spread(1);
+    assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(2)]);
+    assert_eq!(world.got(2), [Err((1, 2)), Ok(2)]);
+}
+
+#[test]
+fn a_forgotten_origin_is_heard_again_with_a_clock_that_was_set_back() {
+    let mut world = World::current(3);
+    world.start_origin_again(9);
+    world.spread(2);
+    world.leave(0);
+    world.call(1, |swim, now| swim.forget(now, node(0))).unwrap();
+    world.pass(5 * SECOND);
+    world.start_origin_again(5);
+    world.pass(10 * SECOND);
+    world.spread(1);
+    assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(1)]);
+}
+
+#[test]
+fn one_member_that_lies_about_a_watermark_hides_no_loss() {
+    for (epoch, highest) in [(1, 3), (1, u64::MAX), (u64::MAX, 1)] {
+        let mut world = World::current(4);
+        world.spread(2);
+        world.join_liar(4, epoch, highest);
+        world.processes[4].is_deaf = true;
+        world.spread(1);
+        world.processes[4].is_deaf = false;
+        world.spread(1);
+        world.pass(5 * SECOND);
+        assert_eq!(world.got(4), [Ok(3), Ok(4)], "epoch {epoch}, number {highest}");
+    }
+}
+
+#[test]
+fn a_gap_stands_in_for_a_watermark_that_no_second_member_confirms() {
+    let mut world = World::current(2);
+    world.spread(2);
+    world.processes[0].is_cut_off = true;
+    let begun = world.now;
+    world.join_liar(2, 1, 3);
+    assert!(world.now - begun < 1100 * MILLI);
+    assert_eq!(world.got(2), [UNCERTAIN]);
+}
+
+#[test]
+fn nodes_that_join_each_other_do_not_wait_for_watermarks() {
+    let mut world = World::current(0);
+    (0..2).for_each(|at| world.start_at(at, 1, CURRENT));
+    world.contact(0, 1);
+    world.contact(1, 0);
+    world.pass(20 * MILLI);
+    world.assert_agreement();
+    assert!(world.running().all(|process| !process.swim.awaits_watermarks()));
+}
