@@ -441,3 +441,17 @@ async fn changed_metadata_never_pass_through_none() {
         nodes[0].sees_member(text, is_new).await;
     }
 }
+
+#[test]
+fn a_join_dials_on_the_runtime_of_its_node() {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
+    let network = runtime.block_on(async { Network::new(1) });
+    let addrs = ["tcp://127.0.0.1:0".into()];
+    let seed = runtime.block_on(Node::start(&network, "stream", 1, &addrs));
+    let joiner = runtime.block_on(Node::start(&network, "stream", 2, &[]));
+    // Without a driver for I/O, a socket that is opened here panics.
+    let caller = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    caller.block_on(joiner.gossip.join(&seed.addrs[0])).unwrap();
+    drop(caller);
+    runtime.block_on(seed.sees_live_count(1));
+}

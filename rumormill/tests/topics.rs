@@ -1,12 +1,12 @@
 //! Topics of the cluster among whole nodes, in virtual time.
 #![cfg(all(feature = "testing", feature = "typed"))]
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{
-    Node, RumorEvent, TopicEvent,
-    gossip::{GapCause, Subscription, TopicError},
-    testing::Cluster,
+    Admission, Node, RumorEvent, TopicEvent,
+    gossip::{GapCause, Subscription, TopicError, TopicGap},
+    testing::{Cluster, Link},
 };
 use tokio::time::{Instant, timeout};
 
@@ -139,4 +139,60 @@ async fn a_topic_does_not_keep_its_node_running() {
     drop((cluster, alice));
     assert_eq!(timeout(DEADLINE, subscription.recv()).await, Ok(None));
     assert_eq!(topic.publish("late").await, Err(TopicError::Ended));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_is_published_right_after_ready_reaches_the_joiner() {
+    let (mut cluster, [.., origin]) = start(["a", "b", "c", "origin"]).await;
+    origin.topic("news").unwrap().publish("earlier").await.unwrap();
+    let link = Link { latency: Duration::from_millis(20), ..Link::default() };
+    cluster.network().set_default_link(link);
+    let joiner = cluster.start("joiner").await.unwrap();
+    let mut subscription = joiner.topic("news").unwrap().subscribe();
+    joiner.ready().await;
+    origin.topic("news").unwrap().publish("later").await.unwrap();
+    assert_eq!(value(&mut subscription).await, "later");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_over_a_slow_link_delivers_all_that_fits_its_deadline() {
+    let (cluster, [cache, origin]) = start(["cache", "origin"]).await;
+    let mut subscription = cache.topic("news").unwrap().subscribe();
+    let link = Link { bandwidth: NonZeroU64::new(100_000), ..Link::default() };
+    cluster.network().set_default_link(link);
+    for number in 0..30 {
+        origin.topic("news").unwrap().publish(vec![number; 10_000]).await.unwrap();
+    }
+    origin.leave().await;
+    for number in 0..30 {
+        assert_eq!(value(&mut subscription).await[0], number);
+    }
+    assert!(timeout(5 * DEADLINE, subscription.recv()).await.is_err(), "no gap follows");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_of_the_origin_is_an_uncertain_gap_before_its_next_message() {
+    let (mut cluster, [cache, _witness, origin]) = start(["cache", "witness", "origin"]).await;
+    let mut subscription = cache.topic("news").unwrap().subscribe();
+    origin.topic("news").unwrap().publish("before").await.unwrap();
+    assert_eq!(value(&mut subscription).await, "before");
+    assert!(timeout(DEADLINE, subscription.recv()).await.is_err());
+    let origin = cluster.start("origin").await.unwrap();
+    origin.topic("news").unwrap().publish("after").await.unwrap();
+    let TopicEvent::Gap(gap) = next(&mut subscription).await else { panic!("no gap") };
+    let expected = (GapCause::Uncertain, Some(origin.id()), TopicGap::UNKNOWN_COUNT);
+    assert_eq!((gap.cause, gap.origin, gap.count), expected);
+    assert_eq!(value(&mut subscription).await, "after");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_ready_before_it_found_the_cluster_gets_a_gap() {
+    let (cluster, [origin]) = start(["origin"]).await;
+    let late = cluster.builder("late", Admission::Open).unwrap().start().await.unwrap();
+    let mut subscription = late.topic("news").unwrap().subscribe();
+    late.ready().await;
+    origin.topic("news").unwrap().publish("unheard").await.unwrap();
+    late.gossip().join(&origin.addresses()[0]).await.unwrap();
+    let TopicEvent::Gap(gap) = next(&mut subscription).await else { panic!("no gap") };
+    assert_eq!((gap.cause, gap.origin), (GapCause::Uncertain, None));
 }

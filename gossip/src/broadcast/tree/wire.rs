@@ -227,13 +227,17 @@ mod tests {
     fn messages_are_those_of_the_reference() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/wire.md");
         let page = std::fs::read_to_string(path).unwrap();
+        let mut lacking = Vec::new();
         for (name, whole) in vectors() {
             let hex: String = whole.iter().map(|byte| format!("{byte:02x}")).collect();
             let line = format!("{name}: {hex}");
-            assert!(page.lines().any(|it| it == line), "the page lacks {line}");
+            if !page.lines().any(|it| it == line) {
+                lacking.push(line);
+            }
             assert!(is_tree_message(&whole));
             assert_eq!(recode_tree_message(&whole), Some(whole));
         }
+        assert!(lacking.is_empty(), "the page lacks {lacking:#?}");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use rumormill_endpoint::Features;
 use super::*;
 use crate::{
     pack_features,
-    swim::{detector::neighbors::MAX_NEIGHBORS, members::ranges::RangeSums},
+    swim::{detector::neighbors::MAX_NEIGHBORS, members::ranges::RangeSums, message::StateRequest},
 };
 
 /// Returns node 0 with the members from 1 to `others`, which have these features.
@@ -130,4 +130,30 @@ fn only_the_latest_joins_are_gossiped() {
     let is_gossiped =
         |byte: &u8| sent.iter().any(|(.., it)| it.updates.iter().any(|it| is_about(it, *byte)));
     assert!((1..=200).filter(is_gossiped).eq(137..=200));
+}
+
+#[test]
+fn a_member_that_is_no_neighbor_is_probed_once_peers_have_long_lacked_it() {
+    let pinged = |sent: &[(u8, Via, Message)]| -> BTreeSet<u8> {
+        let pings = sent.iter().filter(|(.., it)| matches!(it.body, Body::Ping { .. }));
+        pings.map(|(to, ..)| *to).collect()
+    };
+    for asks_for_it in [true, false] {
+        let mut local = TestNode::new(60, Config::lan());
+        let neighbors = local.swim.prober.random_members(MAX_NEIGHBORS, node(0), &mut local.rng);
+        let ghost = (2..=60).find(|byte| !neighbors.contains(&node(*byte))).unwrap();
+        let members =
+            local.swim.members().map(|it| (it.record.node == node(ghost), it.fingerprint));
+        let listed = members.filter(|(is_ghost, _)| *is_ghost == asks_for_it);
+        let fingerprints = listed.map(|(_, fingerprint)| fingerprint).collect();
+        let body = if asks_for_it {
+            Body::State { wanted: fingerprints }
+        } else {
+            Body::StateRequest(StateRequest { first: node(0), last: node(255), fingerprints })
+        };
+        local.receive(1, &body, &[]);
+        assert!(!pinged(&run(&mut local, 40, 0)).contains(&ghost), "its join may be under way");
+        local.receive(1, &body, &[]);
+        assert!(pinged(&run(&mut local, 3, 0)).contains(&ghost));
+    }
 }
