@@ -21,6 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rumormill_endpoint::{Endpoint, Message};
 use tokio::{sync::mpsc, task::JoinSet};
+use tracing::{Instrument, Span};
 
 use crate::{
     MemberInfo, RelayCounters, ordered_watch,
@@ -45,11 +46,12 @@ impl Relay {
     pub(crate) fn start(
         endpoint: Arc<Endpoint>,
         members: ordered_watch::Receiver<Vec<MemberInfo>>,
+        span: Span,
     ) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
         let inner = Arc::new(RelayInner::new(endpoint, members, sender));
         let mut task = JoinSet::new();
-        task.spawn(dialer::run(inner.clone(), accepted));
+        task.spawn(dialer::run(inner.clone(), accepted).instrument(span));
         Self { inner, _task: task }
     }
 

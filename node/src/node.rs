@@ -180,7 +180,8 @@ impl Node {
     }
 
     /// Waits until the node has joined, if its configuration has addresses to join. Never returns
-    /// if the node leaves before that. Cancel-safe.
+    /// if the node leaves before that. From then on, a subscription to a topic gets each message that
+    /// is published, or a gap. Cancel-safe.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) {
@@ -193,6 +194,7 @@ impl Node {
         if !*self.0.is_ready.borrow() {
             became_ready.await;
         }
+        self.0.gossip.topics_ready().await;
     }
 
     /// Leaves the cluster: stops the hosted broker, tells the members, sends queued messages, and
