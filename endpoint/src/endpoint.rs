@@ -4,14 +4,14 @@ pub(crate) mod admit;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod inner;
-mod members;
+pub(crate) mod members;
 pub(crate) mod peer_sender;
 mod peer_table;
 pub(crate) mod request;
 pub(crate) mod send;
 mod task_gate;
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
@@ -158,7 +158,8 @@ impl Endpoint {
     /// Dropping the future binds nothing.
     pub async fn listen(&self, addr: &Addr) -> Result<Addr, Error> {
         self.check_open()?;
-        let listener = self.inner.transport(addr)?.listen(addr).await?;
+        let transport = self.inner.transport(addr)?;
+        let listener = self.inner.in_runtime(pin!(transport.listen(addr))).await?;
         let bound = listener.addr().clone();
         self.inner.add_listener(bound.clone());
         let accepting = accept_conns(self.inner.clone(), self.accepting.clone(), listener);
@@ -269,7 +270,8 @@ impl Endpoint {
     /// Dropping the future closes the conn if it was opened.
     pub async fn connect(&self, addr: &Addr) -> Result<NodeId, Error> {
         self.check_open()?;
-        let established = self.inner.connect(addr, None, Lane::Urgent).await?;
+        let established =
+            self.inner.in_runtime(pin!(self.inner.connect(addr, None, Lane::Urgent))).await?;
         let node = established.peer.node;
         if established.peer.routes().is_empty() {
             established.peer.set_routes(self.inner.routes(self.inner.reached_at(addr)));

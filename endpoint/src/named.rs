@@ -10,17 +10,21 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
-use tokio::sync::oneshot;
+use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
     endpoint::{
         Endpoint,
         error::{RequestFailure, SendError},
         inner::EndpointInner,
+        members::end_requests_after_leave,
     },
     features::Features,
     frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload},
-    peer::{Peer, RequestOutcome},
+    peer::{
+        Peer,
+        requests::{Attempt, OutcomeReceiver, Progress},
+    },
     stats::Dropped,
 };
 
@@ -45,11 +49,13 @@ pub enum NamedKind {
     Reply(u64),
 }
 
-/// A request that waits for its reply, until it is dropped.
+/// A request that waits for its reply, until it is dropped. If it is still queued then, it is not sent.
 pub struct OpenRequest<'a> {
     peer: &'a Peer,
     id: u64,
-    outcome: oneshot::Receiver<RequestOutcome>,
+    outcome: OutcomeReceiver,
+    /// How far it had come when it stopped waiting; `None` while it waits.
+    ended: Option<Progress>,
 }
 
 impl Endpoint {
@@ -57,6 +63,12 @@ impl Endpoint {
     #[doc(hidden)]
     pub fn set_named_receiver(&self, receiver: Weak<dyn NamedReceiver>) {
         *self.inner.named_receiver.write() = Some(receiver);
+    }
+
+    /// Returns the runtime on which the endpoint was started.
+    #[doc(hidden)]
+    pub fn runtime(&self) -> &Handle {
+        &self.inner.runtime
     }
 
     /// Returns a sender of the payloads of named protocols.
@@ -74,6 +86,11 @@ impl NamedSender {
     /// Whether the peer is known to run a version without named protocols.
     pub fn is_unsupported(&self) -> bool {
         self.peer.features().is_some_and(|features| !features.contains(Features::PROTOCOLS))
+    }
+
+    /// Whether the peer is a member that has left, and is not known to have started again.
+    pub fn has_left(&self) -> bool {
+        self.peer.has_left()
     }
 
     /// The length of the longest payload.
@@ -150,18 +167,30 @@ impl NamedSender {
 
     /// Adds a request to those that wait for a reply of the peer.
     pub fn open_request(&self) -> OpenRequest<'_> {
-        let id = self.endpoint.next_request_id();
-        OpenRequest { peer: &self.peer, id, outcome: self.peer.requests.add(id) }
+        self.add_request(Attempt::First)
     }
 
-    /// Waits until the present session of the peer is over, or this endpoint is closed.
-    pub async fn session_ended(&self) -> RequestFailure {
-        // A request that is never sent ends for just these reasons.
-        let open = self.open_request();
-        if let Some(session) = self.peer.live_session() {
-            self.peer.requests.on_sealed([open.id], session);
+    /// Waits until a session of the peer is over, or this endpoint is closed. The session is known to have
+    /// run at `heard`.
+    pub async fn session_ended(&self, session: u64, heard: Instant) -> RequestFailure {
+        // A request that is never sent ends for just these reasons. The checks find those that came before it.
+        let mut open = self.add_request(Attempt::BoundTo(session));
+        if self.endpoint.is_closed() {
+            return RequestFailure::Closed;
+        }
+        if let Some(why) = self.peer.end_of_session(session, heard) {
+            return why;
+        }
+        if self.peer.has_left() {
+            self.endpoint.spawn(end_requests_after_leave(self.endpoint.clone(), self.peer.clone()));
         }
         open.reply().await.err().unwrap_or(RequestFailure::Lost)
+    }
+
+    fn add_request(&self, attempt: Attempt) -> OpenRequest<'_> {
+        let id = self.endpoint.next_request_id();
+        let outcome = self.peer.requests.add(id, attempt);
+        OpenRequest { peer: &self.peer, id, outcome, ended: None }
     }
 }
 
@@ -171,24 +200,59 @@ impl OpenRequest<'_> {
         self.id
     }
 
-    /// Waits for the reply, without a deadline.
+    /// Waits for the reply, without a deadline. Cancel-safe.
     ///
     /// # Errors
-    /// Why no reply can come.
-    pub async fn reply(mut self) -> Result<Bytes, RequestFailure> {
-        match (&mut self.outcome).await {
-            Ok(RequestOutcome::Reply(bytes)) => Ok(bytes),
-            Ok(RequestOutcome::Unreachable) => Err(RequestFailure::Unreachable),
-            Ok(RequestOutcome::Ended(why)) => Err(why),
-            Ok(RequestOutcome::Lost) | Err(_) => Err(RequestFailure::Lost),
+    /// Why no reply can come. [`RequestFailure::Unreachable`] means that no attempt has left this node.
+    pub async fn reply(&mut self) -> Result<Bytes, RequestFailure> {
+        if self.ended.is_some() {
+            return Err(RequestFailure::Lost);
         }
+        let (outcome, progress) = (&mut self.outcome).await.map_err(|_| RequestFailure::Lost)?;
+        self.ended = Some(progress);
+        match outcome.into_result() {
+            Err(
+                RequestFailure::PeerFailed | RequestFailure::PeerLeft | RequestFailure::PeerRemoved,
+            ) if progress == Progress::Queued => Err(RequestFailure::Unreachable),
+            result => result,
+        }
+    }
+
+    /// Returns the session of the peer for which the request was sealed, if it was.
+    pub fn session(&self) -> Option<u64> {
+        match self.ended.or_else(|| self.peer.requests.progress(self.id))? {
+            Progress::Sealed(session) => Some(session),
+            Progress::Queued | Progress::InPieces => None,
+        }
+    }
+
+    /// Prepares a request that has left for being sent again with the same id, and waits again if it was
+    /// lost. Only the session that may have got it gets the repetition. Returns false if it has not left.
+    pub fn bind(&mut self) -> bool {
+        self.peer.requests.bind(self.id);
+        let Some(session) = self.session() else { return false };
+        if self.ended.take().is_some() {
+            self.outcome = self.peer.requests.add(self.id, Attempt::BoundTo(session));
+        }
+        true
+    }
+
+    /// Stops waiting. Returns whether the peer may have received the request; if not, it never will.
+    pub fn withdraw(&mut self) -> bool {
+        let progress = self.ended.or_else(|| self.peer.requests.withdraw(self.id));
+        // An outcome that is on its way does not prove that the request is unsent.
+        let resolved =
+            || self.outcome.try_recv().map_or(Progress::InPieces, |(_, progress)| progress);
+        let progress = progress.unwrap_or_else(resolved);
+        self.ended = Some(progress);
+        progress != Progress::Queued
     }
 }
 
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
-        if !self.outcome.is_terminated() {
-            self.peer.requests.cancel(self.id);
+        if self.ended.is_none() {
+            self.peer.requests.withdraw(self.id);
         }
     }
 }

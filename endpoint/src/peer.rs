@@ -33,6 +33,7 @@ use tokio::{sync::Notify, time::Instant};
 use crate::{
     conn::link::{DRAINING, Link, Scope},
     dial::retry::Retry,
+    endpoint::error::RequestFailure,
     features::Features,
     frame::{HEAD, Lane, PAYLOAD_HEAD},
     inbox::Backlog,
@@ -84,6 +85,8 @@ pub(crate) struct Peer {
     max_message: AtomicUsize,
     /// Whether a dial was not requested because too many others were.
     has_missed_dial: AtomicBool,
+    /// Whether its membership is [`Presence::Left`], for calls to read without the lock.
+    is_reported_left: AtomicBool,
     routes_changed: Notify,
     /// Held while a dialled conn agrees on a session key, which others can then use.
     pub(crate) exchange: tokio::sync::Mutex<()>,
@@ -173,6 +176,7 @@ impl Peer {
             is_wanted: AtomicBool::new(false),
             max_message: AtomicUsize::new(usize::MAX),
             has_missed_dial: AtomicBool::new(false),
+            is_reported_left: AtomicBool::new(false),
             routes_changed: Notify::new(),
             exchange: tokio::sync::Mutex::default(),
         }
@@ -376,13 +380,36 @@ impl Peer {
         }
         let same = before.as_ref().filter(|before| before.presence == new.presence);
         new.since = same.map_or(new.since, |before| before.since);
+        self.is_reported_left.store(new.presence == Presence::Left, Relaxed);
         state.membership = Some(new);
         before
     }
 
-    /// Returns whether the peer takes part in the cluster; `None` if it is no member.
-    pub(crate) fn presence(&self) -> Option<Presence> {
-        self.lock().membership.as_ref().map(|membership| membership.presence)
+    /// Whether the peer is a member that has left, and no conn shows that it has started again.
+    pub(crate) fn has_left(&self) -> bool {
+        if !self.is_reported_left.load(Relaxed) {
+            return false;
+        }
+        let live = self.live_session();
+        let state = self.lock();
+        let reported = state.membership.as_ref().map(|membership| membership.session);
+        live.is_none() || live == reported
+    }
+
+    /// Returns why a session that was heard at `heard` is over: the peer was removed, has restarted, or
+    /// has failed since then.
+    pub(crate) fn end_of_session(&self, session: u64, heard: Instant) -> Option<RequestFailure> {
+        let state = self.lock();
+        let has_failed = |membership: &Membership| {
+            membership.presence == Presence::Failed && membership.since > heard
+        };
+        if state.is_forgotten {
+            Some(RequestFailure::PeerRemoved)
+        } else if state.session.as_ref().is_some_and(|known| known.theirs.session != session) {
+            Some(RequestFailure::PeerRestarted)
+        } else {
+            state.membership.as_ref().is_some_and(has_failed).then_some(RequestFailure::PeerFailed)
+        }
     }
 
     /// Returns since when the peer is a member that has failed or left.

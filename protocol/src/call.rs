@@ -4,8 +4,8 @@ use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    SendError,
-    named::{NamedKind, NamedSender},
+    RequestFailure, SendError,
+    named::{NamedKind, NamedSender, OpenRequest},
 };
 use rumormill_transport_api::NodeId;
 use tokio::{
@@ -17,8 +17,9 @@ use tracing::{Instrument, Span, field::Empty, info_span};
 use crate::{
     dispatcher::Dispatcher,
     error::{CallError, Error, ErrorKind},
+    handlers::Origin,
     link::{Link, ReplyTo},
-    wire::{MAX_NAME, Message, Request, RequestKind, Status},
+    wire::{Message, Request, RequestKind, Status},
 };
 
 /// A call that is made when it is awaited. `T` is its reply, and `E` the error of its handler.
@@ -26,8 +27,9 @@ use crate::{
 /// It waits for room in the queue to the other node, and then for the reply.
 ///
 /// # Cancel safety
-/// If the future is dropped, the call is removed from the queue of its protocol. A handler that runs
-/// already goes on until the deadline.
+/// If the future is dropped, the call is removed from the queue in which it waits, at either node. A handler
+/// that runs already goes on until the deadline, unless it [waits for that](crate::Caller::gone) or is
+/// [cancelled with its caller](crate::Protocol::cancel_with_caller).
 #[must_use = "a call is made when it is awaited"]
 pub struct PendingCall<T = Bytes, E = Bytes> {
     pub(crate) to: NodeId,
@@ -96,28 +98,41 @@ impl<T, E> EncodedCall<T, E> {
 }
 
 /// Sends a request, and returns the status and the body of its reply.
-pub(crate) async fn exchange(
+async fn exchange(
     dispatcher: &Dispatcher,
     to: NodeId,
     name: &str,
-    request: Vec<u8>,
+    mut request: Vec<u8>,
     deadline: Instant,
 ) -> Result<(Status, Bytes), ErrorKind> {
-    if name.len() > MAX_NAME {
-        return Err(ErrorKind::UnknownProtocol);
-    }
-    let mut sent = CancelOnDrop { link: dispatcher.link(to)?, id: None };
+    let link = dispatcher.link_for_request(to, name)?;
+    let Link::Remote(sender) = &link else {
+        return local(dispatcher, &link, request, deadline).await;
+    };
+    let mut sent = SentRequest { sender, open: sender.open_request(), has_reply: false };
+    Span::current().record("call", sent.open.id());
     let replying = async {
-        match &sent.link {
-            Link::Local(..) => local(dispatcher, request, deadline, &mut sent.id).await,
-            Link::Remote(sender) => remote(sender, request, deadline, &mut sent.id).await,
+        loop {
+            if !sender.has_room(request.len()).map_err(ErrorKind::of_send)? {
+                // Boxed, since the future of each call is moved, and few of them wait here.
+                Box::pin(sent.wait_for_room(request.len())).await?;
+            }
+            Request::stamp(&mut request, sent.open.id(), time_left(deadline)?);
+            let encoded = Bytes::from(request);
+            match sender.try_send(NamedKind::Request, encoded.clone()) {
+                Err(SendError::Full) => request = encoded.into(),
+                Err(error) => return Err(ErrorKind::of_send(error)),
+                Ok(()) => break,
+            }
         }
+        sent.open.reply().await.map_err(|failure| error_of(sender, failure))
     };
     let Ok(reply) = timeout_at(deadline, replying).await else {
-        return Err(if sent.id.is_some() { ErrorKind::Timeout } else { ErrorKind::NotSent });
+        return Err(if sent.open.withdraw() { ErrorKind::Timeout } else { ErrorKind::NotSent });
     };
-    sent.id = None;
-    Status::decode(reply?).ok_or(ErrorKind::InvalidReply)
+    let reply = reply?;
+    sent.has_reply = true;
+    Status::decode(reply).ok_or(ErrorKind::InvalidReply)
 }
 
 /// Returns the end of a timeout that begins now.
@@ -125,69 +140,85 @@ pub(crate) fn deadline(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(MAX_TIMEOUT)
 }
 
-async fn remote(
-    sender: &NamedSender,
+/// Returns how much longer the caller of a request that is not sent yet waits.
+pub(crate) fn time_left(deadline: Instant) -> Result<Duration, ErrorKind> {
+    let left = deadline.checked_duration_since(Instant::now());
+    left.filter(|left| !left.is_zero()).ok_or(ErrorKind::NotSent)
+}
+
+/// Returns the error of a request that has no reply.
+pub(crate) fn error_of(sender: &NamedSender, failure: RequestFailure) -> ErrorKind {
+    match ErrorKind::of_request(failure) {
+        ErrorKind::Unreachable if sender.is_unsupported() => ErrorKind::Unsupported,
+        kind => kind,
+    }
+}
+
+/// Passes a request to a protocol of this node, and returns the status and the body of its reply.
+pub(crate) async fn local(
+    dispatcher: &Dispatcher,
+    link: &Link,
     mut request: Vec<u8>,
     deadline: Instant,
-    sent: &mut Option<u64>,
-) -> Result<Bytes, ErrorKind> {
-    loop {
-        if !sender.has_room(request.len()).map_err(ErrorKind::of_send)? {
-            // Boxed, since the future of each call is moved, and few of them wait here.
-            Box::pin(sender.wait_for_room(request.len())).await.map_err(ErrorKind::of_send)?;
-        }
-        let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-        let open = sender.open_request();
-        let left = left.ok_or(ErrorKind::NotSent)?;
-        Request::stamp(&mut request, open.id(), left);
-        let encoded = Bytes::from(request);
-        match sender.try_send(NamedKind::Request, encoded.clone()) {
-            Err(SendError::Full) => request = encoded.into(),
-            Err(error) => return Err(ErrorKind::of_send(error)),
-            Ok(()) => {
-                drop(encoded);
-                *sent = Some(open.id());
-                Span::current().record("call", open.id());
-                return open.reply().await.map_err(|failure| {
-                    match ErrorKind::of_request(failure) {
-                        ErrorKind::Unreachable if sender.is_unsupported() => ErrorKind::Unsupported,
-                        kind => kind,
-                    }
-                });
-            }
+) -> Result<(Status, Bytes), ErrorKind> {
+    let id = dispatcher.next_id();
+    let (reply_to, reply) = oneshot::channel();
+    Request::stamp(&mut request, id, time_left(deadline)?);
+    let request = Request::decode(request.into()).ok_or(ErrorKind::InvalidRequest)?;
+    Span::current().record("call", id);
+    let mut sent = LocalRequest { link, id, has_reply: false };
+    dispatcher.dispatch(
+        Origin { session: 0, node: dispatcher.node },
+        request,
+        ReplyTo::Local(reply_to),
+    );
+    let reply = match timeout_at(deadline, reply).await {
+        Ok(Ok(reply)) => reply,
+        Ok(Err(_)) if dispatcher.tasks.is_closed() => return Err(ErrorKind::Closed),
+        Ok(Err(_)) | Err(_) => return Err(ErrorKind::Timeout),
+    };
+    sent.has_reply = true;
+    Status::decode(reply).ok_or(ErrorKind::InvalidReply)
+}
+
+/// A request to another node. Without a reply, dropping it withdraws it, or else cancels it.
+struct SentRequest<'a> {
+    sender: &'a NamedSender,
+    open: OpenRequest<'a>,
+    has_reply: bool,
+}
+
+/// A request to this node. Without a reply, dropping it cancels it.
+struct LocalRequest<'a> {
+    link: &'a Link,
+    id: u64,
+    has_reply: bool,
+}
+
+impl SentRequest<'_> {
+    /// Waits for room in the queue, unless the other node fails or leaves first. Cancel-safe.
+    async fn wait_for_room(&mut self, len: usize) -> Result<(), ErrorKind> {
+        tokio::select! {
+            biased;
+            Err(failure) = self.open.reply() => Err(error_of(self.sender, failure)),
+            room = self.sender.wait_for_room(len) => room.map_err(ErrorKind::of_send),
         }
     }
 }
 
-async fn local(
-    dispatcher: &Dispatcher,
-    mut request: Vec<u8>,
-    deadline: Instant,
-    sent: &mut Option<u64>,
-) -> Result<Bytes, ErrorKind> {
-    let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-    let id = dispatcher.next_id();
-    let (reply_to, reply) = oneshot::channel();
-    Request::stamp(&mut request, id, left.ok_or(ErrorKind::NotSent)?);
-    let request = Request::decode(request.into()).ok_or(ErrorKind::InvalidRequest)?;
-    *sent = Some(id);
-    Span::current().record("call", id);
-    dispatcher.dispatch(dispatcher.node, request, ReplyTo::Local(reply_to));
-    reply.await.map_err(|_| {
-        if *dispatcher.is_closed.borrow() { ErrorKind::Closed } else { ErrorKind::Timeout }
-    })
-}
-
-/// Cancels a request that was sent, unless its reply has come.
-struct CancelOnDrop {
-    link: Link,
-    id: Option<u64>,
-}
-
-impl Drop for CancelOnDrop {
+impl Drop for SentRequest<'_> {
     fn drop(&mut self) {
-        if let Some(id) = self.id {
-            self.link.send_or_drop(Message::Cancel { id }.encode());
+        if !self.has_reply && self.open.withdraw() {
+            let cancel = Message::Cancel { id: self.open.id() };
+            self.sender.send_or_drop(NamedKind::Message, cancel.encode());
+        }
+    }
+}
+
+impl Drop for LocalRequest<'_> {
+    fn drop(&mut self) {
+        if !self.has_reply {
+            self.link.send_or_drop(Message::Cancel { id: self.id }.encode());
         }
     }
 }

@@ -15,16 +15,18 @@ use rumormill_transport_api::{
     NodeId,
     sync::{Mutex, RwLock},
 };
-use tokio::{sync::watch, time::Instant};
+use tokio::time::Instant;
 use tracing::{Instrument, info_span};
 
 use crate::{
     error::{ErrorKind, ServeError},
+    handlers::Origin,
     link::{Link, ReplyTo},
     service::{Boxed, Job, Service, task::catch_panic},
     stats::Stats,
     stream::{Stream, slots::Slots, table::StreamTable},
-    wire::{Message, Request, RequestKind, Status, TICKETS_PROTOCOL},
+    tasks::{Tasks, TrackedStream},
+    wire::{MAX_NAME, Message, RESERVED, Request, RequestKind, Status, TICKETS_PROTOCOL},
 };
 
 /// Everything that the protocols of a node share.
@@ -35,7 +37,9 @@ pub(crate) struct Dispatcher {
     this: Weak<Self>,
     served: RwLock<BTreeMap<Box<str>, Arc<Served>>>,
     pub(crate) streams: Arc<StreamTable>,
-    pub(crate) is_closed: watch::Sender<bool>,
+    /// The program's protocols of calls, including those that are not served any more but still have work.
+    services: Mutex<Vec<Weak<Service>>>,
+    pub(crate) tasks: Arc<Tasks>,
     /// Begins at random, so that streams of an earlier start have other ids.
     next_id: AtomicU64,
     stats: Mutex<Stats>,
@@ -64,7 +68,8 @@ impl Dispatcher {
             this: this.clone(),
             served: RwLock::default(),
             streams: Arc::new(StreamTable::new()),
-            is_closed: watch::Sender::new(false),
+            services: Mutex::default(),
+            tasks: Arc::new(Tasks::new(endpoint.runtime().clone())),
             next_id: AtomicU64::new(rand::random::<u64>() >> 2 << 1),
             stats: Mutex::default(),
         })
@@ -76,7 +81,7 @@ impl Dispatcher {
     }
 
     pub(crate) fn link(&self, to: NodeId) -> Result<Link, ErrorKind> {
-        if *self.is_closed.borrow() {
+        if self.tasks.is_closed() {
             return Err(ErrorKind::Closed);
         }
         if to == self.node {
@@ -87,13 +92,31 @@ impl Dispatcher {
         if sender.is_unsupported() { Err(ErrorKind::Unsupported) } else { Ok(Link::Remote(sender)) }
     }
 
+    /// Returns the link for a request to the protocol `name` of a node, unless it cannot have a reply.
+    pub(crate) fn link_for_request(&self, to: NodeId, name: &str) -> Result<Link, ErrorKind> {
+        if name.len() > MAX_NAME {
+            return Err(ErrorKind::UnknownProtocol);
+        }
+        match self.link(to)? {
+            Link::Remote(sender) if sender.has_left() => Err(ErrorKind::Unreachable),
+            link => Ok(link),
+        }
+    }
+
     pub(crate) fn add(&self, protocol: Served) -> Result<(), ServeError> {
         let mut served = self.served.write();
-        if *self.is_closed.borrow() {
+        if self.tasks.is_closed() {
             Err(ServeError::Closed)
         } else if served.contains_key(&protocol.name) {
             Err(ServeError::Duplicate { name: protocol.name.clone() })
         } else {
+            if let Handler::Calls(service) = &protocol.handler
+                && !protocol.name.starts_with(RESERVED)
+            {
+                let mut services = self.services.lock();
+                services.retain(|service| service.strong_count() > 0);
+                services.push(Arc::downgrade(service));
+            }
             served.insert(protocol.name.clone(), Arc::new(protocol));
             Ok(())
         }
@@ -105,8 +128,23 @@ impl Dispatcher {
         removed.is_some()
     }
 
+    /// Whether any protocol of the program is served.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.served.read().keys().any(|name| !name.starts_with(RESERVED))
+    }
+
+    /// The program's protocols of calls that are served or have work.
+    pub(crate) fn services(&self) -> Vec<Arc<Service>> {
+        self.services.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Makes a drain wait for a stream, if it is one of the program.
+    pub(crate) fn track_stream(&self, name: &str) -> Option<Arc<TrackedStream>> {
+        (!name.starts_with(RESERVED)).then(|| Arc::new(self.tasks.track_stream()))
+    }
+
     pub(crate) fn close(&self) {
-        self.is_closed.send_replace(true);
+        self.tasks.is_closed.send_replace(true);
         let served = std::mem::take(&mut *self.served.write());
         drop(served);
         self.streams.fail_all(ErrorKind::Closed);
@@ -126,59 +164,75 @@ impl Dispatcher {
     }
 
     /// Handles a request of another node or of this one. Never waits.
-    pub(crate) fn dispatch(&self, from: NodeId, request: Request, reply_to: ReplyTo) {
+    pub(crate) fn dispatch(&self, from: Origin, request: Request, reply_to: ReplyTo) {
         let name = str::from_utf8(&request.name).unwrap_or_default();
         let served = self.served.read().get(name).cloned();
-        let is_allowed = served.as_ref().is_some_and(|served| served.allows(from));
-        let status = match (served.as_ref().map(|served| &served.handler), request.kind) {
-            (Some(Handler::Calls(service)), RequestKind::Call) if is_allowed => {
-                let Request { id, body, timeout, .. } = request;
-                let arrival = Instant::now();
-                let deadline = arrival + timeout;
-                return service.offer(Job { from, id, body, arrival, deadline, reply_to });
-            }
-            (Some(Handler::Calls(service)), RequestKind::Call) => {
+        let served = served.as_deref();
+        let status = match (request.kind, served) {
+            (RequestKind::Open, _) => self.open(from, served, &request.body),
+            (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
+                if served.allows(from.node) {
+                    let Request { id, body, timeout, .. } = request;
+                    let arrival = Instant::now();
+                    let deadline = arrival + timeout;
+                    return service.offer(Job { from, id, body, arrival, deadline, reply_to });
+                }
                 service.count(Status::Denied);
                 Status::Denied
             }
-            (Some(Handler::Streams(slots, handler)), RequestKind::Open) => {
-                let accept = || self.accept(from, name, &request.body, slots, handler);
-                let refusal = if is_allowed { accept().err() } else { Some(Status::Denied) };
-                refusal.inspect(|status| slots.count(*status)).unwrap_or(Status::Ok)
-            }
-            _ => {
-                self.stats.lock().unknown += 1;
-                Status::UnknownProtocol
-            }
+            (RequestKind::Call, _) => self.count_unknown(),
         };
         reply_to.send_now(status.encode());
+    }
+
+    /// Handles a request to open a stream. A repetition gets the same reply, whatever has changed meanwhile.
+    fn open(&self, from: Origin, served: Option<&Served>, body: &[u8]) -> Status {
+        let id = body.try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
+        if let Some(status) = id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
+            return status;
+        }
+        let status = match served {
+            Some(served @ Served { handler: Handler::Streams(slots, handler), .. }) => {
+                let status = match id {
+                    _ if !served.allows(from.node) => Status::Denied,
+                    Some(id) => self.accept(from, &served.name, id, slots, handler),
+                    None => Status::InvalidRequest,
+                };
+                slots.count(status);
+                status
+            }
+            _ => self.count_unknown(),
+        };
+        if let Some(id) = id.filter(|_| status != Status::Ok) {
+            self.streams.on_refused(from.node, id, status);
+        }
+        status
     }
 
     /// Accepts a stream, and starts its handler, which ends at the latest with the node.
     fn accept(
         &self,
-        from: NodeId,
+        from: Origin,
         name: &str,
-        body: &[u8],
+        id: u64,
         slots: &Arc<Slots>,
         handler: &StreamHandler,
-    ) -> Result<(), Status> {
-        let id = body.try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
-        let id = id.ok_or(Status::InvalidRequest)?;
-        if self.streams.is_known(from, id) {
-            return Ok(());
+    ) -> Status {
+        // Counted first, so that a drain either waits for this stream or has it refused.
+        let tracked = self.track_stream(name);
+        if tracked.is_some() && self.tasks.is_draining() && from.node != self.node {
+            return Status::Busy;
         }
-        let slot = Arc::new(slots.take(from).ok_or(Status::Busy)?);
-        let link = self.link(from).map_err(|_| Status::Busy)?;
-        let Some(driver) = self.streams.add(from, id, link) else { return Ok(()) };
-        let stream =
-            Stream::start(self.streams.clone(), from, id, driver, name, Some(slot.clone()));
-        slots.count(Status::Ok);
-        let span = info_span!("handle", protocol = name, %from, stream = id ^ 1);
+        let Ok(link) = self.link(from.node) else { return Status::Busy };
+        let Some(slot) = slots.take(from, id).map(Arc::new) else { return Status::Busy };
+        let Some(driver) = self.streams.add(from.node, id, link) else { return Status::Ok };
+        let stream = Stream::start(self, from, driver, name, Some(slot.clone()), tracked.clone());
+        let span =
+            info_span!(parent: None, "handle", protocol = name, from = %from.node, stream = id ^ 1);
         let name = name.to_owned();
         let slots = slots.clone();
         let handler = handler.clone();
-        let mut is_closed = self.is_closed.subscribe();
+        let mut is_closed = self.tasks.is_closed.subscribe();
         let task = async move {
             tokio::select! {
                 biased;
@@ -186,11 +240,17 @@ impl Dispatcher {
                 done = catch_panic(&name, async { handler(stream).await }) => if done.is_none() {
                     slots.count(Status::Panicked);
                 },
+                () = slot.cancelled() => (),
             }
-            drop(slot);
+            drop(tracked);
         };
-        tokio::spawn(task.instrument(span));
-        Ok(())
+        self.tasks.spawn(task.instrument(span));
+        Status::Ok
+    }
+
+    fn count_unknown(&self) -> Status {
+        self.stats.lock().unknown += 1;
+        Status::UnknownProtocol
     }
 }
 
@@ -202,20 +262,20 @@ impl Served {
 }
 
 impl NamedReceiver for Dispatcher {
-    fn on_request(&self, from: NodeId, request: Bytes) {
+    fn on_request(&self, from: NodeId, session: u64, request: Bytes) {
         match (Request::decode(request), self.link(from)) {
             (Some(request), Ok(Link::Remote(sender))) => {
                 let reply_to = ReplyTo::Remote(sender, request.id);
-                self.dispatch(from, request, reply_to);
+                self.dispatch(Origin { session, node: from }, request, reply_to);
             }
             (Some(_), _) => (),
             (None, _) => self.stats.lock().malformed += 1,
         }
     }
 
-    fn on_invited_request(&self, from: NodeId, request: Bytes) {
+    fn on_invited_request(&self, from: NodeId, session: u64, request: Bytes) {
         match (Request::decode(request.clone()), self.link(from)) {
-            (Some(it), _) if it.name == TICKETS_PROTOCOL => self.on_request(from, request),
+            (Some(it), _) if it.name == TICKETS_PROTOCOL => self.on_request(from, session, request),
             (Some(it), Ok(Link::Remote(sender))) => {
                 ReplyTo::Remote(sender, it.id).send_now(Status::Denied.encode());
             }
@@ -228,10 +288,14 @@ impl NamedReceiver for Dispatcher {
         match Message::decode(message) {
             Some(Message::Cancel { id }) => {
                 let served: Vec<_> = self.served.read().values().cloned().collect();
-                served.iter().any(|served| match &served.handler {
+                let was_found = served.iter().any(|served| match &served.handler {
                     Handler::Calls(service) => service.cancel(from, id),
                     Handler::Streams(..) => false,
                 });
+                if !was_found {
+                    // Its protocol may not be served any more.
+                    self.services().iter().any(|service| service.cancel(from, id));
+                }
             }
             Some(Message::Data { stream: id, data }) => match (stream(id), self.link(from)) {
                 (Some(stream), _) => stream.on_data(data),

@@ -32,7 +32,8 @@ pub struct Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The queue of the protocol is full, or it has as many streams as it may. The handler has not run.
+    /// The queue of the protocol is full, it has as many streams as it may, or its node is leaving. The
+    /// handler has not run.
     #[error("it is busy; try again later, or try another node")]
     Busy,
     /// This node has left. The handler may have run.
@@ -52,7 +53,7 @@ pub enum ErrorKind {
     /// The request was lost with its connection or datagram. The handler may have run.
     #[error("the request was not acked")]
     Lost,
-    /// The deadline passed while the request waited for room in this node. The handler has not run.
+    /// The deadline passed while the request waited in this node. The handler has not run.
     #[error("the deadline passed before the request could be sent")]
     NotSent,
     /// The handler has panicked.
@@ -76,8 +77,8 @@ pub enum ErrorKind {
     /// The other node does not serve this name for calls, or not for streams. No handler has run.
     #[error("the node does not serve this protocol")]
     UnknownProtocol,
-    /// The other node is unknown, or no route leads to it. The request was not sent.
-    #[error("the node is unknown, or no route leads to it")]
+    /// The other node is unknown or has left, or no route leads to it. The request was not sent.
+    #[error("the node is unknown or has left, or no route leads to it")]
     Unreachable,
     /// The other node runs a version without named protocols. The request was not sent.
     #[error("the node runs a version without named protocols; upgrade it")]

@@ -24,6 +24,8 @@ mod protocol;
 mod protocols;
 
 mod call;
+mod caller;
+mod open;
 mod query;
 mod stream;
 #[cfg(feature = "tower")]
@@ -35,14 +37,18 @@ mod error;
 mod stats;
 
 mod dispatcher;
+mod handlers;
 mod link;
 mod service;
+mod tasks;
 mod wire;
 
 pub use call::PendingCall;
+pub use caller::Caller;
 pub use error::{CallError, Error, ErrorKind, ServeError};
-pub use protocol::{Caller, Protocol};
-pub use protocols::{PendingOpen, Protocols};
+pub use open::PendingOpen;
+pub use protocol::Protocol;
+pub use protocols::Protocols;
 pub use query::{Query, QuorumError};
 pub use stats::{ProtocolStats, Stats};
 pub use stream::Stream;

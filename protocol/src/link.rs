@@ -8,7 +8,7 @@ use rumormill_endpoint::{
     named::{NamedKind, NamedReceiver, NamedSender},
 };
 use rumormill_transport_api::NodeId;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use crate::error::ErrorKind;
 
@@ -80,11 +80,13 @@ impl Link {
         }
     }
 
-    /// Waits until the other node restarts, fails or leaves, or the endpoint is closed.
-    pub(crate) async fn ended(&self) -> ErrorKind {
+    /// Waits until a session of the other node that ran at `heard` is over, or the endpoint is closed.
+    pub(crate) async fn ended(&self, session: u64, heard: Instant) -> ErrorKind {
         match self {
             Self::Local(..) => std::future::pending().await,
-            Self::Remote(sender) => ErrorKind::of_request(sender.session_ended().await),
+            Self::Remote(sender) => {
+                ErrorKind::of_request(sender.session_ended(session, heard).await)
+            }
         }
     }
 }

@@ -1,17 +1,18 @@
 //! A protocol that a node can serve: its name, its handler and its limits.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_transport_api::{NodeId, excerpt};
-use tokio::time::Instant;
 
 use crate::{
+    caller::Caller,
     dispatcher::{Allow, Dispatcher, Handler, Served, StreamHandler},
     error::ServeError,
-    service::{CallHandler, Service},
+    handlers::Cancellation,
+    service::{CallHandler, Limits, Service},
     stream::{Stream, slots::Slots},
-    wire::{MAX_NAME, Status},
+    wire::{MAX_NAME, RESERVED, Status},
 };
 
 /// A name, a handler and its limits.
@@ -26,14 +27,8 @@ pub struct Protocol {
     allow: Option<Allow>,
     concurrency: usize,
     queue: usize,
+    cancellation: Cancellation,
     is_reserved: bool,
-}
-
-/// The node that makes a call, and how long it waits.
-#[derive(Clone, Copy, Debug)]
-pub struct Caller {
-    node: NodeId,
-    deadline: Instant,
 }
 
 enum Unstarted {
@@ -77,6 +72,10 @@ impl Protocol {
     /// Sets how many handlers run at a time, or how many streams are open; 256 by default, and at least
     /// one. Further calls are queued, and further streams get [`Busy`](crate::ErrorKind::Busy). One node
     /// gets at most three quarters of the streams.
+    ///
+    /// A handler whose caller has gone counts only for that caller, so it keeps no other member out. Up to
+    /// twice as many handlers then run. Beyond that, the one that has been without a caller for longest is
+    /// dropped; that of a stream not before 10 s have passed.
     pub fn concurrency(mut self, concurrency: usize) -> Self {
         self.concurrency = concurrency.max(1);
         self
@@ -88,6 +87,14 @@ impl Protocol {
     /// [`Busy`](crate::ErrorKind::Busy), and so does a call that would wait for over half of its time.
     pub fn queue(mut self, calls: usize) -> Self {
         self.queue = calls;
+        self
+    }
+
+    /// Drops the future of a handler as soon as its caller has gone: it has dropped the call or reset the
+    /// stream, or has left, failed or restarted. That suits long polls and reads. By default a handler goes
+    /// on, and can wait for [`Caller::gone`] or [`Stream::closed`].
+    pub fn cancel_with_caller(mut self) -> Self {
+        self.cancellation = Cancellation::WithCaller;
         self
     }
 
@@ -119,14 +126,12 @@ impl Protocol {
     where
         R: Future<Output = Bytes> + Send + 'static,
     {
-        let handler: CallHandler = Box::new(move |node, deadline, body| {
-            Box::pin(handler(Caller { node, deadline }, body))
-        });
+        let handler: CallHandler = Box::new(move |caller, body| Box::pin(handler(caller, body)));
         Self::new(name, Unstarted::Calls(handler))
     }
 
     pub(crate) fn start(self, dispatcher: &Dispatcher) -> Result<(), ServeError> {
-        let Self { name, handler, allow, concurrency, queue, is_reserved } = self;
+        let Self { name, handler, allow, concurrency, queue, cancellation, is_reserved } = self;
         let is_text =
             (1..=MAX_NAME).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_graphic());
         if !is_text || name.starts_with(RESERVED) != is_reserved {
@@ -134,12 +139,16 @@ impl Protocol {
         }
         let handler = match handler {
             Unstarted::Calls(handler) => {
-                let limits = (concurrency, queue);
-                let is_closed = dispatcher.is_closed.subscribe();
-                Handler::Calls(Arc::new(Service::new(name.clone(), handler, limits, is_closed)))
+                let limits = Limits { concurrency, queue, cancellation };
+                Handler::Calls(Service::new(
+                    name.clone(),
+                    handler,
+                    limits,
+                    dispatcher.tasks.clone(),
+                ))
             }
             Unstarted::Streams(handler) => {
-                Handler::Streams(Arc::new(Slots::new(concurrency)), handler)
+                Handler::Streams(Arc::new(Slots::new(concurrency, cancellation)), handler)
             }
         };
         dispatcher.add(Served { name, allow, handler })
@@ -152,20 +161,9 @@ impl Protocol {
             allow: None,
             concurrency: 256,
             queue: 4096,
+            cancellation: Cancellation::WhenEvicted,
             is_reserved: false,
         }
-    }
-}
-
-impl Caller {
-    /// The id of the calling node, which it has proven.
-    pub fn node(&self) -> NodeId {
-        self.node
-    }
-
-    /// How much longer the caller waits. Calls that the handler makes should take no longer.
-    pub fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
     }
 }
 
@@ -174,6 +172,3 @@ impl fmt::Debug for Protocol {
         f.debug_struct("Protocol").field("name", &self.name).finish_non_exhaustive()
     }
 }
-
-/// The beginning of the names that rumormill keeps for itself.
-const RESERVED: &str = "rumormill/";

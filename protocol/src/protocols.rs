@@ -1,20 +1,18 @@
 //! The handle with which a node serves and calls protocols.
 
-use std::{fmt, pin::Pin, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use rumormill_endpoint::Endpoint;
 use rumormill_transport_api::NodeId;
-use tokio::time::Instant;
 
 use crate::{
-    call::{DEFAULT_TIMEOUT, EncodedCall, PendingCall, deadline, exchange},
+    call::{DEFAULT_TIMEOUT, EncodedCall, PendingCall},
     dispatcher::Dispatcher,
-    error::{Error, ErrorKind, ServeError},
+    error::ServeError,
+    open::PendingOpen,
     protocol::Protocol,
     query::Query,
     stats::Stats,
-    stream::Stream,
-    wire::{Request, RequestKind, Status},
 };
 
 /// Serves the protocols of a node, and calls those of all nodes, including its own.
@@ -23,16 +21,6 @@ use crate::{
 /// makes calls itself.
 #[derive(Clone)]
 pub struct Protocols(pub(crate) Arc<Dispatcher>);
-
-/// A stream that is opened when this is awaited. Dropping the future resets it.
-#[derive(Debug)]
-#[must_use = "a stream is opened when this is awaited"]
-pub struct PendingOpen {
-    protocols: Protocols,
-    to: NodeId,
-    name: Box<str>,
-    timeout: Duration,
-}
 
 impl Protocols {
     /// Starts to receive the requests that arrive at `endpoint`, in place of any earlier `Protocols`.
@@ -81,55 +69,50 @@ impl Protocols {
         self.0.stats()
     }
 
-    /// Drops all handlers and ends all streams. Further calls fail with [`ErrorKind::Closed`].
+    /// Drops all handlers and ends all streams. Further calls fail with [`Closed`](crate::ErrorKind::Closed).
     pub fn close(&self) {
         self.0.close();
     }
 }
 
-impl PendingOpen {
-    /// Sets how long opening may take; 10 s by default. The stream itself has no deadline.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
-        self
+/// The steps of a node's leave. They concern the program's protocols; those of rumormill are served to the end.
+#[doc(hidden)]
+impl Protocols {
+    /// Whether any protocol is served.
+    pub fn is_serving(&self) -> bool {
+        self.0.is_serving()
     }
 
-    async fn open(&self) -> Result<Stream, ErrorKind> {
-        let dispatcher = &*self.protocols.0;
-        let to = self.to;
-        let deadline = deadline(self.timeout);
-        // Added before the request, since the other side may write before its reply arrives.
-        let id = dispatcher.next_id();
-        let driver = dispatcher.streams.add(to, id, dispatcher.link(to)?).ok_or(ErrorKind::Busy)?;
-        let unopened = RemoveOnDrop(dispatcher, to, id);
-        let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);
-        request.extend_from_slice(&(id ^ 1).to_be_bytes());
-        // The other side knows a repeated request by its id, so one that was lost can be sent again.
-        for attempt in 1.. {
-            let until = deadline.min(Instant::now() + RETRY_TIMEOUT * attempt);
-            match exchange(dispatcher, to, &self.name, request.clone(), until).await {
-                Ok((Status::Ok, _)) => break,
-                Ok((status, _)) => return Err(ErrorKind::of_status(status)),
-                Err(ErrorKind::Lost | ErrorKind::NotSent | ErrorKind::Timeout)
-                    if until < deadline => {}
-                Err(ErrorKind::NotSent) if attempt > 1 => return Err(ErrorKind::Timeout),
-                Err(kind) => return Err(kind),
+    /// Refuses the calls and streams of other nodes with `Busy` from now on, and waits until none is
+    /// unfinished. Cancel-safe.
+    pub async fn drain(&self) {
+        let tasks = &self.0.tasks;
+        tasks.begin_drain();
+        let drained = async {
+            loop {
+                let idle = tasks.idle.notified();
+                if self.unfinished_calls() == 0 && self.unfinished_streams() == 0 {
+                    return;
+                }
+                idle.await;
             }
-        }
-        std::mem::forget(unopened);
-        Ok(Stream::start(dispatcher.streams.clone(), to, id, driver, &self.name, None))
+        };
+        tasks.until_closed(drained).await;
     }
-}
 
-impl IntoFuture for PendingOpen {
-    type Output = Result<Stream, Error>;
-    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+    /// Refuses the queued calls with `Busy`. Returns their number.
+    pub fn refuse_queued(&self) -> usize {
+        self.0.services().iter().map(|service| service.refuse_queued()).sum()
+    }
 
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            let opened = self.open().await.inspect_err(|kind| self.protocols.0.count_error(*kind));
-            opened.map_err(|kind| Error::new(kind, self.to, &self.name))
-        })
+    /// The calls that this node has accepted, and whose reply it has not queued yet.
+    pub fn unfinished_calls(&self) -> usize {
+        self.0.services().iter().map(|service| service.unfinished()).sum()
+    }
+
+    /// The streams that are open or whose handler runs, whichever node has opened them.
+    pub fn unfinished_streams(&self) -> usize {
+        self.0.tasks.streams()
     }
 }
 
@@ -138,15 +121,3 @@ impl fmt::Debug for Protocols {
         write!(f, "Protocols({})", self.0.node)
     }
 }
-
-/// Removes and resets a stream that was not opened.
-struct RemoveOnDrop<'a>(&'a Dispatcher, NodeId, u64);
-
-impl Drop for RemoveOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.streams.remove(self.1, self.2);
-    }
-}
-
-/// How long the first request of an open may take before it is repeated. Each later one gets as much more.
-const RETRY_TIMEOUT: Duration = Duration::from_millis(500);

@@ -9,18 +9,21 @@ use tracing::Instrument;
 
 use crate::{
     call::{EncodedCall, deadline},
-    error::CallError,
+    error::{CallError, Error, ErrorKind},
 };
 
-/// One call to many nodes, 64 at a time. It yields a result for each node, so those that did not reply
-/// are named with their error.
+/// One call to many nodes at once. It yields a result for each node, so those that did not reply are named
+/// with their error.
 ///
 /// The calls begin with the first [`next`](Self::next), and go on even if their results are not read.
 /// Dropping the query cancels those that are open.
 #[must_use = "a query begins when its first result is awaited"]
 pub struct Query<T = Bytes, E = Bytes> {
     call: EncodedCall<T, E>,
-    unstarted: BTreeSet<NodeId>,
+    concurrency: usize,
+    is_started: bool,
+    /// The nodes that have had no result yet.
+    open: BTreeSet<NodeId>,
     calls: JoinSet<(NodeId, Result<T, CallError<E>>)>,
 }
 
@@ -38,7 +41,15 @@ pub struct QuorumError<T = Bytes, E = Bytes> {
 
 impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
     pub(crate) fn new(nodes: impl IntoIterator<Item = NodeId>, call: EncodedCall<T, E>) -> Self {
-        Self { call, unstarted: nodes.into_iter().collect(), calls: JoinSet::new() }
+        let len = call.request.as_ref().map_or(1, Vec::len);
+        let concurrency = (MAX_OPEN_BYTES / len).max(MIN_CONCURRENCY);
+        Self {
+            call,
+            concurrency,
+            is_started: false,
+            open: nodes.into_iter().collect(),
+            calls: JoinSet::new(),
+        }
     }
 
     /// Sets how long the whole query may take; 10 s by default.
@@ -47,16 +58,31 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
         self
     }
 
+    /// Sets how many calls are open at a time; at least one. The others wait, with what is left of the
+    /// timeout. By default all are, unless their requests take more than 64 MiB: then as many as fit, but at
+    /// least 64.
+    pub fn concurrency(mut self, concurrency: usize) -> Self {
+        self.concurrency = concurrency.clamp(1, Semaphore::MAX_PERMITS);
+        self
+    }
+
     /// Waits for the next reply or error. Returns `None` once each node had one. Cancel-safe.
     pub async fn next(&mut self) -> Option<(NodeId, Result<T, CallError<E>>)> {
-        if !self.unstarted.is_empty() {
-            self.start();
+        self.start();
+        while let Some(joined) = self.calls.join_next().await {
+            match joined {
+                Ok((node, result)) => {
+                    self.open.remove(&node);
+                    return Some((node, result));
+                }
+                // The program's own decoder has panicked.
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => (),
+            }
         }
-        match self.calls.join_next().await? {
-            Ok(result) => Some(result),
-            // The program's own decoder has panicked, or the runtime ends.
-            Err(error) => std::panic::resume_unwind(error.try_into_panic().ok()?),
-        }
+        // The node's runtime has ended, and with it these calls.
+        let node = self.open.pop_first()?;
+        Some((node, Err(Error::new(ErrorKind::Closed, node, &self.call.name).into())))
     }
 
     /// Waits for the first `count` replies. The other calls go on until their deadline, so that a write
@@ -74,7 +100,7 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
             self.start();
         }
         while replies.len() < count
-            && replies.len() + self.unstarted.len() + self.calls.len() >= count
+            && replies.len() + self.open.len() >= count
             && let Some((node, result)) = self.next().await
         {
             match result {
@@ -91,10 +117,13 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
     }
 
     fn start(&mut self) {
+        if std::mem::replace(&mut self.is_started, true) {
+            return;
+        }
         let call = Arc::new(self.call.clone());
         let deadline = deadline(self.call.timeout);
-        let permits = Arc::new(Semaphore::new(MAX_OPEN_CALLS));
-        for node in std::mem::take(&mut self.unstarted) {
+        let permits = Arc::new(Semaphore::new(self.concurrency));
+        for &node in &self.open {
             let call = call.clone();
             let permits = permits.clone();
             let task = async move {
@@ -102,14 +131,14 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
                 let _permit = permits.acquire().await;
                 (node, EncodedCall::clone(&call).run(node, deadline).await)
             };
-            self.calls.spawn(task.in_current_span());
+            self.calls.spawn_on(task.in_current_span(), &self.call.dispatcher.tasks.runtime);
         }
     }
 }
 
 impl<T, E> fmt::Debug for Query<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let open = self.unstarted.len() + self.calls.len();
+        let open = self.open.len();
         f.debug_struct("Query").field("protocol", &self.call.name).field("open", &open).finish()
     }
 }
@@ -128,5 +157,6 @@ impl<T, E: fmt::Debug> fmt::Display for QuorumError<T, E> {
 
 impl<T: fmt::Debug, E: fmt::Debug> std::error::Error for QuorumError<T, E> {}
 
-/// The calls of one query that are open at a time. The others wait.
-const MAX_OPEN_CALLS: usize = 64;
+/// The copies of a request that the open calls of one query hold by default. Further calls wait.
+const MAX_OPEN_BYTES: usize = 64 << 20;
+const MIN_CONCURRENCY: usize = 64;

@@ -3,7 +3,16 @@
 mod queue;
 pub(crate) mod task;
 
-use std::{collections::BTreeMap, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    iter::from_fn,
+    pin::Pin,
+    sync::{
+        Arc, LazyLock, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::{
@@ -13,26 +22,45 @@ use rumormill_transport_api::{
 use tokio::{sync::watch, time::Instant};
 
 use self::queue::FairQueue;
-use crate::{link::ReplyTo, stats::ProtocolStats, wire::Status};
+use crate::{
+    caller::Caller,
+    handlers::{Cancellation, Handlers, Key, Origin, Phase},
+    link::ReplyTo,
+    stats::ProtocolStats,
+    tasks::Tasks,
+    wire::{RESERVED, Status},
+};
 
 /// A future that a handler returns.
 pub(crate) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Handles the body of a call from a node, until a deadline. Returns the encoded reply.
-pub(crate) type CallHandler = Box<dyn Fn(NodeId, Instant, Bytes) -> Boxed<Bytes> + Send + Sync>;
+/// Handles the body of a call. Returns the encoded reply.
+pub(crate) type CallHandler = Box<dyn Fn(Caller, Bytes) -> Boxed<Bytes> + Send + Sync>;
 
 /// A protocol of calls that is served.
 pub(crate) struct Service {
+    id: ServiceId,
     name: Box<str>,
     handler: CallHandler,
-    concurrency: usize,
-    is_closed: watch::Receiver<bool>,
+    limits: Limits,
+    tasks: Arc<Tasks>,
     state: Mutex<State>,
+}
+
+/// Names a service within this process. A [`Caller`] is `Copy`, so it cannot hold a reference to one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ServiceId(u64);
+
+/// How many calls run and wait, and how long they run without a caller.
+pub(crate) struct Limits {
+    pub(crate) concurrency: usize,
+    pub(crate) queue: usize,
+    pub(crate) cancellation: Cancellation,
 }
 
 /// A call that has arrived.
 pub(crate) struct Job {
-    pub(crate) from: NodeId,
+    pub(crate) from: Origin,
     pub(crate) id: u64,
     pub(crate) body: Bytes,
     pub(crate) arrival: Instant,
@@ -41,44 +69,67 @@ pub(crate) struct Job {
 }
 
 struct State {
+    handlers: Handlers,
     queue: FairQueue<Job>,
     /// Peers whose replies wait for room, and how many. Their calls stay queued meanwhile, so a peer
     /// that does not read takes no handler from others, and its replies do not pile up.
     blocked: BTreeMap<NodeId, usize>,
     /// Jobs that count as running, and wait for the task that starts them together.
-    batch: Vec<Job>,
+    batch: Vec<(Key, Job)>,
     /// The moving average of the time that a handler takes.
     handling_time: Duration,
     stats: ProtocolStats,
+}
+
+/// Why the future of a handler was dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Dropped {
+    /// Its caller has gone.
+    Cancelled,
+    /// Its deadline has passed.
+    Expired,
 }
 
 impl Service {
     pub(crate) fn new(
         name: Box<str>,
         handler: CallHandler,
-        (concurrency, max_queued): (usize, usize),
-        is_closed: watch::Receiver<bool>,
-    ) -> Self {
+        limits: Limits,
+        tasks: Arc<Tasks>,
+    ) -> Arc<Self> {
         let state = Mutex::new(State {
-            queue: FairQueue::new(max_queued, MAX_QUEUED_BYTES),
+            handlers: Handlers::new(limits.concurrency, limits.concurrency, Duration::ZERO),
+            queue: FairQueue::new(limits.queue, MAX_QUEUED_BYTES),
             blocked: BTreeMap::new(),
             batch: Vec::new(),
             handling_time: Duration::ZERO,
             stats: ProtocolStats::default(),
         });
-        Self { name, handler, concurrency, is_closed, state }
+        let id = ServiceId(NEXT_SERVICE.fetch_add(1, Relaxed));
+        let service = Arc::new(Self { id, name, handler, limits, tasks, state });
+        SERVICES.lock().insert(id, Arc::downgrade(&service));
+        service
     }
 
     /// Runs, queues or refuses a call. Never waits.
     pub(crate) fn offer(self: &Arc<Self>, mut job: Job) {
         let mut state = self.state.lock();
-        if state.stats.running < self.concurrency && !state.blocked.contains_key(&job.from) {
-            state.stats.running += 1;
-            return self.start(state, [job]);
+        // Read under the lock, so that a drain either counts this call or has it refused. The node's own calls
+        // pass, since the handlers that it waits for may make them.
+        if self.tasks.is_draining()
+            && matches!(job.reply_to, ReplyTo::Remote(..))
+            && !self.name.starts_with(RESERVED)
+        {
+            return Self::refuse(state, vec![job]);
+        }
+        if state.handlers.has_room_for(job.from) && !state.blocked.contains_key(&job.from.node) {
+            state.handlers.make_room(job.arrival);
+            let key = state.handlers.add(job.from, job.id);
+            return self.start(state, [(key, job)]);
         }
         // A call that would wait for most of its time is refused now, while its caller can still try
         // another node. Otherwise an overloaded node would finish each call just too late.
-        let rounds = state.queue.ahead_of(job.from) / self.concurrency;
+        let rounds = state.queue.ahead_of(job.from.node) / self.limits.concurrency;
         let wait = state.handling_time.saturating_mul(rounds.try_into().unwrap_or(u32::MAX));
         let refused = if wait > (job.deadline - job.arrival) / 2 {
             vec![job]
@@ -87,21 +138,46 @@ impl Service {
             if job.body.len() < MAX_COPIED_BODY {
                 job.body = Bytes::copy_from_slice(&job.body);
             }
-            let from = job.from;
+            let from = job.from.node;
             let len = job.body.len();
             state.queue.push(from, job, len)
         };
-        state.stats.busy += refused.len() as u64;
-        drop(state);
-        refused.into_iter().for_each(|job| job.reply_to.send_now(Status::Busy.encode()));
+        Self::refuse(state, refused);
     }
 
-    /// Removes a call from the queue. Returns whether it was there.
-    pub(crate) fn cancel(&self, from: NodeId, id: u64) -> bool {
+    /// Removes a call from the queue, or notes that its handler has no caller any more. Returns whether it
+    /// was there.
+    pub(crate) fn cancel(self: &Arc<Self>, from: NodeId, id: u64) -> bool {
         let mut state = self.state.lock();
-        let was_queued = state.queue.remove(from, |job| job.id == id).is_some();
-        state.stats.cancelled += u64::from(was_queued);
-        was_queued
+        if state.queue.remove(from, |job| job.id == id).is_some() {
+            state.stats.cancelled += 1;
+            self.start_queued(state);
+            return true;
+        }
+        let Some(key) = state.handlers.find(from, id) else { return false };
+        state.handlers.orphan(key, Instant::now());
+        self.start_queued(state);
+        true
+    }
+
+    /// Returns a receiver of the phase of a handler; `None` if it has ended.
+    pub(crate) fn watch(&self, key: Key) -> Option<watch::Receiver<Phase>> {
+        self.state.lock().handlers.watch(key)
+    }
+
+    /// The calls that are queued, that run, or whose replies wait for room.
+    pub(crate) fn unfinished(&self) -> usize {
+        let state = self.state.lock();
+        state.queue.len() + state.handlers.len() + state.blocked.values().sum::<usize>()
+    }
+
+    /// Refuses the queued calls. Returns their number.
+    pub(crate) fn refuse_queued(&self) -> usize {
+        let mut state = self.state.lock();
+        let jobs: Vec<_> = from_fn(|| state.queue.pop(|_| true)).collect();
+        let count = jobs.len();
+        Self::refuse(state, jobs);
+        count
     }
 
     pub(crate) fn count(&self, status: Status) {
@@ -110,46 +186,83 @@ impl Service {
 
     pub(crate) fn stats(&self) -> ProtocolStats {
         let state = self.state.lock();
-        ProtocolStats { queued: state.queue.len(), ..state.stats.clone() }
+        ProtocolStats {
+            queued: state.queue.len(),
+            running: state.handlers.len(),
+            ..state.stats.clone()
+        }
+    }
+
+    /// Notes that the node of a handler's caller has ended, and removes the calls that it has queued.
+    fn on_caller_ended(self: &Arc<Self>, key: Key, from: Origin) {
+        let mut state = self.state.lock();
+        state.handlers.orphan(key, Instant::now());
+        let jobs: Vec<_> =
+            from_fn(|| state.queue.remove(from.node, |job| job.from == from)).collect();
+        state.stats.cancelled += jobs.len() as u64;
+        self.start_queued(state);
+        // A member that was taken for failed may still wait.
+        jobs.into_iter().for_each(|job| job.reply_to.send_now(Status::Busy.encode()));
+    }
+
+    fn refuse(mut state: MutexGuard<'_, State>, jobs: Vec<Job>) {
+        state.stats.busy += jobs.len() as u64;
+        drop(state);
+        jobs.into_iter().for_each(|job| job.reply_to.send_now(Status::Busy.encode()));
     }
 
     /// Starts jobs that are counted as running.
     fn start(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
-        jobs: impl IntoIterator<Item = Job>,
+        jobs: impl IntoIterator<Item = (Key, Job)>,
     ) {
         if !state.is_quick() {
             drop(state);
-            return jobs.into_iter().for_each(|job| self.spawn(job));
+            return jobs.into_iter().for_each(|(key, job)| self.spawn(key, job));
         }
         let needs_task = state.batch.is_empty();
         state.batch.extend(jobs);
         drop(state);
         if needs_task {
-            tokio::spawn(self.clone().run_batch());
+            self.tasks.spawn(self.clone().run_batch());
         }
     }
 
-    /// Changes the state, and starts the queued calls that can run then.
-    fn update(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
+    /// Starts the queued calls that can run after a change of the state.
+    fn start_queued(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let mut jobs = Vec::new();
-        let mut state = self.state.lock();
-        change(&mut state);
-        let State { queue, blocked, stats, .. } = &mut *state;
-        while stats.running < self.concurrency
-            && let Some(job) = queue.pop(|peer| !blocked.contains_key(peer))
+        let State { handlers, queue, blocked, stats, .. } = &mut *state;
+        while handlers.has_room()
+            && let Some(job) = queue
+                .pop(|job| !blocked.contains_key(&job.from.node) && handlers.has_room_for(job.from))
         {
-            if job.deadline > Instant::now() {
-                stats.running += 1;
-                jobs.push(job);
+            let now = Instant::now();
+            if job.deadline > now {
+                handlers.make_room(now);
+                jobs.push((handlers.add(job.from, job.id), job));
             } else {
                 stats.expired += 1;
             }
         }
-        if !jobs.is_empty() && !*self.is_closed.borrow() {
+        if handlers.len() == 0 {
+            self.tasks.on_idle();
+        } else if !jobs.is_empty() && !self.tasks.is_closed() {
             self.start(state, jobs);
         }
+    }
+}
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        SERVICES.lock().remove(&self.id);
+    }
+}
+
+impl ServiceId {
+    /// Returns the service, while it is served or has work.
+    pub(crate) fn get(self) -> Option<Arc<Service>> {
+        SERVICES.lock().get(&self)?.upgrade()
     }
 }
 
@@ -159,14 +272,20 @@ impl State {
         self.handling_time < MAX_QUICK_TIME && self.stats.ok + self.stats.failed >= MIN_QUICK_CALLS
     }
 
-    /// Counts the end of a handler; without a status, its deadline has passed.
-    fn on_handled(&mut self, status: Option<Status>, [arrival, start, now]: [Instant; 3]) {
-        self.stats.running -= 1;
+    /// Counts the end of a handler, with the status of its reply.
+    fn on_handled(
+        &mut self,
+        key: Key,
+        status: Result<Status, Dropped>,
+        [arrival, start, now]: [Instant; 3],
+    ) {
+        self.handlers.remove(key);
         self.stats.latency.record(now - arrival);
         self.handling_time = (self.handling_time * 15 + (now - start)) / 16;
         match status {
-            Some(status) => self.stats.count(status),
-            None => self.stats.expired += 1,
+            Ok(status) => self.stats.count(status),
+            Err(Dropped::Cancelled) => self.stats.cancelled += 1,
+            Err(Dropped::Expired) => self.stats.expired += 1,
         }
     }
 
@@ -177,6 +296,11 @@ impl State {
         }
     }
 }
+
+/// The services that exist in this process. Only [`Caller::gone`] reads this.
+static SERVICES: LazyLock<Mutex<BTreeMap<ServiceId, Weak<Service>>>> =
+    LazyLock::new(Mutex::default);
+static NEXT_SERVICE: AtomicU64 = AtomicU64::new(0);
 
 /// The bytes of the calls in one protocol's queue. Beyond it, the peer with most gets `Busy`.
 const MAX_QUEUED_BYTES: usize = 64 << 20;

@@ -30,7 +30,7 @@ pub struct ProtocolStats {
     pub failed: u64,
     /// Handlers that have panicked.
     pub panicked: u64,
-    /// Requests that were refused for overload.
+    /// Requests that were refused for overload, or since this node leaves.
     pub busy: u64,
     /// Requests of nodes that the protocol does not allow.
     pub denied: u64,
@@ -38,7 +38,7 @@ pub struct ProtocolStats {
     pub invalid: u64,
     /// Calls whose deadline passed in the queue, in the handler, or while the reply waited for room.
     pub expired: u64,
-    /// Calls that their caller gave up while they were queued.
+    /// Calls that were removed from the queue, and handlers that were dropped, since their caller had gone.
     pub cancelled: u64,
     /// Calls that are queued now.
     pub queued: usize,

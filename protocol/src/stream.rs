@@ -1,6 +1,6 @@
 //! Streams of bytes between two nodes.
 
-mod driver;
+pub(crate) mod driver;
 mod peer;
 pub(crate) mod slots;
 pub(crate) mod table;
@@ -19,8 +19,13 @@ use std::{
 use rumormill_transport_api::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use self::{driver::Driver, slots::Slot, table::StreamTable};
-use crate::error::{Error, ErrorKind};
+use self::{driver::Driver, slots::Slot};
+use crate::{
+    dispatcher::Dispatcher,
+    error::{Error, ErrorKind},
+    handlers::Origin,
+    tasks::TrackedStream,
+};
 
 /// A stream of bytes in both directions between two nodes, like a TCP connection.
 ///
@@ -38,24 +43,51 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Wraps a stream that is in `table`, and starts its task. The task ends with the stream, and at
+    /// Wraps a stream that is in the table, and starts its task. The task ends with the stream, and at
     /// the latest when the table fails all streams.
     pub(crate) fn start(
-        table: Arc<StreamTable>,
-        peer: NodeId,
-        id: u64,
+        dispatcher: &Dispatcher,
+        peer: Origin,
         driver: Arc<Driver>,
         protocol: &str,
         slot: Option<Arc<Slot>>,
+        tracked: Option<Arc<TrackedStream>>,
     ) -> Self {
+        let table = dispatcher.streams.clone();
         let running = driver.clone();
         let held = slot.clone();
-        tokio::spawn(async move {
-            running.run().await;
-            drop(held);
-            table.remove(peer, id);
+        dispatcher.tasks.spawn(async move {
+            running.run(peer.session).await;
+            if let Some(slot) = held.filter(|_| running.has_failed()) {
+                slot.orphan();
+            }
+            table.remove(peer.node, running.id());
+            drop(tracked);
         });
-        Self { driver, peer, protocol: protocol.into(), _slot: slot }
+        Self { driver, peer: peer.node, protocol: protocol.into(), _slot: slot }
+    }
+
+    /// Waits until the stream is over: both directions have ended, the other side has dropped it, or its node
+    /// has ended. Unlike a read, this also notices a peer that goes after it has ended its own direction.
+    ///
+    /// The future does not borrow the stream. Cancel-safe.
+    ///
+    /// ```
+    /// # use rumormill_protocol::Stream;
+    /// # use tokio::io::AsyncWriteExt;
+    /// # async fn next_line() -> Vec<u8> { Vec::new() }
+    /// async fn tail(_state: (), mut stream: Stream) {
+    ///     loop {
+    ///         tokio::select! {
+    ///             line = next_line() => if stream.write_all(&line).await.is_err() { return },
+    ///             () = stream.closed() => return,
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    pub fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let driver = self.driver.clone();
+        async move { driver.ended().await }
     }
 
     /// The node at the other end.

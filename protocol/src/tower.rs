@@ -11,8 +11,9 @@ use tower_service::Service;
 
 use crate::{
     call::{DEFAULT_TIMEOUT, PendingCall},
+    caller::Caller,
     error::CallError,
-    protocol::{Caller, Protocol},
+    protocol::Protocol,
     protocols::Protocols,
     typed::Call,
 };

@@ -8,7 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 
 use crate::{
     call::{DEFAULT_TIMEOUT, EncodedCall, PendingCall},
-    protocol::{Caller, Protocol},
+    caller::Caller,
+    protocol::Protocol,
     protocols::Protocols,
     query::Query,
     wire::{Request, RequestKind, Status},

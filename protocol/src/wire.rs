@@ -86,6 +86,8 @@ pub(crate) struct Ack {
     pub(crate) limit: u64,
 }
 
+/// The beginning of the names that rumormill keeps for itself. A drain neither refuses nor waits for them.
+pub(crate) const RESERVED: &str = "rumormill/";
 /// The protocol by which nodes ask an issuer for tickets. It is the only one that an invited peer can call.
 #[doc(hidden)]
 pub const TICKETS_PROTOCOL: &str = "rumormill/tickets/1";

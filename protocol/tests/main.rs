@@ -1,10 +1,14 @@
 //! The integration tests of this crate: endpoints on a simulated network, in virtual time.
 
 mod calls;
+mod drain;
+mod gone_callers;
 mod inbox;
 mod overload;
 mod queries;
+mod sessions;
 mod streams;
+mod tasks;
 #[cfg(feature = "typed")]
 mod typed;
 

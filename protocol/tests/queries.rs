@@ -47,3 +47,20 @@ async fn a_quorum_does_not_wait_for_slower_nodes_which_still_get_the_call() {
     assert_eq!(query("other/1").first(4).await.unwrap_err().errors.len(), 1);
     assert!(query("echo/1").first(5).await.unwrap_err().to_string().contains("too few nodes"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn all_nodes_are_called_at_once_unless_the_concurrency_is_limited() {
+    let network = network();
+    let root = Peer::start(&network, 0, "stream").await;
+    let mut nodes = Vec::new();
+    for n in 1..=70 {
+        let node = Peer::start(&network, n, "stream").await;
+        node.serve(echo("echo/1", 600 * MS));
+        root.add(&node);
+        nodes.push(node);
+    }
+    let ids = nodes.iter().map(|node| node.id);
+    let query = || root.protocols.query_bytes(ids.clone(), "echo/1", "").timeout(SECOND);
+    query().first(70).await.unwrap();
+    assert_eq!(query().concurrency(10).first(11).await.unwrap_err().replies.len(), 10);
+}

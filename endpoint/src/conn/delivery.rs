@@ -43,7 +43,11 @@ impl ConnContext<'_> {
 
     pub(super) async fn deliver(&self, mut frame: OpenedFrame) {
         if self.is_invited {
-            return self.endpoint.deliver_of_invited(self.peer.node, &frame);
+            return self.endpoint.deliver_of_invited(
+                self.peer.node,
+                self.session.theirs.session,
+                &frame,
+            );
         }
         for payload in frame.remove_longer(self.endpoint.config.max_message) {
             self.drop_received(payload.class, payload.bytes.len());
@@ -61,12 +65,14 @@ impl ConnContext<'_> {
 
     /// Completes a request, or passes on what a reserved id carries.
     fn deliver_reply(&self, id: u64, mut bytes: Bytes) {
-        let ConnContext { endpoint, peer, .. } = self;
+        let ConnContext { endpoint, peer, session, .. } = self;
         match id {
             NAMED_MESSAGE | NAMED_REQUEST => {
                 let receiver = endpoint.named_receiver.read().as_ref().and_then(Weak::upgrade);
                 match receiver {
-                    Some(receiver) if id == NAMED_REQUEST => receiver.on_request(peer.node, bytes),
+                    Some(receiver) if id == NAMED_REQUEST => {
+                        receiver.on_request(peer.node, session.theirs.session, bytes)
+                    }
                     Some(receiver) => receiver.on_message(peer.node, bytes),
                     None => endpoint.counters.overflowed(Class::Bulk, 1),
                 }

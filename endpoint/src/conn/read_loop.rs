@@ -293,10 +293,9 @@ impl ConnContext<'_> {
         for piece in &outcome.pieces {
             if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane, *piece) {
                 self.endpoint.counters.carried(message.class.one_message());
-                self.peer.requests.on_sealed(
-                    message.kind.request_id(&message.bytes),
-                    self.session.theirs.session,
-                );
+                self.peer
+                    .requests
+                    .claim(message.kind.request_id(&message.bytes), self.session.theirs.session);
             }
         }
         // There may be room for more frames, or some of the earlier ones are lost.

@@ -322,7 +322,6 @@ impl<'a> WriteLoop<'a> {
         let count = payloads.count();
         let messages = payloads.messages();
         if lane == Lane::Bulk {
-            peer.requests.on_sealed(payloads.request_ids(), session.theirs.session);
             self.has_coalesced = messages[Class::Bulk as usize] > 1;
         }
         let is_encrypted_by_transport = self.context.is_authenticated_by_transport();

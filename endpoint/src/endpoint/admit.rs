@@ -138,14 +138,14 @@ impl EndpointInner {
     }
 
     /// Passes on the requests in a frame of an invited peer. All else is dropped and counted.
-    pub(crate) fn deliver_of_invited(&self, from: NodeId, frame: &OpenedFrame) {
+    pub(crate) fn deliver_of_invited(&self, from: NodeId, session: u64, frame: &OpenedFrame) {
         let receiver = self.named_receiver.read().as_ref().and_then(Weak::upgrade);
         let mut requests = frame.replies().filter(|(id, _)| *id == NAMED_REQUEST).peekable();
         if requests.peek().is_none() && frame.has_messages() {
             self.counters.rejected(Rejected::Denied);
         }
         if let Some(receiver) = receiver {
-            requests.for_each(|(_, request)| receiver.on_invited_request(from, request));
+            requests.for_each(|(_, request)| receiver.on_invited_request(from, session, request));
         }
     }
 

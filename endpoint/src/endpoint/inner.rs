@@ -2,8 +2,8 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    future::Future,
-    pin::pin,
+    future::{Future, poll_fn},
+    pin::{Pin, pin},
     sync::{
         Arc, OnceLock, Weak,
         atomic::{
@@ -83,7 +83,7 @@ pub(crate) struct EndpointInner {
     /// Only a simulated endpoint can be paused.
     pub(super) task_gate: Option<Arc<TaskGate>>,
     cookies: CookieKey,
-    runtime: Handle,
+    pub(crate) runtime: Handle,
     is_closed: AtomicBool,
     closing: Notify,
     events: broadcast::Sender<Event>,
@@ -293,6 +293,16 @@ impl EndpointInner {
         if !self.is_closed() {
             self.spawn_in(runtime.unwrap_or(&self.runtime), task);
         }
+    }
+
+    /// Polls a future of a caller as if it ran on the endpoint's runtime. The sockets and tasks that it
+    /// creates then outlive the caller's runtime.
+    pub(crate) async fn in_runtime<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
+        poll_fn(|context| {
+            let _entered = self.runtime.enter();
+            future.as_mut().poll(context)
+        })
+        .await
     }
 
     fn spawn_in(&self, runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) {

@@ -1,6 +1,6 @@
 //! Applies what a membership protocol reports about peers, and dials those that may be back.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
@@ -75,9 +75,8 @@ impl Endpoint {
                 break;
             }
             let addrs = peer.with_routes(|routes| routes.to_try(role.delivery(), Instant::now()));
-            if let Some((established, addr)) =
-                self.inner.dial_fastest(&addrs, &peer, role, None).await
-            {
+            let dialling = pin!(self.inner.dial_fastest(&addrs, &peer, role, None));
+            if let Some((established, addr)) = self.inner.in_runtime(dialling).await {
                 let inner = self.inner.clone();
                 let run = async move { inner.run_dialled(established, addr, role).await };
                 return self.inner.try_spawn(run).is_ok();
@@ -89,9 +88,9 @@ impl Endpoint {
 
 /// Ends the requests to a member that has left, once it cannot reply: it does so until it closes
 /// its conns. Datagrams have no close, so a silence counts as one.
-async fn end_requests_after_leave(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
+pub(crate) async fn end_requests_after_leave(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
     let left = Instant::now();
-    while !peer.requests.is_empty() && peer.presence() == Some(Presence::Left) {
+    while !peer.requests.is_empty() && peer.has_left() {
         let heard = peer.reply_conns().iter().map(|link| link.health().0.max(left)).max();
         if heard.is_none_or(|heard| endpoint.config.timeouts.read <= heard.elapsed()) {
             return peer.requests.end_all(RequestFailure::PeerLeft);

@@ -8,10 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{Delivery, NodeId};
-use tokio::{
-    sync::oneshot,
-    time::{Instant, sleep_until, timeout_at},
-};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
     conn::sent_frames::AckTimeouts,
@@ -23,7 +20,10 @@ use crate::{
     },
     frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED},
     inbox::message_batch::Message,
-    peer::{Peer, RequestOutcome},
+    peer::{
+        Peer,
+        requests::{Attempt, OutcomeReceiver, Progress},
+    },
 };
 
 impl Endpoint {
@@ -119,7 +119,8 @@ impl Endpoint {
         let reply_timeout = AckTimeouts::of(Delivery::Datagram, endpoint.config.timeouts).silence();
         let mut attempt = 1;
         loop {
-            let mut reply = peer.requests.add(guard.id);
+            let kind = if attempt == 1 { Attempt::First } else { Attempt::Repeated };
+            let mut reply = peer.requests.add(guard.id, kind);
             let payload = Payload {
                 class: Class::Bulk,
                 kind: Kind::Request(guard.id),
@@ -129,14 +130,14 @@ impl Endpoint {
                 Err(SendError::Closed) if attempt > 1 => return Err(RequestFailure::Closed),
                 // The request was sent before, and its reply may still arrive.
                 Err(_) if attempt > 1 => (),
-                sent => sent.inspect_err(|_| peer.requests.cancel(guard.id))?,
+                sent => sent?,
             }
             let until = if attempt < attempts {
                 deadline.min(Instant::now() + reply_timeout)
             } else {
                 deadline
             };
-            let failure = match wait_for(&mut reply, until, attempt).await {
+            let failure = match wait_for(&mut reply, until).await {
                 Err(
                     failure @ (RequestFailure::Lost
                     | RequestFailure::PeerRestarted
@@ -148,7 +149,7 @@ impl Endpoint {
             if is_last || !may_retry(endpoint) {
                 return match failure {
                     // There is no further attempt, but the reply may only be late.
-                    RequestFailure::Timeout => wait_for(&mut reply, deadline, attempt).await,
+                    RequestFailure::Timeout => wait_for(&mut reply, deadline).await,
                     failure => Err(failure),
                 };
             }
@@ -159,19 +160,10 @@ impl Endpoint {
 }
 
 /// Waits for the outcome of an attempt.
-async fn wait_for(
-    reply: &mut oneshot::Receiver<RequestOutcome>,
-    until: Instant,
-    attempt: u32,
-) -> Result<Bytes, RequestFailure> {
+async fn wait_for(reply: &mut OutcomeReceiver, until: Instant) -> Result<Bytes, RequestFailure> {
     match timeout_at(until, reply).await {
-        Ok(Ok(RequestOutcome::Reply(bytes))) => Ok(bytes),
-        Ok(Ok(RequestOutcome::Unreachable)) if attempt == 1 => Err(RequestFailure::Unreachable),
-        // An earlier attempt may have arrived.
-        Ok(Ok(RequestOutcome::Unreachable | RequestOutcome::Lost) | Err(_)) => {
-            Err(RequestFailure::Lost)
-        }
-        Ok(Ok(RequestOutcome::Ended(why))) => Err(why),
+        Ok(Ok((outcome, _))) => outcome.into_result(),
+        Ok(Err(_)) => Err(RequestFailure::Lost),
         Err(_) => Err(RequestFailure::Timeout),
     }
 }
@@ -211,7 +203,10 @@ struct CancelOnDrop<'a> {
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        if self.peer.requests.abandon(self.id) && self.endpoint.has_protocols() {
+        let progress = self.peer.requests.withdraw(self.id);
+        if progress.is_some_and(|progress| progress != Progress::Queued)
+            && self.endpoint.has_protocols()
+        {
             let id = Bytes::copy_from_slice(&self.id.to_be_bytes());
             self.endpoint.signal(self.peer, INBOX_CANCEL, id);
         }

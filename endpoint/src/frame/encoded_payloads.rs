@@ -6,7 +6,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use rumormill_identity::SIGNATURE_LEN;
 
 use crate::frame::{
-    Class, HEAD, Kind, MAX_ACK_BYTES, MESSAGE_HEAD, PAYLOAD_HEAD, Payload, PayloadHead,
+    Class, HEAD, Kind, MAX_ACK_BYTES, MESSAGE_HEAD, NAMED_REQUEST, PAYLOAD_HEAD, Payload,
+    PayloadHead,
 };
 
 /// Payloads that are encoded as a frame has them, with room for its head and its end.
@@ -25,6 +26,8 @@ pub(crate) struct EncodedPayloads {
     /// The length of the longest payload that was ever in the buffer, without its head.
     largest: usize,
     messages: [u32; 3],
+    /// Whether a request was ever in the buffer.
+    has_requests: bool,
 }
 
 impl EncodedPayloads {
@@ -80,6 +83,7 @@ impl EncodedPayloads {
         self.contents += len;
         self.largest = self.largest.max(len);
         self.messages[class as usize] += u32::from(kind.is_message());
+        self.has_requests |= matches!(kind, Kind::Request(_) | Kind::Reply(NAMED_REQUEST));
     }
 
     /// Adds a payload that is no message, and whose slices begin with its head.
@@ -136,7 +140,13 @@ impl EncodedPayloads {
         self.count += other.count;
         self.contents += other.contents;
         self.largest = self.largest.max(other.largest);
+        self.has_requests |= other.has_requests;
         self.messages.iter_mut().zip(other.messages).for_each(|(sum, more)| *sum += more);
+    }
+
+    /// Whether there may be requests among the payloads. It costs less than reading their ids.
+    pub(crate) fn has_requests(&self) -> bool {
+        self.has_requests
     }
 
     /// Returns the ids of the requests among the payloads.

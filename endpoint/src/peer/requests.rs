@@ -1,4 +1,7 @@
 //! The requests to a peer that wait for their replies.
+//!
+//! A queued request is sent only if it still waits here. One lock decides that and notes that it has left, so
+//! a caller that gives up knows for certain whether the peer can have received it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +15,38 @@ use crate::endpoint::error::RequestFailure;
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     pending: Mutex<BTreeMap<u64, PendingRequest>>,
-    /// Requests that may still be queued, and whose callers have stopped waiting.
-    abandoned: Mutex<BTreeSet<u64>>,
 }
 
 #[derive(Debug)]
 struct PendingRequest {
     sent_at: Instant,
-    /// The session of the peer for which it was sealed; `None` while it is queued.
-    session: Option<u64>,
-    reply: oneshot::Sender<RequestOutcome>,
+    attempt: Attempt,
+    progress: Progress,
+    reply: oneshot::Sender<(RequestOutcome, Progress)>,
+}
+
+/// Receives the outcome of a request, and how far it had come by then.
+pub(crate) type OutcomeReceiver = oneshot::Receiver<(RequestOutcome, Progress)>;
+
+/// Whether a request was sent before, and which sessions of the peer may get it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Attempt {
+    First,
+    /// An earlier attempt may have arrived. Any session may get this one.
+    Repeated,
+    /// An earlier attempt may have arrived at this session. No other one may get it.
+    BoundTo(u64),
+}
+
+/// How far a request has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// No byte of it has left this node.
+    Queued,
+    /// It is long, and its pieces are leaving. If the peer restarts, they begin again.
+    InPieces,
+    /// It was sealed for this session of the peer.
+    Sealed(u64),
 }
 
 /// The outcome of a request.
@@ -51,11 +76,14 @@ struct Refused {
 
 impl Requests {
     /// Adds a request with this id, and returns the receiver of its outcome.
-    pub(crate) fn add(&self, id: u64) -> oneshot::Receiver<RequestOutcome> {
+    pub(crate) fn add(&self, id: u64, attempt: Attempt) -> OutcomeReceiver {
         let (reply, receiver) = oneshot::channel();
-        self.pending
-            .lock()
-            .insert(id, PendingRequest { sent_at: Instant::now(), session: None, reply });
+        let progress = match attempt {
+            Attempt::BoundTo(session) => Progress::Sealed(session),
+            Attempt::First | Attempt::Repeated => Progress::Queued,
+        };
+        let request = PendingRequest { sent_at: Instant::now(), attempt, progress, reply };
+        self.pending.lock().insert(id, request);
         receiver
     }
 
@@ -63,72 +91,107 @@ impl Requests {
         self.pending.lock().is_empty()
     }
 
-    /// Notes that requests are sealed for this session of the peer. `ids` are read only if any request
-    /// is pending.
-    pub(crate) fn on_sealed(&self, ids: impl IntoIterator<Item = u64>, session: u64) {
-        let mut requests = self.pending.lock();
-        if !requests.is_empty() {
-            for id in ids {
-                requests.entry(id).and_modify(|request| request.session = Some(session));
+    /// Notes that requests are about to be sealed for this session of the peer. Returns those that must not
+    /// be sent: they are withdrawn, or bound to another session.
+    pub(crate) fn claim(&self, ids: impl IntoIterator<Item = u64>, session: u64) -> Vec<u64> {
+        let mut pending = self.pending.lock();
+        let mut refused = Vec::new();
+        for id in ids {
+            match pending.get_mut(&id) {
+                Some(request) if request.is_for(session) => {
+                    request.progress = Progress::Sealed(session);
+                }
+                _ => refused.push(id),
             }
+        }
+        drop(pending);
+        for id in &refused {
+            self.complete(*id, RequestOutcome::Ended(RequestFailure::PeerRestarted));
+        }
+        refused
+    }
+
+    /// Notes that the first piece of a long request is about to leave. Returns false if it is withdrawn.
+    pub(crate) fn claim_long(&self, id: u64) -> bool {
+        let mut pending = self.pending.lock();
+        let Some(request) = pending.get_mut(&id) else { return false };
+        if request.progress == Progress::Queued {
+            request.progress = Progress::InPieces;
+        }
+        true
+    }
+
+    /// Returns how far a pending request has come.
+    pub(crate) fn progress(&self, id: u64) -> Option<Progress> {
+        self.pending.lock().get(&id).map(|request| request.progress)
+    }
+
+    /// Binds a pending request to the session for which it was sealed.
+    pub(crate) fn bind(&self, id: u64) {
+        if let Some(request) = self.pending.lock().get_mut(&id)
+            && let Progress::Sealed(session) = request.progress
+        {
+            request.attempt = Attempt::BoundTo(session);
         }
     }
 
     /// Resolves a request, if it is still pending. Returns when it was sent.
     pub(crate) fn complete(&self, id: u64, outcome: RequestOutcome) -> Option<Instant> {
         let request = self.pending.lock().remove(&id)?;
-        request.reply.send(outcome).ok().map(|()| request.sent_at)
+        request.resolve(outcome)
     }
 
-    /// Removes a request whose caller has stopped waiting.
-    pub(crate) fn cancel(&self, id: u64) {
-        self.pending.lock().remove(&id);
-    }
-
-    /// Like [`cancel`](Self::cancel), and keeps a queued request from being sent. Returns whether it
-    /// has left already, and has no reply yet.
-    pub(crate) fn abandon(&self, id: u64) -> bool {
-        let Some(request) = self.pending.lock().remove(&id) else { return false };
-        if request.session.is_none() {
-            let mut abandoned = self.abandoned.lock();
-            abandoned.insert(id);
-            if abandoned.len() > MAX_ABANDONED {
-                abandoned.pop_first();
-            }
-        }
-        request.session.is_some()
-    }
-
-    pub(crate) fn has_abandoned(&self) -> bool {
-        !self.abandoned.lock().is_empty()
-    }
-
-    /// Returns whether a request that was taken out of the queue is abandoned.
-    pub(crate) fn take_abandoned(&self, id: u64) -> bool {
-        self.abandoned.lock().remove(&id)
-    }
-
-    /// Forgets the abandoned requests, since the queue is empty.
-    pub(crate) fn clear_abandoned(&self) {
-        self.abandoned.lock().clear();
+    /// Removes a request whose caller has stopped waiting. If it is still queued, it is not sent. Returns
+    /// how far it has come; `None` if it was resolved before.
+    pub(crate) fn withdraw(&self, id: u64) -> Option<Progress> {
+        self.pending.lock().remove(&id).map(|request| request.progress)
     }
 
     /// Ends all requests.
     pub(crate) fn end_all(&self, why: RequestFailure) {
         let all = std::mem::take(&mut *self.pending.lock());
-        all.into_values().for_each(|request| drop(request.reply.send(RequestOutcome::Ended(why))));
+        all.into_values().for_each(|request| _ = request.resolve(RequestOutcome::Ended(why)));
     }
 
     /// Ends the requests that were sealed for another session than `current`. Those in `unopened`
     /// go on: the peer is known not to have read them, so they are sent again.
     pub(crate) fn end_earlier_sessions(&self, current: u64, unopened: &[u64]) {
         let is_over = |(id, request): &(&u64, &PendingRequest)| {
-            request.session.is_some_and(|session| session != current) && !unopened.contains(id)
+            matches!(request.progress, Progress::Sealed(session) if session != current)
+                && !(unopened.contains(id) && request.is_for(current))
         };
         let over: Vec<u64> =
             self.pending.lock().iter().filter(is_over).map(|(id, _)| *id).collect();
         for id in over {
             self.complete(id, RequestOutcome::Ended(RequestFailure::PeerRestarted));
+        }
+    }
+}
+
+impl PendingRequest {
+    /// Whether this session of the peer may get the request.
+    fn is_for(&self, session: u64) -> bool {
+        !matches!(self.attempt, Attempt::BoundTo(bound) if bound != session)
+    }
+
+    /// Passes the outcome to the caller. Returns when the request was sent, if the caller still waits.
+    fn resolve(self, outcome: RequestOutcome) -> Option<Instant> {
+        let outcome = match outcome {
+            // An earlier attempt may have arrived.
+            RequestOutcome::Unreachable if self.attempt != Attempt::First => RequestOutcome::Lost,
+            outcome => outcome,
+        };
+        self.reply.send((outcome, self.progress)).ok().map(|()| self.sent_at)
+    }
+}
+
+impl RequestOutcome {
+    pub(crate) fn into_result(self) -> Result<Bytes, RequestFailure> {
+        match self {
+            Self::Reply(bytes) => Ok(bytes),
+            Self::Lost => Err(RequestFailure::Lost),
+            Self::Unreachable => Err(RequestFailure::Unreachable),
+            Self::Ended(why) => Err(why),
         }
     }
 }
@@ -172,9 +235,6 @@ impl RefusedReplies {
         }
     }
 }
-
-/// The number of abandoned requests that are remembered. Beyond it, the oldest one is sent after all.
-const MAX_ABANDONED: usize = 8192;
 
 /// The refused replies that are remembered for a peer. The callers of further ones wait for their deadline.
 const MAX_REFUSED: usize = 4096;

@@ -55,10 +55,12 @@ impl<T> FairQueue<T> {
         displaced
     }
 
-    /// Takes the oldest item of the next peer in turn for which `is_ready` holds.
-    pub(crate) fn pop(&mut self, is_ready: impl Fn(&NodeId) -> bool) -> Option<T> {
+    /// Takes the oldest item of the next peer in turn, among those items for which `is_ready` holds.
+    pub(crate) fn pop(&mut self, is_ready: impl Fn(&T) -> bool) -> Option<T> {
         let later = self.peers.range((self.last.map_or(Unbounded, Excluded), Unbounded));
-        let peer = *later.chain(&self.peers).map(|(peer, _)| peer).find(|peer| is_ready(peer))?;
+        let mut peers = later.chain(&self.peers);
+        let (&peer, _) =
+            peers.find(|(_, items)| items.front().is_some_and(|(item, _)| is_ready(item)))?;
         self.last = Some(peer);
         self.remove_at(peer, 0)
     }
@@ -106,7 +108,7 @@ mod tests {
         let mut queue = FairQueue::new(9, 100);
         assert_eq!(queue.push(A, "long", 500), [""; 0]);
         assert_eq!(queue.push(B, "short", 1), ["long"]);
-        assert_eq!(queue.pop(|peer| *peer != B), None);
+        assert_eq!(queue.pop(|item| *item != "short"), None);
         assert_eq!(queue.remove(B, |item| *item == "short"), Some("short"));
         assert_eq!((queue.len, queue.bytes, queue.peers.len()), (0, 0, 0));
     }

@@ -5,7 +5,8 @@
 //! task of its own, and after a slow one so do all the others.
 
 use std::{
-    future::poll_fn,
+    convert::Infallible,
+    future::{pending, poll_fn},
     mem::{replace, take},
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
@@ -18,22 +19,23 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, Span, info_span, warn};
 
-use super::{Boxed, Job, Service};
-use crate::wire::Status;
+use super::{Boxed, Dropped, Job, Service};
+use crate::{caller::Caller, handlers::Key, link::ReplyTo, wire::Status};
 
 impl Service {
     /// Runs a job in a task of its own.
-    pub(super) fn spawn(self: &Arc<Self>, job: Job) {
+    pub(super) fn spawn(self: &Arc<Self>, key: Key, job: Job) {
         let service = self.clone();
         let span = self.span(&job);
         let task = async move {
             let mut job = Some(job);
-            let begin = |cx: &mut Context<'_>| service.begin(job.take()?, &mut Instant::now(), cx);
+            let begin =
+                |cx: &mut Context<'_>| service.begin(key, job.take()?, &mut Instant::now(), cx);
             if let Some(rest) = poll_once(begin).await {
                 service.clone().wait_for(rest).await;
             }
         };
-        tokio::spawn(task.instrument(span));
+        self.tasks.spawn(task.instrument(span));
     }
 
     /// Starts the jobs of the batch. Those that are added meanwhile get another task.
@@ -42,10 +44,10 @@ impl Service {
         let mut now = Instant::now();
         let until = now + MAX_BATCH_TIME;
         let begin_all = |cx: &mut Context<'_>| {
-            for job in jobs.by_ref() {
+            for (key, job) in jobs.by_ref() {
                 let span = self.span(&job);
-                if let Some(rest) = span.in_scope(|| self.begin(job, &mut now, cx)) {
-                    tokio::spawn(self.clone().wait_for(rest).instrument(span));
+                if let Some(rest) = span.in_scope(|| self.begin(key, job, &mut now, cx)) {
+                    self.tasks.spawn(self.clone().wait_for(rest).instrument(span));
                 }
                 if now > until {
                     break;
@@ -53,74 +55,113 @@ impl Service {
             }
         };
         poll_once(begin_all).await;
-        jobs.for_each(|job| self.spawn(job));
+        jobs.for_each(|(key, job)| self.spawn(key, job));
     }
 
+    /// Returns the span of a handler. It has no parent: the current span is that of whichever call has started it.
     fn span(&self, job: &Job) -> Span {
-        info_span!("handle", protocol = &*self.name, from = %job.from, call = job.id)
+        info_span!(parent: None, "handle", protocol = &*self.name, from = %job.from.node, call = job.id)
     }
 
     /// Calls the handler, and polls it once. Returns it if it has to wait. `now` is read again afterwards.
     fn begin(
         self: &Arc<Self>,
+        key: Key,
         mut job: Job,
         now: &mut Instant,
         cx: &mut Context<'_>,
     ) -> Option<Waiting> {
+        let caller =
+            Caller { node: job.from.node, deadline: job.deadline, service: self.id, handler: key };
         let polled = without_panic(&self.name, || {
-            let mut handling = (self.handler)(job.from, job.deadline, take(&mut job.body));
+            let mut handling = (self.handler)(caller, take(&mut job.body));
             (handling.as_mut().poll(cx), handling)
         });
         let start = replace(now, Instant::now());
         let reply = match polled {
-            Some((Poll::Pending, handling)) => return Some(Waiting { job, handling, start }),
+            Some((Poll::Pending, handling)) => return Some(Waiting { key, job, handling, start }),
             Some((Poll::Ready(reply), _)) => reply,
             None => Status::Panicked.encode(),
         };
-        self.finish(job, Some(reply), [start, *now]);
+        self.finish(key, job, Ok(reply), [start, *now]);
         None
     }
 
-    /// Waits for a handler until its deadline, or until the node ends.
-    async fn wait_for(self: Arc<Self>, Waiting { job, handling, start }: Waiting) {
-        let handling = catch_panic(&self.name, handling);
-        if let Some(reply) = self.until_closed(timeout_at(job.deadline, handling)).await {
-            let reply = reply.map(|reply| reply.unwrap_or_else(|| Status::Panicked.encode()));
-            self.finish(job, reply.ok(), [start, Instant::now()]);
+    /// Waits for a handler until it is dropped, or until the node ends.
+    async fn wait_for(self: Arc<Self>, Waiting { key, job, handling, start }: Waiting) {
+        let waiting = async {
+            let mut handling = pin!(async {
+                catch_panic(&self.name, handling).await.unwrap_or_else(|| Status::Panicked.encode())
+            });
+            if let Ok(reply) =
+                timeout_at(job.deadline.min(start + WATCH_DELAY), &mut handling).await
+            {
+                return Ok(reply);
+            }
+            // Boxed, since the future of each handler is moved, and few of them get here.
+            Box::pin(self.wait_while_watching(key, &job, handling)).await
+        };
+        if let Some(reply) = self.tasks.until_closed(waiting).await {
+            self.finish(key, job, reply, [start, Instant::now()]);
         }
     }
 
-    /// Counts the end of a handler, and sends its reply; `None` if its deadline has passed.
-    fn finish(self: &Arc<Self>, job: Job, reply: Option<Bytes>, [start, end]: [Instant; 2]) {
+    /// Waits for a handler, and meanwhile for the end of its caller.
+    async fn wait_while_watching(
+        self: &Arc<Self>,
+        key: Key,
+        job: &Job,
+        handling: impl Future<Output = Bytes>,
+    ) -> Result<Bytes, Dropped> {
+        tokio::select! {
+            biased;
+            reply = timeout_at(job.deadline, handling) => reply.map_err(|_| Dropped::Expired),
+            () = self.limits.cancellation.due(self.watch(key)) => Err(Dropped::Cancelled),
+            never = self.watch_caller(key, job) => match never {},
+        }
+    }
+
+    async fn watch_caller(self: &Arc<Self>, key: Key, job: &Job) -> Infallible {
+        if let ReplyTo::Remote(sender, _) = &job.reply_to {
+            sender.session_ended(job.from.session, job.arrival).await;
+            self.on_caller_ended(key, job.from);
+        }
+        pending().await
+    }
+
+    /// Counts the end of a handler, and sends its reply.
+    fn finish(
+        self: &Arc<Self>,
+        key: Key,
+        job: Job,
+        reply: Result<Bytes, Dropped>,
+        [start, end]: [Instant; 2],
+    ) {
         let Job { from, arrival, deadline, reply_to, .. } = job;
         let reply = reply.map(|reply| {
             if reply_to.carries(reply.len()) { reply } else { Status::InvalidReply.encode() }
         });
-        let status = reply.as_deref().and_then(Status::of_reply);
-        let blocked = reply.and_then(|reply| reply_to.try_send(reply).err());
-        self.update(|state| {
-            state.on_handled(status, [arrival, start, end]);
-            if blocked.is_some() {
-                *state.blocked.entry(from).or_default() += 1;
-            }
-        });
+        let status = match &reply {
+            Ok(reply) => Ok(Status::of_reply(reply).unwrap_or(Status::InvalidReply)),
+            Err(dropped) => Err(*dropped),
+        };
+        let blocked = reply.ok().and_then(|reply| reply_to.try_send(reply).err());
+        let mut state = self.state.lock();
+        state.on_handled(key, status, [arrival, start, end]);
+        if blocked.is_some() {
+            *state.blocked.entry(from.node).or_default() += 1;
+        }
+        self.start_queued(state);
         let Some((reply_to, reply)) = blocked else { return };
         let service = self.clone();
-        tokio::spawn(async move {
+        self.tasks.spawn(async move {
             let sending = timeout_at(deadline, reply_to.send(reply));
-            if let Some(sent) = service.until_closed(sending).await {
-                service.update(|state| state.on_unblocked(from, sent.is_err()));
+            if let Some(sent) = service.tasks.until_closed(sending).await {
+                let mut state = service.state.lock();
+                state.on_unblocked(from.node, sent.is_err());
+                service.start_queued(state);
             }
         });
-    }
-
-    async fn until_closed<T>(&self, future: impl Future<Output = T>) -> Option<T> {
-        let mut is_closed = self.is_closed.clone();
-        tokio::select! {
-            biased;
-            output = future => Some(output),
-            _ = is_closed.wait_for(|is_closed| *is_closed) => None,
-        }
     }
 }
 
@@ -134,6 +175,7 @@ pub(crate) async fn catch_panic<T>(name: &str, handler: impl Future<Output = T>)
 
 /// A handler that was polled once.
 struct Waiting {
+    key: Key,
     job: Job,
     handling: Boxed<Bytes>,
     start: Instant,
@@ -149,5 +191,8 @@ async fn poll_once<T>(mut poll: impl FnMut(&mut Context<'_>) -> T) -> T {
     poll_fn(|cx| Poll::Ready(poll(cx))).await
 }
 
+/// How long a handler runs before its caller is watched, and before it can be dropped for the lack of one.
+/// Quicker handlers are spared that cost.
+const WATCH_DELAY: Duration = Duration::from_millis(50);
 /// The time after which the rest of a batch gets a task for each call.
 const MAX_BATCH_TIME: Duration = Duration::from_micros(500);

@@ -30,6 +30,8 @@ pub(crate) struct Driver {
     /// Wake the loop that sends probes, and the one that sends pieces.
     pub(super) control: Notify,
     pub(super) data: Notify,
+    /// Wakes those that wait for the end of the stream.
+    ended: Notify,
 }
 
 pub(super) struct State {
@@ -42,6 +44,8 @@ pub(super) struct State {
     /// The memory that the window has reserved.
     grown: Vec<OwnedSemaphorePermit>,
     last_heard: Instant,
+    /// Whether the peer has sent a piece or a reset, and so has accepted the stream.
+    is_accepted: bool,
     /// Since when the next probe is awaited, and how many were sent without progress.
     probe_since: Instant,
     probes: u32,
@@ -61,16 +65,49 @@ impl Driver {
             writer: None,
             grown: Vec::new(),
             last_heard: now,
+            is_accepted: false,
             probe_since: now,
             probes: 0,
             wakes_at: now,
         });
-        Self { link, remote_id, peer, state, control: Notify::new(), data: Notify::new() }
+        Self {
+            link,
+            remote_id,
+            peer,
+            state,
+            control: Notify::new(),
+            data: Notify::new(),
+            ended: Notify::new(),
+        }
+    }
+
+    /// The id of the stream at this node.
+    pub(crate) fn id(&self) -> u64 {
+        self.remote_id ^ 1
+    }
+
+    pub(crate) fn is_accepted(&self) -> bool {
+        self.state.lock().is_accepted
+    }
+
+    /// Whether the stream has ended before both of its directions were complete.
+    pub(crate) fn has_failed(&self) -> bool {
+        let state = self.state.lock();
+        state.error.is_some() && !(state.send.is_done() && state.recv.is_complete())
+    }
+
+    /// Waits until the stream is over. Cancel-safe.
+    pub(crate) async fn ended(&self) {
+        let ended = self.ended.notified();
+        if !self.state.lock().is_over() {
+            ended.await;
+        }
     }
 
     pub(crate) fn on_data(&self, data: Data) {
         let mut state = self.state.lock();
         state.last_heard = Instant::now();
+        state.is_accepted = true;
         if state.error.is_none() && state.recv.on_data(data) == Err(Violation) {
             drop(state);
             return self.fail(ErrorKind::Reset);
@@ -115,6 +152,7 @@ impl Driver {
     }
 
     pub(crate) fn on_reset(&self, received: u64) {
+        self.state.lock().is_accepted = true;
         self.on_ack(Ack { received, gap_end: 0, limit: 0 });
         self.fail(ErrorKind::Reset);
     }
@@ -130,18 +168,21 @@ impl Driver {
         self.control.notify_one();
     }
 
-    /// Runs until both directions have ended, or the stream has failed or was dropped.
-    pub(crate) async fn run(&self) {
+    /// Runs until both directions have ended, or the stream has failed or was dropped. It belongs to one
+    /// session of the peer, and fails when that ends.
+    pub(crate) async fn run(&self, session: u64) {
+        let heard = self.state.lock().last_heard;
         let failure = tokio::select! {
             biased;
             result = self.control_loop() => result.err(),
             kind = self.data_loop() => Some(kind),
-            kind = self.link.ended() => Some(kind),
+            kind = self.link.ended(session, heard) => Some(kind),
         };
         match failure {
             Some(kind) => self.fail(kind),
             None => self.give_up_unacked(),
         }
+        self.ended.notify_waiters();
     }
 
     /// Returns the last message of a stream that has ended: an ack if it was complete, or else a reset.

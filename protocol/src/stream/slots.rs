@@ -1,33 +1,35 @@
 //! The limit of the streams that one protocol accepts.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::sync::Mutex;
+use tokio::time::Instant;
 
-use crate::{stats::ProtocolStats, wire::Status};
+use crate::{
+    handlers::{Cancellation, Handlers, Key, Origin},
+    stats::ProtocolStats,
+    wire::Status,
+};
 
 /// Counts the streams of a protocol. One peer gets at most three quarters of the limit.
 pub(crate) struct Slots {
-    max: usize,
-    state: Mutex<(BTreeMap<NodeId, usize>, ProtocolStats)>,
+    cancellation: Cancellation,
+    state: Mutex<(Handlers, ProtocolStats)>,
 }
 
 /// Counts a stream until it is dropped.
-pub(crate) struct Slot(Arc<Slots>, NodeId);
+pub(crate) struct Slot(Arc<Slots>, Key);
 
 impl Slots {
-    pub(crate) fn new(max: usize) -> Self {
-        Self { max, state: Mutex::default() }
+    pub(crate) fn new(max: usize, cancellation: Cancellation) -> Self {
+        let handlers = Handlers::new(max, max - max / 4, MIN_ORPHAN_TIME);
+        Self { cancellation, state: Mutex::new((handlers, ProtocolStats::default())) }
     }
 
-    pub(crate) fn take(self: &Arc<Self>, peer: NodeId) -> Option<Slot> {
-        let (peers, stats) = &mut *self.state.lock();
-        let own = peers.get(&peer).copied().unwrap_or_default();
-        (stats.running < self.max && own < self.max - self.max / 4).then(|| {
-            peers.insert(peer, own + 1);
-            stats.running += 1;
-            Slot(self.clone(), peer)
-        })
+    pub(crate) fn take(self: &Arc<Self>, from: Origin, id: u64) -> Option<Slot> {
+        let (handlers, _) = &mut *self.state.lock();
+        let has_room = handlers.has_room_for(from) && handlers.make_room(Instant::now());
+        has_room.then(|| Slot(self.clone(), handlers.add(from, id)))
     }
 
     pub(crate) fn count(&self, status: Status) {
@@ -35,16 +37,31 @@ impl Slots {
     }
 
     pub(crate) fn stats(&self) -> ProtocolStats {
-        self.state.lock().1.clone()
+        let (handlers, stats) = &*self.state.lock();
+        ProtocolStats { running: handlers.len(), ..stats.clone() }
+    }
+}
+
+impl Slot {
+    /// Notes that the stream has failed, so that its handler has no caller any more.
+    pub(crate) fn orphan(&self) {
+        self.0.state.lock().0.orphan(self.1, Instant::now());
+    }
+
+    /// Waits until the handler has to be dropped, and counts that.
+    pub(crate) async fn cancelled(&self) {
+        let phases = self.0.state.lock().0.watch(self.1);
+        self.0.cancellation.due(phases).await;
+        self.0.state.lock().1.cancelled += 1;
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let (peers, stats) = &mut *self.0.state.lock();
-        stats.running -= 1;
-        if let Some(own) = peers.remove(&self.1).filter(|own| *own > 1) {
-            peers.insert(self.1, own - 1);
-        }
+        self.0.state.lock().0.remove(self.1);
     }
 }
+
+/// How long the handler of a failed stream runs before it may be dropped for a new one. Its caller may have
+/// sent all its bytes, and relies on their being handled. Until then, new streams get `Busy`.
+const MIN_ORPHAN_TIME: Duration = Duration::from_secs(10);

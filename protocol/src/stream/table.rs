@@ -9,7 +9,11 @@ use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::Semaphore;
 
 use super::{driver::Driver, peer::PeerStreams};
-use crate::{error::ErrorKind, link::Link, wire::Message};
+use crate::{
+    error::ErrorKind,
+    link::Link,
+    wire::{Message, Status},
+};
 
 /// The streams of a node, by peer and id.
 ///
@@ -27,6 +31,8 @@ struct State {
     peers: BTreeMap<NodeId, (Arc<PeerStreams>, StreamsById)>,
     /// The last messages of the streams that ended last. They are repeated, since they can be lost.
     ended: VecDeque<(NodeId, u64, Message)>,
+    /// The opens that were refused last. A repetition that is under way must not run a handler after all.
+    refused: VecDeque<(NodeId, u64, Status)>,
 }
 
 impl StreamTable {
@@ -47,9 +53,22 @@ impl StreamTable {
         Some(driver)
     }
 
-    pub(crate) fn is_known(&self, peer: NodeId, id: u64) -> bool {
+    /// Returns the reply that an open has got before, if it is repeated.
+    pub(crate) fn earlier_reply(&self, peer: NodeId, id: u64) -> Option<Status> {
         let state = self.state.lock();
-        state.get(peer, id).is_some() || state.last_message(peer, id).is_some()
+        if state.get(peer, id).is_some() || state.last_message(peer, id).is_some() {
+            return Some(Status::Ok);
+        }
+        let refused = state.refused.iter().find(|refused| refused.1 == id && refused.0 == peer);
+        refused.map(|(_, _, status)| *status)
+    }
+
+    pub(crate) fn on_refused(&self, peer: NodeId, id: u64, status: Status) {
+        let refused = &mut self.state.lock().refused;
+        if refused.len() == MAX_REFUSED {
+            refused.pop_front();
+        }
+        refused.push_back((peer, id, status));
     }
 
     pub(crate) fn get(&self, peer: NodeId, id: u64) -> Option<Arc<Driver>> {
@@ -103,3 +122,5 @@ impl State {
 const MAX_NODE_GROWTH: usize = 256 << 20;
 /// The peer of an older one gets a reset if it has missed the last ack.
 const MAX_ENDED: usize = 1024;
+/// The repetition of an older one is judged again.
+const MAX_REFUSED: usize = 1024;

@@ -8,7 +8,7 @@ use crate::{
     conn::{context::ConnContext, link::OPEN},
     features::Features,
     frame::{
-        HEAD, Kind, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
+        HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
         encoded_payloads::EncodedPayloads,
         piece::{MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
@@ -65,7 +65,8 @@ impl WriteLoop<'_> {
                 return true;
             }
             let new_id = || endpoint.next_request_id();
-            let (turn, given_up) = peer.outbox.next_turn(lane, carrier, new_id, now);
+            let claim = |id| peer.requests.claim_long(id);
+            let (turn, given_up) = peer.outbox.next_turn(lane, carrier, new_id, claim, now);
             peer.count_given_up(&given_up, Dropped::TooLarge);
             match turn {
                 Turn::Piece(piece, sent) => {
@@ -76,11 +77,15 @@ impl WriteLoop<'_> {
                 Turn::Whole(max_len) => {
                     peer.outbox.take(lane, Room { max_len, may_pass: true, ..room }, &mut taken);
                 }
+                Turn::Withdrawn(request) => {
+                    peer.drop_payload(&request, Dropped::Displaced);
+                    return true;
+                }
                 Turn::Wait => (),
             }
         }
         let has_taken = !taken.is_empty();
-        self.add(lane, taken);
+        self.add(taken);
         has_taken
     }
 
@@ -147,11 +152,9 @@ impl WriteLoop<'_> {
         if self.is_lossy() { self.max_frame } else { usize::MAX }
     }
 
-    /// Adds messages to the next frame, except those that are too long for it and abandoned requests.
-    fn add(&mut self, lane: Lane, taken: Vec<Queued>) {
-        let peer = self.context.peer;
+    /// Adds messages to the next frame, except those that are too long for it and withdrawn requests.
+    fn add(&mut self, taken: Vec<Queued>) {
         let max_len = self.max_message();
-        let has_abandoned = lane == Lane::Bulk && peer.requests.has_abandoned();
         let mut rest: usize = taken.iter().map(Queued::len).sum();
         for queued in taken {
             // A first buffer of short messages becomes the frame.
@@ -163,7 +166,7 @@ impl WriteLoop<'_> {
             }
             rest -= queued.len();
             match queued {
-                Queued::Encoded(mut encoded) if has_abandoned || encoded.largest() > max_len => {
+                Queued::Encoded(mut encoded) if encoded.largest() > max_len => {
                     std::iter::from_fn(|| encoded.pop())
                         .for_each(|payload| self.add_payload(&payload, max_len));
                 }
@@ -171,16 +174,33 @@ impl WriteLoop<'_> {
                 Queued::Single(payload) => self.add_payload(&payload, max_len),
             }
         }
-        if has_abandoned && peer.outbox.is_empty(lane) {
-            peer.requests.clear_abandoned();
+        if self.payloads.has_requests() {
+            self.claim_requests();
+        }
+    }
+
+    /// Notes that the requests in the next frame leave, and takes out those that must not.
+    fn claim_requests(&mut self) {
+        let ConnContext { peer, session, .. } = self.context;
+        let mut refused = peer.requests.claim(self.payloads.request_ids(), session.theirs.session);
+        if refused.is_empty() {
+            return;
+        }
+        refused.sort_unstable();
+        let mut all = std::mem::take(&mut self.payloads);
+        while let Some(payload) = all.pop() {
+            let id = payload.kind.request_id(&payload.bytes);
+            if id.is_some_and(|id| refused.binary_search(&id).is_ok()) {
+                peer.counters.dropped(payload.class, Dropped::Displaced, 1);
+            } else {
+                self.payloads.push(payload.class, payload.kind, &payload.bytes);
+            }
         }
     }
 
     fn add_payload(&mut self, payload: &Payload, max_len: usize) {
         let peer = self.context.peer;
-        if matches!(payload.kind, Kind::Request(id) if peer.requests.take_abandoned(id)) {
-            peer.drop_payload(payload, Dropped::Displaced);
-        } else if payload.bytes.len() <= max_len {
+        if payload.bytes.len() <= max_len {
             self.payloads.push(payload.class, payload.kind, &payload.bytes);
         } else {
             peer.drop_payload(payload, Dropped::TooLarge);

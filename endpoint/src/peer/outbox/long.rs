@@ -32,6 +32,8 @@ struct LongMessage {
     total: usize,
     sent: usize,
     acked: usize,
+    /// Whether its first piece was ever sent.
+    has_begun: bool,
     /// Whether its last piece was ever sent, so that it may have arrived.
     has_left: bool,
 }
@@ -69,6 +71,8 @@ pub(crate) enum Turn {
     Piece(PieceOf, SentPiece),
     /// Whole messages of at most this length.
     Whole(usize),
+    /// Nothing yet. This request was next, and is removed since its caller has stopped waiting.
+    Withdrawn(Payload),
     Wait,
 }
 
@@ -91,19 +95,21 @@ pub(crate) struct GivenUp {
 
 impl Outbox {
     /// Decides what to send next in a lane that has long messages. `new_id` returns ever higher
-    /// numbers.
+    /// numbers. `claim` is asked before the first piece of a request leaves, and may refuse it.
     pub(crate) fn next_turn(
         &self,
         lane: Lane,
         carrier: &Carrier,
         new_id: impl Fn() -> u64,
+        claim: impl Fn(u64) -> bool,
         now: Instant,
     ) -> (Turn, GivenUp) {
         let mut queues = self.lock();
         let queue = &mut queues[queues_of(lane)[0]];
         let limits = self.limits;
         let given_up = GivenUp::default();
-        let mut scheduler = Scheduler { queue, carrier, limits, new_id: &new_id, given_up };
+        let mut scheduler =
+            Scheduler { queue, carrier, limits, new_id: &new_id, claim: &claim, given_up };
         let turn = scheduler.next_turn(now);
         let given_up = scheduler.given_up;
         self.on_taken(&queues);
@@ -166,6 +172,7 @@ struct Scheduler<'a> {
     carrier: &'a Carrier,
     limits: QueueLimits,
     new_id: &'a dyn Fn() -> u64,
+    claim: &'a dyn Fn(u64) -> bool,
     given_up: GivenUp,
 }
 
@@ -214,6 +221,12 @@ impl Scheduler<'_> {
             long.is_shorts_turn = false;
             return Turn::Whole(max_short);
         }
+        if room > 0
+            && let Some(request) = long.take_withdrawn(self.claim)
+        {
+            self.queue.long.take_if(|long| long.messages.is_empty());
+            return Turn::Withdrawn(request);
+        }
         long.cut(self.carrier, room, now).unwrap_or(Turn::Wait)
     }
 
@@ -233,10 +246,15 @@ impl Scheduler<'_> {
         let total = PieceOf::total(&payload);
         let long = self.queue.long.get_or_insert_default();
         long.unsent += total;
-        let sent = 0;
-        let acked = 0;
-        let has_left = false;
-        long.messages.push_back(LongMessage { payload, id, total, sent, acked, has_left });
+        long.messages.push_back(LongMessage {
+            payload,
+            id,
+            total,
+            sent: 0,
+            acked: 0,
+            has_begun: false,
+            has_left: false,
+        });
         true
     }
 
@@ -264,6 +282,18 @@ impl LongMessages {
         }
     }
 
+    /// Removes the message whose piece is next, if that is the first one of a request that `claim` refuses.
+    fn take_withdrawn(&mut self, claim: &dyn Fn(u64) -> bool) -> Option<Payload> {
+        let index = self.messages.iter().position(|message| message.sent < message.total)?;
+        let LongMessage { payload, has_begun, .. } = &self.messages[index];
+        if *has_begun || payload.kind.request_id(&payload.bytes).is_none_or(claim) {
+            return None;
+        }
+        let message = self.messages.remove(index)?;
+        self.unsent -= message.total;
+        Some(message.payload)
+    }
+
     /// Returns the next piece, of at most `room` bytes.
     fn cut(&mut self, carrier: &Carrier, room: usize, now: Instant) -> Option<Turn> {
         let message = self.messages.iter_mut().find(|it| it.sent < it.total && room > 0)?;
@@ -271,6 +301,7 @@ impl LongMessages {
         let end = message.total.min(message.sent + room);
         let range = message.sent..end;
         message.sent = end;
+        message.has_begun = true;
         message.has_left |= end == message.total;
         self.unsent -= range.len();
         let pause = self.last_piece.replace(now).map_or(Duration::ZERO, |last| now - last);

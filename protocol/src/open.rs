@@ -1,0 +1,142 @@
+//! Opening a stream.
+//!
+//! Over datagrams the request or its reply may be lost, so the request is repeated. All attempts are one
+//! request with one id, and only the start of the peer for which the first one has left gets the others.
+
+use std::{pin::Pin, time::Duration};
+
+use bytes::Bytes;
+use rumormill_endpoint::{
+    RequestFailure, SendError,
+    named::{NamedKind, NamedSender, OpenRequest},
+};
+use rumormill_transport_api::NodeId;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    call::{deadline, error_of, local, time_left},
+    dispatcher::Dispatcher,
+    error::{Error, ErrorKind},
+    handlers::Origin,
+    link::Link,
+    protocols::Protocols,
+    stream::{Stream, driver::Driver},
+    wire::{Request, RequestKind, Status},
+};
+
+/// A stream that is opened when this is awaited. Dropping the future resets it.
+#[derive(Debug)]
+#[must_use = "a stream is opened when this is awaited"]
+pub struct PendingOpen {
+    pub(crate) protocols: Protocols,
+    pub(crate) to: NodeId,
+    pub(crate) name: Box<str>,
+    pub(crate) timeout: Duration,
+}
+
+impl PendingOpen {
+    /// Sets how long opening may take; 10 s by default. The stream itself has no deadline.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    async fn open(&self) -> Result<Stream, ErrorKind> {
+        let dispatcher = &*self.protocols.0;
+        let to = self.to;
+        let deadline = deadline(self.timeout);
+        let link = dispatcher.link_for_request(to, &self.name)?;
+        // Added before the request, since the other side may write before its reply arrives.
+        let id = dispatcher.next_id();
+        let driver = dispatcher.streams.add(to, id, link.clone()).ok_or(ErrorKind::Busy)?;
+        let unopened = RemoveOnDrop(dispatcher, to, id);
+        let tracked = dispatcher.track_stream(&self.name);
+        let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);
+        request.extend_from_slice(&(id ^ 1).to_be_bytes());
+        let (status, session) = match &link {
+            Link::Local(..) => (local(dispatcher, &link, request, deadline).await?.0, 0),
+            Link::Remote(sender) => remote(sender, &driver, request, deadline).await?,
+        };
+        if status != Status::Ok {
+            return Err(ErrorKind::of_status(status));
+        }
+        std::mem::forget(unopened);
+        let peer = Origin { session, node: to };
+        Ok(Stream::start(dispatcher, peer, driver, &self.name, None, tracked))
+    }
+}
+
+impl IntoFuture for PendingOpen {
+    type Output = Result<Stream, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let opened = self.open().await.inspect_err(|kind| self.protocols.0.count_error(*kind));
+            opened.map_err(|kind| Error::new(kind, self.to, &self.name))
+        })
+    }
+}
+
+/// Sends a request until it has a reply. Returns its status, and the session that has sent it.
+async fn remote(
+    sender: &NamedSender,
+    driver: &Driver,
+    mut request: Vec<u8>,
+    deadline: Instant,
+) -> Result<(Status, u64), ErrorKind> {
+    let mut open = sender.open_request();
+    Request::stamp(&mut request, open.id(), time_left(deadline)?);
+    let attempts = repeat(sender, &mut open, driver, request.into());
+    let Ok(status) = timeout_at(deadline, attempts).await else {
+        return Err(if open.withdraw() { ErrorKind::Timeout } else { ErrorKind::NotSent });
+    };
+    let status = status?;
+    open.withdraw();
+    Ok((status, open.session().ok_or(ErrorKind::Lost)?))
+}
+
+async fn repeat(
+    sender: &NamedSender,
+    open: &mut OpenRequest<'_>,
+    driver: &Driver,
+    request: Bytes,
+) -> Result<Status, ErrorKind> {
+    loop {
+        sender.wait_for_room(request.len()).await.map_err(ErrorKind::of_send)?;
+        match sender.try_send(NamedKind::Request, request.clone()) {
+            Err(SendError::Full) => (),
+            sent => break sent.map_err(ErrorKind::of_send)?,
+        }
+    }
+    let mut wait = RETRY_TIMEOUT;
+    let mut until = Instant::now() + wait;
+    loop {
+        match timeout_at(until, open.reply()).await {
+            Ok(Ok(reply)) => return Status::of_reply(&reply).ok_or(ErrorKind::InvalidReply),
+            Ok(Err(RequestFailure::Lost)) if open.bind() => (),
+            Ok(Err(failure)) => return Err(error_of(sender, failure)),
+            // The reply is lost, and the peer may forget the stream before it gets a repetition.
+            Err(_) if driver.is_accepted() => return Ok(Status::Ok),
+            Err(_) => {
+                if open.bind() {
+                    sender.send_or_drop(NamedKind::Request, request.clone());
+                }
+                wait += RETRY_TIMEOUT;
+                until = Instant::now() + wait;
+            }
+        }
+    }
+}
+
+/// Removes and resets a stream that was not opened.
+struct RemoveOnDrop<'a>(&'a Dispatcher, NodeId, u64);
+
+impl Drop for RemoveOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.streams.remove(self.1, self.2);
+    }
+}
+
+/// How long the first request of an open may take before it is repeated. Each later one gets as much more.
+const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
