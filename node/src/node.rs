@@ -6,6 +6,7 @@ mod brokers;
 pub(crate) mod builder;
 mod deprecated;
 mod error;
+mod leave;
 mod metrics;
 mod operator;
 mod reload;
@@ -41,7 +42,6 @@ use rumormill_transport_api::{
 use tokio::{
     sync::{OnceCell, watch},
     task::{AbortHandle, JoinSet},
-    time::Instant,
 };
 
 #[cfg(feature = "admin")]
@@ -68,6 +68,7 @@ pub use crate::{
 };
 pub use deprecated::*;
 pub use error::{ReloadError, StartError};
+pub use leave::DrainReport;
 pub use metrics::metrics_reference;
 pub use operator::Operator;
 pub(crate) use start::StartOptions;
@@ -151,7 +152,7 @@ struct Inner {
     address_tasks: Mutex<JoinSet<()>>,
     reload_status: ReloadStatus,
     is_leaving: AtomicBool,
-    shutdown_report: OnceCell<ShutdownReport>,
+    shutdown_report: OnceCell<(ShutdownReport, DrainReport)>,
     has_left: watch::Sender<bool>,
     #[cfg(feature = "admin")]
     admin: AdminHandle,
@@ -193,9 +194,17 @@ impl Node {
         }
     }
 
-    /// Leaves the cluster: stops the hosted broker, tells the members, sends queued messages, and
-    /// closes all conns, within the configured `leave.deadline`. Further calls return the same
-    /// report.
+    /// Finishes the work that the node has accepted, and leaves the cluster, within the configured
+    /// `leave.deadline`. Further calls return the same report.
+    ///
+    /// 1. A node that serves protocols becomes [`Draining`](rumormill_state::Readiness::Draining), and serves on
+    ///    until the members know that.
+    /// 2. It refuses further calls and streams with [`Busy`](rumormill_protocol::ErrorKind::Busy), and waits for
+    ///    its queued calls, its handlers and its open streams. A handler that calls this should therefore spawn it.
+    /// 3. It stops the hosted broker, tells the members, sends queued messages, and closes all conns. A quarter of
+    ///    the deadline, at most 5 s, is kept for this.
+    ///
+    /// [`Operator::drain_report`] says what was cut off.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) {
@@ -207,35 +216,8 @@ impl Node {
     /// # Cancel safety
     /// If the future is dropped, the node has left in part; the next call continues the leave.
     pub async fn leave(&self) -> ShutdownReport {
-        let report = self.0.shutdown_report.get_or_init(async || {
-            self.0.is_leaving.store(true, Relaxed);
-            self.0.join_task.abort();
-            self.stop_watching_addresses();
-            let deadline = Instant::now() + self.0.settings().config.leave.deadline;
-            let remaining = || deadline.saturating_duration_since(Instant::now());
-            #[cfg(feature = "broker")]
-            let broker = match self.broker() {
-                Some(broker) => Some(broker.stop(remaining() / 2).await),
-                None => None,
-            };
-            let leave = self.0.gossip.leave(remaining()).await;
-            // Only messages of applications are worth the whole deadline; queued gossip is not.
-            let is_idle = self.operator().metrics().endpoint.class(Class::Bulk).in_flight() == 0;
-            let timeout = if is_idle { remaining().min(IDLE_CLOSE_TIMEOUT) } else { remaining() };
-            let report = self.0.endpoint.close(timeout).await;
-            self.0.protocols.close();
-            #[cfg(feature = "admin")]
-            self.0.admin.stop(self.0.has_left.clone());
-            #[cfg(not(feature = "admin"))]
-            self.0.has_left.send_replace(true);
-            ShutdownReport {
-                leave,
-                report,
-                #[cfg(feature = "broker")]
-                broker,
-            }
-        });
-        report.await.clone()
+        let (report, _) = self.0.shutdown_report.get_or_init(|| self.drain_and_leave()).await;
+        report.clone()
     }
 }
 
@@ -553,7 +535,7 @@ impl Node {
     /// [`RequestError`].
     ///
     /// # Cancel safety
-    /// If the future is dropped, the request may still be sent.
+    /// If the future is dropped, a request that is still queued is not sent.
     pub async fn request(
         &self,
         to: NodeId,
@@ -816,7 +798,3 @@ impl Drop for Inner {
         self.protocols.close();
     }
 }
-
-/// How long conns may take to close once no message of applications is in flight. Acks arrive
-/// sooner.
-const IDLE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

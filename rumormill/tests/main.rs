@@ -8,6 +8,7 @@ mod dependencies;
 mod event_loops;
 mod features;
 mod identity;
+mod leave;
 mod node;
 mod one_machine;
 #[cfg(feature = "default")]

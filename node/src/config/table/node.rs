@@ -73,7 +73,7 @@ pub(super) const ADMISSION: &[Key<Draft>] = keys! {
 pub(super) const LEAVE: &[Key<Draft>] = keys! {
     Draft:
     "leave.deadline", Live duration(MS, DAY), |c| c.leave.deadline,
-        "How long a leave may take: members confirm it, and queued messages are sent.";
+        "How long a leave may take: handlers and streams finish, members confirm it, and queued messages are sent.";
 };
 
 /// All nodes of a cluster should have the same values for these keys and for [`RUMORS`].
