@@ -125,6 +125,7 @@ impl Node {
     async fn drain(&self, until: Instant) -> DrainReport {
         let mut drain = Drain { until, report: DrainReport::default() };
         drain.wait_for("calls and streams", self.0.protocols.drain()).await;
+        drain.wait_for("state and shared values", self.0.state.flushed()).await;
         DrainReport { refused_calls: self.0.protocols.refuse_queued(), ..drain.report }
     }
 }
