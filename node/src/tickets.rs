@@ -8,8 +8,8 @@ mod text;
 
 mod issued;
 mod issuer_key;
-mod key_origin;
 pub(crate) mod journal;
+mod key_origin;
 mod ledger;
 pub(crate) mod ledger_request;
 mod line_file;

@@ -3,9 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod invitations;
+mod issuers;
 mod joining;
 mod moves;
-mod issuers;
 mod years;
 
 mod lifetimes;

@@ -9,12 +9,14 @@ mod dependencies;
 mod event_loops;
 mod features;
 mod identity;
+mod leave;
 mod node;
 mod one_machine;
 #[cfg(feature = "default")]
 mod program;
 mod relay;
 mod reverse_proxies;
+mod shared_values;
 mod started_programs;
 mod state;
 mod streams;

@@ -11,6 +11,7 @@ use rumormill::{
 };
 use tokio::{
     io::{AsyncWriteExt, copy, sink},
+    task::JoinSet,
     time::{Instant, sleep_until},
 };
 
@@ -21,6 +22,30 @@ async fn one_seed_gives_one_run() {
     assert_eq!(events_of(7).await, run);
     assert_eq!(events_of(7).await, run);
     assert_ne!(events_of(8).await, run);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_that_wait_for_a_node_wake_in_the_order_of_their_calls() {
+    let mut cluster = Cluster::new(1);
+    cluster.start("a").await.unwrap();
+    let node = cluster.start("b").await.unwrap();
+    let mut ready = JoinSet::new();
+    let mut with_members = JoinSet::new();
+    for number in 0..20 {
+        let node = node.clone();
+        let other = node.clone();
+        ready.spawn(async move {
+            node.ready().await;
+            number
+        });
+        with_members.spawn(async move {
+            other.wait_for_members(|members| !members.is_empty()).await;
+            number
+        });
+    }
+    for tasks in [ready, with_members] {
+        assert_eq!(tasks.join_all().await, Vec::from_iter(0..20));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -35,6 +60,44 @@ async fn a_partition_holds_although_an_option_of_mem_is_set() {
     cluster.partition(&["a"]);
     pause(60 * SECOND).await;
     assert!(nodes.iter().all(|node| node.members()[0].status() == MemberStatus::Failed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_starts_during_a_partition_is_on_one_side_of_it() {
+    let mut cluster = Cluster::new(1);
+    for name in ["a", "b", "c", "d"] {
+        cluster.start(name).await.unwrap();
+    }
+    cluster.converged().await;
+    cluster.partition(&["a", "b", "c"]);
+    cluster.start("later").await.unwrap();
+    cluster.start("c").await.unwrap();
+    pause(60 * SECOND).await;
+    let live = |name| cluster.node(name).live_members().len();
+    assert_eq!(["a", "b", "c", "d", "later"].map(live), [2, 2, 2, 1, 1]);
+    cluster.heal();
+    cluster.start("after").await.unwrap();
+    cluster.converged().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_of_the_builder_is_on_one_side_of_a_partition() {
+    for (side, expected) in [("a", [0, 1, 1]), ("own", [1, 1, 0])] {
+        let mut cluster = Cluster::new(1);
+        let a = cluster.start("a").await.unwrap();
+        let b = cluster.start("b").await.unwrap();
+        let builder = cluster.builder("own", Admission::Open).unwrap();
+        let own = builder.join_all(a.addresses()).start().await.unwrap();
+        own.wait_for_members(|members| members.len() == 2).await;
+        pause(5 * SECOND).await;
+        cluster.partition(&[side]);
+        pause(60 * SECOND).await;
+        let live = || [&a, &b, &own].map(|node| node.live_members().len());
+        assert_eq!(live(), expected, "{side}");
+        cluster.heal();
+        pause(60 * SECOND).await;
+        assert_eq!(live(), [2, 2, 2], "{side}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

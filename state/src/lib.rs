@@ -26,6 +26,7 @@ mod cluster_state;
 
 mod changes;
 mod edit;
+mod hand_over;
 mod member_state;
 mod owners;
 mod ownership;
@@ -41,18 +42,23 @@ mod driver;
 mod exchange;
 mod replica;
 mod ring;
+mod signal;
 mod wire;
 
 pub use changes::{KeyChange, KeyChanges, MemberChange, MemberChanges, Removal};
 pub use cluster_state::ClusterState;
 pub use edit::{Edit, parse_tag};
 pub use error::{SelectorError, StateError};
+pub use hand_over::{HandOver, LocalPartitions};
 pub use member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE, MemberState, Readiness};
 pub use owners::Owners;
 pub use ownership::{Ownership, OwnershipChange};
 pub use placement::Placement;
 pub use replica::Stats;
 pub use selector::Selector;
+#[cfg(feature = "typed")]
+#[doc(hidden)]
+pub use shared::recode_shared;
 #[cfg(feature = "typed")]
 pub use shared::{MAX_SHARED, Merge, Shared, SharedError};
 pub use view::{Member, View};

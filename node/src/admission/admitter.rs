@@ -4,8 +4,8 @@
 mod catch_up;
 mod invitations;
 mod issuer;
-mod overview;
 mod other_issuers;
+mod overview;
 mod records;
 mod removal;
 mod renewal;
