@@ -247,13 +247,14 @@ impl Model {
             assert!(!self.cancelled.contains(&invitation.id()), "it was cancelled");
             assert_eq!(*self.used.entry(invitation.id()).or_insert(ticket.node), ticket.node);
             assert!(!self.removed.contains_key(&ticket.node), "a removed key has got a ticket");
-            let is_fine =
-                |(key, name): (&NodeId, &Box<str>)| (*key == ticket.node) == (*name == ticket.name);
-            assert!(
-                !ticket.name.is_empty() && self.names.iter().all(is_fine),
-                "{ticket:?}: {:?}",
-                self.names
-            );
+            assert!(!ticket.name.is_empty(), "{ticket:?}");
+            for (key, name) in &self.names {
+                assert_eq!(
+                    *key == ticket.node,
+                    *name == ticket.name,
+                    "{ticket:?}: {key} is {name}"
+                );
+            }
             self.names.insert(ticket.node, ticket.name);
         }
         self.restart(host).await;
