@@ -154,10 +154,15 @@ struct RecipesPage;
 #[doc = include_str!("../../docs/guide/state.md")]
 struct StatePage;
 
-/// Compiles and runs the code in docs/guide/tutorial.md.
+/// Compiles the code in docs/guide/inbox.md.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/guide/tutorial.md")]
-struct TutorialPage;
+#[doc = include_str!("../../docs/guide/inbox.md")]
+struct InboxPage;
+
+/// Compiles the code in docs/guide/pool.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/pool.md")]
+struct PoolPage;
 
 /// Compiles and runs the code in docs/guide/protocols.md.
 #[cfg(doctest)]

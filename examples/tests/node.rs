@@ -1,4 +1,4 @@
-//! Tests of the examples `chat`, `embedded`, `presence`, `rpc` and `service`.
+//! Tests of the examples `chat`, `counter`, `embedded`, `presence`, `rpc` and `service`.
 #![cfg(all(unix, feature = "quic", feature = "tcp", feature = "udp"))]
 
 use std::{
@@ -118,6 +118,13 @@ fn a_service_of_three_nodes_runs_to_its_end() {
     service.wait_for("cheese hears b\"apples at half price\"");
     service.wait_for("bread has left");
     service.finish();
+}
+
+#[test]
+fn the_service_of_the_tutorial_counts_hits() {
+    let mut counter = Example::start(env!("CARGO_BIN_EXE_counter"), &[]);
+    counter.wait_for("2 hits");
+    counter.finish();
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The links of Markdown pages.
+//! The links and the blocks of code in Markdown pages.
 
 use std::{fs, path::Path};
 
@@ -12,6 +12,17 @@ pub fn dead_links(page: &File, root: &Path) -> Vec<Finding> {
     let finding =
         |(line, to)| Finding::new(&page.path, line, format!("the link `{to}` is dead"), remedy);
     dead.map(finding).collect()
+}
+
+/// Returns the blocks of Rust in a page, each with the line of its opening fence.
+pub fn rust_blocks(text: &str) -> Vec<(usize, String)> {
+    let mut lines = (1..).zip(text.lines());
+    let mut blocks = Vec::new();
+    while let Some((line, _)) = lines.find(|(_, text)| text.starts_with("```rust")) {
+        let code = lines.by_ref().map(|(_, text)| text).take_while(|text| *text != "```");
+        blocks.push((line, code.flat_map(|text| [text, "\n"]).collect()));
+    }
+    blocks
 }
 
 fn is_live(root: &Path, page: &str, to: &str) -> bool {

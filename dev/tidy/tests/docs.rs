@@ -1,4 +1,4 @@
-//! Checks that the links of all pages work, and that the pages contain what readers look for first.
+//! Checks that the links and the code of all pages work, and that the pages contain what readers look for first.
 
 use std::collections::HashSet;
 
@@ -13,6 +13,38 @@ fn every_link_leads_somewhere() {
 #[test]
 fn the_pages_have_what_readers_look_for() {
     assert!(tree::text("README.md").contains("cargo test --workspace"), "say how to test");
+}
+
+#[test]
+fn no_page_has_lines_that_only_rustdoc_hides() {
+    let mut hidden = Vec::new();
+    for page in tree::files("md") {
+        for (line, code) in markdown::rust_blocks(&page.text) {
+            if code.lines().map(str::trim).any(|text| text == "#" || text.starts_with("# ")) {
+                let wrong = "this block has a hidden line, which a forge shows";
+                hidden.push(Finding::new(&page.path, line, wrong, "write a whole function"));
+            }
+        }
+    }
+    assert_clean(hidden);
+}
+
+#[test]
+fn the_blocks_of_the_tutorial_are_its_example() {
+    let example = tree::text("examples/src/bin/counter.rs");
+    let start = example.find("use std::").expect("the example has imports");
+    assert_eq!(code_of("docs/guide/tutorial.md"), example[start..]);
+}
+
+#[test]
+fn both_readmes_show_the_same_program() {
+    assert_eq!(code_of("README.md"), code_of("rumormill/README.md"));
+}
+
+fn code_of(page: &str) -> String {
+    let blocks = markdown::rust_blocks(&tree::text(page));
+    assert!(!blocks.is_empty(), "{page} has no block of Rust");
+    blocks.into_iter().map(|(_, code)| code).collect::<Vec<_>>().join("\n")
 }
 
 #[test]
