@@ -49,7 +49,7 @@ macro_rules! common {
         keys! {
             $kind:
             "admin.socket", Restart OrKeyword(OFF, file("the path of a socket", "/run/rumormill/admin.sock")), |c| c.settings.config.admin.socket,
-                "The Unix socket of the admin API. Only the user of the process can open it.";
+                "The Unix socket of the admin API. Only the user of the process can open it. If this is not set, the program opens one at its usual place, and the library none.";
             "admin.tcp", Restart OrKeyword(OFF, socket()), |c| c.settings.config.admin.tcp,
                 "The address and port at which the admin API listens over TCP, for clients with the token.";
             "admin.token", Restart OrKeyword(OFF, file("the path of a token's file", "/etc/rumormill/admin.token")), |c| c.settings.config.admin.token,

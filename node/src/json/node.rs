@@ -24,7 +24,7 @@ pub struct NodeInfo {
     pub advertised: Option<Vec<String>>,
     /// The addresses at which it listens, as they are bound.
     pub listen: Vec<String>,
-    /// Whether it listens, and has joined if it has addresses to join.
+    /// Whether it has joined or has nothing to join, is admitted, and is not cut off, starting or draining.
     pub ready: bool,
     /// Its version of rumormill.
     pub version: String,

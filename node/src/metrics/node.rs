@@ -52,7 +52,7 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
     /// Messages that were accepted for sending and never left.
     Counter "rumormill_messages_dropped_total" ["class", "reason"] =>
         by_class(node, |class| by_reason(&class.dropped));
-    /// Received messages that the application has taken.
+    /// Received messages that were put into an inbox.
     Counter "rumormill_messages_delivered_total" ["class"] => by_class(node, |class| class.delivered);
     /// Received messages that were dropped because the application did not take them in time, or they were
     /// too long.

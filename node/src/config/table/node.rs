@@ -23,7 +23,7 @@ pub(super) const TOP: &[Key<Draft>] = keys! {
     "listen", Restart list(address()), |c| c.listen,
         "The addresses at which the node accepts conns, over any transports. Empty: it only dials.";
     "advertise", Live ListOf { max: rumormill_gossip::MAX_ADDRESSES, ..list(address()) }, |c| c.advertise,
-        "The addresses that the node advertises, best first. Empty: those of `listen`; 0.0.0.0 and [::] stand for up to 8 addresses of the machine, and change with them.";
+        "The addresses that the node advertises, best first. Empty: those of `listen`; 0.0.0.0 and [::] stand for up to 7 addresses of the machine, and change with them.";
     "join", Live list(address()), |c| c.join,
         "The addresses of members to join. One that replies is enough, and the node ignores its own. Empty: other nodes join this one.";
     "discover", Live list(source()), |c| c.settings.discover,
