@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, ops::Range};
 
-use bech32::{Bech32m, Hrp, primitives::decode::CheckedHrpstring};
+use bech32::{Bech32m, Fe32, Hrp, primitives::decode::CheckedHrpstring};
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
@@ -89,10 +89,20 @@ fn find_secret(text: &str) -> Option<Range<usize>> {
         let rest = &text.as_bytes()[start..];
         let begins =
             |with: &[u8]| rest.get(..with.len()).is_some_and(|it| it.eq_ignore_ascii_case(with));
-        let (_, min) = HIDDEN.into_iter().find(|(prefix, _)| begins(prefix.as_bytes()))?;
-        let len = rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count();
-        (len >= min).then_some(start..start + len)
+        let len = || rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count();
+        let is_secret = begins(b"rmsecret1") && len() >= MIN_CHARACTERS;
+        // The `q` is a part of the version. Names and Base64 may contain so short a prefix.
+        let is_invitation =
+            begins(b"rm1q") && rest.get(3..MIN_INVITATION_CHARACTERS).is_some_and(is_bech32);
+        (is_secret || is_invitation).then(|| start..start + len())
     })
+}
+
+/// Whether the characters are those of Bech32, and have one case.
+fn is_bech32(text: &[u8]) -> bool {
+    let is_mixed =
+        text.iter().any(u8::is_ascii_lowercase) && text.iter().any(u8::is_ascii_uppercase);
+    !is_mixed && text.iter().all(|byte| Fe32::from_char(char::from(*byte)).is_ok())
 }
 
 impl Format {
@@ -146,9 +156,8 @@ const MAX_CHARACTERS: usize = 1023;
 pub(super) const MAX_BYTES: usize = 620;
 /// Shorter words are taken for names, such as that of a host `rm1a`.
 const MIN_CHARACTERS: usize = 16;
-/// How secrets and invitations begin, and the length from which such a word is no name. The `q` is a part
-/// of an invitation's version.
-const HIDDEN: [(&str, usize); 2] = [("rmsecret1", MIN_CHARACTERS), ("rm1q", 32)];
+/// A shorter part of an invitation is not hidden. It lacks a part of the key.
+const MIN_INVITATION_CHARACTERS: usize = 32;
 
 #[cfg(test)]
 mod tests {
@@ -160,7 +169,14 @@ mod tests {
             let line = format!("tcp://{}:1 ö\\n{}…", *text, text[..40].to_uppercase());
             assert_eq!(hide_secrets(&line), "tcp://(hidden):1 ö\\n(hidden)…");
         }
-        for name in ["rm1…", "rmsecret1…", "rm1productionserver01.example", "platform1qa"] {
+        for name in [
+            "rm1…",
+            "rmsecret1…",
+            "rm1productionserver01.example",
+            "platform1qa",
+            "storm1queueconsumerforordersandinvoices",
+            "AAxrm1qzXe4Tu8PzXe4Tu8PzXe4Tu8PzXe4Tu8P==",
+        ] {
             assert_eq!(hide_secrets(name), name);
         }
     }
