@@ -73,6 +73,8 @@ pub(crate) struct Admitter {
 struct Policy {
     rules: Admission,
     issuing: Issuing,
+    /// Whether the node has a ticket, although its rules admit every node.
+    is_permissive: bool,
     is_self_issued: bool,
     ledger: Option<Ledger>,
     journal: Option<Journal>,
@@ -143,7 +145,7 @@ impl Admitter {
 
     /// The ticket of this node, if the cluster has tickets.
     pub(crate) fn own_ticket(&self) -> Option<Ticket> {
-        self.policy().tickets()?;
+        self.policy().has_ticket().then_some(())?;
         Ticket::unverified(&self.endpoint.ticket()).ok().map(|(ticket, _)| ticket)
     }
 
@@ -275,6 +277,7 @@ impl Policy {
         Arc::new(Self {
             rules: loaded.files.admission.clone(),
             issuing: loaded.issuing.clone(),
+            is_permissive: settings.permissive_admission,
             is_self_issued: loaded.issuing.own_ticket(loaded.files.key.node(), "", 0).is_some(),
             ledger: settings.issuer_key.as_deref().map(Ledger::of_key),
             journal: in_state_dir.or(beside_key).map(Journal::new),
@@ -286,6 +289,10 @@ impl Policy {
 
     fn tickets(&self) -> Option<&Tickets> {
         if let Admission::Tickets(tickets) = &self.rules { Some(tickets) } else { None }
+    }
+
+    fn has_ticket(&self) -> bool {
+        self.is_permissive || self.tickets().is_some()
     }
 
     fn rules_with(&self, revoked: &RevocationSet) -> Admission {

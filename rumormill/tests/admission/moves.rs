@@ -58,6 +58,17 @@ async fn an_open_cluster_moves_to_a_secret_by_reloads_or_by_restarts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_permissive_node_renews_its_ticket() {
+    let (machines, secret) = (Machines::new(), Secret::generate());
+    let builder = |host| machines.builder(host, secret.clone().into());
+    let a = machines.start("a", builder("a").set("admission.permissive", true)).await;
+    for _ in 0..2 {
+        machines.pass_days(60).await;
+    }
+    check_whole(&[a, machines.start("b", builder("b")).await]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cluster_moves_from_a_secret_to_invitations() {
     let (machines, secret) = (Machines::new(), Secret::generate());
     let mut nodes = start_all(&machines, &secret.clone().into()).await;

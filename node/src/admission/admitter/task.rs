@@ -37,13 +37,23 @@ impl Context {
     }
 
     async fn run(self) {
+        tokio::join!(biased; self.apply_tickets(), self.keep_own_ticket());
+    }
+
+    async fn keep_own_ticket(&self) {
+        let mut policy = self.admitter.policy.subscribe();
+        if policy.wait_for(|policy| policy.has_ticket()).await.is_ok() {
+            self.keep_renewed().await;
+        }
+    }
+
+    async fn apply_tickets(&self) {
         let mut policy = self.admitter.policy.subscribe();
         if policy.wait_for(|policy| policy.tickets().is_some()).await.is_ok() {
             self.serve();
             tokio::join!(
                 biased;
                 self.watch_dates(),
-                self.keep_renewed(),
                 self.spread_revocations(),
                 self.keep_ledger_current(),
             );
