@@ -12,7 +12,6 @@ mod invitation;
 mod print_event;
 mod service;
 mod state;
-mod state_lock;
 
 use std::{collections::BTreeSet, ops::ControlFlow, process::ExitCode};
 
@@ -25,7 +24,6 @@ pub(crate) use self::flags::Args;
 use self::{
     event_loop::NodeLoop,
     print_event::{NonBlockingPrinter, OutputFormat},
-    state_lock::StateLock,
 };
 use crate::{
     Error as CliError, Result,
@@ -112,9 +110,7 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         ControlFlow::Continue(started) => started,
         ControlFlow::Break(code) => return Ok(code),
     };
-    let settings = node.operator().settings();
-    let _lock = settings.state_dir.as_deref().and_then(StateLock::shared);
-    if settings.config.node.identity.is_none() {
+    if node.operator().settings().config.node.identity.is_none() {
         output::note("a fresh key, for this run only; `rumormill keygen` makes one to keep");
     }
     let printer =

@@ -3,6 +3,7 @@
 pub(crate) mod advertise;
 mod conflicts;
 pub(crate) mod interfaces;
+pub(crate) mod ipv6;
 mod lost;
 mod own;
 mod profile;

@@ -55,6 +55,7 @@ use crate::{
     admission::{Admission, Admitter},
     config::{AdminTokens, Settings},
     join::{Discovery, JoinStatus},
+    tickets::StateLock,
 };
 
 use self::{builder::NodeBuilder, operator::ReloadStatus};
@@ -158,6 +159,8 @@ struct Inner {
     /// The tasks that watch the addresses of this machine and of the members, and the admission.
     address_tasks: Mutex<JoinSet<()>>,
     reload_status: ReloadStatus,
+    /// Held until the node has ended.
+    state_lock: Mutex<Option<StateLock>>,
     is_leaving: AtomicBool,
     shutdown_report: OnceCell<(ShutdownReport, DrainReport)>,
     has_left: watch::Sender<bool>,
@@ -735,6 +738,7 @@ impl Node {
         self.stop_watching_addresses();
         self.0.endpoint.close(Duration::ZERO).await;
         self.0.protocols.close();
+        self.0.state_lock.lock().take();
     }
 
     #[cfg(feature = "admin")]

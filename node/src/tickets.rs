@@ -16,6 +16,7 @@ mod line_file;
 mod request;
 pub(crate) mod revocation_set;
 mod state_dir;
+mod state_lock;
 
 use bytes::Bytes;
 
@@ -30,6 +31,7 @@ pub(crate) use request::{Redeem, TicketRequest};
 pub use secret::Secret;
 pub use state_dir::{StateDir, StateError};
 pub(crate) use state_dir::{read_file, replace_file, replace_key};
+pub(crate) use state_lock::StateLock;
 pub use text::{ParseError, hide_secrets, ticket_from_text, ticket_to_text};
 pub(crate) use text::{has_secret, is_ticket_text};
 

@@ -59,9 +59,6 @@ pub(crate) enum Error {
     /// No transport takes an address.
     #[error(transparent)]
     Registry(#[from] rumormill_registry::Error),
-    /// A node runs from the directory.
-    #[error("a node runs from {path}; stop it first, as `rumormill leave` does")]
-    Running { path: PathBuf },
     /// The directory was not filled.
     #[error(transparent)]
     Setup(#[from] SetupError),
@@ -72,13 +69,12 @@ pub(crate) enum Error {
 
 impl CommandError for Error {
     fn is_usage(&self) -> bool {
-        use SetupError::{Listen, Refused, State, Unreachable};
+        use SetupError::{Listen, Refused, Running, State, Unreachable};
         use rumormill_node::tickets::IssueRefusal::NotSaved;
         match self {
-            Self::Running { .. }
-            | Self::Setup(Listen { .. } | Refused(NotSaved) | State(_) | Unreachable { .. }) => {
-                false
-            }
+            Self::Setup(
+                Listen { .. } | Refused(NotSaved) | Running { .. } | State(_) | Unreachable { .. },
+            ) => false,
             Self::Variable(error) => error.is_usage(),
             _ => true,
         }

@@ -87,6 +87,9 @@ impl GivenInvitation {
         if is_configured(options.sources) {
             return Err(Error::Configured { path: dir.config_file() });
         }
+        dir.check_not_running(&invitation)?;
+        let name = state::text(options.sources, "node.name").filter(|name| !name.is_empty());
+        options.setup.name = options.setup.name.take().or_else(|| name.map(Into::into));
         let registry = Registry::linked()?;
         if !dir.config_file().exists() {
             options.rehearse(&invitation, &registry)?;
@@ -108,6 +111,12 @@ impl Options<'_> {
     ) -> std::result::Result<(), Error> {
         if let Some(key) = BROUGHT.into_iter().find(|key| is_set(self.sources, key)) {
             return Err(Error::Brought { key });
+        }
+        if is_set(self.sources, "admission.issuers") {
+            warn!(
+                "--issuer replaces the issuers that the invitation brings, so this node may refuse members; \
+                 leave it out"
+            );
         }
         let assumed = [
             ("node.cluster", Some(invitation.cluster().into())),

@@ -2,10 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use super::{
-    defaults::{self, Error},
-    state_lock::StateLock,
-};
+use super::defaults::{self, Error};
 use crate::{Result, output};
 
 #[derive(Debug, clap::Args)]
@@ -25,8 +22,6 @@ pub(crate) struct Args {
 
 pub(super) fn run(args: Args) -> Result<ExitCode> {
     let dir = defaults::state_dir(args.state_dir)?;
-    let lock = StateLock::exclusive(dir.path());
-    let _lock = lock.ok_or_else(|| Error::Running { path: dir.path().into() })?;
     let had_node = if args.force { dir.reset_with_issuer_key() } else { dir.reset() };
     let path = dir.path().display();
     if had_node.map_err(Error::from)? {

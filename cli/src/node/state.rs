@@ -48,8 +48,17 @@ pub(super) fn is_configured(sources: &Sources) -> bool {
 
 /// Whether a flag or a variable sets a key.
 pub(super) fn is_set(sources: &Sources, key: &str) -> bool {
-    let variable = format!("RUMORMILL__{}", key.replace('.', "__").to_ascii_uppercase());
-    flag(sources, key).is_some() || has_variable(sources, &variable)
+    flag(sources, key).is_some() || has_variable(sources, &variable_of(key))
+}
+
+/// Returns the text to which a flag or a variable sets a key.
+pub(super) fn text<'a>(sources: &'a Sources, key: &str) -> Option<&'a str> {
+    let variable = sources.environment.iter().find(|(name, _)| *name == *variable_of(key));
+    flag(sources, key).or_else(|| variable?.1.to_str())
+}
+
+fn variable_of(key: &str) -> String {
+    format!("RUMORMILL__{}", key.replace('.', "__").to_ascii_uppercase())
 }
 
 fn has_variable(sources: &Sources, variable: &str) -> bool {

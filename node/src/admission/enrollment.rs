@@ -21,8 +21,8 @@ use self::{client::Client, config_file::ConfigFile, resident::Resident};
 use crate::{
     config::{self, Config, Fault, Loaded, Origin, Preset},
     tickets::{
-        Invitation, IssueRefusal, KeyOrigin, StateDir, StateError, has_secret, replace_file,
-        replace_key,
+        Invitation, IssueRefusal, KeyOrigin, StateDir, StateError, StateLock, has_secret,
+        replace_file, replace_key,
     },
 };
 
@@ -68,6 +68,15 @@ pub enum SetupError {
         /// The time on this machine.
         now: Timestamp,
     },
+    /// The directory has the first node of the cluster that has invited, and may be a copy.
+    #[error(
+        "{path} has the first node of this cluster, which needs no invitation; if it is a copy, delete it \
+         with `rumormill reset --force`, and try again"
+    )]
+    FirstNode {
+        /// The directory.
+        path: PathBuf,
+    },
     /// The directory has the issuer's key.
     #[error(
         "{path} is the issuer's key, without which its cluster can neither invite, renew nor remove; \
@@ -95,6 +104,14 @@ pub enum SetupError {
     /// The issuer gives no ticket.
     #[error(transparent)]
     Refused(#[from] IssueRefusal),
+    /// A node runs from the directory.
+    #[error(
+        "a node runs from {path}; stop it first, as `rumormill leave` does, or choose another --state-dir"
+    )]
+    Running {
+        /// The directory.
+        path: PathBuf,
+    },
     /// A name or the path of the directory is a secret or an invitation.
     #[error(
         "a secret or an invitation is no name; give a secret to `rumormill node` in RUMORMILL_SECRET, and \
@@ -163,7 +180,8 @@ impl StateDir {
     ///
     /// A new invitation replaces a ticket that is lost or has expired. The node keeps its configuration, but
     /// for the addresses that `setup` has. It keeps its key, too, unless it was removed, `setup` has another
-    /// name, or the directory is a copy.
+    /// name, or the directory is a copy. Under another host name, as in a new container, it keeps its key only
+    /// if [`Setup::name`] is its name.
     ///
     /// # Errors
     /// [`SetupError`].
@@ -191,7 +209,8 @@ impl StateDir {
             (Ok(issued), _) => Ok(self.save(issued, invitation, &setup, &resident, client)?),
             (Err(error), _) if resident.survives(&error, &setup) => {
                 warn!(
-                    "this node keeps the ticket that it has, since the invitation gives none: {}",
+                    "this node keeps the ticket that it has, and needs no other unless it was removed; the \
+                     invitation gives none: {}",
                     with_causes(&error)
                 );
                 Ok(Vec::new())
@@ -200,6 +219,17 @@ impl StateDir {
             (Err(_), Err(why)) if is_used_here => Err(SetupError::UsedHere { why: *why }),
             (Err(error), _) => Err(error),
         }
+    }
+
+    /// Refuses an invitation that could change the files of a running node.
+    #[doc(hidden)] // For the program, which would start a second node from the directory.
+    pub fn check_not_running(&self, invitation: &Invitation) -> Result<(), SetupError> {
+        let is_open = Timestamp::now() <= invitation.expires();
+        let is_running = StateLock::exclusive(self).is_none();
+        if is_open && is_running && !Resident::read(self, invitation)?.has_used(invitation) {
+            return Err(SetupError::Running { path: self.path().into() });
+        }
+        Ok(())
     }
 
     /// Gets a ticket. If the issuer has certainly noted none, deletes what was written for the attempt.
@@ -269,16 +299,35 @@ impl StateDir {
         } else {
             if resident.key.as_ref().map(SecretKey::node) != Some(key.node()) {
                 self.save_key(&key)?;
+                resident.key.iter().for_each(|former| self.warn_of_new_key(former.node()));
             }
+            // It is that of the former ticket.
+            fs::remove_file(self.lifetime_file()).unwrap_or_default();
             replace_file(&self.ticket_file(), &signed)?;
             let config = setup.config_after(invitation, resident, &join);
             if Some(&config) != resident.config.as_ref() {
                 replace_file(&self.config_file(), config.0.as_bytes())?;
             }
         }
-        resident.note_use(self, invitation, &ticket.name)?;
+        // First, since no further attempt would delete it once the use is noted.
         fs::remove_file(self.new_key_file()).unwrap_or_default();
+        resident.note_use(self, invitation, &ticket.name)?;
         Ok(join)
+    }
+
+    fn warn_of_new_key(&self, former: NodeId) {
+        warn!(
+            %former,
+            "this node has a new key, since it was removed or renamed, or may be a clone; the former key \
+             keeps its name until it is removed, so remove it only if no other machine has it"
+        );
+        let file = self.issuer_key_file();
+        if file.exists() {
+            warn!(
+                "this node still has {}; delete that unless it is to be an issuer",
+                file.display()
+            );
+        }
     }
 
     /// The file of a key for which a ticket was requested. The key of the node stays until that has come.

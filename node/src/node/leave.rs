@@ -91,6 +91,7 @@ impl Node {
                 "the node has left with work unfinished; raise leave.deadline, or end that work first"
             );
         }
+        inner.state_lock.lock().take();
         #[cfg(feature = "admin")]
         inner.admin.stop(inner.has_left.clone());
         #[cfg(not(feature = "admin"))]

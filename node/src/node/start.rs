@@ -28,11 +28,12 @@ use crate::{
         Bound, OwnAddressReader, OwnProfile,
         advertise::{self, is_loopback},
         interfaces::{self, InterfaceAddress},
+        ipv6,
     },
     admission::Admitter,
     config::{Admission, Config, Loaded, Settings},
     join::JoinLoop,
-    tickets::StateDir,
+    tickets::{StateDir, StateLock},
 };
 
 /// What a builder passes to the start beside the settings.
@@ -96,6 +97,8 @@ impl Node {
         let (readiness, (protocols, seed)) = (options.readiness, options.apply(&endpoint)?);
         let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
         let config = &settings.config;
+        let state_lock =
+            settings.state_dir.as_ref().and_then(|dir| StateLock::shared(&StateDir::new(dir)));
         Box::pin(admitter.catch_up(&registry, loaded)).await;
         let addresses = listen(&endpoint, &config.listen).await?;
         #[cfg(feature = "broker")]
@@ -145,6 +148,7 @@ impl Node {
             join_task: tokio::spawn(join_loop.run()).abort_handle(),
             address_tasks: Mutex::default(),
             reload_status: ReloadStatus::default(),
+            state_lock: Mutex::new(state_lock),
             is_leaving: AtomicBool::new(false),
             shutdown_report: OnceCell::new(),
             has_left: watch::Sender::new(false),
@@ -172,6 +176,10 @@ fn create_state_dir(loaded: &Loaded) -> Result<(), StartError> {
 async fn listen(endpoint: &Endpoint, addrs: &[Addr]) -> Result<Vec<Addr>, StartError> {
     let mut bound = Vec::with_capacity(addrs.len());
     for addr in addrs {
+        if ipv6::is_skipped(addr, addrs) {
+            warn!(%addr, "this system has no IPv6, so the node listens only in IPv4");
+            continue;
+        }
         let listening = endpoint.listen(addr).await;
         bound.push(
             listening.map_err(|source| StartError::Listen {

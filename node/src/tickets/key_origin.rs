@@ -15,6 +15,8 @@ pub(crate) enum KeyOrigin {
     Elsewhere,
     /// In this very file, on this machine.
     Here,
+    /// In this very file, under another host name. The machine is a new container, or the clone of one.
+    OtherHost,
     /// Version 0.3 or an operator has written the key.
     Unknown,
 }
@@ -23,34 +25,39 @@ impl StateDir {
     /// Replaces the key of the node, and notes its origin.
     pub(crate) fn save_key(&self, key: &SecretKey) -> Result<(), StateError> {
         replace_key(&self.key_file(), key)?;
-        replace_file(&self.path().join(FILE), fingerprint(&self.key_file()).as_bytes())
+        let note = format!("{} {}\n", file_hash(&self.key_file()), host_hash());
+        replace_file(&self.path().join(FILE), note.as_bytes())
     }
 
     pub(crate) fn key_origin(&self) -> KeyOrigin {
-        match fs::read(self.path().join(FILE)) {
-            Ok(noted) if noted == fingerprint(&self.key_file()).as_bytes() => KeyOrigin::Here,
-            Ok(_) => KeyOrigin::Elsewhere,
-            Err(_) => KeyOrigin::Unknown,
+        let Ok(note) = fs::read(self.path().join(FILE)) else { return KeyOrigin::Unknown };
+        match note.strip_prefix(file_hash(&self.key_file()).as_bytes()) {
+            Some(host) if host.trim_ascii() == host_hash().as_bytes() => KeyOrigin::Here,
+            Some(_) => KeyOrigin::OtherHost,
+            None => KeyOrigin::Elsewhere,
         }
     }
 }
 
-/// Returns a line with a hash of what differs in a copy of the file, or in a clone of the machine.
-fn fingerprint(key_file: &Path) -> String {
+/// Returns a hash of what differs in a copy of the file, or on a machine with other network cards.
+fn file_hash(key_file: &Path) -> String {
     let metadata = fs::metadata(key_file).ok();
     let created = metadata.as_ref().and_then(|metadata| metadata.created().ok());
     let created = created.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
-    let host =
-        fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("COMPUTERNAME"));
     let mut hasher = blake3::Hasher::new_derive_key("rumormill 1 origin of a key");
     hasher.update(&created.unwrap_or_default().as_nanos().to_be_bytes());
     #[cfg(unix)]
     hasher.update(&metadata.as_ref().map_or(0, std::os::unix::fs::MetadataExt::ino).to_be_bytes());
-    hasher.update(host.unwrap_or_default().as_bytes());
     for address in hardware_addresses() {
         hasher.update(&address);
     }
-    format!("{}\n", hasher.finalize().to_hex())
+    hasher.finalize().to_string()
+}
+
+fn host_hash() -> String {
+    let host =
+        fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("COMPUTERNAME"));
+    blake3::hash(host.unwrap_or_default().as_bytes()).to_string()
 }
 
 /// Returns the addresses of the network cards, on Linux. Bridges and tunnels have no device.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ffi::OsString, fs};
 
 use rumormill::{
-    Node, SetupError,
+    Node, NodeId, SetupError,
     identity::SecretKey,
     tickets::{Invitation, IssueRefusal, StateDir},
 };
@@ -23,6 +23,10 @@ fn copy(from: &StateDir, to: &StateDir) {
     for name in files(from).keys() {
         fs::copy(from.path().join(name), to.path().join(name)).unwrap();
     }
+}
+
+fn key(dir: &StateDir) -> NodeId {
+    SecretKey::load(dir.path().join("node.key")).unwrap().node()
 }
 
 fn invite(node: &Node) -> Invitation {
@@ -148,6 +152,69 @@ async fn only_a_clone_does_not_start_when_its_invitation_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_container_with_a_new_host_name_keeps_its_key_by_its_invitation_or_its_name() {
+    let machines = Machines::new();
+    let a = machines.init("a").await;
+    let (dir, used) = (machines.dir("b"), invite(&a));
+    machines.redeem("b", &used).await.unwrap();
+    let origin = dir.path().join("node.key.origin");
+    let note = fs::read_to_string(&origin).unwrap();
+    fs::write(origin, format!("{} other\n", note.split_once(' ').unwrap().0)).unwrap();
+    let first = key(&dir);
+
+    fs::remove_file(dir.path().join("node.ticket")).unwrap();
+    machines.redeem("b", &used).await.unwrap();
+    assert_eq!(machines.redeem_as("b", Some("b"), &a).await.unwrap(), "b".into());
+    assert_eq!(key(&dir), first);
+    machines.redeem("b", &invite(&a)).await.unwrap();
+    assert_ne!(key(&dir), first, "it may be a clone");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invitation_replaces_a_damaged_key() {
+    let machines = Machines::new();
+    let a = machines.init("a").await;
+    machines.redeem("b", &invite(&a)).await.unwrap();
+    fs::write(machines.dir("b").path().join("node.key"), "damaged").unwrap();
+    converged(&[&a, &machines.invited("b", &a).await]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_missed_a_new_issuer_is_invited_once_it_lists_that() {
+    let machines = Machines::new();
+    let a = machines.init("a").await;
+    machines.redeem("b", &invite(&a)).await.unwrap();
+    a.crash().await;
+    let (file, new) = (machines.dir("a").path().join("issuer.key"), SecretKey::generate());
+    let old = SecretKey::load(&file).unwrap().node().to_string();
+    fs::remove_file(&file).unwrap();
+    new.save(&file).unwrap();
+    let list_new = |host| {
+        let file = machines.dir(host).config_file();
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(file, text.replace(&old, &new.node().to_string())).unwrap();
+    };
+    list_new("a");
+    let (a, before) = (machines.restart("a").await, key(&machines.dir("b")));
+    assert!(matches!(machines.redeem("b", &invite(&a)).await, Err(SetupError::Exists { .. })));
+    list_new("b");
+    let b = machines.invited("b", &a).await;
+    assert_eq!((b.id(), &*b.name()), (before, "b"));
+    converged(&[&a, &b]).await;
+}
+
+#[cfg(unix)]
+#[tokio::test(start_paused = true)]
+async fn a_node_is_reset_only_after_it_has_ended() {
+    let machines = Machines::new();
+    let a = machines.init("a").await;
+    let b = machines.invited("b", &a).await;
+    assert!(matches!(machines.dir("b").reset(), Err(SetupError::Running { .. })));
+    b.leave().await;
+    assert!(machines.dir("b").reset().unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reset_lets_a_machine_join_another_cluster() {
     let machines = Machines::new();
     let a = machines.init("a").await;
@@ -158,11 +225,11 @@ async fn a_reset_lets_a_machine_join_another_cluster() {
     let error = machines.redeem("b", &invitation).await.unwrap_err().to_string();
     assert!(error.contains("`rumormill reset`"), "{error}");
     assert!(matches!(dir.reset(), Err(SetupError::IssuerKey { .. })));
-    assert_eq!(SecretKey::load(dir.path().join("node.key")).unwrap().node(), first);
+    assert_eq!(key(&dir), first);
     assert!(dir.reset_with_issuer_key().unwrap());
 
     machines.redeem("b", &invitation).await.unwrap();
-    assert_ne!(SecretKey::load(dir.path().join("node.key")).unwrap().node(), first);
+    assert_ne!(key(&dir), first);
     assert!(dir.reset().unwrap() && !dir.reset().unwrap());
     assert_eq!(Vec::from_iter(files(&dir).into_keys()), ["notes"]);
 }

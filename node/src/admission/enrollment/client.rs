@@ -15,7 +15,10 @@ use rumormill_transport_api::{Addr, AddrUse, HostPort, NodeId, Timeouts, with_ca
 use tokio::time::{Instant, sleep_until};
 
 use super::{Setup, SetupError};
-use crate::tickets::{Invitation, IssueRefusal, Redeem, TicketRequest};
+use crate::{
+    addresses::ipv6,
+    tickets::{Invitation, IssueRefusal, Redeem, TicketRequest},
+};
 
 /// The client of the node that has invited.
 pub(super) struct Client<'a> {
@@ -48,7 +51,7 @@ impl<'a> Client<'a> {
         let endpoint = self.endpoint()?;
         let is_port = |addr: &&Addr| matches!(HostPort::parse(addr), Ok(HostPort::Socket(_)));
         let mut result = Ok(());
-        for addr in addrs.iter().filter(is_port) {
+        for addr in addrs.iter().filter(is_port).filter(|addr| !ipv6::is_skipped(addr, addrs)) {
             if let Err(source) = endpoint.listen(addr).await {
                 result = Err(SetupError::Listen { addr: addr.clone(), source: source.into() });
                 break;

@@ -3,17 +3,17 @@
 use std::{fs, io, path::Path};
 
 use super::SetupError;
-use crate::tickets::{StateDir, StateError};
+use crate::tickets::{StateDir, StateError, StateLock};
 
 impl StateDir {
     /// Deletes the key, the ticket and the configuration of the node, and what it has learned. Other
-    /// files stay. Returns whether there was a node. It must not run.
+    /// files stay. Returns whether there was a node.
     ///
     /// Its cluster learns nothing of this, so the ticket keeps its name until the node is
     /// [removed](crate::node::Operator::remove) there.
     ///
     /// # Errors
-    /// [`SetupError::IssuerKey`]. [`SetupError::State`], after which another call deletes the rest.
+    /// [`SetupError::IssuerKey`]. [`SetupError::Running`], on Unix. [`SetupError::State`], after which another call deletes the rest.
     pub fn reset(&self) -> Result<bool, SetupError> {
         if self.issuer_key_file().exists() {
             return Err(SetupError::IssuerKey { path: self.issuer_key_file() });
@@ -24,8 +24,10 @@ impl StateDir {
     /// Like [`reset`](Self::reset), and deletes the issuer's key and its records, too.
     ///
     /// # Errors
-    /// [`SetupError::State`], after which another call deletes the rest.
+    /// [`SetupError::Running`], on Unix. [`SetupError::State`], after which another call deletes the rest.
     pub fn reset_with_issuer_key(&self) -> Result<bool, SetupError> {
+        let _lock = StateLock::exclusive(self)
+            .ok_or_else(|| SetupError::Running { path: self.path().into() })?;
         // Any directory may have files with the other names, such as `version`.
         let is_of_node = |name: &&&str| name.starts_with("node.") || name.starts_with("issuer.");
         if !FILES.iter().filter(is_of_node).any(|name| self.path().join(name).exists()) {

@@ -4,8 +4,9 @@
 //! come with a key and a new invitation, so the [`KeyOrigin`] and the name tell them apart.
 
 use rumormill_endpoint::{Admission, Denied, Ticket, Tickets, seal::Cluster};
-use rumormill_identity::{PublicKey, SecretKey, Timestamp};
+use rumormill_identity::{self as identity, PublicKey, SecretKey, Timestamp};
 use rumormill_transport_api::NodeId;
+use tracing::warn;
 
 use super::{Setup, SetupError, config_file::ConfigFile};
 use crate::tickets::{
@@ -33,19 +34,9 @@ impl Resident {
         let signed = read_file(&dir.ticket_file())?.map(binary);
         let claimed = signed.as_deref().and_then(|signed| Ticket::unverified(signed).ok());
         if let Some(config) = &config {
-            let is_listed =
-                config.texts("admission.issuers").contains(&invitation.issuer.to_string());
-            let is_known = is_listed || claimed.iter().any(|(_, id)| *id == invitation.issuer);
-            let is_other = config.texts("node.cluster").iter().any(|it| *it != *invitation.cluster);
-            // That node issues its own ticket, and a copy of it would become an issuer unnoticed.
-            let is_first = signed.is_none() && dir.issuer_key_file().exists();
-            if !is_known || is_other || is_first {
-                return Err(SetupError::Exists { path: dir.path().into() });
-            }
+            check_cluster(dir, config, claimed.as_ref().map(|(_, issuer)| *issuer), invitation)?;
         }
-        let has_key = read_file(&dir.key_file())?.is_some_and(|bytes| !bytes.is_empty());
-        let key = has_key.then(|| SecretKey::load(dir.key_file())).transpose();
-        let key = key.map_err(StateError::from)?;
+        let key = read_key(dir)?;
         let used = read_file(&dir.used_invitations_file())?.unwrap_or_default();
         let used: Vec<String> = String::from_utf8_lossy(&used).lines().map(Into::into).collect();
         let noted = || Some(used.last()?.split_once(' ')?.1.into());
@@ -85,15 +76,18 @@ impl Resident {
 
     /// Returns the name that the node has had, unless it is that of a clone's original.
     pub(super) fn own_name(&self) -> Option<Box<str>> {
-        self.name.clone().filter(|_| self.origin != KeyOrigin::Elsewhere)
+        self.name.clone().filter(|_| matches!(self.origin, KeyOrigin::Here | KeyOrigin::Unknown))
     }
 
     /// Returns the key, unless the directory may be a clone.
     pub(super) fn own_key(&self, invitation: &Invitation, setup: &Setup) -> Option<&SecretKey> {
         let needs_none = self.ticket.as_ref().is_ok_and(|(_, issuer)| *issuer == invitation.issuer);
         let is_own = match self.origin {
+            // No other key gets a ticket for it.
+            _ if self.has_used(invitation) => true,
             KeyOrigin::Elsewhere => false,
             KeyOrigin::Here => true,
+            KeyOrigin::OtherHost => self.is_named_by(setup),
             // An invitation for a directory that needs none is meant for a further node.
             KeyOrigin::Unknown => !needs_none || setup.name.is_some(),
         };
@@ -108,13 +102,63 @@ impl Resident {
         let is_clone = match self.origin {
             KeyOrigin::Elsewhere => true,
             KeyOrigin::Here => self.is_renamed(setup),
+            KeyOrigin::OtherHost => !self.is_named_by(setup),
             KeyOrigin::Unknown => self.is_renamed(setup) && !may_be_own,
         };
         self.is_member() && !is_clone
     }
 
+    fn is_named_by(&self, setup: &Setup) -> bool {
+        setup.name.is_some() && setup.name == self.name
+    }
+
     fn is_renamed(&self, setup: &Setup) -> bool {
         setup.name.is_some() && self.name.is_some() && setup.name != self.name
+    }
+}
+
+/// Refuses the node of another cluster, and a first node. `signer` is the issuer of the node's ticket.
+fn check_cluster(
+    dir: &StateDir,
+    config: &ConfigFile,
+    signer: Option<NodeId>,
+    invitation: &Invitation,
+) -> Result<(), SetupError> {
+    let path = dir.path().into();
+    let issuer = invitation.issuer;
+    let is_open = Timestamp::now() <= invitation.expires();
+    // That node issues its own ticket, and a copy of it would become an issuer unnoticed.
+    let is_first = !dir.ticket_file().exists() && dir.issuer_key_file().exists();
+    if config.texts("node.cluster").iter().any(|name| *name != *invitation.cluster) {
+        return Err(SetupError::Exists { path });
+    }
+    if signer != Some(issuer) && !config.texts("admission.issuers").contains(&issuer.to_string()) {
+        if is_open && !is_first {
+            warn!(
+                "the invitation is from an unknown issuer; if that has replaced the key of this cluster, \
+                 put \"{issuer}\" into admission.issuers in {}, and try again",
+                dir.config_file().display()
+            );
+        }
+        return Err(SetupError::Exists { path });
+    }
+    if !is_first {
+        Ok(())
+    } else if is_open && dir.key_origin() != KeyOrigin::Here {
+        Err(SetupError::FirstNode { path })
+    } else {
+        Err(SetupError::Exists { path })
+    }
+}
+
+/// Returns the key of the node, unless it is lost or damaged.
+fn read_key(dir: &StateDir) -> Result<Option<SecretKey>, StateError> {
+    if read_file(&dir.key_file())?.is_none_or(|bytes| bytes.is_empty()) {
+        return Ok(None);
+    }
+    match SecretKey::load(dir.key_file()) {
+        Err(identity::Error::Malformed { .. }) => Ok(None),
+        key => Ok(Some(key?)),
     }
 }
 

@@ -76,6 +76,8 @@ fn a_lost_ticket_is_replaced_and_a_node_is_reset() {
     let node = second.start(&join());
     assert_eq!(second.run("id rumormill/node.key"), id);
 
+    second.refused(&join().replace("second", "third"), "stop it first");
+    assert_eq!(second.run("id rumormill/node.key"), id);
     second.refused("reset", "stop it first");
     stop(node);
     second.run("reset");
@@ -101,6 +103,21 @@ fn an_old_invitation_in_the_environment_keeps_no_node_from_starting() {
     }
     other.run("reset --force");
     other.start(&format!("node --join {invitation} --listen 127.0.0.1:0"));
+}
+
+#[test]
+fn a_clone_of_the_first_node_does_not_ignore_an_invitation_in_the_environment() {
+    let ((first, _node), clone) = (Machine::first(), Machine::new());
+    let invitation = first.run("invite");
+    let copied =
+        Command::new("cp").args(["-Rp", &first.path("rumormill"), &clone.path("")]).status();
+    assert!(copied.is_ok_and(|status| status.success()));
+    let start = || {
+        clone.command("node --listen 127.0.0.1:0").env("RUMORMILL_INVITATION", &invitation).start()
+    };
+    start().wait_for_stderr(|line| line.contains("`rumormill reset --force`"));
+    clone.run("reset --force");
+    start().wait_for_line("ready");
 }
 
 #[test]
@@ -174,6 +191,34 @@ fn the_status_counts_the_members_that_have_no_ticket_yet() {
 }
 
 #[test]
+fn a_cluster_moves_from_a_secret_to_invitations() {
+    let machine = Machine::new();
+    machine.write("secret", &machine.run("secret"));
+    let issuer = format!("--issuer {}", machine.run("keygen issuer.key"));
+    let node = format!("node --cluster c {LOCAL} --secret-file secret {issuer}");
+    let a = machine.start(&format!("{node} --set admission.issuer_key=issuer.key"));
+    let own = |name| format!("--name {name} --state-dir {name} --admin {name}.sock");
+    let address = a.address();
+    let start = |name| machine.start(&format!("{node} {} --join {address}", own(name)));
+    let invited = |name| {
+        let invitation = machine.run("invite");
+        machine.start(&format!("node --join {invitation} {} --listen 127.0.0.1:0", own(name)))
+    };
+    let [b, c] = ["b", "c"].map(start);
+    let id = machine.run("id b/node.key");
+    stop(b);
+    let _b = invited("b");
+    assert_eq!(machine.run("id b/node.key"), id);
+    machine.wait_until("status --admin b.sock", |it| {
+        it.contains("2 alive") && it.contains(": 1 member")
+    });
+    stop(c);
+    let _c = invited("c");
+    machine.wait_until("status", |it| it.contains(": 3 members") && it.contains(": 0 members"));
+    assert!(!machine.run("status --admin b.sock").contains("was refused"));
+}
+
+#[test]
 fn the_unit_runs_a_node_that_init_or_an_invitation_has_made() {
     let unit = include_str!("../../../../deploy/rumormill.service");
     let start =
@@ -188,8 +233,10 @@ fn the_unit_runs_a_node_that_init_or_an_invitation_has_made() {
     let invitation = first.run("invite --admin admin.sock");
     for _ in 0..2 {
         let invited = service(&second).env("RUMORMILL_INVITATION", &invitation);
+        let invited = invited.env("RUMORMILL__NODE__NAME", "second");
         let invited = invited.env("RUMORMILL__LISTEN", "tcp://127.0.0.1:0").start();
         invited.wait_for_line("ready");
+        assert!(first.run("admission --admin admin.sock").contains("second"));
         assert!(second.has("var/node.ticket") && !stop(invited).contains("WARN"));
     }
 }
