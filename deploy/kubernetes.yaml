@@ -46,7 +46,7 @@ metadata:
   labels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
 data:
   node.toml: |
-    listen = ["tcp://0.0.0.0:7946", "udp://0.0.0.0:7946"]
+    listen = ["tls://0.0.0.0:7946", "udp://0.0.0.0:7946"]
     discover = ["kubernetes://?service=rumormill"]
 
     [node]
@@ -94,9 +94,10 @@ spec:
   clusterIP: None
   # A node becomes ready by joining, so it has to be found before.
   publishNotReadyAddresses: true
-  selector: {"app.kubernetes.io/instance":"rumormill","app.kubernetes.io/name":"rumormill","rumormill/cluster":"9e4bd59839c2"}
+  selector: {"app.kubernetes.io/instance":"rumormill","app.kubernetes.io/name":"rumormill","rumormill/cluster":"bceb985fbafa"}
   ports:
-    - { name: tcp, port: 7946, protocol: TCP }
+    # By this name, a node that discovers the pods knows their transport.
+    - { name: tls, port: 7946, protocol: TCP }
     - { name: udp, port: 7946, protocol: UDP }
     - { name: admin, port: 7947, protocol: TCP }
 ---
@@ -108,16 +109,17 @@ metadata:
 spec:
   serviceName: "rumormill"
   replicas: 3
+  minReadySeconds: 20
   # Nodes look for each other, in no order.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
   template:
     metadata:
-      labels: {"app.kubernetes.io/instance":"rumormill","app.kubernetes.io/name":"rumormill","rumormill/cluster":"9e4bd59839c2"}
+      labels: {"app.kubernetes.io/instance":"rumormill","app.kubernetes.io/name":"rumormill","rumormill/cluster":"bceb985fbafa"}
       annotations:
         # The keys in that file change only with a restart.
-        checksum/config: "fc29b72928fdbdc83ab0cec290a8af3cbec3a9d7bf492e612c7ce5676e90871a"
+        checksum/config: "e454cb66d017b0ebb283d5869241133c20de4aed8d2715640c09bc9c6d75e81c"
     spec:
       serviceAccountName: "rumormill"
       enableServiceLinks: false
@@ -151,7 +153,7 @@ spec:
             - name: RUMORMILL_ADMIN
               value: /tmp/rumormill/admin.sock
           ports:
-            - { name: tcp, containerPort: 7946, protocol: TCP }
+            - { name: tls, containerPort: 7946, protocol: TCP }
             - { name: udp, containerPort: 7946, protocol: UDP }
             - { name: admin, containerPort: 7947, protocol: TCP }
           livenessProbe:

@@ -7,11 +7,13 @@ image is the root of each pod, with the volumes and the user of its spec, in a n
 import itertools
 import json
 import os
+import re
 import secrets
 import shutil
 import tomllib
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 
 import yaml
@@ -22,6 +24,8 @@ from harness import GATEWAY, PROGRAM, REPOSITORY, Case, Node, run
 CHART = REPOSITORY / "deploy/helm/rumormill"
 OBJECTS = "/api/v1/namespaces/default"
 WITHOUT_IDS = [f"--set=podSecurityContext.{key}=null" for key in ("runAsUser", "runAsGroup", "fsGroup")]
+WITHOUT_PAUSE = "--set=minReadySeconds=0"
+COMMIT_OF_0_3 = "7804c6776f2e894556e4d3ad9aeda78854968158"
 # What OpenShift gives a pod that names no ids.
 ASSIGNED_IDS = {"runAsUser": 1000650000, "runAsGroup": 0, "fsGroup": 1000650000}
 
@@ -50,9 +54,11 @@ class Templates(Case):
 
     def test_a_changed_configuration_restarts_the_pods_and_scaling_does_not(self) -> None:
         before = self.pod({})
-        for values in ({"cluster": "other"}, {"bind": "[::]"}, {"transport": "tls"}):
+        for values in ({"cluster": "other"}, {"bind": "[::]"}, {"settings": {"log.level": "info"}}):
             self.assertNotEqual(self.pod(values), before, values)
         self.assertEqual(self.pod({"replicas": 5}), before)
+        other = self.pod({"settings": {"node": {"cluster": "other"}}})
+        self.assertNotEqual(other["metadata"]["labels"], before["metadata"]["labels"])
 
     def test_numbers_keep_their_digits(self) -> None:
         objects = {item["kind"]: item for item in self.render({"image": {"tag": 1234567}, "cluster": 20261227})}
@@ -67,6 +73,7 @@ class Templates(Case):
             "gossip": {"relay": False, "rumors.kept": "2m", "packet": None},
             "node": {"tags": {"build": 1234567, "role": "search"}},
             "reach": {"networks": ["10.0.0.0/8", "127.0.0.0/8"], "directories": []},
+            "transports": {"tcp": {"nodelay": True}},
             "broker": {"listen": ["tcp://127.0.0.1:0"]},
             "topics": [{"name": "events"}, {"name": "jobs", "routing": "queue"}],
         }
@@ -84,12 +91,13 @@ class Templates(Case):
             {"replicas": "many"},
             {"image": {"tag": 1.1}},
             {"bind": "::"},
-            {"transport": "udp"},
-            {"settings": {"logs": {"level": "debug"}}},
         ]
         for values in wrong:
             with self.subTest(values), self.assertRaisesRegex(AssertionError, "schema"):
                 self.render(values)
+        for key in ("logs.level", "log.levle", "log", "topics[0].nmae", "transports.tcp"):
+            with self.subTest(key), self.assertRaisesRegex(AssertionError, re.escape(f"unknown key {key};")):
+                self.render({"settings": {key: "debug"}})
 
     def test_subcharts_have_names_of_their_own(self) -> None:
         parent = self.folder / "parent"
@@ -136,24 +144,40 @@ class Releases(ApiServer):
         self.numbers = itertools.count(21)
 
     def test_a_release_is_installed_upgraded_and_rolled_back(self) -> None:
-        self.helm("install", "orders", CHART)
-        self.wait_for_pods("orders", "tcp")
+        self.helm("install", "orders", CHART, WITHOUT_PAUSE)
+        self.wait_for_pods("orders")
         self.check_access()
         self.check_service()
 
-        self.helm("upgrade", "orders", CHART, "--set=cluster=other,transport=tls,settings.log.level=info", *WITHOUT_IDS)
-        self.wait_for_pods("other", "tls")
-        before = set(self.pods)
-        self.helm("upgrade", "orders", CHART, "--set=cluster=other,settings.log.level=info", *WITHOUT_IDS)
-        self.wait_for_pods("other", "tls")
-        self.assertEqual(set(self.pods), before, "a release keeps its transport, and so its pods")
+        changes = ["--set=cluster=other,settings.log.level=info", *WITHOUT_IDS]
+        self.helm("upgrade", "orders", CHART, "--reset-then-reuse-values", *changes)
+        self.wait_for_pods("other")
 
-        self.helm("rollback", "orders", "1")
-        self.wait_for_pods("orders", "tcp")
-        self.helm("upgrade", "orders", CHART, "--set=replicas=2")
-        self.wait_for_pods("orders", "tcp")
+        self.helm("rollback", "orders")
+        self.wait_for_pods("orders")
+        before = set(self.pods)
+        self.helm("upgrade", "orders", CHART, WITHOUT_PAUSE, "--set=replicas=2")
+        self.wait_for_pods("orders")
+        self.assertLess(set(self.pods), before, "scaling restarts no pod")
         members = self.first().node.status()["members"]
         self.assertEqual(members["failed"], 0, "each pod has left in order")
+
+    def test_a_release_of_the_former_chart_is_upgraded_without_a_split(self) -> None:
+        archive = self.folder / "former.tgz"
+        tree = f"{COMMIT_OF_0_3}:deploy/helm"
+        run("git", "-C", REPOSITORY, "archive", f"--output={archive}", tree, "rumormill")
+        self.helm("install", "orders", archive, "--set=replicas=2")
+        self.wait_for_pods("orders")
+        former = set(self.pods)
+        with self.assertRaisesRegex(AssertionError, "schema"):
+            self.helm("upgrade", "orders", CHART, "--reuse-values")
+
+        # The service now lists only new pods, so the first one is alone until the former pod finds it.
+        self.helm("upgrade", "orders", CHART, "--reset-then-reuse-values")
+        self.run_until("a new pod runs", lambda: self.pods.keys() - former)
+        self.run_until("it has a member", lambda: all(pod.node.has_members(1) for pod in self.pods.values()))
+        self.assertEqual((len(self.pods), len(self.pods.keys() & former)), (2, 1), "it has met the former pod")
+        self.wait_for_pods("orders")
 
     def check_access(self) -> None:
         admin, token = f"http://{self.first().address}:7947", self.secret["token"]
@@ -187,7 +211,7 @@ class Releases(ApiServer):
     def first(self) -> Pod:
         return next(pod for pod in self.pods.values() if pod.name == "orders-0")
 
-    def wait_for_pods(self, cluster: str, scheme: str) -> None:
+    def wait_for_pods(self, cluster: str) -> None:
         """Waits until the set has rolled out, and its pods are one cluster."""
 
         def is_done() -> bool:
@@ -199,7 +223,7 @@ class Releases(ApiServer):
 
         self.run_until(f"the pods are the cluster {cluster}", is_done)
         for status in (pod.node.status() for pod in self.pods.values()):
-            self.assertEqual((status["cluster"], status["listen"][0]), (cluster, f"{scheme}://0.0.0.0:7946"))
+            self.assertEqual((status["cluster"], status["listen"][0]), (cluster, "tls://0.0.0.0:7946"))
 
     def run_until(self, what: str, condition: Callable[[], object]) -> None:
         def step() -> object:
@@ -223,7 +247,9 @@ class Releases(ApiServer):
             if is_ready != pod.is_ready:
                 pod.is_ready = is_ready
                 ips = {"podIP": pod.address, "podIPs": [{"ip": pod.address}]}
-                status = ips | {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
+                now = datetime.now(UTC).isoformat(timespec="seconds")
+                condition = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}
+                status = ips | {"phase": "Running", "conditions": [condition]}
                 patch = {"metadata": {"uid": uid}, "status": status}
                 # The pod may have been deleted meanwhile.
                 code, text = http(f"{SERVER}{OBJECTS}/pods/{pod.name}/status?", self.token, patch, self.tls)

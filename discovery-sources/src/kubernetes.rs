@@ -51,6 +51,8 @@ struct Kubernetes {
     account: PathBuf,
     port_name: Option<String>,
     template: Template,
+    /// Whether the name of a port may choose the transport, since the option `scheme` does not.
+    detects_tls: bool,
     /// The last refusal that had `Retry-After`, and until when it is repeated instead of a request.
     back_off: Mutex<Option<(Error, Instant)>>,
 }
@@ -89,6 +91,7 @@ fn build(context: &Context) -> Result<AnySource, Error> {
         account: options.get("account").unwrap_or(ACCOUNT).into(),
         port_name,
         template,
+        detects_tls: options.get("scheme").is_none(),
         back_off: Mutex::new(None),
     }))
 }
@@ -148,7 +151,8 @@ impl Kubernetes {
                 return Err(refusal);
             }
             let page = Page::parse(&body)?;
-            for candidate in page.candidates(&self.template, self.port_name.as_deref()) {
+            let port_name = self.port_name.as_deref();
+            for candidate in page.candidates(&self.template, port_name, self.detects_tls) {
                 match candidate {
                     Ok(candidate) if found.len() < MAX_CANDIDATES => found.push(candidate),
                     Ok(_) => return Err(Error::failed(TOO_MANY)),

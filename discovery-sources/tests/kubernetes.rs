@@ -81,6 +81,24 @@ async fn the_slices_of_a_service_are_merged() {
 }
 
 #[tokio::test]
+async fn a_port_that_is_named_tls_is_dialled_by_tls() {
+    let options = serve(|_| {
+        let ports = json!([{ "name": "tls", "port": 7946 }, { "name": "plain", "port": 9 }]);
+        let slice = json!({ "endpoints": [{ "addresses": ["10.0.0.1"] }], "ports": ports });
+        (200, json!({ "metadata": {}, "items": [slice] }).to_string())
+    });
+    let source = format!("kubernetes://?service=orders&{}", options.await);
+    for (option, expected) in [
+        ("", "tls://10.0.0.1:7946"),
+        ("&port=tls", "tls://10.0.0.1:7946"),
+        ("&port=plain", "tcp://10.0.0.1:9"),
+        ("&scheme=tcp", "tcp://10.0.0.1:7946"),
+    ] {
+        assert_eq!(ask(&format!("{source}{option}")).await.unwrap(), [expected], "{option}");
+    }
+}
+
+#[tokio::test]
 async fn failures_name_their_cause() {
     let source = async |respond| format!("kubernetes://?service=orders&{}", serve(respond).await);
     let rule =

@@ -20,10 +20,6 @@ secretName: ""
 # The address at which nodes listen, on the ports 7946 and 7947. "[::]" for IPv6.
 bind: 0.0.0.0
 
-# The transport for streams on port 7946: tcp or tls. Nodes encrypt their messages over both.
-# Empty: that of the installed release, or tcp.
-transport: ""
-
 # Further keys of the configuration, nested or with dots, as in `log: { level: debug }` or `log.level: debug`.
 settings: {}
 
@@ -36,6 +32,9 @@ podSecurityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
+
+# How long an upgrade waits after a new pod is ready. In this time older pods find one that has not found them.
+minReadySeconds: 20
 
 # How long a pod still serves after Kubernetes has taken it out of services, before it leaves the cluster.
 drainSeconds: 5

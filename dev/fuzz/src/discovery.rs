@@ -16,7 +16,7 @@ pub fn discovery(input: &[u8]) {
         check(reply.candidates(&template));
     }
     for port in [None, Some("gossip")] {
-        check(Page::parse(input).and_then(|page| page.candidates(&template, port).collect()));
+        check(Page::parse(input).and_then(|page| page.candidates(&template, port, true).collect()));
     }
 }
 

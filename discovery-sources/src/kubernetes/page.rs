@@ -1,6 +1,7 @@
 //! One page of a list of pods or of EndpointSlices, with the fields that discovery needs.
 
 use rumormill_discovery::{Candidate, Error, Template, excerpt};
+use rumormill_transport_api::{Addr, HostPort};
 use serde::Deserialize;
 
 /// A page of a list.
@@ -84,15 +85,22 @@ impl Page {
         })
     }
 
-    /// Returns the candidates at the port with this name, or else at that of `template`.
+    /// Returns the candidates at the port with this name, or else at that of `template`. With `detects_tls`,
+    /// a port that is named `tls` is dialled by that transport instead of tcp.
     pub fn candidates(
         &self,
         template: &Template,
         port_name: Option<&str>,
+        detects_tls: bool,
     ) -> impl Iterator<Item = Result<Candidate, Error>> {
         self.items.iter().flatten().flat_map(move |item| {
             let port = port_name.map(|name| item.port(name)).transpose();
-            item.hosts().map(move |host| template.candidate(host, port.clone()?))
+            let tls_port = detects_tls.then(|| item.port("tls").ok()).flatten();
+            item.hosts().map(move |host| {
+                let candidate = template.candidate(host, port.clone()?)?;
+                let over_tls = tls_port.and_then(|port| over_tls(&candidate.addr, port));
+                Ok(over_tls.map_or(candidate, Candidate::new))
+            })
         })
     }
 
@@ -125,6 +133,14 @@ impl Item {
             ))
         })
     }
+}
+
+/// Returns the address for tls, if `addr` is one for tcp at `tls_port`.
+fn over_tls(addr: &Addr, tls_port: u16) -> Option<Addr> {
+    if addr.scheme() != "tcp" || HostPort::parse(addr).ok()?.port() != tls_port {
+        return None;
+    }
+    Addr::new("tls", addr.rest()).ok()
 }
 
 /// Returns the start of the message in the body of an error.

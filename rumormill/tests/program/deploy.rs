@@ -1,6 +1,6 @@
 //! The files in `deploy/`: valid units for systemd, and a consistent manifest for Kubernetes.
 
-use std::{fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -10,6 +10,7 @@ use crate::program::{keys::Key, node::daemon::DaemonCommand, process::run};
 const UNIT: &str = include_str!("../../../deploy/rumormill.service");
 const BROKER: &str = include_str!("../../../deploy/rumormill-broker.service");
 const ALERTS: &str = include_str!("../../../deploy/alerts.yml");
+const CHART_KEYS: &str = include_str!("../../../deploy/helm/rumormill/keys.txt");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes.yaml");
 
 /// Runs a tool. Returns whether it succeeded, with its output; `None` if this machine does not have
@@ -175,6 +176,24 @@ fn the_configuration_in_the_manifest_is_valid() {
     assert_eq!((checked.code, &*checked.stderr), (Some(0), "the configuration is valid\n"));
 }
 
+#[test]
+fn the_chart_knows_the_keys_of_a_node() {
+    let reference = run(&["config", "reference"]).stdout;
+    let mut prefix = "";
+    let mut keys = BTreeSet::new();
+    for line in reference.iter().take_while(|line| *line != "# Configuration of a broker") {
+        if line == "## [[topics]]" {
+            prefix = "topics[N].";
+        }
+        let key = line.strip_prefix("| `").and_then(|row| row.split('`').next());
+        let key = key.filter(|key| !key.starts_with("transports."));
+        keys.extend(key.map(|key| format!("{prefix}{key}")));
+    }
+    let known: BTreeSet<_> = CHART_KEYS.lines().map(String::from).collect();
+    let different: Vec<_> = keys.symmetric_difference(&known).collect();
+    assert!(different.is_empty(), "add or remove in deploy/helm/rumormill/keys.txt: {different:?}");
+}
+
 fn make_private(path: &Path) {
     use std::os::unix::fs::PermissionsExt;
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("a mode");
@@ -216,6 +235,8 @@ fn the_manifest_is_yaml_whose_parts_fit_together() {
     assert_eq!(names(&node["volumeMounts"]), volumes);
     let ports = names(&node["ports"]);
     assert_eq!(ports, names(&part("Service")["spec"]["ports"]));
+    // Pods of earlier releases, and the services that join them, dial this one.
+    assert!(ports[0] == "tls" && MANIFEST.contains(r#"listen = ["tls://0.0.0.0:7946""#));
     for (probe, path) in [("livenessProbe", "/healthz"), ("readinessProbe", "/readyz")] {
         let get = &node[probe]["httpGet"];
         assert_eq!((&get["path"], &get["port"]), (&path.into(), &"admin".into()), "{probe}");

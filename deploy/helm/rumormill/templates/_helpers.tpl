@@ -15,11 +15,12 @@
 {{- end }}
 
 {{/*
-The service lists only the pods that can join each other. Otherwise the first pod with another cluster or
-transport would never be ready, and the upgrade would stop there.
+The service lists only the pods that can join each other. Otherwise the first pod with another cluster would
+never be ready, and the upgrade would stop there.
 */}}
 {{- define "rumormill.podLabels" -}}
-{{- $cluster := printf "%s %s" (include "rumormill.transport" .) (include "rumormill.cluster" .) | sha256sum | trunc 12 }}
+{{- $override := include "rumormill.arguments" . | regexFind `--set=node\.cluster=.*` }}
+{{- $cluster := $override | default (include "rumormill.cluster" .) | sha256sum | trunc 12 }}
 {{- set (include "rumormill.labels" . | fromYaml) "rumormill/cluster" $cluster | toJson }}
 {{- end }}
 
@@ -37,24 +38,31 @@ metadata:
 {{ include "rumormill.text" .Values.cluster | default (include "rumormill.name" .) }}
 {{- end }}
 
-{{/* An installed release keeps its transport, which the services that join it rely on. */}}
-{{- define "rumormill.transport" -}}
-{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace (include "rumormill.name" .) | dig "data" "node.toml" "" }}
-{{- .Values.transport | default (contains "listen = [\"tls://" $installed | ternary "tls" "tcp") }}
+{{/* The arguments for all settings. */}}
+{{- define "rumormill.arguments" -}}
+{{- include "rumormill.settings" (dict "key" "" "value" .Values.settings "known" (.Files.Lines "keys.txt")) }}
 {{- end }}
 
 {{/* The arguments for a `value` of the settings at a `key`. Tables, and lists of them, give one for each key. */}}
 {{- define "rumormill.settings" -}}
-{{- $key := .key }}
 {{- if kindIs "map" .value }}
 {{- range $name, $value := .value }}
-{{- include "rumormill.settings" (dict "key" (printf "%s.%s" $key $name | trimPrefix ".") "value" $value) }}
+{{- include "rumormill.settings" (dict "key" (printf "%s.%s" $.key $name | trimPrefix ".") "value" $value "known" $.known) }}
 {{- end }}
 {{- else if and (kindIs "slice" .value) (kindIs "map" (first .value)) }}
 {{- range $index, $value := .value }}
-{{- include "rumormill.settings" (dict "key" (printf "%s[%d]" $key $index) "value" $value) }}
+{{- include "rumormill.settings" (dict "key" (printf "%s[%d]" $.key $index) "value" $value "known" $.known) }}
 {{- end }}
 {{- else if not (kindIs "invalid" .value) }}
-- {{ printf "--set=%s=%s" $key (include "rumormill.text" .value) | toJson }}
+{{- include "rumormill.checkKey" . }}
+- {{ printf "--set=%s=%s" .key (include "rumormill.text" .value) | toJson }}
+{{- end }}
+{{- end }}
+
+{{/* Fails for a `key` that would keep a node from starting. Tags and the options of transports have any names. */}}
+{{- define "rumormill.checkKey" -}}
+{{- $key := regexReplaceAll `^topics(\[[0-9]+\]|\.[0-9]+)\.` .key "topics[N]." }}
+{{- if not (or (has $key .known) (regexMatch `^(topics$|node\.tags\.|transports\.[^.]+\.)` $key)) }}
+{{- fail (printf "settings has the unknown key %s; `rumormill config reference` lists the keys" .key) }}
 {{- end }}
 {{- end }}

@@ -3,7 +3,7 @@ kind: ConfigMap
 {{ include "rumormill.metadata" . }}
 data:
   node.toml: |
-    listen = ["{{ include "rumormill.transport" . }}://{{ .Values.bind }}:7946", "udp://{{ .Values.bind }}:7946"]
+    listen = ["tls://{{ .Values.bind }}:7946", "udp://{{ .Values.bind }}:7946"]
     discover = ["kubernetes://?service={{ include "rumormill.name" . }}"]
 
     [node]

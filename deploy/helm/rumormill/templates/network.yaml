@@ -7,7 +7,8 @@ spec:
   publishNotReadyAddresses: true
   selector: {{ include "rumormill.podLabels" . }}
   ports:
-    - { name: {{ include "rumormill.transport" . }}, port: 7946, protocol: TCP }
+    # By this name, a node that discovers the pods knows their transport.
+    - { name: tls, port: 7946, protocol: TCP }
     - { name: udp, port: 7946, protocol: UDP }
     - { name: admin, port: 7947, protocol: TCP }
 {{- if .Values.networkPolicy.enabled }}

@@ -13,6 +13,7 @@ kind: StatefulSet
 spec:
   serviceName: {{ include "rumormill.name" $ | quote }}
   replicas: {{ int .Values.replicas }}
+  minReadySeconds: {{ int .Values.minReadySeconds }}
   # Nodes look for each other, in no order.
   podManagementPolicy: Parallel
   selector:
@@ -57,7 +58,7 @@ spec:
             - --config=/etc/rumormill/node.toml
             - --json
             - --no-messages
-            {{- with include "rumormill.settings" (dict "key" "" "value" .Values.settings) }}
+            {{- with include "rumormill.arguments" . }}
             {{- trim . | nindent 12 }}
             {{- end }}
           env:
@@ -67,7 +68,7 @@ spec:
             - name: RUMORMILL_ADMIN
               value: /tmp/rumormill/admin.sock
           ports:
-            - { name: {{ include "rumormill.transport" . }}, containerPort: 7946, protocol: TCP }
+            - { name: tls, containerPort: 7946, protocol: TCP }
             - { name: udp, containerPort: 7946, protocol: UDP }
             - { name: admin, containerPort: 7947, protocol: TCP }
           livenessProbe:
