@@ -137,8 +137,13 @@ impl Config {
                 }
             }
         }
-        let mut domains = ipconfig::computer::get_search_list().unwrap_or_default();
-        domains.extend(ipconfig::computer::get_domain().ok().flatten());
+        let listed = ipconfig::computer::get_search_list().unwrap_or_default();
+        let mut domains: Vec<String> = listed.iter().map(|domain| domain.trim().into()).collect();
+        domains.retain(|domain| !domain.is_empty());
+        // A search list replaces the domain of the computer.
+        if domains.is_empty() {
+            domains.extend(ipconfig::computer::get_domain().ok().flatten());
+        }
         Ok(Self { domains, ..Self::new(servers) })
     }
 }
