@@ -111,10 +111,14 @@ pub(crate) fn advertise(text: &str) -> Result<Advertised, String> {
 
 /// Returns the addresses to advertise. A host without a scheme stands for each listener that has a port.
 pub(crate) fn advertised(values: &[Advertised], listen: &[Addrs]) -> Vec<Addr> {
+    let mut listeners = flatten(listen);
+    listeners.retain(|listener| HostPort::parse(listener).is_ok());
+    // With these alone, a host without a port means 7946, to which another port may be published.
+    let is_plain = listeners.iter().all(|listener| matches!(listener.scheme(), "tcp" | "udp"));
     let mut all = Vec::new();
     for value in values {
-        let listeners = flatten(listen).into_iter().filter(|_| !value.text.contains("://"));
-        let found: Vec<_> = listeners.filter_map(|listener| value.of(&listener)).collect();
+        let listeners = listeners.iter().filter(|_| !value.text.contains("://"));
+        let found: Vec<_> = listeners.filter_map(|listener| value.of(listener, is_plain)).collect();
         for addr in if found.is_empty() { &value.addrs.0 } else { &found } {
             if !all.contains(addr) {
                 all.push(addr.clone());
@@ -126,11 +130,11 @@ pub(crate) fn advertised(values: &[Advertised], listen: &[Addrs]) -> Vec<Addr> {
 
 impl Advertised {
     /// Returns the address at which `listener` is reached by this host.
-    fn of(&self, listener: &Addr) -> Option<Addr> {
+    fn of(&self, listener: &Addr, has_default_port: bool) -> Option<Addr> {
         let own_port = HostPort::parse(listener).ok()?.port();
         let given = self.addrs.0.first()?.rest();
         let has_port = given == self.text;
-        let keeps_given = has_port || own_port == 0 || matches!(listener.scheme(), "tcp" | "udp");
+        let keeps_given = has_port || has_default_port || own_port == 0;
         let (host, _) = given.rsplit_once(':')?;
         let host_port = if keeps_given { given.into() } else { format!("{host}:{own_port}") };
         listener.for_peers().with_host(&host_port).ok()
@@ -244,6 +248,7 @@ mod tests {
             ("", "10.0.0.1", "tcp://10.0.0.1:7946 udp://10.0.0.1:7946"),
             (":1", "10.0.0.1", "tcp://10.0.0.1:7946 udp://10.0.0.1:7946"),
             ("tls://0.0.0.0:1 quic://[::]:2", "fd00::1", "tls://[fd00::1]:1 quic://[fd00::1]:2"),
+            ("tls://0.0.0.0:1 udp://0.0.0.0:1", "10.0.0.1", "tls://10.0.0.1:1 udp://10.0.0.1:1"),
             ("tls://0.0.0.0:1 tls://[::]:1 unix:///a", "a.example:9", "tls://a.example:9"),
             ("ws://0.0.0.0:1/gossip", "10.0.0.1", "ws://10.0.0.1:1/gossip"),
             ("ws://0.0.0.0:1", "wss://a.example:443", "wss://a.example:443"),
