@@ -208,6 +208,12 @@ impl ClusterState {
         }
         self.driver.peek(|replica| replica.view().get(node)?.state().cloned())
     }
+
+    /// As [`known_state`](Self::known_state), but also for another member that has failed in the last minutes.
+    #[doc(hidden)]
+    pub fn last_state(&self, node: NodeId) -> Option<MemberState> {
+        self.driver.peek(|replica| replica.last_state(node).cloned())
+    }
 }
 
 impl fmt::Debug for ClusterState {

@@ -135,6 +135,11 @@ impl Replica {
         &self.view
     }
 
+    /// Returns the state of a member, even if that has failed lately.
+    pub(crate) fn last_state(&self, node: NodeId) -> Option<&MemberState> {
+        self.view.get(node).map_or_else(|| self.store.state(node), |member| member.state())
+    }
+
     pub(crate) fn local(&self) -> &MemberState {
         &self.local
     }

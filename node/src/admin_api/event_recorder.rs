@@ -78,7 +78,8 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
         else {
             return None;
         };
-        let state = self.node.upgrade()?.state().known_state(*node)?;
+        // The view may have lost the member already: a failure can be known before any suspicion.
+        let state = self.node.upgrade()?.state().last_state(*node)?;
         Some((*node, tags_of(Some(&state)).into()))
     }
 

@@ -213,6 +213,20 @@ async fn a_replaced_member_is_still_dialled() {
     assert_eq!(fleet.node("a").gossip().live_members().len(), 2);
 }
 
+/// The admin API reads them when it learns of the failure, which may be after the view has lost the member.
+#[tokio::test(start_paused = true)]
+async fn the_tags_of_a_member_outlast_its_failure() {
+    let mut fleet = Fleet::of(&["a"]).await;
+    fleet.start("b", |builder| builder.tag("role", "db")).await;
+    fleet.pass(5).await;
+    let id = fleet.node("b").id();
+    fleet.crash("b").await;
+    fleet.pass(30).await;
+    let state = fleet.node("a").state();
+    assert!(state.of(id).is_none());
+    assert_eq!(state.last_state(id).unwrap().tag("role"), Some("db"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_renewal_of_short_tickets_raises_no_alert() {
     let mut fleet = Fleet::of(&[]).await;
