@@ -101,9 +101,10 @@ groups:
           summary: "The ticket of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
           description: "Then all members refuse it. Start the node that has the issuer's key, which renews tickets, or issue a new ticket."
 
+      # Authorities renew short certificates at half or two thirds of their lifetime.
       - alert: RumormillCertificateExpires
-        expr: rumormill_certificate_expiry_timestamp_seconds - time() < 14 * 86400
-        for: 1h
+        expr: rumormill_certificate_expiry_timestamp_seconds - time() < 14 * 86400 unless rumormill_certificate_expiry_timestamp_seconds - time() > rumormill_certificate_lifetime_seconds / 4
+        for: 5m
         labels:
           severity: critical
         annotations:

@@ -4,6 +4,7 @@ use std::{
     fs,
     path::Path,
     sync::atomic::{AtomicU32, Ordering::Relaxed},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -83,6 +84,16 @@ impl Authority {
         let mut params = params(names);
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let key = key_type.generate();
+        Certificate::of(&params.signed_by(&key, &self.issuer).expect("a certificate"), &key)
+    }
+
+    /// Issues a certificate for a name, which is valid from now on for `lifetime`.
+    pub fn issue_lasting(&self, name: &str, lifetime: Duration) -> Certificate {
+        let mut params = params(&[name]);
+        let now = UNIX_EPOCH.elapsed().expect("a clock after 1970");
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now.as_secs());
+        params.not_after = params.not_before + lifetime;
+        let key = KeyType::P256.generate();
         Certificate::of(&params.signed_by(&key, &self.issuer).expect("a certificate"), &key)
     }
 

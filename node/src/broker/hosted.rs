@@ -5,13 +5,13 @@ use std::sync::Arc;
 #[cfg(feature = "nats")]
 use rumormill_broker::nats::AttachError;
 use rumormill_broker::{Broker, Config, ConfigError, ListenError};
-use rumormill_identity::{SecretKey, Timestamp};
+use rumormill_identity::SecretKey;
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::Addr;
 
 use crate::{
     config::{self, BrokerSettings, NeedsRestart, broker::carry_frames},
-    live_certificates::{LiveCertificates, expires, warn_of_expiry},
+    live_certificates::{LiveCertificates, Validity, validity, warn_of_expiry},
 };
 
 /// A running broker, with the certificates with which it listens.
@@ -102,9 +102,9 @@ impl HostedBroker {
         Ok(())
     }
 
-    /// When the certificate ends; `None` if there is none.
-    pub(crate) fn certificate_expires(&self) -> Option<Timestamp> {
-        self.certificates.as_ref().map(expires)
+    /// The dates of the certificate; `None` if there is none.
+    pub(crate) fn certificate(&self) -> Option<Validity> {
+        self.certificates.as_ref().map(validity)
     }
 
     /// Returns a task that warns before the certificate ends, if there is one.

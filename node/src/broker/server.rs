@@ -133,8 +133,7 @@ impl BrokerServer {
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     pub fn prometheus(&self) -> String {
-        let certificate_expires = self.0.hosted.certificate_expires();
-        let admission = AdmissionMetrics { certificate_expires, ..AdmissionMetrics::default() };
+        let admission = AdmissionMetrics::default().with_certificate(self.0.hosted.certificate());
         build_page() + &admission.page() + &broker_page(self.broker())
     }
 

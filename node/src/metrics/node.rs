@@ -32,6 +32,7 @@ pub(crate) struct AdmissionMetrics {
     pub(crate) ticket_expires: Option<Timestamp>,
     pub(crate) ticket_lifetime: Option<u64>,
     pub(crate) certificate_expires: Option<Timestamp>,
+    pub(crate) certificate_lifetime: Option<u64>,
     pub(crate) revoked: Option<usize>,
 }
 
@@ -198,6 +199,8 @@ pub(crate) const ADMISSION: &[Family<AdmissionMetrics>] = families! { |admission
     Gauge "rumormill_ticket_lifetime_seconds" => admission.ticket_lifetime;
     /// When the certificate of the broker ends, or an earlier one of its chain; no sample if it has none.
     Gauge "rumormill_certificate_expiry_timestamp_seconds" => admission.certificate_expires.map(|end| end.0);
+    /// The time from the start of that certificate to its end.
+    Gauge "rumormill_certificate_lifetime_seconds" => admission.certificate_lifetime;
     /// Revocations that the node knows. All members have the same number within seconds.
     Gauge "rumormill_revoked_tickets" => admission.revoked;
 };
@@ -221,6 +224,18 @@ impl Metrics {
 }
 
 impl AdmissionMetrics {
+    #[cfg(feature = "broker")]
+    pub(crate) fn with_certificate(
+        self,
+        dates: Option<crate::live_certificates::Validity>,
+    ) -> Self {
+        Self {
+            certificate_expires: dates.map(|dates| dates.end),
+            certificate_lifetime: dates.map(|dates| dates.lifetime),
+            ..self
+        }
+    }
+
     pub(crate) fn page(&self) -> String {
         page(ADMISSION, self)
     }

@@ -35,9 +35,12 @@ pub(super) fn node_page(node: &Node) -> String {
     let admission = AdmissionMetrics {
         ticket_expires: operator.ticket_expires(),
         ticket_lifetime: node.0.admitter.own_lifetime(),
-        certificate_expires: operator.certificate_expires(),
         revoked: Some(node.0.admitter.revoked_count()),
+        ..AdmissionMetrics::default()
     };
+    #[cfg(feature = "broker")]
+    let admission =
+        admission.with_certificate(node.0.broker.as_ref().and_then(|broker| broker.certificate()));
     operator.metrics().prometheus()
         + &page(HEALTH, &Health::of(node))
         + &page(BROADCAST, &node.0.gossip.broadcast_counters())

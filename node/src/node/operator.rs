@@ -231,7 +231,7 @@ impl Operator<'_> {
     /// When the certificate of the hosted broker ends; `None` if there is none.
     pub fn certificate_expires(self) -> Option<Timestamp> {
         #[cfg(feature = "broker")]
-        return self.inner().broker.as_ref()?.certificate_expires();
+        return self.inner().broker.as_ref()?.certificate().map(|dates| dates.end);
         #[cfg(not(feature = "broker"))]
         None
     }

@@ -1,7 +1,7 @@
 //! Routine and trouble of a broker's process. It runs in real time, so its last page stands for the
 //! minutes in which nothing more happens.
 
-use std::{fs, net::TcpStream, process::Command};
+use std::{fs, net::TcpStream, process::Command, time::Duration};
 
 use rumormill::{
     admin::{AdminAddr, Client},
@@ -20,6 +20,7 @@ struct Broker {
     process: Daemon,
     addr: String,
     admin: Client,
+    authority: Authority,
     folder: TempDir,
 }
 
@@ -27,7 +28,8 @@ impl Broker {
     /// Starts a broker that may open 128 descriptors. `config` begins within `[server]`.
     fn start(config: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        Authority::generate().write(folder.path(), "localhost");
+        let authority = Authority::generate();
+        authority.write(folder.path(), "localhost");
         fs::write(folder.path().join("broker.toml"), format!("{SERVER}{config}")).unwrap();
         let mut command = Command::new("sh");
         let script = "ulimit -n 128; exec \"$0\" broker --config broker.toml --admin admin.sock";
@@ -35,7 +37,7 @@ impl Broker {
         let process = DaemonCommand::of(command).start();
         process.wait_for_line("ready");
         let admin = Client::new(AdminAddr::Socket(folder.path().join("admin.sock")));
-        Self { addr: process.address(), process, admin, folder }
+        Self { addr: process.address(), process, admin, authority, folder }
     }
 
     async fn page(&self) -> String {
@@ -161,6 +163,24 @@ async fn the_last_days_of_a_certificate_raise_an_alert() {
     let end = broker.value("rumormill_certificate_expiry_timestamp_seconds").await as u64;
     let recording = Recording::starting_at(end - 13 * 86_400);
     broker.assert_alert(recording, "RumormillCertificateExpires").await;
+}
+
+#[tokio::test]
+async fn a_short_certificate_raises_an_alert_only_if_it_is_not_renewed() {
+    let config = format!("{CERTIFICATE}{TOPICS}");
+    let broker = Broker::start(&config);
+    let certificate = broker.authority.issue_lasting("localhost", Duration::from_secs(86_400));
+    certificate.write(broker.folder.path());
+    assert!(broker.reload(&config).await);
+    let end = broker.value("rumormill_certificate_expiry_timestamp_seconds").await as u64;
+    // Its renewal is due eight hours before the end.
+    let mut recording = Recording::starting_at(end - 8 * 3600);
+    broker.scrape(&mut recording).await;
+    recording.hold(65);
+    recording.assert_alerts(&[]);
+    broker
+        .assert_alert(Recording::starting_at(end - 5 * 3600), "RumormillCertificateExpires")
+        .await;
 }
 
 #[tokio::test]
