@@ -156,8 +156,10 @@ impl Page {
     /// Adds for how long the process has run, and its memory, as far as they are known.
     fn push_process(&mut self, process: &Process) {
         let uptime = process.uptime_seconds.map(|time| format!("up {}", self.style.age(time)));
-        let memory =
-            process.resident_memory_bytes.map(|bytes| format!("{} of memory", size(bytes)));
+        let memory = process.resident_memory_bytes.map(|bytes| match self.style {
+            Style::Pipe => format!("{bytes} bytes of memory ({})", size(bytes)),
+            Style::Terminal(_) => format!("{} of memory", size(bytes)),
+        });
         let parts: Vec<_> = uptime.into_iter().chain(memory).collect();
         self.push_all("process", (!parts.is_empty()).then(|| parts.join(", ")));
     }
@@ -249,7 +251,9 @@ impl Page {
     }
 
     fn transports(&self, status: &Status) -> Vec<Vec<String>> {
-        let head = ["TRANSPORT", "CONNECTIONS", "FAILED DIALS", "IN", "OUT", "RTT P50/P99 MS"];
+        let is_exact = matches!(self.style, Style::Pipe);
+        let [read, written] = if is_exact { ["BYTES IN", "BYTES OUT"] } else { ["IN", "OUT"] };
+        let head = ["TRANSPORT", "CONNECTIONS", "FAILED DIALS", read, written, "RTT P50/P99 MS"];
         let used = status.transports.iter().filter(|(_, numbers)| {
             [numbers.conns, numbers.dialled, numbers.accepted, numbers.failed_dials] != [0; 4]
         });
@@ -257,8 +261,7 @@ impl Page {
             let counts = [numbers.conns, numbers.failed_dials];
             let counts = counts.map(|count| self.style.number(count));
             let bytes = [numbers.bytes_in, numbers.bytes_out];
-            // Scripts split the columns at spaces.
-            let bytes = bytes.map(|bytes| size(bytes).replace(' ', ""));
+            let bytes = bytes.map(|bytes| if is_exact { bytes.to_string() } else { size(bytes) });
             let times = self.round_trip(numbers.round_trip_seconds.as_ref());
             [escape(scheme)].into_iter().chain(counts).chain(bytes).chain([times]).collect()
         });
@@ -304,7 +307,7 @@ impl Page {
     }
 }
 
-/// Formats bytes with two or three digits, as in `9.5 kB` and `45 MB`. `--json` has the exact numbers.
+/// Formats bytes with two or three digits, as in `9.5 kB` and `45 MB`.
 fn size(bytes: u64) -> String {
     if bytes < 1000 {
         return format!("{bytes} B");
@@ -423,10 +426,14 @@ mod tests {
         let joined = "           2026-12-18T07:00:00.123Z tcp://10.0.0.9:1 joined node1qyq";
         assert!(lines.contains(&joined.into()), "{lines:#?}");
 
+        assert!(lines.iter().any(|line| line.contains("10 GB")), "{lines:#?}");
+
         let lines = page(&status, &process, Style::Pipe);
-        assert!(lines.contains(&"process    up 7300.500s, 45 MB of memory".into()));
+        assert!(
+            lines.contains(&"process    up 7300.500s, 45000000 bytes of memory (45 MB)".into())
+        );
         let transport = lines.last().unwrap().split_whitespace().collect::<Vec<_>>();
-        let expected = ["quic", "999999", "1", "10GB", "1B", "1.250/250.000"];
+        let expected = ["quic", "999999", "1", "9999999999", "1", "1.250/250.000"];
         assert_eq!(transport, expected);
         let reason = format!("its ticket{} has expired\\u{{1b}}", " long".repeat(20));
         assert!(lines.iter().any(|line| line.ends_with(&reason)), "{lines:#?}");
