@@ -110,17 +110,18 @@ mod tests {
 
     /// Returns the validity of a chain whose certificates last from one year's beginning to another's.
     fn of_chain(years: &[(i32, i32)]) -> Validity {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate().expect("a key");
         let certificate = |&(from, to): &(i32, i32)| {
-            let mut params = rcgen::CertificateParams::new(["broker.example".to_owned()]).unwrap();
+            let mut params =
+                rcgen::CertificateParams::new(["broker.example".to_owned()]).expect("a name");
             params.not_before = rcgen::date_time_ymd(from, 1, 1);
             params.not_after = rcgen::date_time_ymd(to, 1, 1);
-            params.self_signed(&key).unwrap().der().to_vec()
+            params.self_signed(&key).expect("a certificate").der().to_vec()
         };
         let chain: Vec<_> = years.iter().map(certificate).collect();
         let (node, key) = (SecretKey::generate().node(), key.serialize_der().into());
         let credentials = Credentials { node, authorities: chain.clone(), chain, key };
-        validity(&LiveCertificates::new(credentials).unwrap())
+        validity(&LiveCertificates::new(credentials).expect("valid credentials"))
     }
 
     #[test]

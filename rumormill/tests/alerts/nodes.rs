@@ -196,6 +196,17 @@ async fn replacement_and_scaling_raise_no_alert() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replacement_at_the_same_address_raises_no_alert() {
+    let mut fleet = Fleet::of(&["a", "b"]).await;
+    fleet.pass(10).await;
+    fleet.crash("b").await;
+    fleet.start("b", |builder| builder.identity(key("new"))).await;
+    fleet.pass(1080).await;
+    assert!(has_sample(fleet.node("a"), "rumormill_members_replaced 1"));
+    fleet.assert_quiet().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replaced_member_is_still_dialled() {
     let mut fleet = Fleet::of(&[]).await;
     for host in ["a", "b"] {
