@@ -196,6 +196,17 @@ async fn replacement_and_scaling_raise_no_alert() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replacement_at_the_same_address_raises_no_alert() {
+    let mut fleet = Fleet::of(&["a", "b"]).await;
+    fleet.pass(10).await;
+    fleet.crash("b").await;
+    fleet.start("b", |builder| builder.identity(key("new"))).await;
+    fleet.pass(1080).await;
+    assert!(has_sample(fleet.node("a"), "rumormill_members_replaced 1"));
+    fleet.assert_quiet().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replaced_member_is_still_dialled() {
     let mut fleet = Fleet::of(&[]).await;
     for host in ["a", "b"] {
@@ -211,6 +222,20 @@ async fn a_replaced_member_is_still_dialled() {
     fleet.add("b", fleet.builder("b").identity(key("b"))).await;
     fleet.pass(20).await;
     assert_eq!(fleet.node("a").gossip().live_members().len(), 2);
+}
+
+/// The admin API reads them when it learns of the failure, which may be after the view has lost the member.
+#[tokio::test(start_paused = true)]
+async fn the_tags_of_a_member_outlast_its_failure() {
+    let mut fleet = Fleet::of(&["a"]).await;
+    fleet.start("b", |builder| builder.tag("role", "db")).await;
+    fleet.pass(5).await;
+    let id = fleet.node("b").id();
+    fleet.crash("b").await;
+    fleet.pass(30).await;
+    let state = fleet.node("a").state();
+    assert!(state.of(id).is_none());
+    assert_eq!(state.last_state(id).unwrap().tag("role"), Some("db"));
 }
 
 #[tokio::test(start_paused = true)]
