@@ -10,7 +10,9 @@ mod years;
 
 mod lifetimes;
 mod model;
+mod new_key;
 mod removals;
+mod restores;
 
 use std::{
     sync::atomic::{AtomicI64, Ordering::Relaxed},

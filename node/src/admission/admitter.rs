@@ -30,7 +30,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use self::other_issuers::OtherIssuers;
+use self::{other_issuers::OtherIssuers, renewal::Lifetime};
 use crate::{
     config::{Issuing, Loaded},
     tickets::{
@@ -65,8 +65,8 @@ pub(crate) struct Admitter {
     state_dir: Option<StateDir>,
     /// Held while files are written, and from reading the ledger to writing it.
     disk: Mutex<()>,
-    /// The lifetime of this node's ticket in seconds, once an issuer has shown it.
-    learned_lifetime: Mutex<Option<u64>>,
+    /// The lifetime of this node's ticket, or of a former one, once an issuer has shown it.
+    learned_lifetime: Mutex<Option<Lifetime>>,
 }
 
 /// What the configuration says of admission.
@@ -149,8 +149,7 @@ impl Admitter {
 
     /// The lifetime of that ticket in seconds: as its issuer has shown it, or else the configured one.
     pub(crate) fn own_lifetime(&self) -> Option<u64> {
-        self.own_ticket()?;
-        let learned = *self.learned_lifetime.lock();
+        let learned = self.lifetime_until(self.own_ticket()?.not_after);
         Some(learned.unwrap_or_else(|| self.policy().lifetime))
     }
 

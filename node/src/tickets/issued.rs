@@ -42,7 +42,7 @@ impl Issued {
     /// Returns the entry that renews this ticket to its latest known end.
     pub(crate) fn latest(&self, ticket: &Ticket) -> Option<Entry> {
         let same = self.0.range(key(ticket, None)..=key(ticket, Some(NodeId([u8::MAX; 32]))));
-        let mut same = same.map(|(_, entry)| entry);
+        let mut same = same.map(|(_, entry)| entry).filter(|entry| !entry.is_cancellation());
         let first = Entry { invitation: None, ..same.next()?.clone() };
         Some(same.fold(first, merged))
     }
@@ -109,6 +109,13 @@ mod tests {
             Some(Entry { lifetime: Some(60), ..ticket(3).into() })
         );
         assert_eq!([3, 4].map(|end| issued.add(ticket(end).into())), [false, true]);
+    }
+
+    #[test]
+    fn a_cancellation_stands_for_no_ticket() {
+        let entry = Entry::cancellation(NodeId([1; 32]));
+        let issued = Issued::from_iter([entry.clone()]);
+        assert_eq!((issued.tickets().count(), issued.latest(&entry.ticket)), (0, None));
     }
 
     #[test]

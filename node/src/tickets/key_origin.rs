@@ -1,6 +1,6 @@
 //! Notes where the key of a state directory was made, so that a copy of the directory can be recognized.
 //!
-//! Only an invitation reads the note. A directory that was moved starts as the same node.
+//! Only an invitation depends on the note. A directory that was moved starts as the same node.
 
 use std::{collections::BTreeSet, env, fs, path::Path};
 

@@ -136,6 +136,12 @@ impl RevocationSet {
         self.lists.values().flat_map(|list| &list.serials).copied().collect()
     }
 
+    /// Like [`serials`](Self::serials), with those of issuers that the node does not list any more.
+    pub(crate) fn serials_with_dormant(&self) -> BTreeSet<u64> {
+        let lists = self.lists.values().chain(self.dormant.values());
+        lists.flat_map(|list| &list.serials).copied().collect()
+    }
+
     pub(crate) fn serials_of(&self, issuer: NodeId) -> BTreeSet<u64> {
         let lists = self.lists.values().filter(|list| list.issuer == issuer);
         lists.flat_map(|list| &list.serials).copied().collect()

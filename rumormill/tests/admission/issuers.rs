@@ -1,4 +1,4 @@
-//! What an issuer sees to: names, open invitations, a second issuer, a new key, and a restore.
+//! What an issuer sees to: names, open invitations, and a second issuer.
 
 use std::{fs, path::Path};
 
@@ -6,14 +6,11 @@ use futures_util::future::join_all;
 use rumormill::{
     Node, NodeBuilder, NodeId, SetupError,
     endpoint::Ticket,
-    identity::SecretKey,
     node::{CancelError, InviteError},
     tickets::IssueRefusal,
 };
 
-use super::{
-    HOUR, Machines, WAIT, converged, invitations::refusal, lists, pause, removals::refuses,
-};
+use super::{HOUR, Machines, WAIT, converged, invitations::refusal, pause};
 
 impl Machines {
     /// Uses a new invitation with this name, or with the default name `host`. Returns the name in the ticket.
@@ -44,29 +41,33 @@ impl Machines {
         self.reload(node).await;
     }
 
-    async fn reload(&self, node: &Node) {
+    /// Whether a host would dial another one at its next start.
+    pub(super) fn remembers(&self, host: &str, other: &str) -> bool {
+        let members = fs::read_to_string(self.dir(host).path().join("members"));
+        members.is_ok_and(|it| it.contains(&format!("//{other}:")))
+    }
+
+    /// Starts the issuers `a` and `b`.
+    pub(super) async fn two_issuers(&self) -> [Node; 2] {
+        let a = self.init("a").await;
+        let b = self.invited("b", &a).await;
+        self.give_key(&self.dir("a").path().join("issuer.key"), &b).await;
+        converged(&[&a, &b]).await;
+        [a, b]
+    }
+
+    pub(super) async fn reload(&self, node: &Node) {
         let builder = NodeBuilder::from_state_dir(&self.dir(&node.name()));
         node.operator().reload(&builder.load().unwrap()).await.unwrap();
     }
-
-    async fn list_issuers(&self, node: &Node, issuers: &[NodeId]) {
-        let file = self.dir(&node.name()).config_file();
-        let text = fs::read_to_string(&file).unwrap();
-        let (before, _) = text.split_once("issuers = ").unwrap();
-        let issuers: Vec<_> = issuers.iter().map(NodeId::to_string).collect();
-        fs::write(file, format!("{before}issuers = {issuers:?}\n")).unwrap();
-        self.reload(node).await;
-    }
 }
 
-fn issuer_of(node: &Node) -> NodeId {
-    Ticket::unverified(&node.endpoint().ticket()).unwrap().1
-}
-
-fn copy_dir(from: &Path, to: &Path) {
+pub(super) fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), to.join(file.file_name())).unwrap();
+        let copied = fs::copy(file.path(), to.join(file.file_name()));
+        // A running node may have renamed it meanwhile.
+        assert!(copied.is_ok() || file.path().extension() == Some("tmp".as_ref()), "{copied:?}");
     }
 }
 
@@ -163,74 +164,40 @@ async fn two_issuers_give_each_name_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_get_tickets_of_a_new_key_and_a_thief_of_the_old_one_does_not() {
+async fn a_name_that_two_issuers_have_given_apart_stays_with_one_node() {
     let machines = Machines::new();
-    let a = machines.init("a").await;
-    let b = machines.invited("b", &a).await;
-    let member = machines.invited("member", &a).await;
-    let out = machines.invited("out", &a).await;
-    machines.give_key(&machines.dir("a").path().join("issuer.key"), &b).await;
-    converged(&[&a, &b, &member, &out]).await;
-    a.operator().remove(out.id()).await.unwrap();
+    let [a, b] = machines.two_issuers().await;
+    machines.cut(&["a"], &["b"]);
+    machines.redeem_as("older", Some("db"), &a).await.unwrap();
+    machines.pass_days(1).await;
+    machines.redeem_as("newer", Some("db"), &b).await.unwrap();
+    machines.heal(&["a"], &["b"]);
+    converged(&[&a, &b]).await;
+    pause(35).await;
+    let holders = async |issuer: &Node| {
+        let tickets = issuer.operator().admission_records().await.unwrap().tickets;
+        Vec::from_iter(tickets.iter().filter(|it| &*it.name == "db").map(|it| it.node))
+    };
+    assert_eq!(holders(&a).await.len(), 2);
 
-    let old = machines.issuer_key("a");
-    let new = SecretKey::generate();
-    let file = machines.folder.path().join("new.key");
-    new.save(&file).unwrap();
-    let nodes = [&a, &b, &member];
-    for node in nodes {
-        machines.list_issuers(node, &[old.node(), new.node()]).await;
-    }
-    pause(5).await;
-    machines.give_key(&file, &a).await;
-    pause(5).await;
-    assert!(nodes.iter().all(|node| issuer_of(node) == new.node()));
-    machines.reload(&member).await;
-    pause(5).await;
-    assert_eq!(issuer_of(&member), new.node(), "the issuer with the old key leaves it so");
-    machines.give_key(&file, &b).await;
-
-    let thief = machines.with_ticket("thief", &old, 86_400, &[old.node(), new.node()]).await;
-    converged(&[&a, &b, &member, &thief]).await;
-    pause(40).await;
-    for node in nodes {
-        machines.list_issuers(node, &[new.node()]).await;
-    }
-    converged(&nodes).await;
-    assert_eq!(issuer_of(&thief), old.node());
-    assert_eq!(machines.saved_ticket("member").unwrap().1, new.node());
-    let removals = b.operator().admission_records().await.unwrap().removals;
-    assert_eq!(Vec::from_iter(removals.iter().map(|it| it.node)), [Some(out.id())]);
+    // A ledger of version 0.3 has such pairs, too, once a name has expired and was given again.
+    let [older, newer] = ["older", "newer"].map(|host| machines.saved_ticket(host).unwrap().0.node);
+    fs::remove_file(machines.dir("newer").path().join("node.ticket")).unwrap();
+    assert_eq!(&*machines.redeem_as("newer", None, &a).await.unwrap(), "db");
+    a.operator().remove(older).await.unwrap();
+    assert_eq!([holders(&a).await, holders(&b).await], [[newer], [newer]]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restored_issuer_admits_no_removed_node_and_learns_the_newer_names() {
+async fn a_second_issuer_whose_ticket_has_expired_issues_its_own() {
     let machines = Machines::new();
-    let a = machines.init("a").await;
-    let b = machines.invited("b", &a).await;
-    let out = machines.invited("out", &a).await;
-    converged(&[&a, &b, &out]).await;
-    let dir = machines.dir("a").path().to_owned();
-    let remembers =
-        |host| fs::read_to_string(dir.join("members")).is_ok_and(|it| it.contains(host));
-    WAIT.until(|| remembers("//b:") && remembers("//out:")).await;
-    let backup = machines.dir("backup").path().to_owned();
-    copy_dir(&dir, &backup);
-    let newer = machines.invited("newer", &a).await;
-    a.operator().remove(out.id()).await.unwrap();
-    converged(&[&a, &b, &newer]).await;
-
-    a.crash().await;
-    fs::remove_dir_all(&dir).unwrap();
-    copy_dir(&backup, &dir);
-    let a = machines.restart("a").await;
-    assert!(refuses(&a, &out), "it knows before it listens");
-    converged(&[&a, &b, &newer]).await;
-    assert!(!lists(&a, &out));
-    pause(2).await;
-    newer.crash().await;
+    let [a, b] = machines.two_issuers().await;
     a.crash().await;
     b.crash().await;
-    let a = machines.restart("a").await;
-    assert_eq!(machines.redeem_as("x", Some("newer"), &a).await, Err(IssueRefusal::NameTaken));
+    machines.pass_days(100).await;
+    let dir = machines.dir("b");
+    fs::remove_file(dir.path().join("node.ticket")).unwrap();
+    let again = machines.start("b", NodeBuilder::from_state_dir(&dir).name("b")).await;
+    let member = machines.invited("member", &again).await;
+    WAIT.until(|| member.live_members().iter().any(|it| it.node == b.id())).await;
 }

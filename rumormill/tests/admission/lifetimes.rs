@@ -2,7 +2,7 @@
 
 use rumormill::{Node, NodeBuilder};
 
-use super::{Machines, converged, pause};
+use super::{Machines, WAIT, converged, pause};
 
 fn days_left(machines: &Machines, node: &Node) -> f64 {
     let end = node.operator().ticket_expires().unwrap().0;
@@ -41,4 +41,24 @@ async fn a_ticket_of_four_days_is_renewed_for_four_days() {
         machines.pass_days(days).await;
         assert_eq!(days_left(&machines, &guest), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_metric_has_the_lifetime_of_the_ticket_at_hand() {
+    let machines = Machines::new();
+    let a = machines.init("a").await;
+    let key = machines.issuer_key("a");
+    let has_days = |node: &Node, days: u64| {
+        let metrics = node.prometheus();
+        let mut lines = metrics.lines();
+        let value = lines.find_map(|it| it.strip_prefix("rumormill_ticket_lifetime_seconds "));
+        value.unwrap().parse::<u64>().unwrap().abs_diff(days * 86_400) < 60
+    };
+    let guest = machines.with_ticket("guest", &key, 4 * 86_400, &[key.node()]).await;
+    WAIT.until(|| has_days(&guest, 4)).await;
+    a.crash().await;
+    guest.crash().await;
+    let guest = machines.with_ticket("guest", &key, 90 * 86_400, &[key.node()]).await;
+    pause(6).await;
+    assert!(has_days(&guest, 90));
 }

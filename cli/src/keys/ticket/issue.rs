@@ -61,7 +61,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     let is_text = args.text || args.out.is_none() && io::stdout().is_terminal();
     let text = ticket_to_text(&signed).filter(|_| is_text);
     let signed = text.map_or(signed, |text| (text + "\n").into());
-    if let Err(error) = Ledger::of_key(&args.key).add(&ticket) {
+    let ledger = Ledger::of_key(&args.key);
+    if let Err(error) = ledger.add(&ticket) {
         output::note(format_args!(
             "{}; keep the serial to revoke this ticket",
             with_causes(&error)
@@ -84,7 +85,21 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         "a member that has this issuer's key renews it, for {} d at a time",
         args.days
     ));
+    if let Some(other) = other_holder(&ledger, &ticket) {
+        output::note(format_args!(
+            "{other} has got a ticket with this name, too; remove that node or revoke its ticket, unless \
+             you have done so"
+        ));
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the last other node whose valid ticket has the same name. The ledger does not say if it is revoked.
+fn other_holder(ledger: &Ledger, ticket: &Ticket) -> Option<NodeId> {
+    let now = timestamp::since_epoch().as_secs();
+    let named = ledger.tickets().ok()?.into_iter().filter(|it| it.name == ticket.name);
+    let mut others = named.filter(|it| it.node != ticket.node && it.not_after >= now);
+    others.next_back().filter(|_| !ticket.name.is_empty()).map(|it| it.node)
 }
 
 /// Returns a random serial, since no list is kept of those that the issuer has used.

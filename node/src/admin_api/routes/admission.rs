@@ -85,11 +85,12 @@ async fn find_to_remove(node: &Node, text: &str) -> Result<NodeId, HttpError> {
         (Err(error @ (ResolveError::NotFound { .. } | ResolveError::Short)), []) => {
             Ok(node.admitter().removed_by_name(text).ok_or(error)?)
         }
-        (Err(ResolveError::NotFound { .. }), several) => {
+        // Even if only one of them runs, since a removal cannot be taken back.
+        (_, several @ [_, _, ..]) => {
             let which = several.iter().map(NodeId::to_string).collect();
             Err(ResolveError::Ambiguous { text: excerpt(text), which }.into())
         }
-        (found, _) => Ok(found?),
+        (found, []) => Ok(found?),
     }
 }
 

@@ -14,13 +14,13 @@ use tokio::{
     task::JoinSet,
     time::{Instant, timeout_at},
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{Admitter, DAY};
 use crate::{
     config::Loaded,
     join::saved_members,
-    tickets::{IssuerKey, revocation_set::decode},
+    tickets::{IssuerKey, KeyOrigin, revocation_set::decode},
 };
 
 impl Admitter {
@@ -28,22 +28,41 @@ impl Admitter {
     pub(crate) async fn catch_up(self: &Arc<Self>, registry: &Registry, loaded: &Loaded) {
         let policy = self.policy();
         let (Some(issuer), Some(dir)) = (policy.issuer(), self.state_dir.clone()) else { return };
-        let mut members = self.on_disk(move |_| saved_members(dir.path())).await;
+        let (mut members, origin) =
+            self.on_disk(move |_| (saved_members(dir.path()), dir.key_origin())).await;
         let removed = self.revoked.lock().serials();
         members.retain(|it| it.node.is_none_or(|node| !removed.contains(&Ticket::serial_of(node))));
         let addrs = members.into_iter().map(|it| it.addr).chain(loaded.config.join.clone());
         let addrs = usable(addrs, registry);
-        if addrs.is_empty() {
-            return;
+        let endpoint =
+            (!addrs.is_empty()).then(|| self.throw_away_endpoint(issuer.key, registry, loaded));
+        let mut replies = 0;
+        if let Some(endpoint) = endpoint.flatten() {
+            replies = self.ask_all(endpoint, addrs, loaded.config.endpoint.timeouts.dial).await;
+            info!(replies, "asked members for the removals that this node has missed");
         }
-        let Some(endpoint) = self.throw_away_endpoint(issuer.key, registry, loaded) else { return };
+        if replies == 0 && origin == KeyOrigin::Elsewhere {
+            warn!(
+                "the state directory of this issuer was copied or moved, and no member has replied; if it \
+                 is a backup, it lacks later removals until one does: join a member that runs"
+            );
+        }
+    }
+
+    /// Returns how many of the addresses have replied, and closes the endpoint.
+    async fn ask_all(
+        self: &Arc<Self>,
+        endpoint: Arc<Endpoint>,
+        addrs: Vec<Addr>,
+        dial_timeout: Duration,
+    ) -> usize {
         let protocols = Protocols::start(&endpoint);
         let mut asking = JoinSet::new();
         for addr in addrs {
             asking.spawn(self.clone().ask(endpoint.clone(), protocols.clone(), addr));
         }
         let start = Instant::now();
-        let mut deadline = start + loaded.config.endpoint.timeouts.dial.min(MAX_WAIT);
+        let mut deadline = start + dial_timeout.min(MAX_WAIT);
         let mut replies = 0;
         while let Ok(Some(reply)) = timeout_at(deadline, asking.join_next()).await {
             if matches!(reply, Ok(Some(()))) {
@@ -53,7 +72,7 @@ impl Admitter {
         }
         asking.shutdown().await;
         endpoint.close(CLOSE_TIMEOUT).await;
-        info!(replies, "asked members for the removals that this node has missed");
+        replies
     }
 
     fn throw_away_endpoint(

@@ -1,6 +1,9 @@
 //! What a node does that has the issuer's key: it keeps the ledger, and serves requests for tickets.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use rumormill_endpoint::{MAX_NAME, Ticket};
@@ -136,6 +139,16 @@ impl Admitter {
         issued.tickets().filter(move |ticket| is_revoked.as_ref().is_some_and(|test| !test(ticket)))
     }
 
+    /// Returns the node that has each name. Of several it is the one whose ticket ends last, since version 0.3
+    /// has given the name of an expired ticket again.
+    pub(super) fn holders<'a>(&self, issued: &'a Issued) -> BTreeMap<&'a str, NodeId> {
+        let mut tickets: Vec<_> = self.unrevoked(issued).collect();
+        tickets.sort_by_key(|ticket| ticket.not_after);
+        let mut holders = BTreeMap::new();
+        holders.extend(tickets.into_iter().map(|ticket| (&*ticket.name, ticket.node)));
+        holders
+    }
+
     /// Logs new tickets whose name another node has. Issuers that could not reach each other have given it.
     fn warn_of_conflicts<'a>(&self, known: &Issued, new: impl Iterator<Item = &'a Ticket>) {
         let new: Issued = new.filter(|it| !it.name.is_empty()).cloned().map(Entry::from).collect();
@@ -203,8 +216,8 @@ impl Admitter {
             None if is_removed => return Err(IssueRefusal::Removed),
             None => (),
         }
-        taken
-            .extend(self.unrevoked(&issued).filter(|it| it.node != node).map(|it| it.name.clone()));
+        let of_others = self.holders(&issued).into_iter().filter(|(_, holder)| *holder != node);
+        taken.extend(of_others.map(|(name, _)| name.into()));
         let name = free_name(redeem, &taken)?;
         let own = self.unrevoked(&issued).filter(|it| it.node == node && !it.name.is_empty());
         let own: Vec<_> = own.map(|ticket| &ticket.name).collect();

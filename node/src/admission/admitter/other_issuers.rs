@@ -294,7 +294,7 @@ impl Admitter {
         let issued = self.issued.lock().clone();
         let is_free = ticket.name != self.policy().name
             && !others.reserved.values().any(|(other, _)| is_rival(other))
-            && !self.unrevoked(&issued).any(is_rival);
+            && self.holders(&issued).get(&*ticket.name).is_none_or(|holder| *holder == ticket.node);
         if is_free {
             others.reserved.insert(issuer, (ticket.clone(), now + RESERVATION_TIMEOUT));
         }

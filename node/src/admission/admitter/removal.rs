@@ -141,24 +141,26 @@ impl Admitter {
         let Some(journal) = self.policy().journal.clone() else { return Ok(()) };
         let lines = journal.read()?;
         warn_of_damage(journal.path(), lines.damaged);
-        // A removal by this node counts more than having learned of it.
-        let of_kind = |kind| lines.whole.iter().filter(move |record| record.kind == kind);
-        let removals = of_kind(Kind::Learned).chain(of_kind(Kind::Removed));
-        self.removed.lock().extend(removals.map(|record| (record.id, record.clone())));
+        let records = lines.whole.into_iter();
+        let removals = records.filter(|it| matches!(it.kind, Kind::Learned | Kind::Removed));
+        self.removed.lock().extend(removals.map(|record| (record.id, record)));
         Ok(())
     }
 
-    /// Signs the removals of this node that no list of its issuer's key has: the file of the lists was
-    /// damaged, or the key is new.
+    /// Signs the removals that no list of this issuer's key has. The file of the lists may be damaged, and
+    /// the lists of another key stop counting when that key is replaced.
     pub(super) fn sign_removals_again(&self) {
         let policy = self.policy();
         let Some(key) = &policy.issuing.issuer else { return };
+        let issued = self.issued.lock().clone();
+        let in_ledger = issued.tickets().map(|ticket| Ticket::serial_of(ticket.node));
+        let known = self.revoked.lock().serials_with_dormant();
+        let mut removed: BTreeSet<_> = in_ledger.filter(|serial| known.contains(serial)).collect();
+        removed.extend(self.removed.lock().keys().copied().map(Ticket::serial_of));
+        // A thief of the former key may have removed this node.
+        removed.remove(&Ticket::serial_of(self.endpoint.node()));
         let signed = self.revoked.lock().serials_of(key.id());
-        let missing: Vec<_> = (self.removed.lock().values())
-            .filter(|record| record.kind == Kind::Removed)
-            .map(|record| Ticket::serial_of(record.id))
-            .filter(|serial| !signed.contains(serial))
-            .collect();
+        let missing: Vec<_> = removed.difference(&signed).copied().collect();
         let sign = |serials: &[u64]| key.revoke(FOR_GOOD, &serials.iter().copied().collect());
         let lists: Vec<_> = missing.chunks(MAX_FOLDED).map(sign).collect();
         self.merge(lists.iter().map(|list| &list[..]));

@@ -14,7 +14,7 @@ use rumormill_transport_api::{NodeId, with_causes};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use super::{DAY, task::Context};
+use super::{Admitter, DAY, task::Context};
 use crate::{
     member_lookup::member_ids,
     tickets::{StateDir, TicketRequest, read_file, replace_file},
@@ -24,11 +24,10 @@ use crate::{
 struct Renewal {
     /// No attempt is made in this time. A clock that is set back leaves it.
     pause: std::ops::Range<u64>,
-    /// The attempts in a row to which no issuer has replied.
+    /// The attempts in a row that were followed by a back-off.
     failures: u32,
     /// The node that has replied last.
     issuer: Option<NodeId>,
-    lifetime: Option<Lifetime>,
     /// The other issuers' keys that have signed the tickets of live members, each with some of those members.
     other_keys: BTreeMap<NodeId, Vec<NodeId>>,
     warned_at: u64,
@@ -37,7 +36,7 @@ struct Renewal {
 
 /// The lifetime of the ticket with this end. It is a lower bound until the node has seen a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Lifetime {
+pub(super) struct Lifetime {
     end: u64,
     seconds: u64,
 }
@@ -59,12 +58,12 @@ impl Context {
             pause: 0..0,
             failures: 0,
             issuer: None,
-            lifetime: self.load_lifetime().await,
             other_keys: BTreeMap::new(),
             warned_at: 0,
             rng: StdRng::seed_from_u64(admitter.endpoint.session()),
         };
-        *admitter.learned_lifetime.lock() = renewal.lifetime.map(|it| it.seconds);
+        let saved = self.load_lifetime().await;
+        *admitter.learned_lifetime.lock() = saved;
         loop {
             let policy = admitter.policy();
             match admitter.own_ticket().map(|ticket| ticket.not_after) {
@@ -89,12 +88,14 @@ impl Context {
     }
 
     async fn renew(&self, renewal: &mut Renewal, end: u64) {
-        let lifetime = renewal.lifetime.filter(|it| it.end == end).map(|it| it.seconds);
+        let lifetime = self.admitter.lifetime_until(end);
         let assumed = lifetime.unwrap_or_else(|| self.admitter.policy().lifetime);
         let is_due = end <= self.admitter.now().saturating_add(assumed / 2);
         let reply = self.ask_members(renewal, is_due).await;
         let now = self.admitter.now();
         let left = end.saturating_sub(now);
+        // The issuer that has replied may still have the former key.
+        let may_be_replaced = matches!(reply, Reply::NotDue) && !renewal.other_keys.is_empty();
         let learned = match reply {
             Reply::Renewed(ticket) => {
                 self.save_ticket(ticket.clone()).await;
@@ -107,15 +108,19 @@ impl Context {
             Reply::Alone => return renewal.warn(end, now, lifetime),
             Reply::NoIssuer => {
                 let max = if is_due { (left / 16).min(MAX_RETRY_SECONDS) } else { left / POLLS };
-                renewal.pause = now..now + (MIN_RETRY_SECONDS << (2 * renewal.failures)).min(max);
-                renewal.failures = (renewal.failures + 1).min(MAX_FAILURES);
+                renewal.back_off(now, max);
                 return renewal.warn(end, now, lifetime);
             }
         };
-        *self.admitter.learned_lifetime.lock() = Some(learned.seconds);
-        renewal.failures = 0;
-        renewal.pause = now..now + learned.end.saturating_sub(now) / POLLS;
-        if renewal.lifetime.replace(learned) != Some(learned) {
+        let interval = learned.end.saturating_sub(now) / POLLS;
+        if may_be_replaced {
+            renewal.back_off(now, interval);
+        } else {
+            renewal.failures = 0;
+            renewal.pause = now..now + interval;
+        }
+        let before = self.admitter.learned_lifetime.lock().replace(learned);
+        if before != Some(learned) {
             self.save_lifetime(learned).await;
         }
     }
@@ -221,7 +226,19 @@ impl Context {
     }
 }
 
+impl Admitter {
+    /// Returns the lifetime in seconds of this node's ticket with this end, if an issuer has shown it.
+    pub(super) fn lifetime_until(&self, end: u64) -> Option<u64> {
+        self.learned_lifetime.lock().filter(|it| it.end == end).map(|it| it.seconds)
+    }
+}
+
 impl Renewal {
+    fn back_off(&mut self, now: u64, max_seconds: u64) {
+        self.pause = now..now + (MIN_RETRY_SECONDS << (2 * self.failures)).min(max_seconds);
+        self.failures = (self.failures + 1).min(MAX_FAILURES);
+    }
+
     fn ask_now(&mut self) {
         self.pause = 0..0;
         self.failures = 0;

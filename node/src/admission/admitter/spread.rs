@@ -65,6 +65,7 @@ impl Context {
                 biased;
                 () = admitter.revoked_changed.notified() => {
                     let learned = self.log_removals();
+                    admitter.sign_removals_again();
                     self.gossip.recheck_tickets().await;
                     exchanges.with_random(|members| members.max(1).ilog2() as usize + EXTRA_FANOUT);
                     if let Err(error) = admitter.save_removals(learned).await {

@@ -89,6 +89,7 @@ fn the_key_of_the_issuer_is_replaced_while_the_cluster_runs() {
     }
     fs::rename(first.path("new.key"), first.state("issuer.key")).unwrap();
     first.run("reload");
+    first.run("cancel --all");
     first.wait_until("admission", |table| table.matches(&new[..13]).count() == 2);
     for machine in [&first, &second] {
         machine.edit_config(&format!(", \"{old}\""), "");
@@ -100,10 +101,63 @@ fn the_key_of_the_issuer_is_replaced_while_the_cluster_runs() {
 }
 
 #[test]
+fn an_offline_issuer_is_replaced_while_the_cluster_runs() {
+    let machine = Machine::new();
+    let [old, new] = ["old", "new"].map(|key| machine.run(&format!("keygen {key}.key")));
+    let list = |issuers: &[&str]| {
+        fs::write(machine.path("c.toml"), format!("admission.issuers = {issuers:?}")).unwrap();
+    };
+    let issue = |key: &str, name: &str| {
+        let node = machine.run(&format!("id {name}.key"));
+        let ticket = format!("--node {node} --name {name} --out {name}.ticket");
+        machine.run(&format!("ticket issue --cluster c --key {key}.key {ticket}"));
+    };
+    let start = |name: &str, join: &str| {
+        machine.run(&format!("keygen {name}.key"));
+        issue("old", name);
+        let files = format!("--identity {name}.key --ticket {name}.ticket --admin {name}.sock");
+        machine.start(&format!("node --config c.toml --cluster c {files} {LOCAL}{join}"))
+    };
+    let reload = || ["a", "b"].map(|name| machine.run(&format!("reload --admin {name}.sock")));
+    list(&[&old]);
+    let a = start("a", "");
+    let _b = start("b", &format!(" --join {}", a.address()));
+
+    list(&[&old, &new]);
+    reload();
+    for name in ["a", "b"] {
+        issue("new", name);
+    }
+    for name in ["a", "b"] {
+        let command = format!("admission --admin {name}.sock");
+        machine.wait_until(&command, |table| table.matches(&new[..13]).count() == 2);
+    }
+    list(&[&new]);
+    reload();
+    machine.run("send --admin a.sock b hello");
+}
+
+#[test]
+fn a_name_with_two_keys_is_reported_and_removes_neither() {
+    let [first, second] = [(); 2].map(|()| Machine::new());
+    let _first = first.start_first();
+    let _second = second.start_invited(&first.run("invite"), "db");
+    let holder = second.run("id rumormill/node.key");
+    let other = first.run("keygen other.key");
+    let issue = "ticket issue --cluster orders --key rumormill/issuer.key --name db --out ticket";
+    let issued = first.output(&format!("{issue} --node {other}"));
+    assert!(issued.code == Some(0) && issued.stderr.contains(&holder), "{issued:?}");
+    let refused = first.output("remove db");
+    assert!(refused.code != Some(0) && refused.stderr.contains(&other), "{refused:?}");
+    first.run(&format!("remove {other}"));
+    assert!(first.run("remove db").contains(&holder));
+}
+
+#[test]
 fn an_issuer_is_restored_from_its_backup() {
     let [first, second, third] = [(); 3].map(|()| Machine::new());
     let node = first.start_first();
-    let _second = second.start_invited(&first.run("invite"), "second");
+    let member = second.start_invited(&first.run("invite"), "second");
     let _third = third.start_invited(&first.run("invite"), "third");
     let remembered = || fs::read_to_string(first.state("members")).unwrap_or_default();
     first.wait_until("members", |_| remembered().matches("node1").count() == 2);
@@ -116,11 +170,23 @@ fn an_issuer_is_restored_from_its_backup() {
     fs::remove_dir_all(first.state("")).unwrap();
     first.copy_dir("backup", "rumormill");
     fs::write(first.state("revocations"), "damaged").unwrap();
-    let node = first.start("node");
+    let node = first.start(&format!("node --join {}", member.address()));
     node.wait_for_stderr(|line| line.contains("revocations is damaged"));
     first.run("cancel --all");
     assert_eq!(first.listed("removals", "name"), ["third"]);
     node.wait_for_stdout(|line| line.starts_with("joined ") && line.ends_with("\"second\""));
     first.run("leave");
     assert!(!node.finish().stdout.concat().contains("third"));
+}
+
+#[test]
+fn a_restored_issuer_warns_if_no_member_replies() {
+    let first = Machine::new();
+    first.run(&format!("init orders {LOCAL}"));
+    first.copy_dir("rumormill", "backup");
+    for (dir, warns) in [("rumormill", false), ("backup", true)] {
+        let node = first.start(&format!("node --state-dir {dir} --admin node.sock"));
+        first.run("leave --admin node.sock");
+        assert_eq!(node.finish().stderr.contains("lacks later removals"), warns, "{dir}");
+    }
 }
