@@ -39,18 +39,66 @@ pub(crate) fn check_secret(programs: &Programs) -> Outcome {
 /// An issuer of this version invites two nodes of the other one, and removes one of them.
 pub(crate) fn check_invitations(programs: &Programs, version: Version) -> Outcome {
     let folder = tempdir()?;
-    let dir = folder.path().join("issuer");
-    let init = ["init", "mixed", "--preset", "local", "--listen", LISTEN, "--state-dir"];
-    Process::start(programs.path(version), &[&init[..], &[path_text(&dir)?]].concat())?.finish()?;
-    let issuer = start(programs, version, folder.path(), "issuer", &[])?;
+    let issuer = start_issuer(programs, version, folder.path())?;
     let invite = |name| {
-        let is_invitation = |line: &str| line.starts_with("rm1").then(|| line.to_owned());
-        let invitation = issuer.command(&["invite"])?.wait_for_line("invitation", is_invitation)?;
-        start(programs, version.other(), folder.path(), name, &["--join", &invitation])
+        start(programs, version.other(), folder.path(), name, &["--join", &invitation(&issuer)?])
     };
     let invited = invite("invited")?;
     check_removal(&issuer, &invited, &invite("removed")?, "removed")?;
     check_replacement(&issuer, invited)
+}
+
+/// The release keeps to what this version has written into the state directory of an issuer, and this
+/// version reads it again afterwards.
+pub(crate) fn check_rollback(programs: &Programs) -> Outcome {
+    let folder = tempdir()?;
+    let issuer = start_issuer(programs, Current, folder.path())?;
+    let admin = issuer.admin.clone();
+    let run = |arguments: &[&str]| {
+        Process::start(programs.path(Current), &[arguments, &["--admin", &admin]].concat())?
+            .finish()
+    };
+    let [used, cancelled] = [invitation(&issuer)?, invitation(&issuer)?];
+    let removed = start(programs, Current, folder.path(), "removed", &["--join", &used])?;
+    run(&["remove", "removed"])?;
+    run(&["cancel", &cancelled])?;
+    // This ticket has a lifetime of its own in the ledger.
+    let key = folder.path().join("issuer/issuer.key");
+    let guest = folder.path().join("guest");
+    let id = Process::start(programs.path(Current), &["keygen", path_text(&guest)?])?.finish()?;
+    let id = id.into_iter().find(|line| line.starts_with("node1")).ok_or("no id")?;
+    let issue =
+        ["ticket", "issue", "--cluster", "mixed", "--name", "guest", "--text", "--node", &id];
+    Process::start(programs.path(Current), &[&issue[..], &["--key", path_text(&key)?]].concat())?
+        .finish()?;
+
+    // The invitations have its address.
+    let issuer = issuer.with_same_port().replace()?;
+    assert!(removed.ask(&["join", &issuer.addr]).is_err(), "a removed node has joined");
+    for invitation in [&used, &cancelled] {
+        let late = start(programs, Released, folder.path(), "late", &["--join", invitation]);
+        let error = late.err().ok_or("the invitation has worked")?.to_string();
+        assert!(error.contains("was used before"), "{error}");
+    }
+    assert!(issuer.ask(&["remove", "guest"])?.contains(&id));
+
+    let _issuer = issuer.replace()?;
+    let listed = run(&["admission"])?.join("\n");
+    let (_, removals) = listed.split_once("REMOVED").ok_or("no removals")?;
+    assert!(removals.contains(&removed.id) && removals.contains(&id), "{listed}");
+    Ok(())
+}
+
+fn start_issuer(programs: &Programs, version: Version, folder: &Path) -> Outcome<Node> {
+    let dir = folder.join("issuer");
+    let init = ["init", "mixed", "--preset", "local", "--listen", LISTEN, "--state-dir"];
+    Process::start(programs.path(version), &[&init[..], &[path_text(&dir)?]].concat())?.finish()?;
+    start(programs, version, folder, "issuer", &[])
+}
+
+fn invitation(issuer: &Node) -> Outcome<String> {
+    let is_invitation = |line: &str| line.starts_with("rm1").then(|| line.to_owned());
+    issuer.command(&["invite"])?.wait_for_line("invitation", is_invitation)
 }
 
 /// Starts a node whose state directory and admin socket are in `folder`.

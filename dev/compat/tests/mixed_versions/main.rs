@@ -115,6 +115,11 @@ mod since_0_3 {
     fn released_nodes_are_invited_and_removed() -> Outcome {
         admission::check_invitations(&Programs::of("0.3")?, Version::Current)
     }
+
+    #[test]
+    fn an_issuer_is_rolled_back_and_upgraded_again() -> Outcome {
+        admission::check_rollback(&Programs::of("0.3")?)
+    }
 }
 
 /// How a test ends.

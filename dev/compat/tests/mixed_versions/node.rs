@@ -76,6 +76,14 @@ impl Node {
         Ok(Self { version, id, addr, process, programs: programs.clone(), arguments, admin })
     }
 
+    /// Lets the next start listen at the port that this one has got for its argument `--listen`.
+    pub(crate) fn with_same_port(mut self) -> Self {
+        if let Some(at) = self.arguments.iter().position(|it| it == "--listen") {
+            self.arguments[at + 1].clone_from(&self.addr);
+        }
+        self
+    }
+
     /// Stops the node, and starts the other version with the same key and configuration.
     pub(crate) fn replace(self) -> Outcome<Self> {
         self.command(&["leave"])?.finish()?;
