@@ -31,6 +31,8 @@ pub(super) struct TopicHub {
     awaits_watermarks: watch::Sender<bool>,
     /// Whether the program was told that it gets each message or a gap from now on.
     pub(super) is_promised: AtomicBool,
+    /// Whether the leave has ended before members confirmed all messages of this node.
+    pub(super) has_undelivered: AtomicBool,
 }
 
 #[derive(Debug, Default)]

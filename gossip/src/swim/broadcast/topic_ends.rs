@@ -24,7 +24,10 @@ use crate::{
     },
     swim::{
         Swim,
-        members::{leave::Progress, member::MemberStatus},
+        members::{
+            leave::{Leave, Progress},
+            member::MemberStatus,
+        },
         output::Via,
     },
     time::Time,
@@ -124,6 +127,11 @@ impl<S: Signer> Swim<S> {
         }
         self.publish_marker(Marker::End, now);
         members.iter().copied().filter(|node| self.has_tree(*node)).collect()
+    }
+
+    /// Whether this node leaves, and members have not confirmed all of its topic messages.
+    pub(crate) fn has_undelivered_topics(&self) -> bool {
+        self.leave.as_ref().is_some_and(Leave::has_undelivered_topics)
     }
 
     /// Asks a member how far it has come with the messages of this node, which leaves.
