@@ -20,7 +20,7 @@ use crate::{
         members::end_requests_after_leave,
     },
     features::Features,
-    frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload},
+    frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
     peer::{
         Peer,
         requests::{Attempt, OutcomeReceiver, Progress},
@@ -129,6 +129,11 @@ impl NamedSender {
             self.endpoint.counters.dropped(Class::Bulk, Dropped::Displaced, 1);
         }
         sent.is_ok()
+    }
+
+    /// Reports to the peer, if it is connected, that its request `id` gets no reply.
+    pub fn report_dropped(&self, id: u64) {
+        self.endpoint.signal(&self.peer, REPLY_DROPPED, Bytes::copy_from_slice(&id.to_be_bytes()));
     }
 
     /// Whether [`wait_for_room`](Self::wait_for_room) would return at once.

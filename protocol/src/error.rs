@@ -50,8 +50,9 @@ pub enum ErrorKind {
         "the request is of another type than the handler takes; a changed type needs a new name"
     )]
     InvalidRequest,
-    /// The request was lost with its connection or datagram. The handler may have run.
-    #[error("the request was not acked")]
+    /// The request was lost with its connection or datagram, or the other node has taken this one for failed
+    /// and has dropped the handler. The handler may have run.
+    #[error("the request was not acked, or its handler was dropped")]
     Lost,
     /// The deadline passed while the request waited in this node. The handler has not run.
     #[error("the deadline passed before the request could be sent")]

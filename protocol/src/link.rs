@@ -100,6 +100,13 @@ impl ReplyTo {
         }
     }
 
+    /// Reports that no reply will come. A caller that was only taken for failed still waits for one.
+    pub(crate) fn report_dropped(&self) {
+        if let Self::Remote(sender, id) = self {
+            sender.report_dropped(*id);
+        }
+    }
+
     /// Whether a reply of this length can be sent at all.
     pub(crate) fn carries(&self, len: usize) -> bool {
         match self {

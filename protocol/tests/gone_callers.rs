@@ -133,6 +133,17 @@ async fn a_protocol_can_have_its_handlers_dropped_with_their_callers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_caller_that_was_taken_for_failed_learns_that_its_handler_is_dropped() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(poll().cancel_with_caller());
+    let call = a.protocols.call_bytes(b.id, "poll/1", "wait").timeout(600 * SECOND);
+    let call = tokio::spawn(call.into_future());
+    pause(SECOND).await;
+    b.endpoint.set_member(a.id, Presence::Failed, a.endpoint.session(), Bytes::new());
+    assert_eq!(call.await.unwrap().unwrap_err().kind(), Some(ErrorKind::Lost));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_handler_of_a_half_closed_stream_learns_that_its_peer_has_gone() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(Protocol::streams("tail/1", (), async |(), mut stream: Stream| {

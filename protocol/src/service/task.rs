@@ -145,6 +145,9 @@ impl Service {
             Ok(reply) => Ok(Status::of_reply(reply).unwrap_or(Status::InvalidReply)),
             Err(dropped) => Err(*dropped),
         };
+        if status == Err(Dropped::Cancelled) {
+            reply_to.report_dropped();
+        }
         let blocked = reply.ok().and_then(|reply| reply_to.try_send(reply).err());
         let mut state = self.state.lock();
         state.on_handled(key, status, [arrival, start, end]);
