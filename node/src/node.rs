@@ -207,11 +207,12 @@ impl Node {
     /// `leave.deadline`. Further calls return the same report.
     ///
     /// 1. A node that serves protocols becomes [`Draining`](rumormill_state::Readiness::Draining), and serves on
-    ///    until the members know that.
+    ///    until the members know that and have moved its keys, for a third of the deadline at most.
     /// 2. It refuses further calls and streams with [`Busy`](rumormill_protocol::ErrorKind::Busy), and waits for
     ///    its queued calls, its handlers and its open streams. A handler that calls this should therefore spawn it.
-    /// 3. It stops the hosted broker, tells the members, sends queued messages, and closes all conns. A quarter of
-    ///    the deadline, at most 5 s, is kept for this.
+    /// 3. It stops the hosted broker. State, shared values and topics refuse further changes and messages, and
+    ///    deliver those that they have accepted. It tells the members, sends queued messages, and closes all
+    ///    conns. A quarter of the deadline, at most 5 s, is kept for this.
     ///
     /// [`Operator::drain_report`] says what was cut off.
     ///

@@ -138,13 +138,13 @@ impl Dispatcher {
         self.services.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Makes a drain wait for a stream, if it is one of the program.
+    /// Counts a stream for a drain, if it is one of the program.
     pub(crate) fn track_stream(&self, name: &str) -> Option<Arc<TrackedStream>> {
         (!name.starts_with(RESERVED)).then(|| Arc::new(self.tasks.track_stream()))
     }
 
     pub(crate) fn close(&self) {
-        self.tasks.is_closed.send_replace(true);
+        self.tasks.close();
         let served = std::mem::take(&mut *self.served.write());
         drop(served);
         self.streams.fail_all(ErrorKind::Closed);
@@ -218,9 +218,8 @@ impl Dispatcher {
         slots: &Arc<Slots>,
         handler: &StreamHandler,
     ) -> Status {
-        // Counted first, so that a drain either waits for this stream or has it refused.
         let tracked = self.track_stream(name);
-        if tracked.is_some() && self.tasks.is_draining() && from.node != self.node {
+        if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {
             return Status::Busy;
         }
         let Ok(link) = self.link(from.node) else { return Status::Busy };
@@ -232,11 +231,11 @@ impl Dispatcher {
         let name = name.to_owned();
         let slots = slots.clone();
         let handler = handler.clone();
-        let mut is_closed = self.tasks.is_closed.subscribe();
+        let tasks = self.tasks.clone();
         let task = async move {
             tokio::select! {
                 biased;
-                _ = is_closed.wait_for(|is_closed| *is_closed) => (),
+                () = tasks.closed() => (),
                 done = catch_panic(&name, async { handler(stream).await }) => if done.is_none() {
                     slots.count(Status::Panicked);
                 },

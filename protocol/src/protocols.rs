@@ -1,9 +1,13 @@
 //! The handle with which a node serves and calls protocols.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use rumormill_endpoint::Endpoint;
 use rumormill_transport_api::NodeId;
+use tokio::time::{Instant, timeout_at};
 
 use crate::{
     call::{DEFAULT_TIMEOUT, EncodedCall, PendingCall},
@@ -78,31 +82,34 @@ impl Protocols {
 /// The steps of a node's leave. They concern the program's protocols; those of rumormill are served to the end.
 #[doc(hidden)]
 impl Protocols {
-    /// Whether any protocol is served.
-    pub fn is_serving(&self) -> bool {
-        self.0.is_serving()
+    /// Whether any protocol is served, or any call or stream is unfinished.
+    pub fn is_in_use(&self) -> bool {
+        self.0.is_serving() || self.unfinished_calls() > 0 || self.unfinished_streams() > 0
     }
 
-    /// Refuses the calls and streams of other nodes with `Busy` from now on, and waits until none is
-    /// unfinished. Cancel-safe.
-    pub async fn drain(&self) {
+    /// Refuses the calls and streams of other nodes with `Busy` from now on, and waits for those that have
+    /// begun. Queued calls are refused if they would not end by `until`. Returns whether all have ended by
+    /// then. Cancel-safe.
+    pub async fn drain(&self, until: Instant) -> bool {
         let tasks = &self.0.tasks;
-        tasks.begin_drain();
+        tasks.begin_drain(until);
         let drained = async {
             loop {
                 let idle = tasks.idle.notified();
-                if self.unfinished_calls() == 0 && self.unfinished_streams() == 0 {
+                if self.unfinished_calls() == 0 && tasks.awaited_streams() == 0 {
                     return;
                 }
                 idle.await;
             }
         };
-        tasks.until_closed(drained).await;
+        let has_ended = timeout_at(until, tasks.until_closed(drained)).await.is_ok();
+        self.0.services().iter().for_each(|service| service.refuse_queued());
+        has_ended
     }
 
-    /// Refuses the queued calls with `Busy`. Returns their number.
-    pub fn refuse_queued(&self) -> usize {
-        self.0.services().iter().map(|service| service.refuse_queued()).sum()
+    /// The queued calls that the drain has refused.
+    pub fn refused_calls(&self) -> usize {
+        self.0.tasks.refused_calls.load(Relaxed)
     }
 
     /// The calls that this node has accepted, and whose reply it has not queued yet.

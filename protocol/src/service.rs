@@ -78,6 +78,8 @@ struct State {
     batch: Vec<(Key, Job)>,
     /// The moving average of the time that a handler takes.
     handling_time: Duration,
+    /// The time of the last handler that has replied. The average needs dozens of calls to follow a change.
+    last_handling_time: Duration,
     stats: ProtocolStats,
 }
 
@@ -103,6 +105,7 @@ impl Service {
             blocked: BTreeMap::new(),
             batch: Vec::new(),
             handling_time: Duration::ZERO,
+            last_handling_time: Duration::ZERO,
             stats: ProtocolStats::default(),
         });
         let id = ServiceId(NEXT_SERVICE.fetch_add(1, Relaxed));
@@ -171,13 +174,9 @@ impl Service {
         state.queue.len() + state.handlers.len() + state.blocked.values().sum::<usize>()
     }
 
-    /// Refuses the queued calls. Returns their number.
-    pub(crate) fn refuse_queued(&self) -> usize {
-        let mut state = self.state.lock();
-        let jobs: Vec<_> = from_fn(|| state.queue.pop(|_| true)).collect();
-        let count = jobs.len();
-        Self::refuse(state, jobs);
-        count
+    /// Refuses the queued calls, for which a drain has no time left.
+    pub(crate) fn refuse_queued(&self) {
+        self.refuse_queued_in(self.state.lock());
     }
 
     pub(crate) fn count(&self, status: Status) {
@@ -203,6 +202,20 @@ impl Service {
         self.start_queued(state);
         // A member that was taken for failed may still wait.
         jobs.into_iter().for_each(|job| job.reply_to.send_now(Status::Busy.encode()));
+    }
+
+    fn refuse_queued_in(&self, mut state: MutexGuard<'_, State>) {
+        let jobs: Vec<_> = from_fn(|| state.queue.pop(|_| true)).collect();
+        self.tasks.refused_calls.fetch_add(jobs.len(), Relaxed);
+        Self::refuse(state, jobs);
+        self.tasks.on_idle();
+    }
+
+    /// Whether a handler that begins now would probably outlast the drain. Its call could not be repeated then.
+    fn is_too_late(&self, state: &State) -> bool {
+        let time = state.handling_time.max(state.last_handling_time);
+        !self.name.starts_with(RESERVED)
+            && self.tasks.drain_end().is_some_and(|end| Instant::now() + time > end)
     }
 
     fn refuse(mut state: MutexGuard<'_, State>, jobs: Vec<Job>) {
@@ -231,6 +244,9 @@ impl Service {
 
     /// Starts the queued calls that can run after a change of the state.
     fn start_queued(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        if state.queue.len() > 0 && self.is_too_late(&state) {
+            return self.refuse_queued_in(state);
+        }
         let mut jobs = Vec::new();
         let State { handlers, queue, blocked, stats, .. } = &mut *state;
         while handlers.has_room()
@@ -283,7 +299,10 @@ impl State {
         self.stats.latency.record(now - arrival);
         self.handling_time = (self.handling_time * 15 + (now - start)) / 16;
         match status {
-            Ok(status) => self.stats.count(status),
+            Ok(status) => {
+                self.last_handling_time = now - start;
+                self.stats.count(status);
+            }
             Err(Dropped::Cancelled) => self.stats.cancelled += 1,
             Err(Dropped::Expired) => self.stats.expired += 1,
         }

@@ -5,33 +5,47 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
 };
 
-use tokio::{
-    runtime::Handle,
-    sync::{Notify, watch},
-};
+use rumormill_transport_api::sync::Mutex;
+use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
 /// What all tasks of a node's protocols share.
 pub(crate) struct Tasks {
     /// The runtime of the node. That of a caller may end with its call.
     pub(crate) runtime: Handle,
-    pub(crate) is_closed: watch::Sender<bool>,
+    is_closed: AtomicBool,
+    /// Wakes the tasks in order. A `watch` would not, and a simulation would not repeat.
+    on_close: Notify,
     is_draining: AtomicBool,
+    /// When a drain stops waiting.
+    drain_end: Mutex<Option<Instant>>,
+    /// The queued calls that a drain has refused, since it has no time left for them.
+    pub(crate) refused_calls: AtomicUsize,
     /// The streams of the program that are open, or whose handler runs.
     streams: AtomicUsize,
+    /// Those of them for which a drain waits.
+    awaited_streams: AtomicUsize,
     /// Notified during a drain, when there may be nothing left to wait for.
     pub(crate) idle: Notify,
 }
 
 /// Counts a stream until it is dropped.
-pub(crate) struct TrackedStream(Arc<Tasks>);
+pub(crate) struct TrackedStream {
+    tasks: Arc<Tasks>,
+    /// Whether it has begun before a drain. Later streams could keep the drain from ever ending.
+    pub(crate) is_awaited: bool,
+}
 
 impl Tasks {
     pub(crate) fn new(runtime: Handle) -> Self {
         Self {
             runtime,
-            is_closed: watch::Sender::new(false),
+            is_closed: AtomicBool::new(false),
+            on_close: Notify::new(),
             is_draining: AtomicBool::new(false),
+            drain_end: Mutex::default(),
+            refused_calls: AtomicUsize::new(0),
             streams: AtomicUsize::new(0),
+            awaited_streams: AtomicUsize::new(0),
             idle: Notify::new(),
         }
     }
@@ -41,26 +55,44 @@ impl Tasks {
         self.runtime.spawn(task);
     }
 
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, SeqCst);
+        self.on_close.notify_waiters();
+    }
+
     pub(crate) fn is_closed(&self) -> bool {
-        *self.is_closed.borrow()
+        self.is_closed.load(SeqCst)
+    }
+
+    /// Waits until the protocols are closed.
+    pub(crate) async fn closed(&self) {
+        let notified = self.on_close.notified();
+        if !self.is_closed() {
+            notified.await;
+        }
     }
 
     /// Runs a future until the protocols are closed.
     pub(crate) async fn until_closed<T>(&self, future: impl Future<Output = T>) -> Option<T> {
-        let mut is_closed = self.is_closed.subscribe();
         tokio::select! {
             biased;
             output = future => Some(output),
-            _ = is_closed.wait_for(|is_closed| *is_closed) => None,
+            () = self.closed() => None,
         }
     }
 
-    pub(crate) fn begin_drain(&self) {
+    pub(crate) fn begin_drain(&self, until: Instant) {
+        *self.drain_end.lock() = Some(until);
         self.is_draining.store(true, SeqCst);
     }
 
     pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(SeqCst)
+    }
+
+    /// When the drain stops waiting; `None` before a drain, and that takes no lock.
+    pub(crate) fn drain_end(&self) -> Option<Instant> {
+        if self.is_draining() { *self.drain_end.lock() } else { None }
     }
 
     /// Notes that a protocol has no work left.
@@ -72,18 +104,35 @@ impl Tasks {
 
     pub(crate) fn track_stream(self: &Arc<Self>) -> TrackedStream {
         self.streams.fetch_add(1, SeqCst);
-        TrackedStream(self.clone())
+        // Counted first, so that a drain either waits for this stream or is noticed here.
+        self.awaited_streams.fetch_add(1, SeqCst);
+        let is_awaited = !self.is_draining();
+        if !is_awaited {
+            self.release_awaited_stream();
+        }
+        TrackedStream { tasks: self.clone(), is_awaited }
     }
 
     pub(crate) fn streams(&self) -> usize {
         self.streams.load(SeqCst)
     }
+
+    pub(crate) fn awaited_streams(&self) -> usize {
+        self.awaited_streams.load(SeqCst)
+    }
+
+    fn release_awaited_stream(&self) {
+        if self.awaited_streams.fetch_sub(1, SeqCst) == 1 {
+            self.on_idle();
+        }
+    }
 }
 
 impl Drop for TrackedStream {
     fn drop(&mut self) {
-        if self.0.streams.fetch_sub(1, SeqCst) == 1 {
-            self.0.on_idle();
+        self.tasks.streams.fetch_sub(1, SeqCst);
+        if self.is_awaited {
+            self.tasks.release_awaited_stream();
         }
     }
 }

@@ -3,6 +3,7 @@
 use rumormill_protocol::{ErrorKind, Protocol, Protocols, Stream};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
+    task::JoinSet,
     time::Instant,
 };
 
@@ -25,7 +26,7 @@ async fn accepted_calls_finish_and_only_new_ones_of_the_program_are_refused() {
     b.protocols.stop_serving("outer/1");
     let start = Instant::now();
     let drain = async {
-        b.protocols.drain().await;
+        assert!(b.protocols.drain(start + 60 * SECOND).await);
         start.elapsed()
     };
     let (took, refused, own) = tokio::join!(biased; drain, call("inner/1").into_future(), call("rumormill/own/1").into_future());
@@ -52,7 +53,37 @@ async fn streams_of_both_directions_finish_and_new_ones_are_refused() {
     }
     let start = Instant::now();
     let open = a.protocols.open(b.id, "slow/1").into_future();
-    let ((), refused) = tokio::join!(biased; b.protocols.drain(), open);
+    let (has_ended, refused) = tokio::join!(biased; b.protocols.drain(start + 60 * SECOND), open);
+    assert!(has_ended);
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::Busy);
     assert!((1900 * MS..2100 * MS).contains(&start.elapsed()), "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queued_call_that_would_outlast_the_drain_is_refused_and_not_begun() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(echo("echo/1", 2 * SECOND).concurrency(1));
+    let call = || a.protocols.call_bytes(b.id, "echo/1", "").timeout(600 * SECOND).into_future();
+    let calls: JoinSet<_> = (0..4).map(|_| call()).collect();
+    pause(100 * MS).await;
+    assert!(b.protocols.drain(Instant::now() + 5 * SECOND).await);
+    assert_eq!((b.protocols.refused_calls(), b.protocols.unfinished_calls()), (2, 0));
+    let errors = calls.join_all().await.into_iter().map(|reply| reply.err()?.kind());
+    let busy = Some(ErrorKind::Busy);
+    assert_eq!(Vec::from_iter(errors), [None, None, busy, busy]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_the_node_opens_meanwhile_do_not_prolong_the_drain() {
+    let (a, b) = pair(&network(), "stream").await;
+    a.serve(Protocol::streams("idle/1", (), async |(), stream: Stream| stream.closed().await));
+    let earlier = b.protocols.open(a.id, "idle/1").await.unwrap();
+    let replace = async {
+        let later = b.protocols.open(a.id, "idle/1").await.unwrap();
+        drop(earlier);
+        later
+    };
+    let drain = b.protocols.drain(Instant::now() + 60 * SECOND);
+    let (has_ended, _later) = tokio::join!(biased; drain, replace);
+    assert_eq!((has_ended, b.protocols.unfinished_streams()), (true, 1));
 }

@@ -1,6 +1,11 @@
 //! The handle with which a program writes the state of its node, and reads that of all members.
 
-use std::{fmt, future::pending, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::pending,
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_endpoint::Endpoint;
@@ -69,6 +74,9 @@ impl ClusterState {
     pub fn update(&self, change: impl FnOnce(&mut Edit)) -> Result<(), StateError> {
         let mut edit = Edit::default();
         change(&mut edit);
+        if self.driver.is_draining.load(SeqCst) {
+            edit.set_readiness(Readiness::Draining);
+        }
         if self.driver.peek(|replica| edit.apply(replica.local()).as_ref() == Ok(replica.local())) {
             return Ok(());
         }
@@ -108,7 +116,8 @@ impl ClusterState {
         self.update(|edit| _ = edit.set_tag(name, value))
     }
 
-    /// Sets whether this node wants work. Even a full state has room for that.
+    /// Sets whether this node wants work. Even a full state has room for that. A node whose leave has
+    /// made it drain stays draining.
     ///
     /// # Errors
     /// [`StateError::Closed`]; nothing has changed.
@@ -185,6 +194,22 @@ impl ClusterState {
     #[cfg(feature = "typed")]
     pub fn shared<T: Merge>(&self, name: &str) -> Result<Shared<T>, SharedError> {
         Shared::start(self.driver.clone(), name)
+    }
+
+    /// Makes this node drain for good, and waits until the members that it pushes its state to know that.
+    /// The caller sets a deadline. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn announce_drain(&self) {
+        self.driver.is_draining.store(true, SeqCst);
+        if self.set_readiness(Readiness::Draining).is_ok() {
+            self.driver.pushed().await;
+        }
+    }
+
+    /// Refuses further changes of the state and of shared values, as after a leave.
+    #[doc(hidden)]
+    pub fn refuse_changes(&self) {
+        self.driver.refuses_changes.store(true, SeqCst);
     }
 
     /// Waits until the state and the shared values have delivered the changes that they have accepted so

@@ -48,6 +48,10 @@ pub(crate) struct Driver {
     values: Mutex<Vec<Weak<dyn Flush>>>,
     has_joined: watch::Receiver<bool>,
     view_changes: AtomicU64,
+    /// Whether the node has announced the drain of its leave, which no change takes back.
+    pub(crate) is_draining: AtomicBool,
+    /// Whether the leave has begun to deliver the last changes. Later ones might not arrive.
+    pub(crate) refuses_changes: AtomicBool,
     has_ended: AtomicBool,
     /// Notified when the view changes, and when the node joins or leaves.
     changed: Signal,
@@ -122,6 +126,8 @@ impl Driver {
             values: Mutex::default(),
             has_joined,
             view_changes: AtomicU64::new(0),
+            is_draining: AtomicBool::new(false),
+            refuses_changes: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             changed: Signal::default(),
             stepped: Signal::default(),
@@ -168,7 +174,9 @@ impl Driver {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.has_ended() || self.locked.lock().membership.own.has_changed().is_err()
+        self.refuses_changes.load(SeqCst)
+            || self.has_ended()
+            || self.locked.lock().membership.own.has_changed().is_err()
     }
 
     /// Waits until the node has left.
@@ -231,6 +239,14 @@ impl Driver {
     pub(crate) async fn flushed(&self) {
         let values = self.values.lock().clone();
         let flushes: Vec<_> = values.iter().filter_map(Weak::upgrade).map(Flush::flush).collect();
+        self.pushed().await;
+        for flush in flushes {
+            flush.await.unwrap_or_default();
+        }
+    }
+
+    /// Waits until the pushes of the present state have ended, or the node has left.
+    pub(crate) async fn pushed(&self) {
         let before = self.peek(Replica::number);
         let mut number = None;
         let mut has_pushed = |replica: &Replica| {
@@ -240,9 +256,6 @@ impl Driver {
             number.is_some_and(|number| replica.has_pushed(number))
         };
         self.stepped.until(|| (self.peek(&mut has_pushed) || self.has_ended()).then_some(())).await;
-        for flush in flushes {
-            flush.await.unwrap_or_default();
-        }
     }
 
     fn has_ended(&self) -> bool {

@@ -53,7 +53,7 @@ pub use hand_over::{HandOver, LocalPartitions};
 pub use member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE, MemberState, Readiness};
 pub use owners::Owners;
 pub use ownership::{Ownership, OwnershipChange};
-pub use placement::Placement;
+pub use placement::{DEFAULT_SETTLE, Placement};
 pub use replica::Stats;
 pub use selector::Selector;
 #[cfg(feature = "typed")]

@@ -62,7 +62,7 @@ impl Placement {
             is_by_name: false,
             is_one_per_name: false,
             min_members: 1,
-            settle: Duration::from_secs(1),
+            settle: DEFAULT_SETTLE,
         }
     }
 
@@ -217,6 +217,9 @@ const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 const MAX_PARTITIONS: u32 = 1 << 20;
 const MAX_REPLICAS: usize = 32;
 const MAX_WEIGHT: u64 = 100;
+/// How long the owners of keys lag behind the members by default. A node that leaves serves on for that long.
+#[doc(hidden)]
+pub const DEFAULT_SETTLE: Duration = Duration::from_secs(1);
 const MAX_SETTLE: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]

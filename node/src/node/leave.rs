@@ -3,19 +3,20 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_endpoint::Class;
-use rumormill_state::Readiness;
-use tokio::time::{Instant, sleep_until, timeout_at};
-use tracing::{debug, warn};
+use rumormill_state::DEFAULT_SETTLE;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tracing::warn;
 
-use super::{Node, Operator, ShutdownReport};
+use super::{Inner, Node, Operator, ShutdownReport};
 
-/// What a [leave](Node::leave) has cut off, since `leave.deadline` was too short for it.
+/// What a [leave](Node::leave) has cut off.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DrainReport {
-    /// The parts of the node that still had work when the time to drain was over.
+    /// The parts that still had work when their time was over: `calls and streams`, `state and shared values`,
+    /// `topics` and `broker`. [`ShutdownReport`] lists the messages that a broker has not delivered.
     pub unfinished: Vec<&'static str>,
-    /// Queued calls that were refused then. Their callers can safely repeat them.
+    /// Queued calls that were refused, since no time was left for them. Their callers can safely repeat them.
     pub refused_calls: usize,
     /// Calls whose handler or reply was dropped when the node closed.
     pub dropped_calls: usize,
@@ -23,10 +24,13 @@ pub struct DrainReport {
     pub dropped_streams: usize,
 }
 
-/// Waits for the parts of a node in turn, within one deadline.
-struct Drain {
-    until: Instant,
-    report: DrainReport,
+/// The times of a leave.
+#[derive(Clone, Copy)]
+struct Schedule {
+    allowed: Duration,
+    /// When the leave stops waiting for calls and streams.
+    drain_end: Instant,
+    deadline: Instant,
 }
 
 impl DrainReport {
@@ -34,6 +38,25 @@ impl DrainReport {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         *self == Self::default()
+    }
+
+    fn note(&mut self, part: &'static str, has_finished: bool) {
+        if !has_finished {
+            self.unfinished.push(part);
+        }
+    }
+
+    fn log(&self) {
+        let Self { unfinished, refused_calls, dropped_calls, dropped_streams } = self;
+        if !self.is_complete() {
+            warn!(
+                ?unfinished,
+                refused_calls,
+                dropped_calls,
+                dropped_streams,
+                "the node has left with work unfinished; end that work first, or raise leave.deadline"
+            );
+        }
     }
 }
 
@@ -56,90 +79,114 @@ impl Operator<'_> {
 }
 
 impl Node {
+    /// Waits for each part that has accepted work. A part comes before those to which it may give work.
     pub(super) async fn drain_and_leave(&self) -> (ShutdownReport, DrainReport) {
         let inner = &*self.0;
         inner.is_leaving.store(true, Relaxed);
         inner.join_task.abort();
-        let allowed = inner.settings().config.leave.deadline;
-        let deadline = Instant::now() + allowed;
-        let remaining = || deadline.saturating_duration_since(Instant::now());
-        self.announce_drain(allowed / 5).await;
-        let mut drained = self.drain(deadline - (allowed / 4).min(MAX_RESERVE)).await;
+        let schedule = Schedule::new(inner.settings().config.leave.deadline);
+        let mut drained = DrainReport::default();
+        drained.note("calls and streams", self.drain_protocols(schedule).await);
         self.stop_watching_addresses();
+        let leaving = Box::pin(self.leave_cluster(schedule, &mut drained));
+        #[cfg(not(feature = "broker"))]
+        let report = leaving.await;
         #[cfg(feature = "broker")]
-        let broker = match self.broker() {
-            Some(broker) => Some(broker.stop(remaining() / 2).await),
-            None => None,
-        };
-        let leave = inner.gossip.leave(remaining()).await;
-        // Handlers have gone on meanwhile. From here on, their replies are not sent.
-        drained.dropped_calls = inner.protocols.unfinished_calls();
-        drained.dropped_streams = inner.protocols.unfinished_streams();
-        // Only messages of applications are worth the whole deadline; queued gossip is not.
-        let is_idle = inner.endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
-        let timeout = if is_idle { remaining().min(IDLE_CLOSE_TIMEOUT) } else { remaining() };
-        let report = inner.endpoint.close(timeout).await;
-        inner.protocols.close();
-        if !drained.is_complete() {
-            let DrainReport { unfinished, refused_calls, dropped_calls, dropped_streams } =
-                &drained;
-            warn!(
-                ?unfinished,
-                refused_calls,
-                dropped_calls,
-                dropped_streams,
-                "the node has left with work unfinished; raise leave.deadline, or end that work first"
-            );
-        }
+        let report = self.stop_broker_before(schedule, leaving).await;
+        #[cfg(feature = "broker")]
+        drained.note("broker", report.broker.iter().all(|broker| *broker == Default::default()));
+        drained.log();
         #[cfg(feature = "admin")]
         inner.admin.stop(inner.has_left.clone());
         #[cfg(not(feature = "admin"))]
         inner.has_left.send_replace(true);
-        let report = ShutdownReport {
-            leave,
-            report,
-            #[cfg(feature = "broker")]
-            broker,
-        };
         (report, drained)
     }
 
-    /// Tells the members that this node takes no new work, and serves on until they know it and the calls that
-    /// they had sent before have arrived, but for at most `limit`.
-    async fn announce_drain(&self, limit: Duration) {
+    /// Finishes the calls and streams of the program. Returns whether all have ended in time.
+    async fn drain_protocols(&self, schedule: Schedule) -> bool {
+        let Inner { gossip, protocols, .. } = &*self.0;
+        let draining = async {
+            if protocols.is_in_use() && !gossip.is_over() {
+                timeout(schedule.allowed / 3, self.announce_drain()).await.unwrap_or_default();
+            }
+            protocols.drain(schedule.drain_end).await
+        };
+        tokio::select! {
+            biased;
+            // Each reply would need a handshake, which ends the calls to the process that has the key now.
+            _ = gossip.key_conflict() => protocols.drain(Instant::now()).await,
+            has_ended = draining => has_ended,
+        }
+    }
+
+    /// Tells the members that this node takes no new work, and serves on until they have moved its keys and the
+    /// calls that they had sent before have arrived.
+    async fn announce_drain(&self) {
         let inner = &*self.0;
-        if !inner.protocols.is_serving() || inner.gossip.is_over() {
-            return;
-        }
-        if let Err(error) = inner.state.set_readiness(Readiness::Draining) {
-            debug!(%error, "the members are not told that this node drains");
-        }
+        inner.state.announce_drain().await;
         if !inner.gossip.live_members().is_empty() {
-            // A member replies within one probe timeout, and the state passes a few of them.
+            // The probe timeout is for the further hops of the state, and for the last calls.
             let probe_timeout = inner.settings().config.gossip.probe_timeout;
-            sleep_until(Instant::now() + (probe_timeout * 2).min(limit)).await;
+            sleep_until(Instant::now() + DEFAULT_SETTLE + probe_timeout).await;
         }
     }
 
-    /// Waits for each part that has accepted work. A part comes before those to which it may give work.
-    async fn drain(&self, until: Instant) -> DrainReport {
-        let mut drain = Drain { until, report: DrainReport::default() };
-        drain.wait_for("calls and streams", self.0.protocols.drain()).await;
-        drain.wait_for("state and shared values", self.0.state.flushed()).await;
-        DrainReport { refused_calls: self.0.protocols.refuse_queued(), ..drain.report }
+    /// Stops the hosted broker, and then runs `leaving`. If the time to drain ends first, the two share the rest.
+    #[cfg(feature = "broker")]
+    async fn stop_broker_before(
+        &self,
+        schedule: Schedule,
+        leaving: impl Future<Output = ShutdownReport>,
+    ) -> ShutdownReport {
+        let Some(broker) = self.broker() else { return leaving.await };
+        let mut stopping = Box::pin(broker.stop(schedule.remaining().min(schedule.allowed / 2)));
+        let (stopped, report) = match timeout_at(schedule.drain_end, &mut stopping).await {
+            Ok(stopped) => (stopped, leaving.await),
+            Err(_) => tokio::join!(biased; stopping, leaving),
+        };
+        ShutdownReport { broker: Some(stopped), ..report }
     }
-}
 
-impl Drain {
-    /// Waits until a part is done, or notes it as unfinished. It is polled even if no time is left.
-    async fn wait_for(&mut self, part: &'static str, done: impl Future<Output = ()>) {
-        if timeout_at(self.until, done).await.is_err() {
-            self.report.unfinished.push(part);
+    /// Delivers the last changes and messages, tells the members, and closes all conns.
+    async fn leave_cluster(&self, schedule: Schedule, drained: &mut DrainReport) -> ShutdownReport {
+        let Inner { endpoint, gossip, protocols, state, .. } = &*self.0;
+        state.refuse_changes();
+        // A stuck handler has used up the time to drain, and must not cost these changes.
+        let until = schedule.drain_end.max(Instant::now() + schedule.remaining() / 2);
+        drained.note("state and shared values", timeout_at(until, state.flushed()).await.is_ok());
+        let leave = gossip.leave(schedule.remaining()).await;
+        drained.note("topics", !gossip.has_undelivered_topics());
+        // Handlers have gone on meanwhile. From here on, their replies are not sent.
+        drained.refused_calls = protocols.refused_calls();
+        drained.dropped_calls = protocols.unfinished_calls();
+        drained.dropped_streams = protocols.unfinished_streams();
+        // Only messages of applications are worth the whole deadline; queued gossip is not.
+        let is_idle = endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
+        let limit = if is_idle { IDLE_CLOSE_TIMEOUT } else { Duration::MAX };
+        let report = endpoint.close(schedule.remaining().min(limit)).await;
+        protocols.close();
+        ShutdownReport {
+            leave,
+            report,
+            #[cfg(feature = "broker")]
+            broker: None,
         }
     }
 }
 
-/// The longest part of the deadline that the drain leaves for the broker, the leaving record and the close.
+impl Schedule {
+    fn new(allowed: Duration) -> Self {
+        let deadline = Instant::now() + allowed;
+        Self { allowed, drain_end: deadline - (allowed / 4).min(MAX_RESERVE), deadline }
+    }
+
+    fn remaining(self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+/// The longest part of the deadline that is kept for what comes after the calls and streams.
 const MAX_RESERVE: Duration = Duration::from_secs(5);
 /// How long conns may take to close once no message of applications is in flight. Acks arrive sooner.
 const IDLE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
