@@ -72,6 +72,60 @@ async fn short_changes_cost_little_even_if_some_are_lost() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn long_changes_of_several_writers_arrive_once_and_at_the_speed_of_the_links() {
+    let mut cluster = Cluster::new(1);
+    let (nodes, values) = start_with(&mut cluster, 8, |node| node.preset(Preset::Lan)).await;
+    cluster.network().set_default_link(slow_link(125_000));
+    let before = sent(&nodes);
+    let start = Instant::now();
+    for key in 0..40 {
+        values[key as usize % 4].merge(text(key, 40_000)).unwrap();
+        pause(SECOND / 20).await;
+    }
+    have(&values, 40).await;
+    assert!(start.elapsed() < 12 * SECOND, "one link needs 13 s for all: {:?}", start.elapsed());
+    pause(15 * SECOND).await;
+    let copies = (sent(&nodes) - before) / (40 * 40_000);
+    assert_eq!(copies, 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_changes_are_repaired_while_long_ones_keep_arriving() {
+    let mut cluster = Cluster::new(15);
+    let (_, values) = start_with(&mut cluster, 2, |node| node.preset(Preset::Lan)).await;
+    cluster.network().set_default_link(Link { latency: SECOND / 10, ..Link::default() });
+    for key in 0..250 {
+        match key {
+            10 => cluster.partition(&["n0"]),
+            35 => cluster.heal(),
+            _ => (),
+        }
+        values[0].merge(text(key, 17_000)).unwrap();
+        pause(SECOND / 5).await;
+    }
+    assert_eq!(values[1].read(|texts| texts.0.range(..200).count()), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joiner_on_a_slow_link_does_not_delay_the_changes_for_others() {
+    let mut cluster = Cluster::new(16);
+    let (_, values) = start_with(&mut cluster, 2, |node| node.preset(Preset::Lan)).await;
+    values[0].merge(text(0, 4_000_000)).unwrap();
+    have(&values, 1).await;
+    for name in ["n0", "n1"] {
+        cluster.network().set_link(name, "joiner", slow_link(125_000));
+    }
+    let joiner =
+        hold(&cluster.start_with("joiner", |node| node.preset(Preset::Lan)).await.unwrap());
+    for key in 1..80 {
+        values[0].merge(text(key, 17_000)).unwrap();
+        pause(SECOND / 3).await;
+        assert!(values[1].read(|texts| texts.0.contains_key(&key)), "{key}");
+    }
+    have(&[joiner], 80).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn holders_converge_after_a_partition_that_outlasts_their_journals() {
     for minutes in [15, 70] {
         let mut cluster = Cluster::new(3);
@@ -114,7 +168,7 @@ async fn writers_are_refused_at_the_limit_and_a_joiner_gets_all_that_they_wrote(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_joiner_with_another_type_gets_an_error() {
+async fn a_joiner_with_another_type_costs_little_and_fails_until_the_former_type_is_gone() {
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Flag(bool);
 
@@ -130,6 +184,18 @@ async fn a_joiner_with_another_type_gets_an_error() {
     let joiner = cluster.start("joiner").await.unwrap().state().shared::<Flag>(NAME).unwrap();
     WAIT.soon(joiner.synced()).await;
     assert_eq!(joiner.try_synced().await, Err(SharedError::Incompatible { node: nodes[0].id() }));
+
+    let before = sent(&nodes);
+    for key in 1..=30 {
+        values[0].merge(text(key, 20_000)).unwrap();
+        pause(2 * SECOND).await;
+    }
+    let copies = (sent(&nodes) - before) / (30 * 20_000);
+    assert!(copies <= 4, "{copies}");
+
+    cluster.leave("n0").await;
+    pause(5 * SECOND).await;
+    assert_eq!(joiner.try_synced().await, Ok(()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -185,6 +251,41 @@ async fn accepted_changes_are_delivered_after_a_drop_and_before_a_leave() {
     hold(&brief).merge(text(1, 100_000)).unwrap();
     hold(&brief).merge(text(2, 1)).unwrap();
     have(&values, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_that_is_cut_off_delivers_after_the_partition_or_reports_the_loss() {
+    for (partition, is_delivered) in [(10 * SECOND, true), (100 * SECOND, false)] {
+        let mut cluster = Cluster::new(17);
+        let patient = |node: NodeBuilder| node.set("leave.deadline", "60s");
+        let (nodes, values) = start_with(&mut cluster, 2, patient).await;
+        cluster.partition(&["n0"]);
+        values[0].merge(text(0, 1)).unwrap();
+        let healing = async {
+            pause(partition).await;
+            cluster.heal();
+        };
+        tokio::join!(biased; nodes[0].leave(), healing);
+        assert_eq!(values[1].read(|texts| texts.0.contains_key(&0)), is_delivered);
+        assert_eq!(nodes[0].operator().drain_report().unwrap().is_complete(), is_delivered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn holders_that_leave_together_hand_the_value_to_one_that_stays() {
+    let mut cluster = Cluster::new(18);
+    let (nodes, values) = start(&mut cluster, 2).await;
+    values[0].merge(text(0, 100_000)).unwrap();
+    have(&values, 1).await;
+    for name in ["n0", "n1"] {
+        cluster.network().set_link(name, "joiner", slow_link(125_000));
+    }
+    let value = hold(&cluster.start("joiner").await.unwrap());
+    for node in &nodes {
+        WAIT.soon(node.state().wait_for(|view| view.ready().len() == 3)).await.unwrap();
+    }
+    tokio::join!(biased; nodes[0].leave(), nodes[1].leave());
+    assert_eq!(value.read(|texts| texts.0.len()), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,18 +4,11 @@
 //! the request is repeated over a stream. So handlers have to be idempotent. A stream has no fixed
 //! deadline: it goes on for as long as it makes progress.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_protocol::{Caller, ErrorKind, Protocol, Protocols, ServeError, Stream};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     time::{Instant, timeout, timeout_at},
@@ -29,8 +22,14 @@ pub(crate) struct Exchange {
     pub(crate) streams: Arc<str>,
     /// The longest request or reply. A longer one fails the exchange.
     max_len: usize,
-    /// The streams whose request is being read.
-    arriving: Arc<AtomicUsize>,
+    /// When each stream began whose request is being read, the oldest first.
+    arriving: Arc<Mutex<Vec<Instant>>>,
+}
+
+/// Lists a stream as arriving until it is dropped.
+struct Arrival<'a> {
+    arriving: &'a Mutex<Vec<Instant>>,
+    since: Instant,
 }
 
 impl Exchange {
@@ -63,10 +62,11 @@ impl Exchange {
         protocols.serve(streams.concurrency(MAX_STREAMS).reserved())
     }
 
-    /// Whether a request is arriving on a stream.
+    /// Returns how many requests are arriving on streams, and the age of the oldest.
     #[cfg(feature = "typed")]
-    pub(crate) fn is_receiving(&self) -> bool {
-        self.arriving.load(Relaxed) > 0
+    pub(crate) fn arriving(&self) -> (usize, Duration) {
+        let arriving = self.arriving.lock();
+        (arriving.len(), arriving.first().map(Instant::elapsed).unwrap_or_default())
     }
 
     /// Sends a request, and returns its reply. `limit` is how long a short call may take.
@@ -117,12 +117,29 @@ impl Exchange {
         stream: &mut Stream,
         handler: impl Fn(NodeId, Bytes) -> Option<Bytes>,
     ) -> io::Result<()> {
-        // This future is dropped early only when the node ends.
-        self.arriving.fetch_add(1, Relaxed);
-        let request = read(&mut *stream, self.max_len).await;
-        self.arriving.fetch_sub(1, Relaxed);
-        let reply = handler(stream.peer(), request?).ok_or(io::ErrorKind::InvalidData)?;
+        let arrival = Arrival::new(&self.arriving);
+        let request = read(&mut *stream, self.max_len).await?;
+        // Until a change is merged, repair must not take it for lost.
+        let reply = handler(stream.peer(), request).ok_or(io::ErrorKind::InvalidData)?;
+        drop(arrival);
         write(stream, &reply).await
+    }
+}
+
+impl<'a> Arrival<'a> {
+    fn new(arriving: &'a Mutex<Vec<Instant>>) -> Self {
+        let since = Instant::now();
+        arriving.lock().push(since);
+        Self { arriving, since }
+    }
+}
+
+impl Drop for Arrival<'_> {
+    fn drop(&mut self) {
+        let mut arriving = self.arriving.lock();
+        if let Some(index) = arriving.iter().position(|since| *since == self.since) {
+            arriving.remove(index);
+        }
     }
 }
 

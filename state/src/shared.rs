@@ -3,8 +3,10 @@
 mod holder;
 
 mod backlog;
+mod first_sync;
 mod holders;
 mod journal;
+mod offers;
 mod value;
 mod wire;
 
@@ -95,7 +97,7 @@ pub enum SharedError {
     /// Live holders have not sent the value for a minute. This node goes on with what it has.
     #[error("{node} holds the shared value but does not send it; check the connection to it")]
     NoReply {
-        /// The holder that was asked last.
+        /// One of those holders.
         node: NodeId,
     },
     /// The state of this node has no room for the key that says that it holds the value.
@@ -166,7 +168,7 @@ impl<T: Merge> Shared<T> {
     ///
     /// # Errors
     /// [`SharedError::Closed`], [`SharedError::Incompatible`] and [`SharedError::NoReply`]. After the last
-    /// two the node keeps trying, so a later call may succeed.
+    /// two the node keeps trying, so a later call succeeds once it has the value, or those holders are gone.
     pub async fn try_synced(&self) -> Result<(), SharedError> {
         self.0.holder.synced().await
     }

@@ -2,12 +2,16 @@
 //!
 //! `push.rs` spreads changes over the tree of the holders, and `repair.rs` brings what that has missed.
 
+mod hand_over;
 mod push;
 mod repair;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -26,8 +30,10 @@ use self::push::{Forward, MAX_FORWARDS};
 use super::{
     MAX_SHARED, Merge, SharedError,
     backlog::{Backlog, Pending},
+    first_sync::Failure,
     holders::{HAS_JOURNAL, Holders},
-    journal::{Change, ChangeId, Journal, Summary},
+    journal::{Change, Journal, Summary},
+    offers::Offers,
     value::{Fault, MAX_MERGED, Value},
     wire::{DIFFERS, Message, SYNCED, Status},
 };
@@ -50,27 +56,21 @@ pub(super) struct Holder<T> {
     unsent: Mutex<Option<Pending>>,
     backlog: Arc<Backlog>,
     forwards: mpsc::Sender<Forward>,
-    /// The offered changes that this node has asked for, and when.
-    expected: Mutex<BTreeMap<ChangeId, Duration>>,
+    offers: Mutex<Offers>,
     /// Each open pull or fetch has a clone of this.
     pulls: Arc<()>,
+    /// Each open long request has a clone of this.
+    sends: Arc<()>,
+    /// The changes that the latest pull or fetch was made for.
+    pulled: Mutex<Summary>,
     /// The result of the first sync, once that has ended.
     sync: Mutex<Option<Result<(), SharedError>>>,
     sync_ended: Signal,
     has_unsent: Notify,
     has_changed: Notify,
     is_released: Notify,
+    is_leaving: AtomicBool,
     logged: Mutex<BTreeSet<Fault>>,
-}
-
-/// Why a request to another holder has not done its job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Failure {
-    /// It serves as many transfers as it may.
-    Busy,
-    NoReply,
-    /// One of the two holders cannot use the value of the other, or cannot send its own.
-    Refused,
 }
 
 impl<T: Merge> Holder<T> {
@@ -89,13 +89,16 @@ impl<T: Merge> Holder<T> {
             unsent: Mutex::default(),
             backlog: Arc::default(),
             forwards,
-            expected: Mutex::default(),
+            offers: Mutex::default(),
             pulls: Arc::default(),
+            sends: Arc::default(),
+            pulled: Mutex::default(),
             sync: Mutex::default(),
             sync_ended: Signal::default(),
             has_unsent: Notify::new(),
             has_changed: Notify::new(),
             is_released: Notify::new(),
+            is_leaving: AtomicBool::new(false),
             logged: Mutex::default(),
         });
         let weak = Arc::downgrade(&holder);
@@ -133,10 +136,11 @@ impl<T: Merge> Holder<T> {
     }
 
     pub(super) fn merge_local(&self, change: T) -> Result<(), SharedError> {
+        // Locked first, so that the hand-over of a leave sees each change that passes the check.
+        let mut value = self.value.lock();
         if self.driver.is_closed() {
             return Err(SharedError::Closed);
         }
-        let mut value = self.value.lock();
         value.merge_local(self.driver.now(), change)?;
         if value.has_unsent() {
             self.unsent.lock().get_or_insert_with(|| self.backlog.add());
@@ -170,12 +174,7 @@ impl<T: Merge> Holder<T> {
 
     fn on_request(&self, request: Bytes) -> Option<Bytes> {
         let reply = match Message::decode(request) {
-            Some(Message::Push { bound, change }) => {
-                // The holders behind this one may be able to merge what it cannot.
-                self.merge_changes(std::slice::from_ref(&change)).unwrap_or_default();
-                self.forward(bound, change);
-                Ok(Message::Done)
-            }
+            Some(Message::Push { bound, change }) => self.on_push(bound, change),
             Some(Message::Compare(hash)) => return self.on_compare(hash).ok(),
             Some(Message::Whole(bytes)) => self.merge_whole(&bytes, None).map(|()| Message::Done),
             Some(Message::Offer { bound, id }) => Ok(self.on_offer(bound, id)),
@@ -220,7 +219,8 @@ impl<T: Merge> Holder<T> {
         let is_syncing = self.sync.lock().is_none();
         Status {
             is_synced: self.is_synced(),
-            is_busy: is_syncing || self.is_receiving(),
+            is_busy: is_syncing || self.is_receiving() || self.offers(|offers| offers.wanted()) > 0,
+            is_leaving: self.is_leaving.load(Relaxed),
             summary: Some(self.summary()).filter(|summary| summary.digest() != digest),
         }
     }
@@ -247,7 +247,7 @@ impl<T: Merge> Holder<T> {
             let merged = self.with_value(|value, now| value.merge_change(now, change));
             result = result.and(merged);
             if let Some(id) = change.id {
-                self.expected.lock().remove(&id);
+                self.offers.lock().remove(id);
             }
             self.has_changed.notify_one();
         }
@@ -283,12 +283,15 @@ impl<T: Merge> Holder<T> {
     async fn request_bytes(&self, to: NodeId, request: &Message) -> Result<Bytes, Failure> {
         let Driver { protocols, timeout, .. } = &*self.driver;
         let is_pull = matches!(request, Message::Compare(_) | Message::Pull(_) | Message::Fetch);
-        let _pull = is_pull.then(|| self.pulls.clone());
         let request = request.encode();
+        let long_timeout = *timeout * OPEN_TIMEOUTS;
         let reply = if is_pull || request.len() > MAX_SHORT {
-            self.exchange.transfer(protocols, to, &request, *timeout * OPEN_TIMEOUTS).await
+            let _open = if is_pull { self.pulls.clone() } else { self.sends.clone() };
+            self.exchange.transfer(protocols, to, &request, long_timeout).await
         } else {
-            self.exchange.request(protocols, to, &request, *timeout).await
+            // On a slow link, the request or its reply queues behind the transfers.
+            let limit = if self.has_transfers() { long_timeout } else { *timeout };
+            self.exchange.request(protocols, to, &request, limit).await
         };
         reply.map_err(|error| {
             debug!(%to, value = self.key(), %error, "a request has failed");
@@ -324,15 +327,30 @@ impl<T: Merge> Holder<T> {
         Arc::strong_count(&self.pulls) > 1
     }
 
-    /// Whether something long is on its way to this node.
+    fn has_transfers(&self) -> bool {
+        let (arriving, _) = self.exchange.arriving();
+        arriving > 0 || self.is_pulling() || Arc::strong_count(&self.sends) > 1
+    }
+
+    /// Whether something long is arriving that was not offered, and so may have any change.
     fn is_receiving(&self) -> bool {
-        self.expire_offers();
-        self.is_pulling() || self.exchange.is_receiving() || !self.expected.lock().is_empty()
+        let (arriving, _) = self.exchange.arriving();
+        self.is_pulling() || arriving > self.offers(|offers| offers.wanted())
+    }
+
+    /// Calls `work` with the offers whose changes can still arrive.
+    fn offers<R>(&self, work: impl FnOnce(&mut Offers) -> R) -> R {
+        let now = self.driver.now();
+        let (_, oldest) = self.exchange.arriving();
+        let mut offers = self.offers.lock();
+        offers.expire(now, now.saturating_sub(oldest), self.driver.timeout * OPEN_TIMEOUTS);
+        work(&mut offers)
     }
 }
 
 impl<T: Merge> Flush for Holder<T> {
     fn flush(self: Arc<Self>) -> JoinHandle<()> {
+        self.is_leaving.store(true, Relaxed);
         self.driver.clone().spawn(async move { self.hand_over().await })
     }
 }
@@ -347,9 +365,11 @@ fn new_source(driver: &Driver) -> u64 {
 
 /// A snapshot with a full summary is shorter.
 const MAX_MESSAGE: usize = MAX_MERGED + (128 << 10);
-/// How many times as long as a short request the open of a stream may take.
+/// How many times as long as a short request the open of a stream may take, or a request beside one.
 const OPEN_TIMEOUTS: u32 = 5;
 /// How long a released value waits for its node to join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause before the first sync or a hand-over asks again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How long a holder holds back because a transfer is open, which may bring the same changes.
 const MAX_DEFERRAL: Duration = Duration::from_secs(300);

@@ -20,7 +20,7 @@ pub(super) struct Holders {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Peer {
     pub(super) node: NodeId,
-    epoch: u64,
+    pub(super) epoch: u64,
     /// Whether it knows the ids of changes, which nodes of 0.3 do not.
     pub(super) has_journal: bool,
 }

@@ -37,7 +37,7 @@ pub(super) struct Change {
 }
 
 /// How far a holder has come with each source, by source.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Summary(pub(super) Vec<Progress>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,16 +184,46 @@ impl Summary {
         self.gaps(other).next().is_some()
     }
 
+    pub(super) fn has(&self, id: ChangeId) -> bool {
+        self.get(id.source).is_some_and(|own| id.number <= own.last.number)
+    }
+
+    /// Returns the sources of `other` of which this one lacks changes, unless the first of those is on its
+    /// way.
+    pub(super) fn lost(
+        &self,
+        other: &Self,
+        mut is_on_its_way: impl FnMut(ChangeId) -> bool,
+    ) -> Self {
+        let gaps = self.gaps(other).filter(|(first, _)| !is_on_its_way(*first));
+        Self(gaps.filter_map(|(first, _)| other.get(first.source)).collect())
+    }
+
+    /// Returns the summary with which to pull only the sources of `lost`, from a holder that has `theirs`.
+    pub(super) fn only(&self, lost: &Self, theirs: &Self) -> Self {
+        let claim = |theirs: &Progress| match lost.get(theirs.last.source) {
+            Some(_) => self.get(theirs.last.source),
+            None => {
+                Some(Progress { last: ChangeId { number: u64::MAX, ..theirs.last }, ..*theirs })
+            }
+        };
+        Self(theirs.0.iter().filter_map(claim).collect())
+    }
+
+    fn get(&self, source: u64) -> Option<Progress> {
+        let index = self.0.binary_search_by_key(&source, |own| own.last.source).ok()?;
+        Some(self.0[index])
+    }
+
     /// Returns the first and the last change of each source that only `other` has. A source that this
     /// holder may have forgotten does not count.
     fn gaps(&self, other: &Self) -> impl Iterator<Item = (ChangeId, ChangeId)> {
         other.0.iter().filter_map(|theirs| {
-            let through =
-                match self.0.binary_search_by_key(&theirs.last.source, |own| own.last.source) {
-                    Ok(index) => self.0[index].last.number,
-                    Err(_) if theirs.is_recent() && self.0.len() < MAX_SOURCES => 0,
-                    Err(_) => return None,
-                };
+            let through = match self.get(theirs.last.source) {
+                Some(own) => own.last.number,
+                None if theirs.is_recent() && self.0.len() < MAX_SOURCES => 0,
+                None => return None,
+            };
             let last = theirs.last;
             (through < last.number).then(|| (ChangeId { number: through + 1, ..last }, last))
         })
@@ -253,6 +283,18 @@ mod tests {
 
         behind.add(START, ChangeId { source: 7, number: 3 }, Bytes::new(), 0);
         assert_eq!(behind.summary(START).digest(), ahead.summary(START).digest());
+    }
+
+    #[test]
+    fn a_pull_leaves_out_the_sources_whose_next_change_is_on_its_way() {
+        let mut ahead = journal(&[1, 2, 3], 1);
+        ahead.add(START, ChangeId { source: 8, number: 1 }, Bytes::new(), 0);
+        let theirs = ahead.summary(START);
+        let ours = journal(&[1], 1).summary(START);
+        for (on_its_way, pulled) in [(1, vec![2, 3]), (2, vec![1]), (3, vec![2, 3, 1])] {
+            let lost = ours.lost(&theirs, |id| id.number == on_its_way);
+            assert_eq!(numbers(&ahead.missing(START, &ours.only(&lost, &theirs))), pulled);
+        }
     }
 
     #[test]

@@ -45,6 +45,8 @@ pub(super) struct Status {
     pub(super) is_synced: bool,
     /// Whether it is receiving something long, which may be all that it lacks.
     pub(super) is_busy: bool,
+    /// Whether it is handing the value over, so that it may not pass on what it gets from now on.
+    pub(super) is_leaving: bool,
     /// Its summary, unless that has the digest of the probe.
     pub(super) summary: Option<Summary>,
 }
@@ -78,8 +80,8 @@ impl Message {
                 encode_summary(summary, &mut bytes);
                 bytes.put_slice(value);
             }
-            Self::Status(Status { is_synced, is_busy, summary }) => {
-                bytes.put_slice(&[u8::from(*is_synced), u8::from(*is_busy)]);
+            Self::Status(Status { is_synced, is_busy, is_leaving, summary }) => {
+                bytes.put_slice(&[*is_synced, *is_busy, *is_leaving].map(u8::from));
                 summary.iter().for_each(|summary| encode_summary(summary, &mut bytes));
             }
             Self::Fetch | Self::Done | Self::Wanted | Self::Busy => (),
@@ -114,6 +116,7 @@ impl Message {
             0x82 => Self::Status(Status {
                 is_synced: decode_flag(from)?,
                 is_busy: decode_flag(from)?,
+                is_leaving: decode_flag(from)?,
                 summary: if from.is_empty() { None } else { Some(decode_summary(from)?) },
             }),
             _ => return None,
@@ -206,7 +209,12 @@ mod tests {
         let change = |id| Change { id, bytes: value.clone() };
         let digest = summary([7]).digest();
         let hash = blake3::hash(&value).into();
-        let status = Status { is_synced: true, is_busy: false, summary: Some(summary([7])) };
+        let status = Status {
+            is_synced: true,
+            is_busy: false,
+            is_leaving: false,
+            summary: Some(summary([7])),
+        };
         let vectors = [
             ("change", Message::Push { bound, change: change(None) }),
             ("compare", Message::Compare(hash)),

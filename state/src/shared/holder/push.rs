@@ -17,7 +17,7 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::{Failure, Holder, MAX_DEFERRAL, OPEN_TIMEOUTS};
+use super::{Failure, Holder, MAX_DEFERRAL};
 use crate::{
     exchange::MAX_SHORT,
     ring::{Forwarded, Hop},
@@ -76,8 +76,19 @@ impl<T: Merge> Holder<T> {
         }
     }
 
+    /// Merges a change, and passes it on. A failure is reported only if the change is for no further
+    /// holder, since the sender would serve those once more.
+    pub(super) fn on_push(&self, bound: NodeId, change: Change) -> Result<Message, Failure> {
+        let merged = self.merge_changes(std::slice::from_ref(&change));
+        if merged.is_err() && self.holders().hops(bound).is_empty() {
+            return Err(Failure::Refused);
+        }
+        self.forward(bound, change);
+        Ok(Message::Done)
+    }
+
     /// Queues a change of another holder to be passed on.
-    pub(super) fn forward(&self, bound: NodeId, change: Change) {
+    fn forward(&self, bound: NodeId, change: Change) {
         let forward = Forward { bound, change, _pending: self.backlog.add() };
         if self.forwards.try_send(forward).is_err() {
             self.driver.with(|replica, _| replica.count_overflow());
@@ -96,21 +107,11 @@ impl<T: Merge> Holder<T> {
         if is_included && self.holders().hops(bound).is_empty() {
             return Message::Done;
         }
-        self.expire_offers();
-        let mut expected = self.expected.lock();
-        if self.is_pulling() || expected.contains_key(&id) || expected.len() >= MAX_EXPECTED {
-            return Message::Busy;
-        }
-        expected.insert(id, self.driver.now());
-        Message::Wanted
-    }
-
-    /// Stops expecting the changes whose transfer has not begun in time, or has failed.
-    pub(super) fn expire_offers(&self) {
-        if !self.exchange.is_receiving() {
-            let timeout = self.driver.timeout * OPEN_TIMEOUTS;
-            let now = self.driver.now();
-            self.expected.lock().retain(|_, since| *since + timeout > now);
+        let is_pulled = self.is_pulling() && self.pulled.lock().has(id);
+        if !is_pulled && self.offers(|offers| offers.accept(self.driver.now(), id)) {
+            Message::Wanted
+        } else {
+            Message::Busy
         }
     }
 
@@ -185,7 +186,5 @@ pub(super) fn is_long(change: &Bytes) -> bool {
 pub(super) const MAX_FORWARDS: usize = 256;
 /// The pushes that are open, beyond which changes of this node are merged and those of others wait.
 const MAX_PUSHES: usize = 64;
-/// The long changes that a holder receives at a time. Further ones are offered again.
-const MAX_EXPECTED: usize = 8;
 /// The changes of which a holder remembers that it has passed them on. An older one is passed on again.
 const MAX_SEEN: usize = 4096;

@@ -1,30 +1,23 @@
-//! Brings a shared value to joiners, repairs what pushes have missed, and hands it over at the end.
+//! Brings a shared value to joiners, and repairs what pushes have missed.
 //!
 //! A round compares summaries with a child, and both get the changes that they lack. The whole value is
 //! sent only if the journal no longer has those, or if the same changes have led to different values.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, future::pending, time::Duration};
 
 use rand::seq::IndexedRandom;
 use rumormill_transport_api::NodeId;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use super::{Failure, Holder, MAX_DEFERRAL, push::is_long};
+use super::{Failure, Holder, MAX_DEFERRAL, OPEN_TIMEOUTS, RETRY_PAUSE, push::is_long};
 use crate::shared::{
     Merge, SharedError,
+    first_sync::FirstSync,
     holders::Peer,
     journal::Summary,
     wire::{DIFFERS, Message, SYNCED, Status},
 };
-
-/// What the first sync has tried with one holder.
-#[derive(Clone, Copy, Default)]
-struct Attempts {
-    failures: u32,
-    refusals: u32,
-    is_merged: bool,
-}
 
 /// How long rounds leave out a holder whose value cannot be used, which grows with each refusal.
 struct BackOff {
@@ -33,16 +26,42 @@ struct BackOff {
 }
 
 impl<T: Merge> Holder<T> {
-    /// Syncs the value. Then it starts rounds: a second after a change of the value or of the holders, and
-    /// from then on more and more rarely. Returns once the node has left.
+    /// Syncs the value, and then repairs it. Returns once the node has left.
     pub(super) async fn repair(&self) {
-        let result = self.first_sync().await;
-        if let Some(error) = result.as_ref().err().filter(|error| **error != SharedError::Closed) {
-            warn!(value = self.key(), %error, "a shared value is not synced; repair goes on");
+        while self.driver.synced().await {
+            let (obstacle, error) = self.first_sync().await.unzip();
+            if let Some(error) = &error {
+                warn!(value = self.key(), %error, "a shared value is not synced; repair goes on");
+            }
+            *self.sync.lock() = Some(error.map_or(Ok(()), Err));
+            self.sync_ended.notify();
+            tokio::select! {
+                biased;
+                () = self.rounds() => return,
+                () = self.unblocked(obstacle) => (),
+            }
         }
-        *self.sync.lock() = Some(result);
-        self.sync_ended.notify();
+    }
 
+    /// Waits until the holder on which the first sync has failed is gone, and the value is still not synced.
+    /// The holders that remain may all have failed on it, so that no round would ever find a synced one.
+    async fn unblocked(&self, obstacle: Option<Peer>) {
+        let Some(obstacle) = obstacle else { return pending().await };
+        let mut views = self.driver.views();
+        while !self.is_synced() {
+            if self.holders().get(obstacle.node) != Some(obstacle) {
+                return;
+            }
+            if views.changed().await.is_none() {
+                break;
+            }
+        }
+        pending().await
+    }
+
+    /// Starts rounds: a second after a change of the value or of the holders, and from then on more and
+    /// more rarely. Returns once the node has left.
+    async fn rounds(&self) {
         let mut views = self.driver.views();
         let mut peers = self.holders().peers;
         let mut back_offs = BTreeMap::new();
@@ -83,75 +102,32 @@ impl<T: Merge> Holder<T> {
         }
     }
 
-    /// Waits for the open pushes. Then it makes sure that another holder has all that this one has, since
-    /// a push may have failed, or may have begun before the holders were known.
-    pub(super) async fn hand_over(&self) {
-        self.backlog.delivered().await;
-        if self.value.lock().is_default() {
-            return;
-        }
-        timeout(self.driver.timeout, self.driver.has_states()).await.unwrap_or_default();
-        let mut unsynced = Vec::new();
-        for peer in self.holders().children(self.driver.node).into_iter().take(MAX_HAND_OVERS) {
-            match self.give(peer).await {
-                Ok(true) => return,
-                Ok(false) => unsynced.push(peer.node),
-                Err(_) => (),
+    /// Merges the values of holders until one of them is synced, or none is left that could be. Returns a
+    /// holder whose value is missing then, and why.
+    async fn first_sync(&self) -> Option<(Peer, SharedError)> {
+        let mut sync = FirstSync::default();
+        while let Some(peer) = self.choose(&sync.candidates(self.holders().peers)) {
+            match self.sync_with(peer).await {
+                Ok(true) => return None,
+                Ok(false) => sync.on_merged(peer),
+                Err(failure) => {
+                    sync.on_failure(self.driver.now(), peer, failure);
+                    sleep_until(Instant::now() + RETRY_PAUSE).await;
+                }
             }
         }
-        for to in unsynced {
-            if self.send_snapshot(to).await.is_ok() {
-                return;
-            }
-        }
+        sync.obstacle()
     }
 
-    /// Merges the values of holders until one of them is synced, or none is left that could be.
-    async fn first_sync(&self) -> Result<(), SharedError> {
-        if !self.driver.synced().await {
-            return Err(SharedError::Closed);
+    /// Merges the value of a holder. Returns whether that one is synced.
+    async fn sync_with(&self, peer: Peer) -> Result<bool, Failure> {
+        if !peer.has_journal {
+            return self.compare(peer.node).await;
         }
-        let mut tried = BTreeMap::<Peer, Attempts>::new();
-        let mut deadline = None;
-        loop {
-            let mut rest = self.holders().peers;
-            tried.retain(|peer, _| rest.binary_search(peer).is_ok());
-            let attempts = |peer: &Peer| tried.get(peer).copied().unwrap_or_default();
-            rest.retain(|peer| !attempts(peer).is_merged && attempts(peer).refusals < MAX_REFUSALS);
-            let fewest = rest.iter().map(|peer| attempts(peer).failures).min();
-            rest.retain(|peer| Some(attempts(peer).failures) == fewest);
-            let refusing = tried.iter().filter(|(_, tried)| tried.refusals > 0 && !tried.is_merged);
-            let refusing: Vec<_> = refusing.map(|(peer, _)| peer.node).collect();
-            let Some(peer) = self.choose(&rest).filter(|_| refusing.len() < MAX_REFUSING) else {
-                return refusing
-                    .first()
-                    .map_or(Ok(()), |&node| Err(SharedError::Incompatible { node }));
-            };
-            let result = if peer.has_journal {
-                self.fetch(peer.node).await
-            } else {
-                self.compare(peer.node).await
-            };
-            let attempts = tried.entry(peer).or_default();
-            match result {
-                Ok(true) => return Ok(()),
-                Ok(false) => {
-                    attempts.is_merged = true;
-                    continue;
-                }
-                // The transfers that it serves end, or they fail.
-                Err(Failure::Busy) => (),
-                Err(Failure::Refused) => attempts.refusals += 1,
-                Err(Failure::NoReply) => {
-                    let now = Instant::now();
-                    if *deadline.get_or_insert(now + SYNC_TIMEOUT) <= now {
-                        return Err(SharedError::NoReply { node: peer.node });
-                    }
-                }
-            }
-            attempts.failures += 1;
-            sleep_until(Instant::now() + SYNC_RETRY).await;
-        }
+        // The probe only saves copies. On a slow link it can fail where a transfer does not.
+        let status = self.probe(peer.node, &self.summary()).await;
+        let theirs = status.ok().and_then(|status| status.summary);
+        self.fetch(peer.node, theirs.unwrap_or_default()).await
     }
 
     /// Repairs the value with a random child. Returns false if that should be repeated soon.
@@ -181,20 +157,17 @@ impl<T: Merge> Holder<T> {
         let ours = self.summary();
         let status = self.probe(to, &ours).await?;
         let Some(theirs) = &status.summary else { return self.check(to, &status).await };
-        if self.summary().is_behind(theirs) && !self.is_receiving() {
-            match self.request(to, &Message::Pull(self.summary())).await? {
-                Message::Changes(changes) => self.merge_changes(&changes)?,
-                _ => return Err(self.malformed()),
-            }
-        }
+        let lost =
+            if self.is_receiving() { Summary::default() } else { self.pull(to, theirs).await? };
+        let is_behind = || !self.lost(&lost).0.is_empty();
         let needs_whole = !status.is_busy && !self.send_changes(peer, theirs).await?;
-        if needs_whole || self.summary().is_behind(theirs) {
+        if needs_whole || is_behind() {
             // A holder can have a change from a whole value while the push is still on its way to others.
             sleep_until(Instant::now() + self.driver.timeout).await;
         }
         let is_overdue = self.value.lock().is_overdue(self.driver.now());
-        if (is_overdue || self.summary().is_behind(theirs)) && !self.is_receiving() {
-            self.fetch(to).await?;
+        if (is_overdue || is_behind()) && !self.is_receiving() {
+            self.fetch(to, theirs.clone()).await?;
         }
         if needs_whole {
             let status = self.probe(to, &ours).await?;
@@ -202,7 +175,29 @@ impl<T: Merge> Holder<T> {
                 self.send_snapshot(to).await?;
             }
         }
-        if status.is_busy { Err(Failure::Busy) } else { Ok(()) }
+        // A change that is on its way can still be lost.
+        if status.is_busy || self.summary().is_behind(theirs) { Err(Failure::Busy) } else { Ok(()) }
+    }
+
+    /// Merges the changes of a holder that this one has lost, as far as they are kept. Returns their sources.
+    async fn pull(&self, from: NodeId, theirs: &Summary) -> Result<Summary, Failure> {
+        let lost = self.lost(theirs);
+        if lost.0.is_empty() {
+            return Ok(lost);
+        }
+        *self.pulled.lock() = lost.clone();
+        match self.request(from, &Message::Pull(self.summary().only(&lost, theirs))).await? {
+            Message::Changes(changes) => self.merge_changes(&changes).map(|()| lost),
+            _ => Err(self.malformed()),
+        }
+    }
+
+    /// Returns the sources of `theirs` of which this holder lacks a change that no push is bringing.
+    fn lost(&self, theirs: &Summary) -> Summary {
+        let ours = self.summary();
+        let now = self.driver.now();
+        let timeout = self.driver.timeout * OPEN_TIMEOUTS;
+        self.offers(|offers| ours.lost(theirs, |id| offers.is_on_its_way(now, id, timeout)))
     }
 
     /// If it is time for that, compares the value with that of a holder which has the same changes.
@@ -217,7 +212,7 @@ impl<T: Merge> Holder<T> {
             self.note_merged(status.is_synced);
             return Ok(());
         }
-        self.fetch(to).await?;
+        self.fetch(to, Summary::default()).await?;
         if self.differs(to).await? { self.send_snapshot(to).await } else { Ok(()) }
     }
 
@@ -231,25 +226,7 @@ impl<T: Merge> Holder<T> {
         if is_due { self.compare(to).await.map(drop) } else { Ok(()) }
     }
 
-    /// Sends a holder all that it lacks. Returns false, and sends nothing, if it is not synced.
-    async fn give(&self, peer: Peer) -> Result<bool, Failure> {
-        let to = peer.node;
-        if !peer.has_journal {
-            return self.compare(to).await.map(|_| true);
-        }
-        let status = self.probe(to, &self.summary()).await?;
-        let needs_whole = match &status.summary {
-            _ if !status.is_synced => return Ok(false),
-            Some(theirs) => !self.send_changes(peer, theirs).await?,
-            None => self.differs(to).await == Ok(true),
-        };
-        if needs_whole {
-            self.send_snapshot(to).await?;
-        }
-        Ok(true)
-    }
-
-    async fn probe(&self, to: NodeId, ours: &Summary) -> Result<Status, Failure> {
+    pub(super) async fn probe(&self, to: NodeId, ours: &Summary) -> Result<Status, Failure> {
         match self.request(to, &Message::Probe(ours.digest())).await? {
             Message::Status(status) => Ok(status),
             _ => Err(self.malformed()),
@@ -257,7 +234,7 @@ impl<T: Merge> Holder<T> {
     }
 
     /// Returns whether the same changes have led to another value at a holder.
-    async fn differs(&self, to: NodeId) -> Result<bool, Failure> {
+    pub(super) async fn differs(&self, to: NodeId) -> Result<bool, Failure> {
         let check = self.with_value(|value, now| {
             if value.has_unsent() {
                 return Ok(None);
@@ -278,7 +255,7 @@ impl<T: Merge> Holder<T> {
     }
 
     /// Sends a holder the changes that it lacks. Returns whether the journal had all of them.
-    async fn send_changes(&self, to: Peer, theirs: &Summary) -> Result<bool, Failure> {
+    pub(super) async fn send_changes(&self, to: Peer, theirs: &Summary) -> Result<bool, Failure> {
         let missing = self.value.lock().journal.missing(self.driver.now(), theirs);
         let (long, short): (Vec<_>, Vec<_>) =
             missing.changes.into_iter().partition(|change| is_long(&change.bytes));
@@ -291,12 +268,13 @@ impl<T: Merge> Holder<T> {
         Ok(missing.is_complete)
     }
 
-    async fn send_snapshot(&self, to: NodeId) -> Result<(), Failure> {
+    pub(super) async fn send_snapshot(&self, to: NodeId) -> Result<(), Failure> {
         self.request(to, &self.snapshot()?).await.map(drop)
     }
 
-    /// Merges the value of a holder. Returns whether that one is synced.
-    async fn fetch(&self, from: NodeId) -> Result<bool, Failure> {
+    /// Merges the value of a holder, which has the changes of `theirs`. Returns whether that one is synced.
+    async fn fetch(&self, from: NodeId, theirs: Summary) -> Result<bool, Failure> {
+        *self.pulled.lock() = theirs;
         let Message::Snapshot { is_synced, summary, value } =
             self.request(from, &Message::Fetch).await?
         else {
@@ -308,7 +286,7 @@ impl<T: Merge> Holder<T> {
     }
 
     /// Makes the value of this node and of one of 0.3 equal. Returns whether that one is synced.
-    async fn compare(&self, to: NodeId) -> Result<bool, Failure> {
+    pub(super) async fn compare(&self, to: NodeId) -> Result<bool, Failure> {
         let hash = self.with_value(|value, _| value.hash())?;
         let reply = self.request_bytes(to, &Message::Compare(hash)).await?;
         let (flags, theirs) = reply.split_first().ok_or_else(|| self.malformed())?;
@@ -351,11 +329,3 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_INTERVAL_PER_HOLDER: Duration = Duration::from_millis(100);
 const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(4);
 const MAX_BACK_OFF: Duration = Duration::from_secs(600);
-/// How long the first sync goes on after a holder has first failed to reply.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
-const SYNC_RETRY: Duration = Duration::from_millis(250);
-/// How often the first sync fetches a value that it cannot use, and from how many holders.
-const MAX_REFUSALS: u32 = 2;
-const MAX_REFUSING: usize = 8;
-/// The holders that a hand-over tries.
-const MAX_HAND_OVERS: usize = 3;
