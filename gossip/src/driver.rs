@@ -16,7 +16,6 @@ pub(crate) mod typed_topic;
 
 use std::{
     future::{pending, ready},
-    panic::resume_unwind,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -32,12 +31,11 @@ use rumormill_endpoint::{
 use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::{
-    runtime::Handle,
     sync::{broadcast, mpsc, oneshot, watch},
-    task::{JoinHandle, JoinSet, yield_now},
+    task::{JoinHandle, yield_now},
     time::{Instant, sleep_until, timeout},
 };
-use tracing::{Instrument, Span, debug_span};
+use tracing::{Instrument, debug_span};
 
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
@@ -80,9 +78,6 @@ pub struct Gossip {
     unsent: Arc<AtomicU64>,
     relay: RelayHandle,
     task: Mutex<Option<JoinHandle<()>>>,
-    /// Where tasks run, whichever task has called for them.
-    runtime: Handle,
-    span: Span,
 }
 
 /// The process that continues with this node's key, after this one has ended for it.
@@ -223,7 +218,7 @@ impl Gossip {
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
         let run = driver.run(inboxes, command_receiver, endpoint_events, rng);
-        let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span.clone()))));
+        let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
         let task = Mutex::new(Some(task));
         Ok(Self {
             endpoint,
@@ -240,8 +235,6 @@ impl Gossip {
             unsent,
             relay: relay_handle,
             task,
-            runtime: Handle::current(),
-            span,
         })
     }
 
@@ -255,7 +248,7 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future may leave a conn to the node, and members may still be added.
     pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
-        let node = self.connect(addr.clone()).await?;
+        let node = self.endpoint.connect(addr).await?;
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
         for _ in 0..MAX_JOIN_ATTEMPTS {
             self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
@@ -272,20 +265,6 @@ impl Gossip {
             }
         }
         Err(JoinError::Silent(node))
-    }
-
-    /// Dials on the node's runtime: a socket works only while the runtime runs that has opened it.
-    async fn connect(&self, addr: Addr) -> Result<NodeId, JoinError> {
-        let endpoint = self.endpoint.clone();
-        let dial = async move { endpoint.connect(&addr).await };
-        // Dropping the set ends the dial.
-        let mut task = JoinSet::new();
-        task.spawn_on(dial.instrument(self.span.clone()), &self.runtime);
-        match task.join_next().await {
-            Some(Ok(connected)) => Ok(connected?),
-            Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),
-            Some(Err(_)) | None => Err(JoinError::Over),
-        }
     }
 
     /// All other known members by id, including those that failed or left.
@@ -420,8 +399,8 @@ impl Gossip {
         Ok(())
     }
 
-    /// Leaves the cluster, and waits until enough members have confirmed it, or until `timeout` has
-    /// passed. Returns `None` if membership had ended before.
+    /// Leaves the cluster, and waits until enough members have confirmed it and have this node's topic
+    /// messages, or until `timeout` has passed. Returns `None` if membership had ended before.
     ///
     /// # Cancel safety
     /// Dropping the future does not stop the leave.
