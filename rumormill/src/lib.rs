@@ -125,7 +125,7 @@
 //! while let Some(event) = subscription.recv().await {
 //!     match event {
 //!         TopicEvent::Message(message) => println!("{} has changed {:?}", message.origin, message.value),
-//!         TopicEvent::Gap(gap) => println!("{} messages were missed", gap.count),
+//!         TopicEvent::Gap(gap) => println!("messages are missing: {:?}", gap.cause),
 //!     }
 //! }
 //! # Ok(()) }

@@ -164,10 +164,26 @@ async fn a_leave_over_a_slow_link_delivers_all_that_fits_its_deadline() {
         origin.topic("news").unwrap().publish(vec![number; 10_000]).await.unwrap();
     }
     origin.leave().await;
+    assert!(origin.operator().drain_report().unwrap().is_complete());
     for number in 0..30 {
         assert_eq!(value(&mut subscription).await[0], number);
     }
     assert!(timeout(5 * DEADLINE, subscription.recv()).await.is_err(), "no gap follows");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_reports_the_messages_that_do_not_fit_its_deadline_and_they_are_a_gap() {
+    let (cluster, [cache, origin]) = start(["cache", "origin"]).await;
+    let mut subscription = cache.topic("news").unwrap().subscribe();
+    let link = Link { bandwidth: NonZeroU64::new(10_000), ..Link::default() };
+    cluster.network().set_default_link(link);
+    for number in 0..30 {
+        origin.topic("news").unwrap().publish(vec![number; 10_000]).await.unwrap();
+    }
+    origin.leave().await;
+    assert!(origin.operator().drain_report().unwrap().unfinished.contains(&"topics"));
+    let gap = async { while let Some(TopicEvent::Message(_)) = subscription.recv().await {} };
+    assert!(timeout(5 * DEADLINE, gap).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]

@@ -52,8 +52,8 @@ pub(crate) struct Topics {
     /// The origins about which members are to be asked.
     inquiries: BTreeSet<NodeId>,
     strangers: Strangers,
-    /// After a member was away for long: until when digests name the messages since which time.
-    catch_up: Option<CatchUp>,
+    /// The members that are back after an absence. At most `origins_max`; further ones get usual digests.
+    returned: BTreeMap<NodeId, CatchUp>,
     /// The epoch and the number of this node's last message.
     last: (u64, u64),
     usage: QuotaUsage,
@@ -86,6 +86,8 @@ pub(crate) struct Standing {
     pub(crate) announces_end: bool,
     /// Whether this node has known it in another epoch.
     pub(crate) has_restarted: bool,
+    /// The latest of those epochs that has ended without a leave.
+    pub(crate) crashed_epoch: Option<u64>,
 }
 
 /// Whether the start of a record still runs.
@@ -96,6 +98,7 @@ pub(crate) enum Presence {
     Left,
 }
 
+/// Until when the digests for a member name the messages since which time.
 #[derive(Clone, Copy, Debug)]
 struct CatchUp {
     since: Time,
@@ -122,7 +125,7 @@ impl Topics {
             due: BTreeSet::new(),
             inquiries: BTreeSet::new(),
             strangers: Strangers::default(),
-            catch_up: None,
+            returned: BTreeMap::new(),
             last: (epoch, 0),
             usage: QuotaUsage::default(),
             baseline: Baseline::new(origins_max),
@@ -157,7 +160,6 @@ impl Topics {
         if overdue.filter(|by| !is_member(*by)).count() > 0 {
             self.sink.emit(Delivery::Uncertain(None));
         }
-        self.catch_up.take_if(|catch_up| catch_up.until <= now);
     }
 
     /// Changes the state of an origin, delivers what follows from that, and sets its timer.
@@ -320,8 +322,11 @@ impl Topics {
             // An earlier start may have come and gone unnoticed.
             let is_doubtful = standing.has_restarted || epoch != standing.epoch;
             let is_unasked = start.is_open() && !(start.is_inquired && epoch < standing.epoch);
-            if is_unasked && (is_doubtful || topics.catch_up.is_some()) {
+            if is_unasked && (is_doubtful || topics.is_catching_up()) {
                 topics.inquire(node, origin, now);
+            }
+            if let Some(crashed) = standing.crashed_epoch.filter(|crashed| *crashed < epoch) {
+                topics.add_crashed(origin, node, crashed, now);
             }
             origin.review(Some(standing), topics.timeouts, now, &mut topics.sink);
         });
@@ -341,10 +346,20 @@ impl Topics {
         origin.insert(start, now, &mut self.sink);
     }
 
+    /// Adds a start that has crashed unheard. Its node turns out to publish, so it may have done that, too.
+    fn add_crashed(&mut self, origin: &mut Origin, node: NodeId, epoch: u64, now: Time) {
+        let joined_at = self.baseline.get(short_id(node)).map_or(0, |(epoch, _)| epoch);
+        if origin.start(epoch).is_none() && epoch >= origin.front.max(origin.floor).max(joined_at) {
+            let promised = self.baseline.promised(short_id(node), epoch);
+            origin.insert(Start::new(node, epoch, promised, now), now, &mut self.sink);
+        }
+    }
+
     fn new_start(&self, node: NodeId, epoch: u64, standing: Standing, now: Time) -> Start {
         let promised = self.baseline.promised(short_id(node), epoch);
         let mut start = Start::new(node, epoch, promised, now);
         start.announces_end = standing.announces_end;
+        start.is_doubted = self.baseline.is_doubted(short_id(node), epoch);
         start
     }
 
@@ -452,7 +467,10 @@ impl Topics {
         if let Some(start) = origin.and_then(|origin| origin.start(epoch)) {
             return start.missing(highest);
         }
-        let promised = self.baseline.promised(short_id(node), epoch);
+        let mut promised = self.baseline.promised(short_id(node), epoch);
+        if self.baseline.is_doubted(short_id(node), epoch) {
+            promised = promised.min(highest).max(1);
+        }
         let is_unsettled = origin.is_none() && self.baseline.is_requesting();
         if highest < promised || is_unsettled || !self.is_owed(node, epoch, current_epoch) {
             return Vec::new();
@@ -515,25 +533,31 @@ impl Topics {
         self.start(node, epoch)?.last_batch.as_ref()
     }
 
-    /// Has digests name older messages for a while, because a member is back that was away since then.
-    pub(crate) fn catch_up(&mut self, away_since: Time, now: Time) {
+    /// Has the digests for a member name older messages for a while, because it was away since then.
+    /// Other members may have joined after the origins of those were forgotten, and would report a gap.
+    pub(crate) fn catch_up(&mut self, member: NodeId, away_since: Time, now: Time) {
         // It was cut off for some time before it was declared failed.
         let since = Time(away_since.0.saturating_sub(self.config.kept));
-        let since = self.catch_up.map_or(since, |earlier| earlier.since.min(since));
-        if !self.origins.is_empty() {
-            self.catch_up = Some(CatchUp { since, until: now + self.config.kept });
+        let since = self.returned.remove(&member).map_or(since, |earlier| earlier.since.min(since));
+        if !self.origins.is_empty() && self.returned.len() < self.origins_max {
+            self.returned.insert(member, CatchUp { since, until: now + self.config.kept });
         }
     }
 
+    pub(crate) fn expire_catch_ups(&mut self, now: Time) {
+        self.returned.retain(|_, catch_up| now < catch_up.until);
+    }
+
     pub(crate) fn is_catching_up(&self) -> bool {
-        self.catch_up.is_some()
+        !self.returned.is_empty()
     }
 
     /// The entries for a digest: the starts with recent messages, each with the time of its last one.
-    pub(crate) fn recent(&self, now: Time) -> Vec<(Time, DigestEntry)> {
+    pub(crate) fn recent(&self, to: NodeId, now: Time) -> Vec<(Time, DigestEntry)> {
+        let catch_up = self.returned.get(&to);
         let starts = self.origins.values().flat_map(|origin| &origin.starts);
         let is_recent = |time: Time| {
-            now.since(time) < self.config.kept || self.catch_up.is_some_and(|it| time >= it.since)
+            now.since(time) < self.config.kept || catch_up.is_some_and(|it| time >= it.since)
         };
         starts.filter_map(Start::digest_entry).filter(|(time, _)| is_recent(*time)).collect()
     }
@@ -549,7 +573,9 @@ impl Topics {
 impl Topics {
     /// The watermarks of all origins, for a joiner.
     pub(crate) fn all_watermarks(&self, now: Time) -> Vec<Watermark> {
-        let mut all: BTreeMap<_, _> = self.baseline.watermarks().map(|it| (it.by, it)).collect();
+        let received = self.baseline.watermarks();
+        let confirmed = received.filter(|it| !self.baseline.is_doubted(it.by, it.epoch));
+        let mut all: BTreeMap<_, _> = confirmed.map(|it| (it.by, it)).collect();
         for (node, origin) in &self.origins {
             let Some(start) = origin.latest() else { continue };
             // The joiner may not know of the leave yet, and then needs the end marker.
@@ -569,10 +595,5 @@ impl Topics {
         if self.baseline.watermarks().any(|it| it.by != short_id(self.own)) {
             self.sink.emit(Delivery::Skipped);
         }
-    }
-
-    /// Reports that a watermark may hide messages.
-    pub(crate) fn report_unconfirmed(&mut self) {
-        self.sink.emit(Delivery::Uncertain(None));
     }
 }

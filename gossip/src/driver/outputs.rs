@@ -46,6 +46,8 @@ impl Driver {
                 Output::Rumor(rumor) => self.rumor_sender.send(RumorEvent::Rumor(rumor)),
                 Output::Gap(gap) => self.rumor_sender.send(RumorEvent::Gap(gap)),
                 Output::Left(report) => {
+                    let has_undelivered = self.swim.has_undelivered_topics();
+                    self.broadcasts.hub.has_undelivered.store(has_undelivered, Relaxed);
                     if let Some(reply) = self.leave_reply.take() {
                         reply.send(report).ok();
                     }

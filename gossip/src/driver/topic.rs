@@ -104,6 +104,12 @@ impl Gossip {
         self.topics.watermarks_settled().await;
         self.topics.is_promised.store(true, Relaxed);
     }
+
+    /// Whether a [leave](Self::leave) has reached its timeout before the members confirmed all topic
+    /// messages of this node. It is false until the leave has ended.
+    pub fn has_undelivered_topics(&self) -> bool {
+        self.topics.has_undelivered.load(Relaxed)
+    }
 }
 
 impl Topic {

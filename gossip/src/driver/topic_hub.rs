@@ -4,13 +4,16 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 
 use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use crate::{
     BroadcastCounters, RumorEvent, RumorReceiver,
@@ -28,9 +31,13 @@ pub(super) struct TopicHub {
     /// Messages that subscribers have missed.
     pub(super) missed: AtomicU64,
     /// Whether the node waits for the watermarks of the members that it has joined.
-    awaits_watermarks: watch::Sender<bool>,
+    awaits_watermarks: AtomicBool,
+    /// Wakes in the order of waiting, which a seed repeats. A `watch` channel wakes in a random one.
+    watermarks_changed: Notify,
     /// Whether the program was told that it gets each message or a gap from now on.
     pub(super) is_promised: AtomicBool,
+    /// Whether the leave has ended before members confirmed all messages of this node.
+    pub(super) has_undelivered: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -74,14 +81,23 @@ impl TopicHub {
         subscribers.channels.values().for_each(|sender| sender.send(RumorEvent::Gap(gap)));
     }
 
+    /// Only the driver calls it, after each publish among other things.
     pub(super) fn set_awaits_watermarks(&self, awaits: bool) {
-        self.awaits_watermarks.send_if_modified(|it| std::mem::replace(it, awaits) != awaits);
+        if self.awaits_watermarks.load(Relaxed) != awaits {
+            self.awaits_watermarks.store(awaits, SeqCst);
+            self.watermarks_changed.notify_waiters();
+        }
     }
 
     /// Waits until the node requests no watermarks. Cancel-safe.
     pub(super) async fn watermarks_settled(&self) {
-        // There is no error, since `self` has the sender.
-        drop(self.awaits_watermarks.subscribe().wait_for(|awaits| !awaits).await);
+        loop {
+            let changed = self.watermarks_changed.notified();
+            if !self.awaits_watermarks.load(SeqCst) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Ends all subscriptions, those to come included.

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use rand::{Rng, RngExt};
 use rumormill_transport_api::NodeId;
-use tracing::{debug, info, trace};
+use tracing::{debug, trace};
 
 use crate::{
     signed::{record::RecordState, signer::Signer},
@@ -269,7 +269,6 @@ impl<S: Signer> Swim<S> {
         }
         let is_live = |node| standing(node).is_some_and(MemberStatus::is_live);
         let requests = leave.due_topic_requests(now, is_live);
-        let behind = leave.behind();
         let unconfirmed = leave.due_requests(now, LEAVE_RETRY_INTERVAL);
         let report = leave.report(now);
         for node in unconfirmed {
@@ -277,12 +276,6 @@ impl<S: Signer> Swim<S> {
         }
         requests.into_iter().for_each(|(node, progress)| self.ask_topic_progress(node, progress));
         if let Some(report) = report {
-            if behind > 0 {
-                info!(
-                    members = behind,
-                    "the leave has ended before members confirmed all topic messages"
-                );
-            }
             debug!(?report, "this node has left");
             // Not by `emit`: there is only one, and its receiver waits for it.
             self.outputs.push_back(Output::Left(report));

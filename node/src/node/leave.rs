@@ -72,6 +72,9 @@ impl Node {
             None => None,
         };
         let leave = inner.gossip.leave(remaining()).await;
+        if inner.gossip.has_undelivered_topics() {
+            drained.unfinished.push("topics");
+        }
         // Handlers have gone on meanwhile. From here on, their replies are not sent.
         drained.dropped_calls = inner.protocols.unfinished_calls();
         drained.dropped_streams = inner.protocols.unfinished_streams();

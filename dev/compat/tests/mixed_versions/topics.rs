@@ -49,7 +49,8 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
         .try_for_each(|node| check_nothing_is_malformed(node, "rumormill_"))
 }
 
-/// A node of each version gets the messages of the other one, in their order.
+/// A node of each version gets the messages of the other one, in their order. The end marker of a leave is
+/// neither a message nor a gap for the released node.
 pub(crate) fn check_both_directions(programs: &Programs) -> Outcome {
     let folder = tempdir()?;
     let [released, current] = Node::pair(programs, folder.path())?;
@@ -65,5 +66,12 @@ pub(crate) fn check_both_directions(programs: &Programs) -> Outcome {
         }
         check_nothing_is_malformed(to, "rumormill_")?;
     }
-    Ok(())
+
+    let events = released.command(&["events", "--topic", "news", "--json"])?;
+    events.wait_for(&json!({ "event": "node" }))?;
+    let rolled_back = current.replace()?;
+    released.wait_for("returned", &rolled_back.id)?;
+    rolled_back.ask(&["broadcast", "--topic", "news", "after"])?;
+    assert_eq!(events.wait_for(&json!({ "origin": rolled_back.id }))?["payload"]["text"], "after");
+    check_nothing_is_malformed(&released, "rumormill_")
 }

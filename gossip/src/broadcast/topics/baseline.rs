@@ -2,9 +2,13 @@
 //!
 //! A joiner asks members how far each origin has come. An honest watermark is never ahead of its origin, so
 //! all that is published after the reply lies above it. Watermarks are not signed, and one that is too high
-//! would hide a loss. So each needs the word of its origin, or of two members.
+//! would hide a loss. So each needs the word of its origin, or of two members. One that has neither is not
+//! passed on, and an uncertain gap precedes the first message of its start.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rumormill_transport_api::NodeId;
 
@@ -18,6 +22,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Baseline {
     watermarks: Positions,
+    /// The origins whose watermark may be too high.
+    doubted: BTreeSet<ShortId>,
     request: Option<Request>,
     capacity: usize,
 }
@@ -52,7 +58,7 @@ impl Baseline {
     /// Creates the baseline of a node that starts a cluster: all messages are owed. At most `capacity`
     /// watermarks of a member are stored; other origins count as new.
     pub(super) fn new(capacity: usize) -> Self {
-        Self { watermarks: Positions::new(), request: None, capacity }
+        Self { watermarks: Positions::new(), doubted: BTreeSet::new(), request: None, capacity }
     }
 
     /// The entry by which a member says that it is joining, too.
@@ -148,6 +154,21 @@ impl Baseline {
         let origins = replies.iter().flat_map(|reply| reply.keys());
         self.watermarks = origins.filter_map(agreed).chain(self.stated_by_origins()).collect();
         self.request = None;
+    }
+
+    /// Keeps a watermark that may be too high.
+    pub(crate) fn doubt(&mut self, by: ShortId) {
+        self.doubted.insert(by);
+    }
+
+    /// Drops a watermark, so that all messages of its origin are owed.
+    pub(crate) fn discard(&mut self, by: ShortId) {
+        self.watermarks.remove(&by);
+    }
+
+    /// Whether owed messages of a start may lie below its watermark.
+    pub(super) fn is_doubted(&self, by: ShortId, epoch: u64) -> bool {
+        self.doubted.contains(&by) && self.get(by).is_some_and(|(of, _)| of == epoch)
     }
 
     /// The epoch and the number up to which the messages of an origin are not owed.

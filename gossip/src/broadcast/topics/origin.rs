@@ -84,7 +84,8 @@ impl Origin {
     /// The latest start that is known to have published.
     pub(super) fn latest(&self) -> Option<&Start> {
         let is_current = |start: &&Start| start.is_open() || start.epoch <= self.front;
-        self.starts.iter().rev().filter(is_current).find(|start| start.highest() > 0)
+        let mut current = self.starts.iter().rev().filter(is_current);
+        current.find(|start| start.highest() > 0 && !start.is_doubted)
     }
 
     /// Adds a start. One that comes too late for its place in the order is a gap.
@@ -254,11 +255,12 @@ impl Origin {
     }
 
     /// Continues at the epoch of a member that was removed. If its clock was set back, that is lower than
-    /// those of its earlier starts, and no record is left to correct it.
+    /// those of its earlier starts, and no record is left to correct it. A member that fetched their
+    /// messages would take them for the successors of the present start, and end that.
     fn rewind(&mut self, epoch: u64, sink: &mut Sink) {
         if epoch < self.starts.last().map_or(0, |start| start.epoch) {
             let others = self.starts.iter_mut().filter(|start| start.epoch != epoch);
-            others.for_each(|start| start.abandon(sink));
+            others.for_each(|start| start.withdraw(sink));
             self.front = self.front.min(epoch);
         }
     }

@@ -36,6 +36,8 @@ pub(super) struct Start {
     pub(super) settled: u64,
     /// Until a message is delivered, those below this number are not owed.
     promised: u64,
+    /// Whether `promised` may be too high. A gap then precedes the first message, wherever that lies.
+    pub(super) is_doubted: bool,
     /// The highest number in a batch that has arrived.
     pub(super) received: u64,
     /// The highest number that a member says it has. It is not signed.
@@ -92,6 +94,7 @@ impl Start {
             is_inquired: false,
             settled: 0,
             promised,
+            is_doubted: false,
             received: 0,
             claimed: 0,
             held: BTreeMap::new(),
@@ -171,6 +174,9 @@ impl Start {
             let after = self.settled;
             self.settled = after.max(batch.last);
             self.last_progress = now;
+            if std::mem::take(&mut self.is_doubted) {
+                sink.emit(Delivery::Uncertain(Some(self.origin)));
+            }
             if unnamed_payload(&batch.whole).is_none() {
                 sink.emit(Delivery::Batch { batch, after });
             } else if Marker::read(&batch.whole) == Some(Marker::End) {
@@ -201,6 +207,12 @@ impl Start {
         }
     }
 
+    /// Ends it, and keeps it out of digests from now on.
+    pub(super) fn withdraw(&mut self, sink: &mut Sink) {
+        self.abandon(sink);
+        self.received = 0;
+    }
+
     /// Reports that the origin may have published more than has arrived.
     pub(super) fn report_silence(&mut self, sink: &mut Sink) {
         self.phase = Phase::Reported;
@@ -212,7 +224,8 @@ impl Start {
     /// The owed numbers up to `highest` that are missing.
     pub(super) fn missing(&self, highest: u64) -> Vec<NumberRange> {
         let mut ranges = Vec::new();
-        let next = self.held.values().fold(self.next(), |next, (_, batch)| {
+        let first = if self.is_doubted { self.next().min(highest).max(1) } else { self.next() };
+        let next = self.held.values().fold(first, |next, (_, batch)| {
             ranges.push((next, highest.min(batch.id.first - 1)));
             next.max(batch.last + 1)
         });

@@ -59,6 +59,7 @@ impl<S: Signer> Swim<S> {
         }
         self.tree.repair_at = next_tick(self.tree.repair_at, self.batch_repair_interval(), now);
         self.tree.store.expire(now, self.config.rumors.kept);
+        self.tree.topics.expire_catch_ups(now);
         if self.config.rumors.repair_interval.is_some() {
             self.send_digests(now, rng);
         }
@@ -66,15 +67,17 @@ impl<S: Signer> Swim<S> {
 
     fn send_digests(&mut self, now: Time, rng: &mut impl Rng) {
         self.refresh_ring();
-        let entries = self.topic_digest(now, rng);
-        if let Some(to) = self.tree.ring.members().choose(rng).filter(|_| !entries.is_empty()) {
-            self.send_tree(*to, Via::Packet, &TreeMessage::Digest(entries));
+        if let Some(&to) = self.tree.ring.members().choose(rng) {
+            let entries = self.topic_digest(to, now, rng);
+            if !entries.is_empty() {
+                self.send_tree(to, Via::Packet, &TreeMessage::Digest(entries));
+            }
         }
         self.offer_batched_rumors(now, rng);
     }
 
-    fn topic_digest(&self, now: Time, rng: &mut impl Rng) -> Vec<DigestEntry> {
-        choose_entries(self.tree.topics.recent(now), self.max_digest_entries(), rng)
+    fn topic_digest(&self, to: NodeId, now: Time, rng: &mut impl Rng) -> Vec<DigestEntry> {
+        choose_entries(self.tree.topics.recent(to, now), self.max_digest_entries(), rng)
     }
 
     /// Notes what the sender of a digest has and this node lacks. Returns whether it was looked at.
@@ -119,7 +122,7 @@ impl<S: Signer> Swim<S> {
         if let Some(by) = inquired(theirs) {
             return self.reply_inquiry(to, by);
         }
-        let mut ours = self.topic_digest(now, rng);
+        let mut ours = self.topic_digest(to, now, rng);
         let covers = |their: &DigestEntry, our: &DigestEntry| {
             (their.by, their.epoch) == (our.by, our.epoch) && their.prefix >= our.highest
         };

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use rand::Rng;
-use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 
 use crate::{
@@ -16,7 +15,6 @@ use crate::{
         tree::wire::TreeMessage,
         wire::DigestEntry,
     },
-    encoding::unpack_features,
     signed::{
         accusation::{ShortId, short_id},
         record::{Record, RecordState},
@@ -24,7 +22,10 @@ use crate::{
     },
     swim::{
         Swim,
-        members::{leave::Progress, member::MemberStatus},
+        members::{
+            leave::{Leave, Progress},
+            member::{Member, MemberStatus},
+        },
         output::Via,
     },
     time::Time,
@@ -44,27 +45,28 @@ impl<S: Signer> Swim<S> {
         let node = record.node;
         let known = self.standing(node);
         let was_live = self.is_live(node);
+        let is_same_process =
+            self.table.get(node).map(|it| it.record.session) == Some(record.session);
         if let Some(known) = known.filter(|it| it.epoch != record.version.epoch) {
-            let is_same_process =
-                self.table.get(node).map(|it| it.record.session) == Some(record.session);
             let has_witness = self.live() > usize::from(was_live);
             let may_have_published = !has_witness || self.tree.topics.has_published(node);
             if was_live && !is_same_process && may_have_published {
                 self.tree.topics.doubt(node, known, now);
             }
         }
-        // What a younger process is owed, members still keep.
+        // What a younger process is owed, members still keep. Its clock may make it seem younger.
         let started = Duration::from_millis(record.version.epoch);
         let age = Duration::from_secs(self.signer.unix_seconds(now)).saturating_sub(started);
-        if !was_live && record.state == RecordState::Alive && age >= self.config.rumors.kept / 2 {
+        let may_be_old = is_same_process || age >= self.config.rumors.kept / 2;
+        if !was_live && record.state == RecordState::Alive && may_be_old {
             let away_since = self.table.get(node).map(|member| member.since);
             self.resume_batch_repair(now);
-            self.tree.topics.catch_up(away_since.unwrap_or_default(), now);
+            self.tree.topics.catch_up(node, away_since.unwrap_or_default(), now);
         }
     }
 
     /// Handles that a member was declared failed. A start of which no message has arrived ends without a
-    /// gap, unless its node has published before, or no member is left that could know better.
+    /// gap, unless its node publishes in another start, or no member is left that could know better.
     pub(in crate::swim) fn on_origin_failed(&mut self, node: NodeId, now: Time) {
         let mut doubted = Vec::new();
         if self.live() == 0 {
@@ -126,6 +128,11 @@ impl<S: Signer> Swim<S> {
         members.iter().copied().filter(|node| self.has_tree(*node)).collect()
     }
 
+    /// Whether this node leaves, and members have not confirmed all of its topic messages.
+    pub(crate) fn has_undelivered_topics(&self) -> bool {
+        self.leave.as_ref().is_some_and(Leave::has_undelivered_topics)
+    }
+
     /// Asks a member how far it has come with the messages of this node, which leaves.
     pub(in crate::swim) fn ask_topic_progress(&mut self, to: NodeId, progress: Progress) {
         let (epoch, highest) = self.tree.topics.last();
@@ -153,14 +160,14 @@ impl<S: Signer> Swim<S> {
         Some(Standing {
             epoch: member.record.version.epoch,
             presence,
-            announces_end: self.has_topic_ends(node),
+            announces_end: member.has_topic_ends(),
             has_restarted: member.has_restarted,
+            crashed_epoch: member.crashed_epoch,
         })
     }
 
     pub(super) fn has_topic_ends(&self, node: NodeId) -> bool {
-        let features = self.table.get(node).map(|it| unpack_features(&it.record.addresses));
-        features.is_some_and(|features| features.contains(Features::TOPIC_ENDS))
+        self.table.get(node).is_some_and(Member::has_topic_ends)
     }
 }
 

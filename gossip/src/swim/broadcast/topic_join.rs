@@ -91,7 +91,7 @@ impl<S: Signer> Swim<S> {
             all.push(Baseline::partial_mark(self.node()));
         } else {
             // The joiner will find these in digests, even if they are forgotten.
-            let recent: BTreeSet<_> = topics.recent(now).iter().map(|(_, it)| it.by).collect();
+            let recent: BTreeSet<_> = topics.recent(to, now).iter().map(|(_, it)| it.by).collect();
             let mut kept: Vec<_> = all.extract_if(.., |it| recent.contains(&it.by)).collect();
             self.drop_forgotten_watermarks(&mut all, now);
             all.append(&mut kept);
@@ -115,7 +115,8 @@ impl<S: Signer> Swim<S> {
 
     /// Ends the request if the replies suffice or no further one can come, and otherwise asks witnesses.
     fn weigh_topic_watermarks(&mut self, now: Time) {
-        if !self.tree.topics.baseline.has_reply() || self.has_unconfirmed_watermark() {
+        if !self.tree.topics.baseline.has_reply() || self.unconfirmed_watermarks().next().is_some()
+        {
             if self.tree.topics.baseline.may_ask_witnesses() {
                 self.request_topic_watermarks(&self.witnesses(), now + self.config.probe_interval);
             }
@@ -135,9 +136,9 @@ impl<S: Signer> Swim<S> {
         records.iter().take(MAX_WITNESSES).map(|record| record.node).collect()
     }
 
-    /// Whether one member alone has stated the watermark of a start that may still publish.
-    fn has_unconfirmed_watermark(&self) -> bool {
-        self.tree.topics.baseline.unconfirmed().any(|Watermark { by, epoch, .. }| {
+    /// The watermarks of starts that may still publish, which one member alone has stated.
+    fn unconfirmed_watermarks(&self) -> impl Iterator<Item = Watermark> {
+        self.tree.topics.baseline.unconfirmed().filter(|&Watermark { by, epoch, .. }| {
             let mut members = self.table.matching(by).filter_map(|node| self.table.get(node));
             let has_ended = members.any(|member| {
                 let current = member.record.version.epoch;
@@ -148,11 +149,19 @@ impl<S: Signer> Swim<S> {
     }
 
     fn finish_topic_watermarks(&mut self, now: Time) {
-        if self.has_unconfirmed_watermark() {
+        let unconfirmed: Vec<Watermark> = self.unconfirmed_watermarks().collect();
+        if !unconfirmed.is_empty() {
             debug!("no second member has confirmed the watermarks of topics");
-            self.tree.topics.report_unconfirmed();
         }
         self.tree.topics.finish_baseline();
+        for Watermark { by, epoch, .. } in unconfirmed {
+            if self.origins(by).iter().any(|(_, current)| *current == epoch) {
+                self.tree.topics.baseline.doubt(by);
+            } else {
+                // An epoch that no record bears out would hide all starts before it.
+                self.tree.topics.baseline.discard(by);
+            }
+        }
         let watermarks = self.tree.topics.baseline.watermarks();
         let origins: Vec<NodeId> = watermarks.flat_map(|it| self.table.matching(it.by)).collect();
         origins.into_iter().for_each(|node| self.review_origin(node, now));

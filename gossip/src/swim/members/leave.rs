@@ -103,9 +103,11 @@ impl Leave {
         self.behind.iter_mut().map(request).collect()
     }
 
-    /// How many members have not confirmed all topic messages.
-    pub(crate) fn behind(&self) -> usize {
-        self.behind.len()
+    /// Whether a member has not confirmed all topic messages. One that has not confirmed the leave either
+    /// may have crashed, and counts only if no member has replied.
+    pub(crate) fn has_undelivered_topics(&self) -> bool {
+        let counts = |node| self.report.confirmed == 0 || !self.unconfirmed.contains(node);
+        self.behind.keys().any(counts)
     }
 
     /// Handles a confirmation. After the last one, the node still answers probes for the time

@@ -2,9 +2,11 @@
 
 use blake3::Hasher;
 use bytes::Bytes;
+use rumormill_endpoint::Features;
 use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
+    encoding::unpack_features,
     signed::{
         accusation::Accusation,
         record::{Record, RecordState, Version},
@@ -33,6 +35,9 @@ pub struct Member {
     pub(crate) is_announced: bool,
     /// Whether this node has known it in another epoch.
     pub(crate) has_restarted: bool,
+    /// The latest of those epochs that has ended without a leave, if it would have announced its last
+    /// topic message.
+    pub(crate) crashed_epoch: Option<u64>,
     /// What its claim to its name is based on.
     pub(crate) name_basis: ClaimBasis,
     /// Its part in digests and state exchanges.
@@ -93,8 +98,24 @@ impl Member {
             suspicion: None,
             failure: None,
             has_restarted: false,
+            crashed_epoch: None,
             is_announced: standing == MemberStatus::Alive,
         }
+    }
+
+    /// Takes over what is known of the earlier starts of its node, from the entry that it replaces.
+    pub(crate) fn succeed(&mut self, previous: &Self) {
+        let epoch = previous.record.version.epoch;
+        let has_crashed = previous.record.session != self.record.session
+            && previous.standing != MemberStatus::Left
+            && previous.is_announced
+            && previous.has_topic_ends();
+        self.has_restarted = previous.has_restarted || epoch != self.record.version.epoch;
+        self.crashed_epoch = if has_crashed { Some(epoch) } else { previous.crashed_epoch };
+    }
+
+    pub(crate) fn has_topic_ends(&self) -> bool {
+        unpack_features(&self.record.addresses).contains(Features::TOPIC_ENDS)
     }
 
     /// Its latest record.

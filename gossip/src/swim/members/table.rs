@@ -220,9 +220,9 @@ impl MemberTable {
         let previous = self.take(record.node);
         self.tombstones.remove(record.node);
         let mut member = Member::new(record, grant, now);
-        member.has_restarted = previous.as_ref().is_some_and(|previous| {
-            previous.has_restarted || previous.record.version.epoch != member.record.version.epoch
-        });
+        if let Some(previous) = &previous {
+            member.succeed(previous);
+        }
         let was_announced = previous.as_ref().is_some_and(|previous| previous.is_announced);
         let is_same_start = previous
             .as_ref()

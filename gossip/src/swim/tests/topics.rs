@@ -70,6 +70,35 @@ fn an_orderly_restart_causes_neither_a_gap_nor_a_wait() {
 }
 
 #[test]
+fn a_rolling_restart_of_more_members_than_neighbors_causes_no_gap() {
+    const SIZE: usize = 36;
+    let mut world = World::current(SIZE);
+    let mut published = 0;
+    let mut owed_after = [0; SIZE];
+    for at in 0..6 {
+        world.handle(at, Input::Leave(5 * SECOND));
+        while world.processes[at].is_running() {
+            for origin in (0..6).filter(|origin| *origin != at) {
+                world.call(origin, |swim, now| swim.publish(now, tree::entry())).unwrap();
+                published += 1;
+            }
+            world.pass(SECOND);
+        }
+        assert!(!world.processes[at].swim.has_undelivered_topics());
+        world.join(at, 2, CURRENT);
+        world.pass(10 * MILLI);
+        assert!(!world.processes[at].swim.awaits_watermarks());
+        owed_after[at] = published;
+    }
+    world.pass(150 * SECOND);
+    for (at, after) in owed_after.into_iter().enumerate() {
+        let got = world.got(at);
+        assert!(got.iter().all(Result::is_ok), "{at} got {got:?}");
+        assert!(got.len() >= published - after, "{at} got {got:?}");
+    }
+}
+
+#[test]
 fn starts_that_a_subscriber_has_missed_arrive_in_their_order() {
     let mut world = World::current(4);
     world.spread(1);
@@ -135,17 +164,55 @@ fn without_a_witness_even_the_first_message_of_a_start_is_not_lost_unseen() {
 }
 
 #[test]
+fn a_start_that_has_crashed_unheard_is_a_gap_once_its_node_publishes() {
+    for away in [1, 60] {
+        let mut world = World::current(3);
+        world.processes[0].is_cut_off = true;
+        world.publish(1);
+        world.pass(away * SECOND);
+        world.start_origin_again(2);
+        world.pass(30 * SECOND);
+        assert_eq!(world.got(2), [], "it may never publish");
+        world.spread(1);
+        assert_eq!(world.got(2), [UNCERTAIN, Ok(1)], "away for {away} s");
+    }
+}
+
+#[test]
 fn a_subscriber_that_was_away_for_long_learns_of_its_gap_without_a_further_message() {
+    // By the second epoch, its clock is years ahead.
+    for epoch in [1, 2_000_000_000_000] {
+        let mut world = World::current(2);
+        world.join(2, epoch, CURRENT);
+        world.pass(SECOND);
+        world.spread(1);
+        world.processes[2].is_cut_off = true;
+        world.pass(200 * SECOND);
+        world.spread(3);
+        world.pass(200 * SECOND);
+        world.processes[2].topics.clear();
+        world.processes[2].is_cut_off = false;
+        world.pass(60 * SECOND);
+        assert_eq!(world.got(2), [Err((2, 3)), Ok(4)], "epoch {epoch}");
+    }
+}
+
+#[test]
+fn the_return_of_a_member_causes_no_gap_at_others() {
     let mut world = World::current(3);
-    world.spread(1);
     world.processes[2].is_cut_off = true;
+    world.spread(1);
+    world.leave(0);
+    world.call(1, |swim, now| swim.forget(now, node(0))).unwrap();
     world.pass(200 * SECOND);
-    world.spread(3);
-    world.pass(200 * SECOND);
-    world.processes[2].topics.clear();
+    let epoch = world.time_of(1).seconds() * 1000;
+    world.start_at(3, epoch, CURRENT);
+    world.contact(3, 1);
+    world.pass(SECOND);
     world.processes[2].is_cut_off = false;
-    world.pass(60 * SECOND);
-    assert_eq!(world.got(2), [Err((2, 3)), Ok(4)]);
+    world.pass(200 * SECOND);
+    assert!(world.got(2).contains(&UNCERTAIN));
+    assert_eq!(world.got(3), []);
 }
 
 #[test]
@@ -177,6 +244,7 @@ fn a_leave_waits_until_the_members_have_all_messages() {
         world.processes[1].is_deaf = false;
         world.pass(SECOND);
         assert!(!world.processes[0].is_running());
+        assert!(!world.processes[0].swim.has_undelivered_topics());
         world.pass(300 * SECOND);
         assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(3)]);
     }
@@ -190,8 +258,19 @@ fn a_leave_keeps_its_deadline_and_its_marker_counts_what_is_lost() {
     world.handle(0, Input::Leave(50 * MILLI));
     world.pass(51 * MILLI);
     assert!(!world.processes[0].is_running());
+    assert!(world.processes[0].swim.has_undelivered_topics());
     world.pass(300 * SECOND);
     assert_eq!(world.got(1), [Err((1, 3))]);
+}
+
+#[test]
+fn a_member_that_has_just_crashed_does_not_make_a_leave_incomplete() {
+    let mut world = World::current(3);
+    world.spread(1);
+    world.stop(2, ProcessState::Ended);
+    world.handle(0, Input::Leave(SECOND));
+    world.pass(2 * SECOND);
+    assert!(!world.processes[0].swim.has_undelivered_topics());
 }
 
 #[test]
@@ -232,6 +311,7 @@ fn messages_of_an_epoch_that_a_member_refuses_are_a_gap_there() {
 #[test]
 fn a_forgotten_origin_is_heard_again_with_a_clock_that_was_set_back() {
     let mut world = World::current(3);
+    world.leave(0);
     world.start_origin_again(9);
     world.spread(2);
     world.leave(0);
@@ -241,6 +321,28 @@ fn a_forgotten_origin_is_heard_again_with_a_clock_that_was_set_back() {
     world.pass(10 * SECOND);
     world.spread(1);
     assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(1)]);
+}
+
+#[test]
+fn a_start_before_the_clock_was_set_back_does_not_end_the_one_after_it() {
+    let mut world = World::current(3);
+    world.leave(0);
+    world.start_origin_again(9);
+    world.processes[2].is_deaf = true;
+    world.spread(2);
+    world.leave(0);
+    world.call(1, |swim, now| swim.forget(now, node(0))).unwrap();
+    world.call(2, |swim, now| swim.forget(now, node(0))).unwrap();
+    world.pass(5 * SECOND);
+    world.start_origin_again(5);
+    world.pass(10 * SECOND);
+    world.processes[2].is_deaf = false;
+    world.spread(1);
+    world.pass(30 * SECOND);
+    world.spread(1);
+    assert_eq!(world.got(2).last(), Some(&Ok(2)));
+    world.spread(1);
+    assert_eq!(world.got(2).last(), Some(&Ok(3)));
 }
 
 #[test]
@@ -260,13 +362,35 @@ fn one_member_that_lies_about_a_watermark_hides_no_loss() {
 
 #[test]
 fn a_gap_stands_in_for_a_watermark_that_no_second_member_confirms() {
+    for highest in [4, u64::MAX] {
+        let mut world = World::current(2);
+        world.spread(2);
+        world.processes[0].is_cut_off = true;
+        let begun = world.now;
+        world.join_liar(2, 1, highest);
+        assert!(world.now - begun < 1100 * MILLI);
+        world.publish(2);
+        world.processes[2].is_deaf = true;
+        world.processes[0].is_cut_off = false;
+        world.pass(10 * SECOND);
+        assert_eq!(world.got(2), [], "a gap now would not cover what is lost later");
+        world.processes[2].is_deaf = false;
+        world.pass(10 * SECOND);
+        assert_eq!(world.got(2), [UNCERTAIN, Ok(4)], "number {highest}");
+    }
+}
+
+#[test]
+fn a_member_that_was_lied_to_does_not_confirm_the_lie() {
     let mut world = World::current(2);
     world.spread(2);
     world.processes[0].is_cut_off = true;
-    let begun = world.now;
     world.join_liar(2, 1, 3);
-    assert!(world.now - begun < 1100 * MILLI);
-    assert_eq!(world.got(2), [UNCERTAIN]);
+    world.join_liar(3, 1, 3);
+    world.publish(1);
+    world.processes[0].is_cut_off = false;
+    world.pass(20 * SECOND);
+    assert_eq!(world.got(3).last(), Some(&Ok(3)));
 }
 
 #[test]
