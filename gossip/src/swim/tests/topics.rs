@@ -75,7 +75,7 @@ fn a_rolling_restart_of_more_members_than_neighbors_causes_no_gap() {
     let mut world = World::current(SIZE);
     let mut published = 0;
     let mut owed_after = [0; SIZE];
-    for at in 0..6 {
+    for (at, after) in owed_after.iter_mut().enumerate().take(6) {
         world.handle(at, Input::Leave(5 * SECOND));
         while world.processes[at].is_running() {
             for origin in (0..6).filter(|origin| *origin != at) {
@@ -88,7 +88,7 @@ fn a_rolling_restart_of_more_members_than_neighbors_causes_no_gap() {
         world.join(at, 2, CURRENT);
         world.pass(10 * MILLI);
         assert!(!world.processes[at].swim.awaits_watermarks());
-        owed_after[at] = published;
+        *after = published;
     }
     world.pass(150 * SECOND);
     for (at, after) in owed_after.into_iter().enumerate() {
