@@ -267,8 +267,9 @@ impl<S: Signer> Swim<S> {
         if is_heard && self.legacy.has_queued_from(self.own.node) {
             leave.extend_until(now + LEAVE_RETRY_INTERVAL);
         }
-        let is_live = |node| standing(node).is_some_and(MemberStatus::is_live);
-        let requests = leave.due_topic_requests(now, is_live);
+        // One that has failed may only be behind a link that these very messages fill.
+        let is_member = |node| standing(node).is_some_and(|status| status != MemberStatus::Left);
+        let requests = leave.due_topic_requests(now, is_member);
         let unconfirmed = leave.due_requests(now, LEAVE_RETRY_INTERVAL);
         let report = leave.report(now);
         for node in unconfirmed {

@@ -86,13 +86,13 @@ impl Leave {
         }
     }
 
-    /// Returns the live members to ask about topics now. Call it before [`due_requests`](Self::due_requests).
+    /// Returns the members to ask about topics now. Call it before [`due_requests`](Self::due_requests).
     pub(crate) fn due_topic_requests(
         &mut self,
         now: Time,
-        is_live: impl Fn(NodeId) -> bool,
+        is_member: impl Fn(NodeId) -> bool,
     ) -> Vec<(NodeId, Progress)> {
-        self.behind.retain(|node, _| is_live(*node));
+        self.behind.retain(|node, _| is_member(*node));
         if now < self.next_request {
             return Vec::new();
         }
