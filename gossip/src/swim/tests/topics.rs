@@ -2,7 +2,8 @@
 
 use rumormill_endpoint::Features;
 
-use super::{network::UNCERTAIN, tree::MILLI, *};
+use super::*;
+use super::{network::UNCERTAIN, tree::MILLI};
 use crate::{
     broadcast::{tree::wire::TreeMessage, wire::Watermark},
     signed::accusation::short_id,
