@@ -59,7 +59,10 @@ impl RawClient {
     /// Connects, and sends operations that need no reply.
     pub(crate) async fn with(addr: &Addr, ops: &str) -> Self {
         let mut client = Self::open(addr).await;
-        assert_eq!(client.exchange(&format!("{CONNECT}{ops}")).await, "");
+        // With protocol 1, a current nats-server sends a further `INFO` after its first `PONG`.
+        let protocol = if client.info.contains(r#""go":"go"#) { ":0" } else { ":1" };
+        let connect = CONNECT.replace(":1", protocol);
+        assert_eq!(client.exchange(&format!("{connect}{ops}")).await, "");
         client
     }
 
