@@ -94,8 +94,12 @@ impl Hub {
         if !matches!(addr.scheme(), "nats" | "nats-leaf" | "tls") {
             return Err(addr.malformed("is no address of a NATS server; write nats://HOST:7422"));
         }
-        let host = HostPort::parse_for_stream(addr, AddrUse::Dial)?.certificate_name();
-        Ok(Self { addr: addr.clone().without_options(), host })
+        let mut addr = addr.clone().without_options();
+        if addr.rest().ends_with(']') || !addr.rest().contains(':') {
+            addr = Addr::new(addr.scheme(), &format!("{}:{DEFAULT_PORT}", addr.rest()))?;
+        }
+        let host = HostPort::parse_for_stream(&addr, AddrUse::Dial)?.certificate_name();
+        Ok(Self { addr, host })
     }
 
     /// Returns another server of this one's cluster. Those are mostly named by their IP addresses, and have a
@@ -163,6 +167,8 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::new("tls_first", "false", "TLS before INFO, for a hub with handshake_first"),
 ];
 
+/// The port of nats-server for leaf nodes.
+const DEFAULT_PORT: u16 = 7422;
 const HAS_SECRET: &str = "has credentials, which logs would show; write `user NAME PASSWORD` or \
     `token SECRET` into a file, and add ?auth=FILE";
 const OTHER_OPTIONS: &str =
@@ -201,6 +207,13 @@ mod tests {
             let settings = settings(&[&format!("nats://a:1?{options}")]).unwrap();
             assert_eq!(subjects.map(|subject| settings.exports(subject)), wanted, "{options}");
         }
+    }
+
+    #[test]
+    fn a_hub_without_a_port_has_that_for_leaf_nodes() {
+        let hubs = settings(&["nats://a?name=b", "nats://[::1]", "nats://[::1]:1"]).unwrap().hubs;
+        let addrs: Vec<_> = hubs.iter().map(|hub| hub.addr.rest()).collect();
+        assert_eq!(addrs, ["a:7422", "[::1]:7422", "[::1]:1"]);
     }
 
     #[test]

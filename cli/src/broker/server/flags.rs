@@ -113,6 +113,26 @@ impl KeyFlags {
     }
 }
 
+/// Parses the value of `--nats`. A host without a port gets that of NATS.
 fn nats_addr(text: &str) -> Result<Addr, rumormill_transport_api::Error> {
-    format!("nats://{}", text.strip_prefix("nats://").unwrap_or(text)).parse()
+    let addr: Addr = format!("nats://{}", text.strip_prefix("nats://").unwrap_or(text)).parse()?;
+    let host = addr.rest();
+    let is_host = host.ends_with(']') || !host.contains(':') && host.parse::<u16>().is_err();
+    if is_host { addr.with_host(&format!("{host}:4222")) } else { Ok(addr) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_without_a_port_gets_that_of_nats() {
+        for (given, wanted) in [
+            ("0.0.0.0", "nats://0.0.0.0:4222"),
+            ("nats://[::1]?a=b", "nats://[::1]:4222?a=b"),
+            ("localhost:1", "nats://localhost:1"),
+        ] {
+            assert_eq!(nats_addr(given).unwrap(), wanted.parse().unwrap());
+        }
+    }
 }
