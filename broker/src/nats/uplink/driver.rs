@@ -35,6 +35,8 @@ use crate::{
 struct Driver {
     server: Arc<Server>,
     uplink: Arc<Uplink>,
+    /// The name of the broker at the hub.
+    name: String,
     /// The other servers that the last hub has named.
     siblings: Vec<Hub>,
     /// What was logged since the last conn that has lasted.
@@ -51,6 +53,7 @@ struct Driver {
 /// Attaches the broker, and again whenever its conn is lost, until the broker stops.
 pub(super) async fn run(server: Arc<Server>, uplink: Arc<Uplink>, tried: oneshot::Sender<()>) {
     let mut driver = Driver {
+        name: uplink.settings.name.clone().unwrap_or_else(|| unique_name("rumormill", &server)),
         server,
         uplink,
         siblings: Vec::new(),
@@ -92,7 +95,9 @@ impl Driver {
             hubs.extend(self.siblings.iter().cloned());
             hubs.shuffle(&mut rand::rng());
             for hub in hubs {
-                match handshake::connect(&self.server, &self.uplink.settings, &hub).await {
+                match handshake::connect(&self.server, &self.uplink.settings, &hub, &self.name)
+                    .await
+                {
                     Ok(accepted) => return (hub, accepted),
                     Err(error) => {
                         self.fail(&hub, &error.in_login(), "the broker cannot attach to the hub")
@@ -177,6 +182,10 @@ impl Driver {
     }
 
     fn fail(&mut self, hub: &Hub, error: &HubError, what: &str) {
+        if let (HubError::DuplicateName, Some(name)) = (error, &self.uplink.settings.name) {
+            // With the same name, the two brokers would evict each other for ever.
+            self.name = unique_name(name, &self.server);
+        }
         let reason = with_causes(error);
         let problem = format!("{}: {reason}", hub.addr);
         if self.logged.len() < MAX_LOGGED && self.logged.insert(problem.clone()) {
@@ -186,6 +195,11 @@ impl Driver {
         status.problem = Some(problem);
         status.failures += 1;
     }
+}
+
+/// Returns a name that no other broker has.
+fn unique_name(prefix: &str, server: &Server) -> String {
+    format!("{prefix}-{}", server.id)
 }
 
 /// Runs both loops of a conn until one has ended.

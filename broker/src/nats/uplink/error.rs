@@ -45,8 +45,8 @@ pub(super) enum HubError {
     )]
     Dial(String),
     #[error(
-        "another broker with the same name has replaced this one at the hub; give each broker its own \
-         in the option name, or leave that option out"
+        "another broker with the same name has replaced this one at the hub, so this one adds its id to \
+         the name; give each broker its own in the option name, or leave that option out"
     )]
     DuplicateName,
     #[error(transparent)]

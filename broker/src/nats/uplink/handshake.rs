@@ -35,14 +35,15 @@ pub(super) struct Accepted {
     pub(super) demand: Demand,
 }
 
-/// Connects to a hub. The files of the options are read again.
+/// Connects to a hub under a name. The files of the options are read again.
 pub(super) async fn connect(
     server: &Server,
     settings: &Settings,
     hub: &Hub,
+    name: &str,
 ) -> Result<Accepted, HubError> {
     let limit = server.inner.limits().handshake;
-    let mut accepted = within(limit, log_in(server, settings, hub)).await?;
+    let mut accepted = within(limit, log_in(server, settings, hub, name)).await?;
     // Many subscriptions take long on a slow link, so each step has the whole time.
     while !within(limit, accepted.step(server)).await? {}
     if accepted.info.has_jetstream {
@@ -60,20 +61,21 @@ async fn within<T>(
 }
 
 /// Opens a conn, and sends the credentials and a `PING`.
-async fn log_in(server: &Server, settings: &Settings, hub: &Hub) -> Result<Accepted, HubError> {
+async fn log_in(
+    server: &Server,
+    settings: &Settings,
+    hub: &Hub,
+    name: &str,
+) -> Result<Accepted, HubError> {
     let login = Login::load(settings.auth.as_deref())?;
     let dialled = dial(&hub.addr, TcpSettings::default()).await;
     let tcp = dialled.map_err(|error| HubError::Dial(with_causes(&error)))?.stream;
     let (Stream { reader, mut writer, .. }, info) = open(tcp, settings, hub).await?;
-    let name = settings.name.clone().unwrap_or_else(|| format!("rumormill-{}", server.id));
     // With `lang` the hub would take this for a client. The protocol is that of any version, and a hub may
     // require a minimum. With the account, a new conn of this name replaces a stale one.
-    // A cluster of hubs shares the messages of a group fairly only among leaves that name a cluster. Its name
-    // may have no spaces, and must not be that of the hub's cluster.
-    let cluster = format!("leaf-{}", name.replace(char::is_whitespace, "_"));
     let mut connect = json!({
         "name": name,
-        "cluster": cluster,
+        "cluster": cluster_name(server, name, &info),
         "version": info.version,
         "headers": true,
         "remote_account": "$G",
@@ -82,6 +84,16 @@ async fn log_in(server: &Server, settings: &Settings, hub: &Hub) -> Result<Accep
     writer.write_all(format!("CONNECT {connect}\r\nPING\r\n").as_bytes()).await?;
     writer.flush().await?;
     Ok(Accepted { input: Input::new(reader), writer, info, demand: Demand::default() })
+}
+
+/// Returns the cluster that the broker claims to be. A cluster of hubs shares the messages of a group fairly
+/// only among leaves that name one. It may have no spaces, and must not be that of the hub.
+///
+/// A single hub replaces a conn with the same name and cluster, such as one from before a crash. A cluster
+/// of hubs does not notice such a conn at another server, and would pass no message between the two.
+fn cluster_name(server: &Server, name: &str, info: &HubInfo) -> String {
+    let name = if info.is_in_cluster { &server.id } else { name };
+    format!("leaf-{}", name.replace(char::is_whitespace, "_"))
 }
 
 impl Accepted {

@@ -20,6 +20,7 @@ pub(in crate::nats) struct HubInfo {
     has_client_id: bool,
     answers_connect: bool,
     pub(super) offers_tls: bool,
+    pub(super) is_in_cluster: bool,
     /// Hosts and ports of the servers of its cluster. It has `None` if it does not advertise them.
     pub(super) urls: Option<Vec<String>>,
     /// What the broker may subscribe to, and what it may publish.
@@ -39,6 +40,7 @@ impl HubInfo {
                 "jetstream" => self.has_jetstream = value.as_bool()?,
                 "api_lvl" => self.api_level = value.as_u64()?,
                 "domain" => self.domain = value.as_str()?.into(),
+                "cluster" => self.is_in_cluster = !value.as_str()?.is_empty(),
                 "client_id" => self.has_client_id = true,
                 "info_on_connect" => self.answers_connect = value.as_bool()?,
                 "tls_required" | "tls_available" => self.offers_tls |= value.as_bool()?,

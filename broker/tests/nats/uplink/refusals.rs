@@ -2,6 +2,7 @@
 
 use rumormill_broker::{Limits, TopicConfig};
 use rumormill_testkit::until;
+use serde_json::Value;
 
 use super::{
     hub::{Hub, Leaf, sync},
@@ -52,12 +53,34 @@ async fn a_refusal_that_has_ended_a_conn_ends_no_further_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_brokers_with_one_name_report_the_cure() {
+async fn a_broker_that_is_evicted_for_its_name_goes_on_with_another() {
     let Some(hub) = Hub::start().await else { return };
     let start = || Leaf::start(any_topic(Limits::default()), &hub.leaves, "?name=twin");
-    let twins = [start().await, start().await];
-    let has_cure = |leaf: &Leaf| leaf.stats().problem.is_some_and(|it| it.contains("option name"));
-    until(|| twins.iter().any(has_cure)).await;
+    let first = start().await.attached().await;
+    let second = start().await.attached().await;
+    until(|| first.stats().attachments == 2).await;
+    sync(&first.addr, &second.addr).await;
+    sync(&second.addr, &first.addr).await;
+    assert_eq!([first.stats().failures, second.stats().failures], [1, 0]);
+}
+
+/// A cluster notices no duplicate at another of its servers, and passes no message between leaves that
+/// name the same cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_with_one_name_are_distinct_leaves_of_a_cluster() {
+    let mut clusters = Vec::new();
+    for _ in 0..2 {
+        let hub = ScriptedHub::listen().await;
+        let addr = hub.addr();
+        let start = Leaf::start(any_topic(Limits::default()), &addr, "?name=twin");
+        let connect =
+            async { hub.open(r#"{"leafnode_urls":[],"cluster":"hub"}"#).await.line().await };
+        let (_leaf, connect) = tokio::join!(start, connect);
+        let connect: Value = serde_json::from_str(&connect["CONNECT ".len()..]).expect("JSON");
+        assert_eq!(connect["name"], "twin");
+        clusters.push(connect["cluster"].as_str().expect("a name").to_owned());
+    }
+    assert_ne!(clusters[0], clusters[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
