@@ -77,7 +77,7 @@ impl Publisher {
         following: &mut &[u8],
         options: ClientOptions,
     ) -> Result<(), ParseError> {
-        let forwarded = self.forward_to_hub_alone(message);
+        let forwarded = self.forward_without_topic(message);
         let is_valid = forwarded.is_none() && self.set_subject(message.subject, options);
         let headers_len = message.headers.map_or(0, <[u8]>::len);
         self.conn.received.add(1, (headers_len + message.payload.len()) as u64);
@@ -127,15 +127,16 @@ impl Publisher {
         }
     }
 
-    /// Forwards a message that no local subscriber is to get:
+    /// Forwards a message that is published to no topic:
     /// - a request with wildcards, since no topic has such a name. Calls of JetStream end with a filter, as
-    ///   `$JS.API.CONSUMER.CREATE.S.C.orders.>` does, and an account may import them under any prefix;
+    ///   `$JS.API.CONSUMER.CREATE.S.C.orders.>` does, and an account may import them under any prefix. Local
+    ///   NATS clients whose patterns cover it get it, too;
     /// - a message that is only to be traced;
     /// - a reply to another cluster or account that only the topic of its inbox lets cross.
     ///
     /// Returns the number of receivers, or `None` if the message is none of these or is not allowed.
     #[inline]
-    fn forward_to_hub_alone(&mut self, message: &Publish<'_>) -> Option<usize> {
+    fn forward_without_topic(&mut self, message: &Publish<'_>) -> Option<usize> {
         let inner = &self.conn.server.inner;
         inner.bridge.get()?;
         let subject = str::from_utf8(message.subject).ok()?;
@@ -163,7 +164,14 @@ impl Publisher {
             return is_traced.then_some(1);
         };
         let has_crossed = self.deferred.on_forwarded(crossing.forward(Outgoing::Direct(&[call])));
-        Some((has_crossed || is_traced).into())
+        let mut local = 0;
+        if has_filter && !is_traced {
+            let client = &self.conn.client;
+            let published = inner.publish_to_sinks(client, call, Audience::All, &mut self.deferred);
+            local = published.unwrap_or(0);
+            self.extra_cost += (DIRECT_COST + call.payload.len()) * local;
+        }
+        Some(local + usize::from(has_crossed || is_traced))
     }
 
     #[inline]
@@ -264,7 +272,9 @@ impl Publisher {
         if begins_block || !TopicName::is_common(next.subject) {
             return None;
         }
-        Some((direct(str::from_utf8(next.subject).ok()?, &next), len))
+        let subject = str::from_utf8(next.subject).ok()?;
+        // A routed reply may cross by the rules of another topic than its own.
+        reserved::inbox_of_routed_reply(subject).is_none().then(|| (direct(subject, &next), len))
     }
 
     /// Returns the number of subscribers that get the message.

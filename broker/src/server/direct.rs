@@ -129,7 +129,8 @@ impl BrokerInner {
         done
     }
 
-    /// Gives a message to the sinks that cover it, even if it is too long for its topic.
+    /// Gives a message to the sinks that cover it, even if it is too long for its topic, or its name has
+    /// wildcards. Returns their number.
     ///
     /// # Errors
     /// Why a subscriber has not got it. The frames of members with a window have no room for it.
@@ -139,7 +140,7 @@ impl BrokerInner {
         message: DirectMessage<'_>,
         audience: Audience<'_>,
         deferred: &mut Deferred,
-    ) -> Result<(), RefusedWhy> {
+    ) -> Result<usize, RefusedWhy> {
         if self.memory.is_short_after(message.payload.len()) {
             return Err(RefusedWhy::Memory);
         }
@@ -160,11 +161,13 @@ impl BrokerInner {
         };
         let mut admitted = Lookup::new(&topics, audience).admitted(message.topic, &rules);
         let _members = self.patterns.hold();
+        let mut receivers = 0;
         for same in by_group(&mut admitted) {
             let count = push_to_one_of(same, conn, slice::from_ref(&message), &rules, deferred);
+            receivers += count;
             is_missed |= count == 0 && same.iter().any(|it| it.members().has_window());
         }
-        if is_missed { Err(RefusedWhy::TooLarge) } else { Ok(()) }
+        if is_missed { Err(RefusedWhy::TooLarge) } else { Ok(receivers) }
     }
 
     /// Returns the groups that cover a topic and are not in the audience.

@@ -86,7 +86,8 @@ impl Demand {
         let initial = *topic.as_bytes().first()?;
         let is_for_jetstream = initial == b'$'
             && self.has_jetstream
-            && UNANNOUNCED.iter().any(|prefix| topic.starts_with(prefix));
+            && UNANNOUNCED.iter().any(|prefix| topic.starts_with(prefix))
+            && !topic.starts_with(reserved::ACK_PREFIX);
         let has_plain = is_for_jetstream || self.unstored > 0;
         let is_known = |byte: &u8| self.initials[usize::from(*byte)] > 0;
         if !has_plain && ![initial, b'*', b'>'].iter().any(is_known) {
@@ -120,7 +121,8 @@ impl Default for Demand {
     }
 }
 
-/// A hub with JetStream takes messages to these subjects, but does not announce all of them.
+/// A hub with JetStream takes messages to these subjects, but does not announce all of them. It does announce
+/// those for acks.
 const UNANNOUNCED: [&str; 4] = ["$JS.", "$KV.", "$O.", "$OBJ."];
 /// What a subscription, and each level of a pattern, costs in memory, in bytes.
 const ENTRY_LEN: usize = 256;

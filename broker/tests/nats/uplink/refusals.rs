@@ -1,6 +1,6 @@
 //! What a hub refuses, and what clients do that it would refuse.
 
-use rumormill_broker::{Limits, TopicConfig};
+use rumormill_broker::{Access, Limits, TopicConfig};
 use rumormill_testkit::until;
 use serde_json::Value;
 
@@ -98,5 +98,19 @@ async fn replies_to_other_clusters_and_accounts_need_only_the_rights_of_an_inbox
             conn.line().await;
         }
         leaf.test.broker.stop(std::time::Duration::ZERO).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reply_to_another_account_crosses_in_the_middle_of_a_run() {
+    let hub = ScriptedHub::listen().await;
+    let local = TopicConfig { subscribe: Access::Only(Vec::new()), ..TopicConfig::default() };
+    let topics = config([(">", local), ("_INBOX.>", TopicConfig::default())]);
+    let (leaf, mut conn) = hub.leaf(topics, "", "LS+ >\r\n").await;
+    let subjects = ["_INBOX.a", "_R_.a.b", "_INBOX.b"];
+    leaf.nats(&subjects.map(|subject| publish(subject, "")).concat()).await;
+    for subject in subjects {
+        assert_eq!(conn.line().await, format!("LMSG {subject} 0\r\n"));
+        conn.line().await;
     }
 }

@@ -3,7 +3,10 @@
 use rumormill_broker::Limits;
 use rumormill_testkit::soon;
 
-use super::hub::{Hub, Leaf};
+use super::{
+    hub::{Hub, Leaf},
+    scripted_hub::ScriptedHub,
+};
 use crate::{
     client::scripted_broker::message,
     nats::{
@@ -52,6 +55,17 @@ async fn a_stream_stores_messages_and_delivers_them_with_their_subjects() {
         .expect("acked");
     let info = call(&mut nats, "$JS.API.CONSUMER.INFO.S.C", "").await;
     assert!(info.contains("\"num_ack_pending\":0"), "{info}");
+    let without_consumer = nats.exchange(&request("$JS.ACK.S.gone.1.1.1.1.0", "+ACK")).await;
+    assert!(without_consumer.contains("NATS/1.0 503"), "{without_consumer:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_with_a_filter_reaches_the_local_subscribers_that_cover_it() {
+    let hub = ScriptedHub::listen().await;
+    let (leaf, mut conn) = hub.leaf(any_topic(Limits::default()), "", "LS+ api.>\r\n").await;
+    let mut nats = leaf.nats("SUB api.> 1\r\nSUB api.a 2\r\n").await;
+    assert_eq!(nats.exchange(&request("api.*", "")).await, "MSG api.* 1 back 0\r\n\r\n");
+    while conn.line().await != "LMSG api.* back 0\r\n" {}
 }
 
 #[tokio::test(flavor = "multi_thread")]
