@@ -144,7 +144,7 @@ impl Dispatcher {
     }
 
     pub(crate) fn close(&self) {
-        self.tasks.is_closed.send_replace(true);
+        self.tasks.close();
         let served = std::mem::take(&mut *self.served.write());
         drop(served);
         self.streams.fail_all(ErrorKind::Closed);
@@ -232,11 +232,11 @@ impl Dispatcher {
         let name = name.to_owned();
         let slots = slots.clone();
         let handler = handler.clone();
-        let mut is_closed = self.tasks.is_closed.subscribe();
+        let tasks = self.tasks.clone();
         let task = async move {
             tokio::select! {
                 biased;
-                _ = is_closed.wait_for(|is_closed| *is_closed) => (),
+                () = tasks.closed() => (),
                 done = catch_panic(&name, async { handler(stream).await }) => if done.is_none() {
                     slots.count(Status::Panicked);
                 },

@@ -5,16 +5,15 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
 };
 
-use tokio::{
-    runtime::Handle,
-    sync::{Notify, watch},
-};
+use tokio::{runtime::Handle, sync::Notify};
 
 /// What all tasks of a node's protocols share.
 pub(crate) struct Tasks {
     /// The runtime of the node. That of a caller may end with its call.
     pub(crate) runtime: Handle,
-    pub(crate) is_closed: watch::Sender<bool>,
+    is_closed: AtomicBool,
+    /// Wakes the tasks in order. A `watch` would not, and a simulation would not repeat.
+    on_close: Notify,
     is_draining: AtomicBool,
     /// The streams of the program that are open, or whose handler runs.
     streams: AtomicUsize,
@@ -29,7 +28,8 @@ impl Tasks {
     pub(crate) fn new(runtime: Handle) -> Self {
         Self {
             runtime,
-            is_closed: watch::Sender::new(false),
+            is_closed: AtomicBool::new(false),
+            on_close: Notify::new(),
             is_draining: AtomicBool::new(false),
             streams: AtomicUsize::new(0),
             idle: Notify::new(),
@@ -41,17 +41,29 @@ impl Tasks {
         self.runtime.spawn(task);
     }
 
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, SeqCst);
+        self.on_close.notify_waiters();
+    }
+
     pub(crate) fn is_closed(&self) -> bool {
-        *self.is_closed.borrow()
+        self.is_closed.load(SeqCst)
+    }
+
+    /// Waits until the protocols are closed.
+    pub(crate) async fn closed(&self) {
+        let notified = self.on_close.notified();
+        if !self.is_closed() {
+            notified.await;
+        }
     }
 
     /// Runs a future until the protocols are closed.
     pub(crate) async fn until_closed<T>(&self, future: impl Future<Output = T>) -> Option<T> {
-        let mut is_closed = self.is_closed.subscribe();
         tokio::select! {
             biased;
             output = future => Some(output),
-            _ = is_closed.wait_for(|is_closed| *is_closed) => None,
+            () = self.closed() => None,
         }
     }
 
