@@ -101,6 +101,10 @@ async fn receive(store: Store, mut stream: Stream) -> Result<(), Error> {
         let mut bytes = Vec::new();
         (&mut stream).take(len.min(MAX_SHARD)).read_to_end(&mut bytes).await?;
         let (shard, entries): (u32, Shard) = postcard::from_bytes(&bytes)?;
+        // It would have no owners, so this node could never be drained.
+        if shard >= crate::SHARDS {
+            return Err("there is no such shard".into());
+        }
         store.shards.merge(shard, entries).map_err(|_| "this node is drained")?;
     }
     // Reads the end, so that dropping the stream does not reset it.

@@ -3,7 +3,8 @@
 //! Each key has three owners. A write is acknowledged once two of them have it, and a read takes the newer
 //! value of two. The write with the latest timestamp wins, as in Cassandra.
 //!
-//! Joins and drains lose no acknowledged write. One is lost only if two nodes that have it crash.
+//! Joins and drains lose no acknowledged write. One is lost only if two nodes that have it crash, or leave
+//! without a drain.
 //!
 //! **It is not linearizable.** Both sides of a partition accept writes, a read can be stale while shards
 //! move, and of two writes that are closer than the error of the clocks the earlier one can win.
