@@ -3,17 +3,18 @@
 use std::{
     io::{self, Write},
     process::ExitCode,
+    time::Duration,
 };
 
 use clap::{Parser, builder::PossibleValuesParser};
 use rumormill_simulator::{
     Counts,
-    nodes::{self, Scenario},
+    nodes::{self, Scenario, Violation},
     services::{self, run, shrink, violations},
 };
 
-/// Runs calls, streams, topics, state and the example store under faults, and checks their history. The
-/// exit code is 1 if a check fails.
+/// Runs calls, streams, topics, state and the example store under faults, and checks their history. Each
+/// tenth seed runs twice, and has to repeat. The exit code is 1 if a check fails.
 #[derive(Debug, Parser)]
 #[command(name = "services")]
 struct Options {
@@ -48,7 +49,11 @@ fn sweep(options: &Options, out: &mut impl Write) -> io::Result<bool> {
     for seed in options.seed..options.seed.saturating_add(options.seeds) {
         let scenario = scenario(options, seed);
         let history = run(&scenario);
-        let found = violations(&history);
+        let mut found = violations(&history);
+        if seed.is_multiple_of(REPEAT_INTERVAL) && run(&scenario) != history {
+            let message = "the second run has taken another course".into();
+            found.push(Violation { check: "a seed has one history", at: Duration::ZERO, message });
+        }
         counts += history.counts();
         counts.add("seeds", 1);
         counts.add("failed seeds", u64::from(!found.is_empty()));
@@ -76,3 +81,6 @@ fn scenario(options: &Options, seed: u64) -> Scenario {
 fn names() -> impl Iterator<Item = &'static str> {
     services::SCENARIOS.iter().chain(nodes::SCENARIOS).map(|(name, _)| *name)
 }
+
+/// The seeds that are multiples of this run twice.
+const REPEAT_INTERVAL: u64 = 10;

@@ -181,6 +181,7 @@ impl Runner {
             | Step::SetLinksOf(..)
             | Step::Suspend(_)
             | Step::Drain(_)
+            | Step::Replace(_)
             | Step::Forget(_)
             | Step::Idle => false,
         }

@@ -113,6 +113,9 @@ pub enum Step {
     Suspend(NodeIndex),
     /// A node hands the data of its store over, and then leaves.
     Drain(NodeIndex),
+    /// A new node joins with the name of this one, as a process with a fresh key does. It has the next
+    /// free index.
+    Replace(NodeIndex),
     /// A node forgets all members that have failed or left.
     Forget(NodeIndex),
     /// The nodes begin no further operation.

@@ -133,6 +133,7 @@ fn describe(step: &Step) -> Option<String> {
         | Step::SetLinksOf(..)
         | Step::Suspend(_)
         | Step::Drain(_)
+        | Step::Replace(_)
         | Step::Forget(_)
         | Step::Idle => return None,
     })

@@ -62,11 +62,18 @@ fn tasks_end(history: &History) -> Verdict {
     })
 }
 
+/// Without this, nodes that agree only now and then would be spared the checks of the last operations.
+fn agreement_lasts(history: &History) -> Verdict {
+    ensure(history.calm_at.is_some(), history.observed_at, || "no last operations were made".into())
+}
+
 const ALWAYS: &[Check] = &[
     ("no task panics", no_task_panics),
     ("tasks end with their nodes", tasks_end),
     ("calls run at most once", calls::run_at_most_once),
     ("refused calls do not run", calls::refused_do_not_run),
+    ("unsent calls do not run later", calls::unsent_do_not_run_later),
+    ("calls to leavers are refused", calls::to_leavers_are_refused),
     ("calls are intact", calls::are_intact),
     ("calls succeed in calm", calls::succeed_in_calm),
     ("opens run at most once", streams::open_at_most_once),
@@ -78,9 +85,11 @@ const ALWAYS: &[Check] = &[
     ("states are genuine", state::is_genuine),
     ("states never go back", state::never_goes_back),
     ("changes follow each other", state::changes_follow_each_other),
+    ("a restart deselects no member", state::restart_deselects_none),
     ("a leave delivers the state", state::leave_delivers),
     ("no member fails in calm", members::none_fails_in_calm),
     ("acked writes survive", store::acked_writes_survive),
+    ("owners have different names", store::owners_have_different_names),
     ("a drained store is empty", store::drained_is_empty),
     ("writes succeed in calm", store::succeed_in_calm),
 ];
@@ -100,6 +109,7 @@ const AFTER_FAULTS: &[Check] = &[
 
 /// These hold some time after the last operations.
 const AT_THE_END: &[Check] = &[
+    ("the agreement lasts", agreement_lasts),
     ("handlers end", calls::handlers_end),
     ("topics succeed in calm", topics::succeed_in_calm),
     ("each message or a gap", topics::each_message_or_a_gap),

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill::protocol::ErrorKind;
+use rumormill::{protocol::ErrorKind, state::Removal};
 
 use crate::{
     Counts,
@@ -54,6 +54,8 @@ pub(super) struct Lifetime {
     /// The digests of the versions of its state.
     pub(super) states: Vec<Digest>,
     pub(super) changes: Vec<Change>,
+    /// The changes in a watch whose selector all nodes match.
+    pub(super) selected_changes: Vec<Change>,
     /// What follows from the changes of keys, and from those of the owners.
     pub(super) keys: Keys,
     pub(super) partitions: BTreeSet<u32>,
@@ -98,6 +100,10 @@ pub(super) struct Call {
     pub(super) from: ProcessId,
     pub(super) deadline: Duration,
     pub(super) must_succeed: bool,
+    /// Whether the caller had seen the newest process of the target leave.
+    pub(super) is_to_leaver: bool,
+    /// Whether it was a short call, and the caller had no conn to the target before and after it.
+    pub(super) is_unconnected: bool,
     /// When the handler began.
     pub(super) runs: Vec<Duration>,
     /// Whether the request or the reply had other bytes than were sent.
@@ -168,6 +174,7 @@ pub(super) struct Change {
     pub(super) old: Option<Shown>,
     pub(super) new: Option<Shown>,
     pub(super) is_restart: bool,
+    pub(super) removal: Option<Removal>,
 }
 
 /// A member as a view shows it.
@@ -184,6 +191,8 @@ pub(super) struct Shown {
 pub(super) struct Put {
     pub(super) begun_at: Duration,
     pub(super) must_succeed: bool,
+    /// Whether two owners of its key had one name.
+    pub(super) has_twins: bool,
     /// `None` until it has ended.
     pub(super) is_acked: Option<bool>,
 }
@@ -202,6 +211,8 @@ impl History {
         for (_, result) in self.calls.values().flat_map(|call| &call.results) {
             add(if result.is_ok() { "calls" } else { "failed calls" }, 1);
         }
+        add("calls to leavers", self.calls.values().filter(|call| call.is_to_leaver).count());
+        add("calls without a conn", self.calls.values().filter(|call| call.is_unconnected).count());
         for open in &self.opens {
             add(if open.is_complete { "streams" } else { "failed streams" }, 1);
         }
@@ -227,6 +238,14 @@ impl History {
     pub(super) fn running(&self) -> impl Iterator<Item = (ProcessId, &Lifetime, &Snapshot)> {
         let processes = self.processes.iter();
         processes.filter_map(|(id, lifetime)| Some((*id, lifetime, lifetime.snapshot.as_ref()?)))
+    }
+
+    /// Whether the last that a process has seen of a node is that its newest process has left.
+    pub(super) fn has_seen_leave(&self, process: ProcessId, node: NodeIndex) -> bool {
+        let newest = self.processes.keys().rfind(|other| other.node_index == node);
+        let last = self.processes[&process].changes.iter().rfind(|change| change.node == node);
+        let leave = last.filter(|change| change.removal == Some(Removal::Left));
+        leave.and_then(|change| change.old?.version).is_some_and(|(left, _)| Some(&left) == newest)
     }
 
     /// Whether a process had crashed or begun to leave at that time.

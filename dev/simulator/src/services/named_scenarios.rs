@@ -13,6 +13,7 @@ use crate::nodes::{CrashKind, NodeIndex, RestartAddr, Scenario, Step};
 pub const SCENARIOS: &[(&str, &str)] = &[
     ("clock-set-back", "a node restarts with a clock that is an hour behind"),
     ("drained-joiners", "three nodes join, and are drained while they get their shards"),
+    ("fresh-key", "a node crashes, and starts again with its name and another key"),
     ("rolling-restart", "each node in turn leaves and starts again"),
     ("unseen-restart", "nodes crash, leave and restart while another one is cut off"),
 ];
@@ -27,6 +28,10 @@ pub fn named_scenario(name: &str) -> Option<Scenario> {
             .then(3_200, Step::Restart(1, RestartAddr::Same))
             .then(7_000, Step::Idle),
         "drained-joiners" => drained_joiners(),
+        "fresh-key" => base(3)
+            .then(3_000, Step::Crash(1, CrashKind::Machine))
+            .then(3_100, Step::Replace(1))
+            .then(8_000, Step::Idle),
         "rolling-restart" => rolling_restart(),
         "unseen-restart" => base(4)
             .then(3_000, Step::Partition(vec![3]))

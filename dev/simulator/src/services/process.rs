@@ -1,5 +1,7 @@
 //! One process of a node, from its start to its end.
 
+use std::sync::Arc;
+
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{MemberStatus, Node, NodeBuilder, Owners, Readiness, state::Ownership};
 use rumormill_kv::Store;
@@ -14,7 +16,7 @@ use crate::services::{
 
 /// A node with its service.
 pub(super) struct Process {
-    pub(super) node: Node,
+    pub(super) node: Arc<Node>,
     pub(super) workload: Workload,
     owners: Owners,
     /// The task that waits for the join, which would keep the node running.
@@ -23,12 +25,15 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) async fn start(builder: NodeBuilder, recorder: Recorder, mut rng: StdRng) -> Self {
-        let builder = builder.readiness(Readiness::Starting).serve(calls::protocol(&recorder));
+        let builder = builder.readiness(Readiness::Starting).tag(state::SERVICE, "yes");
+        let builder = builder.serve(calls::protocol(&recorder));
         let builder = streams::protocols(&recorder, rng.random()).fold(builder, NodeBuilder::serve);
         let node = Box::pin(builder.start()).await.expect("invariant: the addresses are free");
+        let node = Arc::new(node);
         recorder.with(|_| ());
         let workload = Workload {
             recorder,
+            node: Arc::downgrade(&node),
             protocols: node.protocols().clone(),
             state: node.state().clone(),
             topics: TOPICS.map(|name| node.topic(name).expect("invariant: the name is valid")),
@@ -38,6 +43,7 @@ impl Process {
         let owners = node.owners(state::placement());
         topics::subscribe(&workload);
         state::watch_members(&workload, fork(&mut rng));
+        state::watch_selected(&workload);
         state::watch_keys(&workload);
         state::watch_owners(&workload, owners.clone());
         workload.start(&mut rng);
@@ -112,7 +118,7 @@ impl Process {
     }
 }
 
-async fn record_join(node: Node, workload: Workload) {
+async fn record_join(node: Arc<Node>, workload: Workload) {
     let recorder = &workload.recorder;
     node.ready().await;
     recorder.with(|lifetime| lifetime.ready_at = Some(recorder.run.now()));

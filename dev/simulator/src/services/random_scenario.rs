@@ -91,7 +91,11 @@ fn faults(scenario: &Scenario, rng: &mut StdRng) -> Steps {
 
 /// Returns a fault that concerns `node`, and the step that ends it.
 fn fault(scenario: &Scenario, node: NodeIndex, rng: &mut StdRng) -> (Step, Option<Step>) {
-    let restart = rng.random_bool(0.75).then(|| Step::Restart(node, restart_addr(rng)));
+    let restart = match rng.random_range(0..8) {
+        0 => None,
+        1 => Some(Step::Replace(node)),
+        _ => Some(Step::Restart(node, restart_addr(rng))),
+    };
     match rng.random_range(0..18) {
         0..6 => {
             let pairs = blocked_pairs(scenario.nodes + MAX_BLOCKED_JOINERS, node, rng);

@@ -15,7 +15,7 @@ use rumormill_transport_api::{
 use tokio::time::Instant;
 
 use crate::{
-    nodes::{NodeIndex, ProcessId},
+    nodes::{NodeIndex, ProcessId, node::key},
     services::history::{History, Lifetime},
 };
 
@@ -23,6 +23,8 @@ use crate::{
 pub(super) struct Run {
     /// The ids of all nodes that start at some time, by index.
     pub(super) ids: Vec<NodeId>,
+    /// Their names. A node that replaces another one has its name.
+    pub(super) names: Vec<String>,
     pub(super) is_idle: AtomicBool,
     history: Mutex<History>,
     began: Instant,
@@ -37,9 +39,17 @@ pub(super) struct Recorder {
 }
 
 impl Run {
-    pub(super) fn new(ids: Vec<NodeId>, is_orderly: bool) -> Self {
+    pub(super) fn new(names: Vec<String>, is_orderly: bool) -> Self {
+        let ids = (0..names.len()).map(|index| key(index as NodeIndex).node()).collect();
         let history = Mutex::new(History { is_orderly, ..History::default() });
-        Self { ids, is_idle: false.into(), history, began: Instant::now(), numbers: 0.into() }
+        Self {
+            ids,
+            names,
+            is_idle: false.into(),
+            history,
+            began: Instant::now(),
+            numbers: 0.into(),
+        }
     }
 
     pub(super) fn history(&self) -> MutexGuard<'_, History> {

@@ -76,20 +76,18 @@ struct Runner<'a> {
 }
 
 struct Leaving {
-    node: Node,
+    node: Arc<Node>,
     recorder: Recorder,
     task: JoinHandle<()>,
 }
 
 impl<'a> Runner<'a> {
     fn new(scenario: &'a Scenario) -> Self {
-        let joins = scenario.steps.iter().filter(|(_, step)| *step == Step::Join).count();
-        let ids = (0..scenario.nodes + joins as NodeIndex).map(|index| key(index).node());
         let cluster = Cluster::new(scenario.seed);
         cluster.network().set_default_link(scenario.link);
         Self {
             scenario,
-            run: Arc::new(Run::new(ids.collect(), is_orderly(scenario))),
+            run: Arc::new(Run::new(names(scenario), is_orderly(scenario))),
             rng: StdRng::seed_from_u64(scenario.seed),
             partitions: Partitions::new(cluster.network().clone()),
             cluster,
@@ -126,7 +124,7 @@ impl<'a> Runner<'a> {
             Step::Leave(index) => self.leave(*index, Ending::Left),
             Step::Drain(index) => self.leave(*index, Ending::Drained),
             Step::Restart(index, addr) => self.restart(*index, *addr).await,
-            Step::Join => {
+            Step::Join | Step::Replace(_) => {
                 let index = self.starts.len() as NodeIndex;
                 self.start(index, name(index)).await;
             }
@@ -182,7 +180,7 @@ impl<'a> Runner<'a> {
         let builder = self.cluster.builder(&host, Admission::Open);
         let mut builder = builder
             .expect("invariant: each scheme has one transport")
-            .name(name(index))
+            .name(&self.run.names[usize::from(index)])
             .identity(key(index))
             .preset(self.scenario.preset)
             .join_all(self.join_addrs(index))
@@ -317,6 +315,19 @@ impl<'a> Runner<'a> {
     }
 }
 
+/// Returns the names of all nodes that start at some time, by index.
+fn names(scenario: &Scenario) -> Vec<String> {
+    let mut names: Vec<String> = (0..scenario.nodes).map(name).collect();
+    for (_, step) in &scenario.steps {
+        match step {
+            Step::Join => names.push(name(names.len() as NodeIndex)),
+            Step::Replace(index) => names.push(name(*index)),
+            _ => (),
+        }
+    }
+    names
+}
+
 /// Whether the links are good, and nodes only join, or leave and restart one at a time.
 fn is_orderly(scenario: &Scenario) -> bool {
     let mut away = None;
@@ -339,7 +350,7 @@ fn transports(scenario: &Scenario, index: NodeIndex) -> Transports {
     }
 }
 
-async fn forget_departed(node: Node) {
+async fn forget_departed(node: Arc<Node>) {
     for member in node.gossip().members() {
         // Live members are refused.
         _ = node.gossip().forget(member.node).await;

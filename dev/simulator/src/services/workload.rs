@@ -6,11 +6,14 @@ pub(super) mod store;
 pub(super) mod streams;
 pub(super) mod topics;
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    sync::{Weak, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{
-    Member, Topic,
+    Member, Node, Topic,
     protocol::Protocols,
     state::{ClusterState, Shared},
 };
@@ -29,6 +32,7 @@ use crate::{
 #[derive(Clone)]
 pub(super) struct Workload {
     pub(super) recorder: Recorder,
+    pub(super) node: Weak<Node>,
     pub(super) protocols: Protocols,
     pub(super) state: ClusterState,
     pub(super) topics: [Topic; TOPICS.len()],
@@ -73,6 +77,13 @@ impl Workload {
         let has_agreed = run.history().calm_at.is_some();
         let is_ready = || self.state.view().get(run.id(to)).is_some_and(Member::is_ready);
         has_agreed || (run.is_calm() && is_ready())
+    }
+
+    /// Whether this node is still running, and has no conn to another one.
+    fn lacks_conn(&self, to: NodeIndex) -> bool {
+        let to = self.recorder.run.id(to);
+        let lacks = |node: &Node| node.id() != to && node.endpoint().live_session(to).is_none();
+        self.node.upgrade().as_deref().is_some_and(lacks)
     }
 
     fn nodes(&self) -> NodeIndex {

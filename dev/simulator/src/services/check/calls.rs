@@ -16,6 +16,24 @@ pub(super) fn refused_do_not_run(history: &History) -> Verdict {
     })
 }
 
+/// A call that ends while it waits for a conn is withdrawn.
+pub(super) fn unsent_do_not_run_later(history: &History) -> Verdict {
+    all(history, |call| {
+        let is_later = |run: &Duration| call.results.iter().any(|(ended_at, _)| run > ended_at);
+        !call.is_unconnected || !call.runs.iter().any(is_later)
+    })
+}
+
+/// A call to a member that is known to have left is safe to repeat.
+pub(super) fn to_leavers_are_refused(history: &History) -> Verdict {
+    all(history, |call| {
+        let mut results =
+            call.results.iter().filter(|(at, _)| !history.has_stopped(call.from, *at));
+        !call.is_to_leaver
+            || results.all(|(_, result)| result.is_err_and(|error| !error.may_have_run()))
+    })
+}
+
 pub(super) fn are_intact(history: &History) -> Verdict {
     all(history, |call| !call.is_garbled)
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rumormill::state::Removal;
+
 use super::{Verdict, ensure};
 use crate::{
     nodes::ProcessId,
@@ -32,12 +34,30 @@ pub(super) fn never_goes_back(history: &History) -> Verdict {
 
 /// Each change begins where the last one has ended, and another epoch is reported as a restart.
 pub(super) fn changes_follow_each_other(history: &History) -> Verdict {
-    let mut last = BTreeMap::new();
-    all_changes(history, |process, change| {
-        let is_restart =
-            change.old.zip(change.new).is_some_and(|(old, new)| old.epoch != new.epoch);
-        let before = last.insert((process, change.node), change.new).flatten();
-        before == change.old && is_restart == change.is_restart
+    for (process, lifetime) in &history.processes {
+        for watch in [&lifetime.changes, &lifetime.selected_changes] {
+            let mut last = BTreeMap::new();
+            for change in watch {
+                let is_restart =
+                    change.old.zip(change.new).is_some_and(|(old, new)| old.epoch != new.epoch);
+                let before = last.insert(change.node, change.new).flatten();
+                let follows = before == change.old && is_restart == change.is_restart;
+                ensure(follows, change.at, || {
+                    format!("{process} sees {change:?} after {before:?}")
+                })?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A member whose new tags have not arrived yet does not look like one that has lost them.
+pub(super) fn restart_deselects_none(history: &History) -> Verdict {
+    history.processes.iter().try_for_each(|(process, lifetime)| {
+        lifetime.selected_changes.iter().try_for_each(|change| {
+            let is_deselected = change.removal == Some(Removal::Deselected);
+            ensure(!is_deselected, change.at, || format!("{process} sees {change:?}"))
+        })
     })
 }
 

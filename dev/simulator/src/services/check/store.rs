@@ -17,6 +17,13 @@ pub(super) fn acked_writes_survive(history: &History) -> Verdict {
     Ok(())
 }
 
+/// A crashed process and its successor are never two replicas.
+pub(super) fn owners_have_different_names(history: &History) -> Verdict {
+    history.puts.iter().enumerate().try_for_each(|(number, put)| {
+        ensure(!put.has_twins, put.begun_at, || format!("write {number} has owners of one name"))
+    })
+}
+
 pub(super) fn drained_is_empty(history: &History) -> Verdict {
     history.processes.iter().try_for_each(|(process, lifetime)| {
         let is_empty = lifetime.ending != Some(Ending::Drained) || lifetime.stored.is_empty();

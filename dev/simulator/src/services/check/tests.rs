@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io, time::Duration};
 
-use rumormill::protocol::ErrorKind;
+use rumormill::{protocol::ErrorKind, state::Removal};
 
 use super::{checks, violations};
 use crate::{
@@ -43,6 +43,14 @@ type Defect = (&'static str, fn(&mut History));
 const OF_PROTOCOLS: &[Defect] = &[
     ("calls run at most once", |history| call(history).runs.push(Duration::ZERO)),
     ("refused calls do not run", |history| call(history).results[0].1 = Err(ErrorKind::NotSent)),
+    ("unsent calls do not run later", |history| {
+        call(history).is_unconnected = true;
+        call(history).runs[0] += Duration::from_secs(3);
+    }),
+    ("calls to leavers are refused", |history| {
+        call(history).is_to_leaver = true;
+        call(history).results[0].1 = Err(ErrorKind::Lost);
+    }),
     ("calls are intact", |history| call(history).is_garbled = true),
     ("calls succeed in calm", |history| call(history).results[0].1 = Err(ErrorKind::Timeout)),
     ("calls end in time", |history| call(history).results.clear()),
@@ -73,7 +81,13 @@ const OF_TOPICS: &[Defect] = &[
         received(history).remove(position);
         history.is_orderly = false;
     }),
-    // A gap that is too short, and a gap in an orderly run.
+    // A gap that comes too early, one that is too short, and one in an orderly run.
+    ("each message or a gap", |history| {
+        let position = last_of_leaver(history);
+        replace_by_gap(history, 1);
+        received(history)[position].0 = Duration::ZERO;
+        history.is_orderly = false;
+    }),
     ("each message or a gap", |history| {
         replace_by_gap(history, 0);
         history.is_orderly = false;
@@ -86,6 +100,12 @@ const OF_STATE: &[Defect] = &[
     ("states never go back", |history| lifetime(history).changes.reverse()),
     ("changes follow each other", |history| change(history).old = None),
     ("changes follow each other", |history| change(history).is_restart ^= true),
+    ("changes follow each other", |history| {
+        lifetime(history).selected_changes[0].is_restart = true
+    }),
+    ("a restart deselects no member", |history| {
+        lifetime(history).selected_changes[0].removal = Some(Removal::Deselected);
+    }),
     ("a leave delivers the state", |history| {
         history.processes.get_mut(&LEAVER).unwrap().states.push([0; 8]);
     }),
@@ -104,6 +124,7 @@ const OF_STATE: &[Defect] = &[
 const OF_THE_REST: &[Defect] = &[
     ("no task panics", |history| history.panics = 1),
     ("tasks end with their nodes", |history| history.tasks_left = 1),
+    ("the agreement lasts", |history| history.calm_at = None),
     ("members agree", |history| _ = snapshot(history).live.insert(9, false)),
     ("leaves end", |history| history.processes.get_mut(&LEAVER).unwrap().ending = None),
     ("no member fails in calm", |history| {
@@ -113,6 +134,7 @@ const OF_THE_REST: &[Defect] = &[
     ("acked writes survive", |history| {
         history.processes.values_mut().skip(1).for_each(|lifetime| lifetime.stored.clear());
     }),
+    ("owners have different names", |history| history.puts[0].has_twins = true),
     ("a drained store is empty", |history| lifetime(history).ending = Some(Ending::Drained)),
     ("writes succeed in calm", |history| history.puts.last_mut().unwrap().is_acked = Some(false)),
     ("writes are at their owners", |history| _ = lifetime(history).stored.pop_first()),

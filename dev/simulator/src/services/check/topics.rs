@@ -1,7 +1,7 @@
 //! Checks of topics.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -92,20 +92,20 @@ impl Subscriber<'_> {
     /// Compares what it got of one node with what that has published in all of its starts.
     fn check(&self, node: NodeIndex, published: &[(MessageId, Duration)]) -> Verdict {
         let mut next = 0;
-        let mut in_gaps = 0_usize;
+        let mut gaps = Vec::new();
         for (at, event) in &self.lifetime.received[self.topic] {
             match *event {
                 Received::Gap { origin, count } if origin.is_none_or(|origin| origin == node) => {
-                    in_gaps = in_gaps.saturating_add(count.unwrap_or(usize::MAX));
+                    gaps.push((*at, count.unwrap_or(usize::MAX)));
                 }
                 Received::Message { origin, number } if origin.node_index == node => {
                     let position = published.partition_point(|(id, _)| *id < (origin, number));
                     // Another check reports messages that are out of order or were never published.
                     if (next..published.len()).contains(&position) {
                         let (before, missed) = published[..position].split_at(next);
-                        self.check_missed(before, missed, Some(origin), in_gaps, *at)?;
+                        self.check_missed(before, missed, Some(origin), &gaps, *at)?;
                         next = position + 1;
-                        in_gaps = 0;
+                        gaps.clear();
                     }
                 }
                 _ => (),
@@ -115,17 +115,17 @@ impl Subscriber<'_> {
             return Ok(());
         }
         let (before, missed) = published.split_at(next);
-        self.check_missed(before, missed, None, in_gaps, self.history.observed_at)
+        self.check_missed(before, missed, None, &gaps, self.history.observed_at)
     }
 
     /// Checks the messages between two that have arrived. The last of `before` is the first of those two,
-    /// and `next_origin` has published the second one.
+    /// and `next_origin` has published the second one. `gaps` has the times and counts of the gaps between them.
     fn check_missed(
         &self,
         before: &[(MessageId, Duration)],
         missed: &[(MessageId, Duration)],
         next_origin: Option<ProcessId>,
-        in_gaps: usize,
+        gaps: &[(Duration, usize)],
         at: Duration,
     ) -> Verdict {
         let last_origin = before.last().map(|((origin, _), _)| *origin);
@@ -138,12 +138,16 @@ impl Subscriber<'_> {
             let is_kept = self.kept.contains(id) && (next_origin.is_some() || is_recent);
             is_promised && (self.history.is_orderly || self.known.contains(&id.0) || is_kept)
         };
-        let owed: Vec<_> = missed.iter().filter(is_owed).collect();
-        let excused = if self.history.is_orderly { 0 } else { in_gaps };
-        ensure(owed.len() <= excused, at, || {
+        let mut owed: VecDeque<_> = missed.iter().filter(is_owed).collect();
+        for (gap_at, count) in gaps.iter().filter(|_| !self.history.is_orderly) {
+            // A cache that is filled again after a gap knows nothing of later messages.
+            let earlier = owed.partition_point(|(_, published_at)| published_at <= gap_at);
+            owed.drain(..earlier.min(*count));
+        }
+        ensure(owed.is_empty(), at, || {
             let ((origin, number), published_at) = owed[0];
             format!(
-                "{}, ready at {:?}, misses {} messages on topic {} with {in_gaps} in gaps, from number \
+                "{}, ready at {:?}, misses {} messages on topic {} with gaps {gaps:?}, from number \
                  {number} of {origin} at {published_at:?}; known: {}",
                 self.process,
                 self.lifetime.ready_at,

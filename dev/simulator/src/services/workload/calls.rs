@@ -36,20 +36,27 @@ pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRn
     request.put_u64(reply_len as u64);
     request.put_slice(pattern(number, random_len(&run, rng)));
     for to in &targets {
+        let is_to_leaver = run.history().has_seen_leave(process, *to);
         let call = Call {
             from: process,
             deadline: run.now() + timeout,
             must_succeed: workload.must_succeed(*to),
+            is_to_leaver,
+            is_unconnected: false,
             runs: Vec::new(),
             is_garbled: false,
             results: Vec::new(),
         };
         run.history().calls.insert((number, *to), call);
     }
-    let protocols = workload.protocols.clone();
+    let workload = workload.clone();
     tokio::spawn(async move {
+        let protocols = &workload.protocols;
         if let [to] = targets[..] {
+            let had_no_conn = timeout <= MAX_SHORT_TIMEOUT && workload.lacks_conn(to);
             let result = protocols.call_bytes(run.id(to), NAME, &request).timeout(timeout).await;
+            let is_unconnected = had_no_conn && workload.lacks_conn(to);
+            change(&run, number, to, |call| call.is_unconnected = is_unconnected);
             return record_result(&run, number, to, reply_len, result);
         }
         let ids: Vec<_> = targets.iter().map(|to| run.id(*to)).collect();
@@ -122,5 +129,7 @@ fn random_len(run: &Run, rng: &mut StdRng) -> usize {
 
 const NAME: &str = "call/1";
 const CALM_TIMEOUT: Duration = Duration::from_secs(10);
+/// No conn that begins during so short a call can time out before the call ends.
+const MAX_SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A leave has to wait for such a handler.
 const SLOW_HANDLER_MS: u64 = 2000;

@@ -35,6 +35,9 @@ impl Merge for Items {
 /// The beginning of the keys that are set and removed at random.
 pub(crate) const PREFIX: &str = "key/";
 
+/// A tag that each process has from its start.
+pub(crate) const SERVICE: &str = "service";
+
 pub(crate) fn placement() -> Placement {
     Placement::new("workload").partitions(32).replicas(2).spread_by(ZONE)
 }
@@ -93,6 +96,23 @@ pub(crate) fn watch_members(workload: &Workload, mut rng: StdRng) {
     });
 }
 
+/// Records the changes of the members with the tag [`SERVICE`], in a task that ends with the node.
+pub(crate) fn watch_selected(workload: &Workload) {
+    let recorder = workload.recorder.clone();
+    let selector = SERVICE.parse().expect("invariant: the selector is valid");
+    let (view, mut changes) = workload.state.watch_selected(&selector);
+    let record = move |change: &MemberChange| {
+        let change = describe(&recorder.run, change);
+        recorder.with(|lifetime| lifetime.selected_changes.push(change));
+    };
+    view.iter().for_each(|member| record(&MemberChange::Added(member.clone())));
+    tokio::spawn(async move {
+        while let Some(change) = changes.next().await {
+            record(&change);
+        }
+    });
+}
+
 /// Adds up the changes of the keys, in a task that ends with the node.
 pub(crate) fn watch_keys(workload: &Workload) {
     let recorder = workload.recorder.clone();
@@ -147,6 +167,11 @@ fn describe(run: &Run, change: &MemberChange) -> Change {
         old: old.map(|member| shown(node, member)),
         new: new.map(|member| shown(node, member)),
         is_restart: matches!(change, MemberChange::Restarted { .. }),
+        removal: if let MemberChange::Removed { reason, .. } = change {
+            Some(*reason)
+        } else {
+            None
+        },
     }
 }
 

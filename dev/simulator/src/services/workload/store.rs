@@ -12,7 +12,11 @@ pub(super) fn put(workload: &Workload) {
     let has_quorum = store.ownership().members().len() > 0;
     let must_succeed = has_quorum && run.history().calm_at.is_some();
     let number = run.history().puts.len();
-    run.history().puts.push(Put { begun_at: run.now(), must_succeed, is_acked: None });
+    let owners = store.ownership().owners(key(number)).to_vec();
+    let names: BTreeSet<_> =
+        owners.iter().map(|id| &run.names[usize::from(run.index(*id))]).collect();
+    let has_twins = names.len() < owners.len();
+    run.history().puts.push(Put { begun_at: run.now(), must_succeed, has_twins, is_acked: None });
     tokio::spawn(async move {
         let written = store.put(&key(number), Some(value(number).into())).await;
         run.history().puts[number].is_acked = Some(written.is_ok());
