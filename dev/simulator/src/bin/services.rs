@@ -30,6 +30,9 @@ struct Options {
     /// Print the steps that the first failed check needs
     #[arg(long)]
     shrink: bool,
+    /// Print the steps of each seed, and run nothing
+    #[arg(long)]
+    steps: bool,
 }
 
 fn main() -> ExitCode {
@@ -48,6 +51,10 @@ fn sweep(options: &Options, out: &mut impl Write) -> io::Result<bool> {
     let mut counts = Counts::default();
     for seed in options.seed..options.seed.saturating_add(options.seeds) {
         let scenario = scenario(options, seed);
+        if options.steps {
+            print_steps(&scenario, out)?;
+            continue;
+        }
         let history = run(&scenario);
         let mut found = violations(&history);
         if seed.is_multiple_of(REPEAT_INTERVAL) && run(&scenario) != history {
@@ -63,13 +70,18 @@ fn sweep(options: &Options, out: &mut impl Write) -> io::Result<bool> {
         }
         if let Some(first) = found.first().filter(|_| options.shrink) {
             let shortest = shrink(scenario, first.check);
-            shortest.steps.iter().try_for_each(|(at, step)| writeln!(out, "  {at:?} {step:?}"))?;
+            print_steps(&shortest, out)?;
             violations(&run(&shortest)).iter().try_for_each(|found| writeln!(out, "  {found}"))?;
         }
     }
     let texts: Vec<String> = counts.iter().map(|(what, count)| format!("{count} {what}")).collect();
     writeln!(out, "{}", texts.join(", "))?;
     Ok(counts.get("failed seeds") == 0)
+}
+
+fn print_steps(scenario: &Scenario, out: &mut impl Write) -> io::Result<()> {
+    writeln!(out, "seed {}, {} nodes:", scenario.seed, scenario.nodes)?;
+    scenario.steps.iter().try_for_each(|(at, step)| writeln!(out, "  {at:?} {step:?}"))
 }
 
 fn scenario(options: &Options, seed: u64) -> Scenario {

@@ -100,7 +100,7 @@ pub(super) struct Call {
     pub(super) from: ProcessId,
     pub(super) deadline: Duration,
     pub(super) must_succeed: bool,
-    /// Whether the caller had seen the newest process of the target leave.
+    /// Whether the caller knew that the newest process of the target had left.
     pub(super) is_to_leaver: bool,
     /// Whether it was a short call, and the caller had no conn to the target before and after it.
     pub(super) is_unconnected: bool,

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use rumormill::testing::Transports;
 use rumormill_transport_api::{
     NodeId,
     sync::{Mutex, MutexGuard},
@@ -25,6 +26,8 @@ pub(super) struct Run {
     pub(super) ids: Vec<NodeId>,
     /// Their names. A node that replaces another one has its name.
     pub(super) names: Vec<String>,
+    /// Whether all nodes listen for streams. Without one, a long message cannot be sent.
+    pub(super) has_streams: bool,
     pub(super) is_idle: AtomicBool,
     history: Mutex<History>,
     began: Instant,
@@ -39,12 +42,13 @@ pub(super) struct Recorder {
 }
 
 impl Run {
-    pub(super) fn new(names: Vec<String>, is_orderly: bool) -> Self {
+    pub(super) fn new(names: Vec<String>, transports: &[Transports], is_orderly: bool) -> Self {
         let ids = (0..names.len()).map(|index| key(index as NodeIndex).node()).collect();
         let history = Mutex::new(History { is_orderly, ..History::default() });
         Self {
             ids,
             names,
+            has_streams: !transports.contains(&Transports::Datagram),
             is_idle: false.into(),
             history,
             began: Instant::now(),

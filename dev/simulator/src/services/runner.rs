@@ -83,11 +83,14 @@ struct Leaving {
 
 impl<'a> Runner<'a> {
     fn new(scenario: &'a Scenario) -> Self {
+        let names = names(scenario);
+        let indexes = 0..names.len() as NodeIndex;
+        let transports: Vec<_> = indexes.map(|index| transports(scenario, index)).collect();
         let cluster = Cluster::new(scenario.seed);
         cluster.network().set_default_link(scenario.link);
         Self {
             scenario,
-            run: Arc::new(Run::new(names(scenario), is_orderly(scenario))),
+            run: Arc::new(Run::new(names, &transports, is_orderly(scenario))),
             rng: StdRng::seed_from_u64(scenario.seed),
             partitions: Partitions::new(cluster.network().clone()),
             cluster,

@@ -13,7 +13,7 @@ use std::{
 
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{
-    Member, Node, Topic,
+    Member, MemberStatus, Node, Topic,
     protocol::Protocols,
     state::{ClusterState, Shared},
 };
@@ -79,6 +79,15 @@ impl Workload {
         has_agreed || (run.is_calm() && is_ready())
     }
 
+    /// Whether this node lists the newest process of another one as left. `forget` ends that.
+    fn knows_leave(&self, to: NodeIndex) -> bool {
+        let Recorder { run, process } = &self.recorder;
+        let has_seen_leave = run.history().has_seen_leave(*process, to);
+        let Some(node) = self.node.upgrade().filter(|_| has_seen_leave) else { return false };
+        let mut members = node.gossip().members().into_iter();
+        members.any(|member| member.node == run.id(to) && member.status() == MemberStatus::Left)
+    }
+
     /// Whether this node is still running, and has no conn to another one.
     fn lacks_conn(&self, to: NodeIndex) -> bool {
         let to = self.recorder.run.id(to);
@@ -122,7 +131,9 @@ impl Workload {
             Operation::Call => burst.for_each(|_| calls::call(self, vec![to], rng)),
             Operation::Stream => streams::open(self, to, fork(rng)),
             Operation::Publish => {
-                let max_len = if self.is_large() { 10_000 } else { 100_000 };
+                let run = &self.recorder.run;
+                let must_fit_datagram = run.is_calm() && !run.has_streams;
+                let max_len = if self.is_large() || must_fit_datagram { 10_000 } else { 100_000 };
                 for _ in burst {
                     let len = if rng.random_bool(0.02) { rng.random_range(0..max_len) } else { 9 };
                     topics::publish(self, rng.random_range(0..TOPICS.len()), len).await;

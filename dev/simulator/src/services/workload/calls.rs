@@ -36,12 +36,11 @@ pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRn
     request.put_u64(reply_len as u64);
     request.put_slice(pattern(number, random_len(&run, rng)));
     for to in &targets {
-        let is_to_leaver = run.history().has_seen_leave(process, *to);
         let call = Call {
             from: process,
             deadline: run.now() + timeout,
             must_succeed: workload.must_succeed(*to),
-            is_to_leaver,
+            is_to_leaver: workload.knows_leave(*to),
             is_unconnected: false,
             runs: Vec::new(),
             is_garbled: false,
