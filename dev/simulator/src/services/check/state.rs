@@ -27,8 +27,15 @@ pub(super) fn never_goes_back(history: &History) -> Verdict {
     let mut newest = BTreeMap::new();
     all_changes(history, |process, change| {
         let Some(shown) = change.new.filter(|shown| shown.digest.is_some()) else { return true };
-        let age = (shown.epoch, shown.version);
-        newest.insert((process, change.node), age).is_none_or(|before| before <= age)
+        let key = (process, change.node);
+        // Epochs give no order: a node that was forgotten may start again with a lower one.
+        match shown.version {
+            Some(version) => {
+                let before = newest.insert(key, (shown.epoch, version));
+                before.is_none_or(|(_, before)| before <= version)
+            }
+            None => newest.get(&key).is_none_or(|(epoch, _)| *epoch != shown.epoch),
+        }
     })
 }
 
