@@ -63,7 +63,11 @@ pub(super) fn restart_deselects_none(history: &History) -> Verdict {
     history.processes.iter().try_for_each(|(process, lifetime)| {
         lifetime.selected_changes.iter().try_for_each(|change| {
             let is_deselected = change.removal == Some(Removal::Deselected);
-            ensure(!is_deselected, change.at, || format!("{process} sees {change:?}"))
+            // The watch reports the restart without the tags once it gives up on them.
+            let follows_restart = change.old.is_some_and(|old| old.digest.is_none());
+            ensure(!is_deselected || follows_restart, change.at, || {
+                format!("{process} sees {change:?}")
+            })
         })
     })
 }
