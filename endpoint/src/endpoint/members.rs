@@ -45,7 +45,12 @@ impl Endpoint {
             peer.set_membership(Membership { presence, since: Instant::now(), session, ticket });
         let is_changed = before.as_ref().is_none_or(|before| before.presence != presence);
         let has_restarted = before.is_some_and(|before| before.session != session);
+        let has_other_session = peer.live_session().is_some_and(|live| live != session);
         match presence {
+            // Datagrams have no close, so the next request would go to the session that has ended.
+            Presence::Live if has_restarted && has_other_session => {
+                self.inner.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
+            }
             _ if peer.requests.is_empty() => (),
             Presence::Failed if is_changed => peer.requests.end_all(RequestFailure::PeerFailed),
             Presence::Left if is_changed => {
