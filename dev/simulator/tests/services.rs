@@ -14,6 +14,12 @@ use rumormill_simulator::{
 const FIXED: usize = 3;
 /// Larger clusters take too long for each run of the tests.
 const MAX_FIXED_NODES: u16 = 4;
+const REGRESSION_SEEDS: &[u64] = &[
+    // A forgotten node returns with a clock that is behind, and a joiner hears of its former start.
+    117,
+    // Over datagrams, a node restarts at another address while a caller has an idle conn to it.
+    20_171,
+];
 
 #[test]
 fn all_checks_hold_for_random_seeds() {
@@ -27,6 +33,11 @@ fn all_checks_hold_for_random_seeds() {
     for name in ["calls", "streams", "writes", "messages", "gaps", "failed calls", "restarts"] {
         assert!(counts.get(name) > 0, "no {name}: {counts:?}");
     }
+}
+
+#[test]
+fn all_checks_hold_for_seeds_that_once_failed() {
+    sweep(REGRESSION_SEEDS, |seed| check(&random_scenario(seed)));
 }
 
 #[test]

@@ -472,7 +472,9 @@ impl Topics {
             promised = promised.min(highest).max(1);
         }
         let is_unsettled = origin.is_none() && self.baseline.is_requesting();
-        if highest < promised || is_unsettled || !self.is_owed(node, epoch, current_epoch) {
+        // A start without a record may be an earlier one whose clock was ahead. Otherwise its record follows.
+        let is_owed = epoch <= current_epoch && self.is_owed(node, epoch, current_epoch);
+        if highest < promised || is_unsettled || !is_owed {
             return Vec::new();
         }
         // Of a start that comes too late, one batch proves the gap.

@@ -17,6 +17,8 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
     pub(super) is_orderly: bool,
+    /// The nodes whose clock was set back.
+    pub(super) set_back: BTreeSet<NodeIndex>,
     pub(super) processes: BTreeMap<ProcessId, Lifetime>,
     /// By the number of a call or query, and its target.
     pub(super) calls: BTreeMap<(u64, NodeIndex), Call>,

@@ -141,7 +141,10 @@ impl<'a> Runner<'a> {
                     tokio::spawn(forget_departed(process.node.clone()));
                 }
             }
-            Step::SetClock { node, by_seconds } => _ = self.clocks.set(*node, *by_seconds),
+            Step::SetClock { node, by_seconds } => {
+                self.clocks.set(*node, *by_seconds);
+                self.run.history().set_back.extend((*by_seconds < 0).then_some(*node));
+            }
             Step::Idle => self.run.is_idle.store(true, Relaxed),
             _ => self.change_network(step),
         }

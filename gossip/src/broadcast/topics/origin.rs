@@ -30,6 +30,8 @@ pub(super) struct Origin {
     pub(super) inquiry: Option<Inquiry>,
     /// Whether the table of members has dropped it.
     pub(super) is_removed: bool,
+    /// The epoch of its live record while that start cannot deliver, and when the record is believed.
+    overtaken: Option<(u64, Time)>,
     pub(super) usage: QuotaUsage,
     pub(super) last_received: Time,
     /// The time under which its timer is set.
@@ -67,6 +69,7 @@ impl Origin {
             floor: 0,
             inquiry: None,
             is_removed: false,
+            overtaken: None,
             usage: QuotaUsage::default(),
             last_received: now,
             due: None,
@@ -167,10 +170,19 @@ impl Origin {
                 }
             }),
         }
+        let live = standing.filter(|it| it.presence == Presence::Live).map(|it| it.epoch);
+        self.overtaken = live.filter(|epoch| self.is_overtaken(*epoch)).map(|epoch| {
+            let earlier = self.overtaken.filter(|(earlier, _)| *earlier == epoch);
+            earlier.unwrap_or((epoch, now + timeouts.gap))
+        });
     }
 
     /// Does what is due. Returns whether members have to be asked before a start can end.
     pub(super) fn on_timer(&mut self, timeouts: Timeouts, now: Time, sink: &mut Sink) -> bool {
+        if let Some((epoch, _)) = self.overtaken.take_if(|(_, due)| *due <= now) {
+            self.rewind(epoch, sink);
+            self.start_mut(epoch).into_iter().for_each(Start::resume);
+        }
         if self.inquiry.as_ref().is_some_and(|inquiry| inquiry.deadline <= now) {
             self.finish_inquiry(now);
             self.advance(now, sink);
@@ -195,7 +207,8 @@ impl Origin {
             _ => None,
         });
         let wait = self.waiting().and_then(|start| start.wait_ends(timeouts.gap));
-        silences.chain(wait).chain(self.inquiry.as_ref().map(|inquiry| inquiry.deadline)).min()
+        let inquiry = self.inquiry.as_ref().map(|inquiry| inquiry.deadline);
+        silences.chain(wait).chain(inquiry).chain(self.overtaken.map(|(_, due)| due)).min()
     }
 
     fn place(&mut self, start: Start) {
@@ -254,8 +267,16 @@ impl Origin {
         }
     }
 
-    /// Continues at the epoch of a member that was removed. If its clock was set back, that is lower than
-    /// those of its earlier starts, and no record is left to correct it. A member that fetched their
+    /// Whether a start with a higher epoch has ended this one, or is about to. Usually the record of that
+    /// start follows at once. If it does not, that start was an earlier one, with a clock that was ahead.
+    fn is_overtaken(&self, epoch: u64) -> bool {
+        self.front > epoch
+            || self.starts.iter().any(|start| start.epoch > epoch && start.is_open())
+            || self.start(epoch).is_some_and(|start| start.phase == Phase::Abandoned)
+    }
+
+    /// Continues at the epoch of the record. If a member was removed and its clock was set back, that is lower
+    /// than those of its earlier starts, and no record is left to correct it. A member that fetched their
     /// messages would take them for the successors of the present start, and end that.
     fn rewind(&mut self, epoch: u64, sink: &mut Sink) {
         if epoch < self.starts.last().map_or(0, |start| start.epoch) {

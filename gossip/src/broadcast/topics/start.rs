@@ -213,6 +213,13 @@ impl Start {
         self.received = 0;
     }
 
+    /// Lets it go on, unless its end marker was delivered.
+    pub(super) fn resume(&mut self) {
+        if self.phase != Phase::Complete {
+            self.phase = Phase::Running;
+        }
+    }
+
     /// Reports that the origin may have published more than has arrived.
     pub(super) fn report_silence(&mut self, sink: &mut Sink) {
         self.phase = Phase::Reported;

@@ -6,7 +6,10 @@ use super::*;
 use super::{network::UNCERTAIN, tree::MILLI};
 use crate::{
     broadcast::{tree::wire::TreeMessage, wire::Watermark},
-    signed::accusation::short_id,
+    signed::{
+        accusation::short_id,
+        batch::{Batch, BatchId, Sequence},
+    },
 };
 
 /// What a subscriber got: the numbers of messages, and those of gaps as errors.
@@ -344,6 +347,23 @@ fn a_start_before_the_clock_was_set_back_does_not_end_the_one_after_it() {
     assert_eq!(world.got(2).last(), Some(&Ok(2)));
     world.spread(1);
     assert_eq!(world.got(2).last(), Some(&Ok(3)));
+}
+
+#[test]
+fn a_late_batch_from_before_the_clock_was_set_back_does_not_silence_the_origin() {
+    let mut world = World::current(3);
+    world.spread(1);
+    let origin = &world.processes[0].swim;
+    let epoch = origin.tree.topics.last().0 + 1000;
+    let id = BatchId { sequence: Sequence::Topics, origin: node(0), epoch, first: 1 };
+    let late = Batch::sign(id, &[tree::entry()], &origin.signer);
+    let bytes = TreeMessage::Batches(vec![late.whole]).encode();
+    world.handle(2, Input::Received { from: node(1), bytes });
+    world.pass(5 * SECOND);
+    world.spread(2);
+    world.pass(30 * SECOND);
+    assert!(world.got(2).ends_with(&[Ok(2), Ok(3)]), "{:?}", world.got(2));
+    assert_eq!(world.got(1), [Ok(1), Ok(2), Ok(3)], "it has not fetched the late one");
 }
 
 #[test]

@@ -11,7 +11,8 @@ use crate::{
     services::history::{History, Lifetime, Received, TOPICS},
 };
 
-/// A subscriber gets only what was published, at most once, and in the order of each origin.
+/// A subscriber gets only what was published, at most once, and in the order of each origin. Only their
+/// clocks order two starts of an origin.
 pub(super) fn are_in_order(history: &History) -> Verdict {
     for (process, lifetime) in &history.processes {
         for (topic, received) in lifetime.received.iter().enumerate() {
@@ -20,7 +21,8 @@ pub(super) fn are_in_order(history: &History) -> Verdict {
                 let is_right = match *event {
                     Received::Message { origin, number } => {
                         let publisher = history.processes.get(&origin);
-                        let before = last.insert(origin.node_index, (origin, number));
+                        let start = history.set_back.contains(&origin.node_index).then_some(origin);
+                        let before = last.insert((origin.node_index, start), (origin, number));
                         publisher.is_some_and(|all| number < all.published[topic].len())
                             && before < Some((origin, number))
                     }
