@@ -13,7 +13,10 @@ mod origin;
 mod start;
 mod strangers;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rumormill_transport_api::NodeId;
 
@@ -54,6 +57,8 @@ pub(crate) struct Topics {
     strangers: Strangers,
     /// The members that are back after an absence. At most `origins_max`; further ones get usual digests.
     returned: BTreeMap<NodeId, CatchUp>,
+    /// Until when the other side of a partition that has healed may have messages of unknown starts.
+    reunited_until: Time,
     /// The epoch and the number of this node's last message.
     last: (u64, u64),
     usage: QuotaUsage,
@@ -126,6 +131,7 @@ impl Topics {
             inquiries: BTreeSet::new(),
             strangers: Strangers::default(),
             returned: BTreeMap::new(),
+            reunited_until: Time::default(),
             last: (epoch, 0),
             usage: QuotaUsage::default(),
             baseline: Baseline::new(origins_max),
@@ -141,6 +147,11 @@ impl Topics {
     /// The numbers in all gaps whose size is known.
     pub(crate) fn lost(&self) -> u64 {
         self.sink.lost
+    }
+
+    /// How long a held batch waits if repair brings nothing.
+    pub(crate) fn gap_timeout(&self) -> Duration {
+        self.timeouts.gap
     }
 
     pub(crate) fn next_due(&self) -> Option<Time> {
@@ -319,10 +330,12 @@ impl Topics {
             let Some(start) = origin.start_mut(epoch) else { return };
             start.hold(batch, now, &mut topics.sink);
             let Some(standing) = standing else { return };
-            // An earlier start may have come and gone unnoticed.
-            let is_doubtful = standing.has_restarted || epoch != standing.epoch;
+            // An earlier start may have come and gone unnoticed, as did the beginning of this one.
+            let is_met_late =
+                start.is_early(first) && topics.baseline.get(short_id(node)).is_none();
+            let is_doubtful = standing.has_restarted || epoch != standing.epoch || is_met_late;
             let is_unasked = start.is_open() && !(start.is_inquired && epoch < standing.epoch);
-            if is_unasked && (is_doubtful || topics.is_catching_up()) {
+            if is_unasked && (is_doubtful || now < topics.reunited_until) {
                 topics.inquire(node, origin, now);
             }
             if let Some(crashed) = standing.crashed_epoch.filter(|crashed| *crashed < epoch) {
@@ -538,6 +551,9 @@ impl Topics {
     /// Has the digests for a member name older messages for a while, because it was away since then.
     /// Other members may have joined after the origins of those were forgotten, and would report a gap.
     pub(crate) fn catch_up(&mut self, member: NodeId, away_since: Time, now: Time) {
+        if !self.baseline.is_requesting() {
+            self.reunited_until = now + self.config.kept;
+        }
         // It was cut off for some time before it was declared failed.
         let since = Time(away_since.0.saturating_sub(self.config.kept));
         let since = self.returned.remove(&member).map_or(since, |earlier| earlier.since.min(since));

@@ -54,10 +54,10 @@ impl<S: Signer> Swim<S> {
                 self.tree.topics.doubt(node, known, now);
             }
         }
-        // What a younger process is owed, members still keep. Its clock may make it seem younger.
+        // A process that is older than the news of a join has been apart from this node.
         let started = Duration::from_millis(record.version.epoch);
         let age = Duration::from_secs(self.signer.unix_seconds(now)).saturating_sub(started);
-        let may_be_old = is_same_process || age >= self.config.rumors.kept / 2;
+        let may_be_old = is_same_process || age >= self.tree.topics.gap_timeout();
         if !was_live && record.state == RecordState::Alive && may_be_old {
             let away_since = self.table.get(node).map(|member| member.since);
             self.resume_batch_repair(now);

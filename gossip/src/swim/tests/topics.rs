@@ -122,6 +122,29 @@ fn starts_that_a_subscriber_has_missed_arrive_in_their_order() {
 }
 
 #[test]
+fn a_node_that_was_ready_apart_from_the_cluster_gets_the_former_start_first() {
+    // In the first case the other side is young, and in the second one no message of the new start is missed.
+    for (apart, missed) in [(0, 1), (20, 0)] {
+        let mut world = World::current(1);
+        let epoch = |world: &World| world.time_of(0).seconds() * 1000;
+        (0..4).for_each(|at| world.start_at(at, epoch(&world), CURRENT));
+        world.contact(1, 0);
+        world.contact(3, 2);
+        world.pass(SECOND);
+        world.spread(2);
+        world.leave(0);
+        world.start_origin_again(epoch(&world));
+        world.spread(missed);
+        world.pass(apart * SECOND);
+        world.contact(3, 1);
+        world.pass(10 * MILLI);
+        world.spread(2 - missed);
+        world.pass(20 * SECOND);
+        assert_eq!(world.got(3), [Ok(1), Ok(2), Ok(1), Ok(2)], "apart for {apart} s more");
+    }
+}
+
+#[test]
 fn after_a_crash_come_what_members_have_kept_and_an_uncertain_gap() {
     let mut world = World::current(4);
     world.spread(1);
