@@ -21,7 +21,8 @@ use crate::{
 pub fn random_scenario(seed: u64) -> Scenario {
     let mut rng = StdRng::seed_from_u64(seed);
     let sizes = match rng.random_range(0..16) {
-        0 => 34..=40,
+        // One of these takes as long as forty small ones.
+        0 if seed % 4 == 1 => 34..=40,
         1 => 9..=20,
         2 => 9..=12,
         _ => 3..=8,

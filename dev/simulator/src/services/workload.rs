@@ -64,7 +64,9 @@ impl Workload {
         for topic in 0..TOPICS.len() {
             topics::publish(self, topic, 0).await;
         }
-        let share = (6.0 / running.len() as f64).min(1.0);
+        // The first node queries all, and each other one a few.
+        let is_first = running.first() == Some(&self.recorder.process.node_index);
+        let share = if is_first { 1.0 } else { (6.0 / running.len() as f64).min(1.0) };
         let targets = running.iter().copied().filter(|_| rng.random_bool(share)).collect();
         calls::call(self, targets, rng);
         streams::open(self, running[rng.random_range(0..running.len())], fork(rng));
