@@ -181,7 +181,7 @@ impl StateDir {
     /// A new invitation replaces a ticket that is lost or has expired. The node keeps its configuration, but
     /// for the addresses that `setup` has. It keeps its key, too, unless it was removed, `setup` has another
     /// name, or the directory is a copy. Under another host name, as in a new container, it keeps its key only
-    /// if [`Setup::name`] is its name.
+    /// if [`Setup::name`](field@Setup::name) is its name.
     ///
     /// # Errors
     /// [`SetupError`].
