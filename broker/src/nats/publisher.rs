@@ -35,7 +35,7 @@ pub(super) struct Publisher {
     singles: usize,
     /// What it has done beyond reading bytes, in bytes that take as long.
     pub(super) extra_cost: usize,
-    /// Whether clients are told a version that traces messages.
+    /// Whether `INFO` announces a version that traces messages.
     pub(super) has_tracing: bool,
 }
 
