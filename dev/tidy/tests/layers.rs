@@ -146,7 +146,7 @@ fn name(dependency: &Dependency) -> &str {
 /// Whether the first cell of a row names the crate, or the sentence about the first dependencies does.
 fn has_row(text: &str, name: &str) -> bool {
     let first_cells = text.lines().filter_map(|line| line.strip_prefix("| ")?.split('|').next());
-    let founding = text.lines().filter(|line| line.starts_with("The design began with "));
+    let founding = text.lines().filter(|line| line.starts_with("The basic crates are "));
     first_cells.chain(founding).any(|names| names.contains(&format!("`{name}`")))
 }
 
