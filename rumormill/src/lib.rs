@@ -52,13 +52,14 @@
 //! # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
 //! use std::{collections::HashMap, sync::Arc, time::Duration};
 //!
-//! use rumormill::{Call, Caller, Protocol};
+//! use rumormill::{Call, Caller, Codec, Protocol};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
 //! struct Price(String);
 //!
 //! impl Call for Price {
 //!     const NAME: &str = "price/1";
+//!     const CODEC: Codec = Codec::MessagePack;
 //!     type Reply = u32;
 //!     type Error = String;
 //! }
@@ -78,7 +79,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The module [`protocol`] also has queries, which make one call to many members, and streams of bytes.
+//! The module [`protocol`] also has queries, which make one call to many members, and streams of typed items
+//! or of bytes.
 //!
 //! # Views
 //!
