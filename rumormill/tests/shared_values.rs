@@ -13,7 +13,7 @@ use std::{
 };
 
 use rumormill::{
-    Node, NodeBuilder, Preset, Protocol, Stream,
+    Codec, Node, NodeBuilder, Preset, Protocol, Stream,
     identity::Purpose,
     state::{MAX_SHARED, Merge, Shared, SharedError},
     testing::{Cluster, Link},
@@ -47,6 +47,66 @@ async fn a_long_change_crosses_slow_links_once_for_each_holder() {
     pause(20 * SECOND).await;
     let copies = (sent(&nodes) - before) / 400_000;
     assert!((9..=10).contains(&copies), "{copies}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_message_pack_a_field_is_added_in_a_rolling_upgrade() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Old {
+        texts: Texts,
+    }
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct New {
+        #[serde(default)]
+        notes: Texts,
+        texts: Texts,
+    }
+    impl Merge for Old {
+        const CODEC: Codec = Codec::MessagePack;
+
+        fn merge(&mut self, other: Self) -> bool {
+            self.texts.merge(other.texts)
+        }
+    }
+    impl Merge for New {
+        const CODEC: Codec = Codec::MessagePack;
+
+        fn merge(&mut self, other: Self) -> bool {
+            self.texts.merge(other.texts) | self.notes.merge(other.notes)
+        }
+    }
+
+    let mut cluster = Cluster::new(1);
+    let old = cluster.start("old").await.unwrap().state().shared::<Old>("texts").unwrap();
+    old.merge(Old { texts: text(0, 1) }).unwrap();
+    let first = cluster.start("first").await.unwrap().state().shared::<New>("texts").unwrap();
+    first.try_synced().await.unwrap();
+    first.merge(New { notes: text(0, 1), texts: text(1, 1) }).unwrap();
+    pause(5 * SECOND).await;
+    // It may get the value from the old holder, which has dropped the note.
+    let second = cluster.start("second").await.unwrap().state().shared::<New>("texts").unwrap();
+    pause(300 * SECOND).await;
+    assert_eq!(old.read(|old| old.texts.0.len()), 2);
+    assert_eq!(second.read(|new| (new.texts.0.len(), new.notes.0.len())), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_postcard_cannot_carry_is_refused_with_the_cause() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Flat {
+        #[serde(flatten)]
+        texts: BTreeMap<String, u32>,
+    }
+    impl Merge for Flat {
+        fn merge(&mut self, _: Self) -> bool {
+            unreachable!("the change is refused before")
+        }
+    }
+
+    let mut cluster = Cluster::new(1);
+    let value = cluster.start("a").await.unwrap().state().shared::<Flat>("flat").unwrap();
+    let error = value.merge(Flat::default()).unwrap_err();
+    assert!(error.to_string().contains("#[serde(flatten)]"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{
-    Admission, Node, RumorEvent, TopicEvent,
+    Admission, Codec, Node, RumorEvent, TopicEvent,
     gossip::{GapCause, Subscription, TopicError, TopicGap},
     testing::{Cluster, Link},
 };
@@ -93,6 +93,34 @@ async fn messages_from_a_partition_arrive_in_order_once_it_has_healed() {
     for number in 1..=50 {
         assert_eq!(value(&mut subscription).await, number);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_pack_carries_a_new_field_and_what_postcard_refuses() {
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Old {
+        cents: u32,
+    }
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct New {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        currency: Option<String>,
+        cents: u32,
+    }
+
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let new = bob.topic("prices").unwrap().typed::<New>();
+    let refused = new.publish(&New { currency: None, cents: 1 }).await.unwrap_err();
+    assert!(refused.to_string().contains("leaves out 'currency'"), "{refused}");
+
+    let new = new.codec(Codec::MessagePack);
+    let old = alice.topic("prices").unwrap().typed::<Old>().codec(Codec::MessagePack);
+    let mut at_new = new.subscribe();
+    old.publish(&Old { cents: 2 }).await.unwrap();
+    assert_eq!(value(&mut at_new).await, New { currency: None, cents: 2 });
+    let mut at_old = old.subscribe();
+    new.publish(&New { currency: Some("EUR".into()), cents: 3 }).await.unwrap();
+    assert_eq!(value(&mut at_old).await, Old { cents: 3 });
 }
 
 #[tokio::test(start_paused = true)]

@@ -37,6 +37,9 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
         let server = spawn_blocking(replace).await??;
         caller.join(&server.addr.parse()?).await?;
         wait_for_error(&caller, id, expected).await?;
+        if has_protocols {
+            check_metadata_are_left_out(&caller, &server).await?;
+        }
         let opened = caller.open(id, "load/1").await;
         assert_eq!(opened.err().map(|error| error.kind()), Some(expected));
         assert_eq!(caller.request(id, "as before", DEADLINE).await?, "as before");
@@ -69,6 +72,27 @@ pub(crate) fn check_handler(programs: &Programs) -> Outcome {
     })
 }
 
+/// A call and an open with metadata reach their handlers at a node without that feature, whether the caller
+/// knows its version or learns it only from the first connection.
+async fn check_metadata_are_left_out(member: &rumormill::Node, server: &Node) -> Outcome {
+    let id = server.id.parse()?;
+    let stranger = async || -> Result<_, Box<dyn std::error::Error>> {
+        let builder = rumormill::Node::builder("mixed", Admission::Open).preset(Preset::Local);
+        let node = builder.start().await?;
+        node.endpoint().set_peer_addrs(id, vec![server.addr.parse()?])?;
+        Ok(node)
+    };
+    for node in [member, &stranger().await?] {
+        let call = node.call_bytes(id, "rumormill/state/1", "").metadata("k", "v");
+        let result = call.timeout(DEADLINE).await;
+        assert!(result.as_ref().err().is_none_or(|error| error.kind().is_none()), "{result:?}");
+    }
+    for node in [member, &stranger().await?] {
+        node.open(id, "rumormill/state-long/1").metadata("k", "v").timeout(DEADLINE).await?;
+    }
+    Ok(())
+}
+
 fn call(caller: &Node, server: &str) -> Outcome {
     caller.wait_for("joined", server)?;
     // The second one travels in pieces.
@@ -90,7 +114,13 @@ async fn call_forever(node: rumormill::Node, to: NodeId) {
         ticks.tick().await;
         let call = node.call_bytes(to, "load/1", [7; 4000]).timeout(SHORT).into_future();
         let open = node.open(to, "load/1").timeout(SHORT).into_future();
-        drop(tokio::join!(call, open, node.request(to, "load", SHORT)));
+        let with_metadata = node.call_bytes(to, "load/1", "").metadata("k", "v").timeout(SHORT);
+        drop(tokio::join!(
+            call,
+            open,
+            with_metadata.into_future(),
+            node.request(to, "load", SHORT)
+        ));
     }
 }
 
