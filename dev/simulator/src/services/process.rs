@@ -11,7 +11,7 @@ use crate::services::{
     history::{Ending, Keys, Snapshot, TOPICS},
     random::fork,
     recorder::Recorder,
-    workload::{Workload, calls, state, store, streams, topics},
+    workload::{Workload, calls, items, state, store, streams, topics},
 };
 
 /// A node with its service.
@@ -26,7 +26,7 @@ pub(super) struct Process {
 impl Process {
     pub(super) async fn start(builder: NodeBuilder, recorder: Recorder, mut rng: StdRng) -> Self {
         let builder = builder.readiness(Readiness::Starting).tag(state::SERVICE, "yes");
-        let builder = builder.serve(calls::protocol(&recorder));
+        let builder = calls::set_up(builder, &recorder).serve(items::protocol(&recorder));
         let builder = streams::protocols(&recorder, rng.random()).fold(builder, NodeBuilder::serve);
         let node = Box::pin(builder.start()).await.expect("invariant: the addresses are free");
         let node = Arc::new(node);

@@ -1,6 +1,7 @@
 //! What each process does until it stops: operations of each kind, at random times.
 
 pub(super) mod calls;
+pub(super) mod items;
 pub(super) mod state;
 pub(super) mod store;
 pub(super) mod streams;
@@ -129,6 +130,9 @@ impl Workload {
                 calls::call(self, targets, rng);
             }
             Operation::Call => burst.for_each(|_| calls::call(self, vec![to], rng)),
+            Operation::Stream if self.recorder.run.history().opens.len() % 4 == 3 => {
+                items::call(self, to, fork(rng));
+            }
             Operation::Stream => streams::open(self, to, fork(rng)),
             Operation::Publish => {
                 let run = &self.recorder.run;

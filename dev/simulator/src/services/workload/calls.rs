@@ -1,12 +1,13 @@
 //! Makes and serves calls and queries.
 //!
 //! A request has the number of the call, how long the handler takes, the length of the reply, and padding.
+//! Each third call repeats its number in the metadata, and each third node adds its index with a propagator.
 
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use rand::{RngExt, rngs::StdRng};
-use rumormill::{CallError, Caller, Protocol};
+use rumormill::{CallError, Caller, NodeBuilder, Protocol, protocol::Metadata};
 
 use crate::{
     nodes::NodeIndex,
@@ -18,7 +19,15 @@ use crate::{
     },
 };
 
-pub(crate) fn protocol(recorder: &Recorder) -> Protocol {
+pub(crate) fn set_up(builder: NodeBuilder, recorder: &Recorder) -> NodeBuilder {
+    let builder = builder.serve(protocol(recorder));
+    let Some(index) = in_metadata(recorder.process.node_index.into()) else { return builder };
+    builder.propagator(move |metadata: &mut Metadata| {
+        metadata.insert(NODE, &index).expect("invariant: the pair is valid");
+    })
+}
+
+fn protocol(recorder: &Recorder) -> Protocol {
     let protocol = Protocol::bytes(NAME, recorder.clone(), handle);
     // Few permits make calls wait and fail, which an orderly run forbids.
     if recorder.run.is_calm() { protocol } else { protocol.concurrency(4).queue(64) }
@@ -53,27 +62,38 @@ pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRn
         let protocols = &workload.protocols;
         if let [to] = targets[..] {
             let had_no_conn = timeout <= MAX_SHORT_TIMEOUT && workload.lacks_conn(to);
-            let result = protocols.call_bytes(run.id(to), NAME, &request).timeout(timeout).await;
+            let mut call = protocols.call_bytes(run.id(to), NAME, &request).timeout(timeout);
+            if let Some(number) = in_metadata(number) {
+                call = call.metadata(NUMBER, &number);
+            }
+            let result = call.await;
             let is_unconnected = had_no_conn && workload.lacks_conn(to);
             change(&run, number, to, |call| call.is_unconnected = is_unconnected);
             return record_result(&run, number, to, reply_len, result);
         }
         let ids: Vec<_> = targets.iter().map(|to| run.id(*to)).collect();
         let mut query = protocols.query_bytes(ids, NAME, &request).timeout(timeout);
+        if let Some(number) = in_metadata(number) {
+            query = query.metadata(NUMBER, &number);
+        }
         while let Some((to, result)) = query.next().await {
             record_result(&run, number, run.index(to), reply_len, result);
         }
     });
 }
 
-async fn handle(recorder: Recorder, _: Caller, mut request: Bytes) -> Result<Bytes, Bytes> {
+async fn handle(recorder: Recorder, caller: Caller, mut request: Bytes) -> Result<Bytes, Bytes> {
     let own = recorder.process.node_index;
     let number = request.get_u64();
     let duration = Duration::from_millis(request.get_u64());
     let reply_len = request.get_u64() as usize;
+    let metadata = caller.metadata();
+    let from = recorder.run.index(caller.node());
+    let has_metadata = metadata.get(NUMBER) == in_metadata(number).as_deref()
+        && metadata.get(NODE) == in_metadata(from.into()).as_deref();
     change(&recorder.run, number, own, |call| {
         call.runs.push(recorder.run.now());
-        call.is_garbled |= request != pattern(number, request.len());
+        call.is_garbled |= !has_metadata || request != pattern(number, request.len());
     });
     if !duration.is_zero() {
         pause(duration).await;
@@ -112,6 +132,11 @@ fn reply(number: u64, from: NodeIndex, len: usize) -> Result<Bytes, Bytes> {
     if number.is_multiple_of(10) { Err(reply.into()) } else { Ok(reply.into()) }
 }
 
+/// Returns the text of a number, if it is one of those that travel in the metadata.
+fn in_metadata(number: u64) -> Option<String> {
+    (number % 3 == 1).then(|| number.to_string())
+}
+
 fn handler_ms(run: &Run, rng: &mut StdRng) -> u64 {
     match rng.random_range(0..4) {
         0 => scaled(rng, 1, 1500),
@@ -127,6 +152,8 @@ fn random_len(run: &Run, rng: &mut StdRng) -> usize {
 }
 
 const NAME: &str = "call/1";
+const NODE: &str = "node";
+const NUMBER: &str = "number";
 const CALM_TIMEOUT: Duration = Duration::from_secs(10);
 /// No conn that begins during so short a call can time out before the call ends.
 const MAX_SHORT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Buf;
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{
-    Member, MemberChange, Owners, Placement,
+    Codec, Member, MemberChange, Owners, Placement,
     state::{MemberState, Merge},
 };
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,8 @@ use crate::{
 pub(crate) struct Items(pub(crate) BTreeSet<u64>);
 
 impl Merge for Items {
+    const CODEC: Codec = Codec::MessagePack;
+
     fn merge(&mut self, other: Self) -> bool {
         let before = self.0.len();
         self.0.extend(other.0);
