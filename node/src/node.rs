@@ -34,7 +34,9 @@ use rumormill_gossip::{
 };
 #[cfg(feature = "typed")]
 use rumormill_protocol::Call;
-use rumormill_protocol::{PendingCall, PendingOpen, Protocol, Protocols, Query, ServeError};
+use rumormill_protocol::{
+    PendingCall, PendingOpen, Protocol, Protocols, Query, ServeError, ServiceClient,
+};
 use rumormill_registry::Registry;
 use rumormill_state::{ClusterState, MemberChanges, Owners, Placement, Selector, View};
 use rumormill_transport_api::{
@@ -280,6 +282,18 @@ impl Node {
     /// ```
     pub fn call_bytes(&self, to: NodeId, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
         self.protocols().call_bytes(to, name, request)
+    }
+
+    /// Returns a client that calls any ready member that matches a selector, with balancing and safe retries.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let search = node.service("role=search".parse()?);
+    /// let hits = search.call_bytes("search/1", "rumor").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn service(&self, selector: Selector) -> ServiceClient {
+        self.state().service(selector)
     }
 
     /// Makes the same call to many nodes, and yields the result of each.

@@ -19,6 +19,7 @@ use crate::{
     error::{CallError, Error, ErrorKind},
     handlers::Origin,
     link::{Link, ReplyTo},
+    service_client::Destination,
     wire::{Message, Request, RequestKind, Status},
 };
 
@@ -32,7 +33,7 @@ use crate::{
 /// [cancelled with its caller](crate::Protocol::cancel_with_caller).
 #[must_use = "a call is made when it is awaited"]
 pub struct PendingCall<T = Bytes, E = Bytes> {
-    pub(crate) to: NodeId,
+    pub(crate) to: Destination,
     pub(crate) call: EncodedCall<T, E>,
 }
 
@@ -63,7 +64,13 @@ impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
 
     fn into_future(self) -> Self::IntoFuture {
         let deadline = deadline(self.call.timeout);
-        Box::pin(self.call.run(self.to, deadline))
+        let Self { to, call } = self;
+        match to {
+            Destination::Node(to) => Box::pin(call.run(to, deadline)),
+            Destination::Service(selection) => Box::pin(async move {
+                selection.run(&call.name, deadline, |to| call.clone().run(to, deadline)).await
+            }),
+        }
     }
 }
 

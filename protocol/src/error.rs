@@ -54,6 +54,9 @@ pub enum ErrorKind {
     /// and has dropped the handler. The handler may have run.
     #[error("the request was not acked, or its handler was dropped")]
     Lost,
+    /// No ready member has matched the service, or has owned the key, until the deadline. Nothing was sent.
+    #[error("no member was ready for it in time; check the members' tags and readiness")]
+    NoMember,
     /// The deadline passed while the request waited in this node. The handler has not run.
     #[error("the deadline passed before the request could be sent")]
     NotSent,
@@ -137,7 +140,7 @@ impl Error {
         self.kind
     }
 
-    /// The node that was called.
+    /// The node that was called; this node if a service has had no member.
     pub fn node(&self) -> NodeId {
         self.node
     }
@@ -161,6 +164,7 @@ impl ErrorKind {
             Self::Busy
                 | Self::Denied
                 | Self::InvalidRequest
+                | Self::NoMember
                 | Self::NotSent
                 | Self::TooLarge
                 | Self::UnknownProtocol

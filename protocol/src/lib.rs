@@ -27,6 +27,7 @@ mod call;
 mod caller;
 mod open;
 mod query;
+mod service_client;
 mod stream;
 #[cfg(feature = "tower")]
 mod tower;
@@ -50,6 +51,11 @@ pub use open::PendingOpen;
 pub use protocol::Protocol;
 pub use protocols::Protocols;
 pub use query::{Query, QuorumError};
+pub use service_client::ServiceClient;
+#[cfg(feature = "tower")]
+pub use service_client::ServiceDiscover;
+#[doc(hidden)]
+pub use service_client::{Candidate, CandidateSender};
 pub use stats::{ProtocolStats, Stats};
 pub use stream::Stream;
 #[cfg(feature = "tower")]

@@ -16,6 +16,7 @@ use crate::{
     open::PendingOpen,
     protocol::Protocol,
     query::Query,
+    service_client::Destination,
     stats::Stats,
 };
 
@@ -50,6 +51,7 @@ impl Protocols {
 
     /// Calls the protocol `name` of a node with bytes.
     pub fn call_bytes(&self, to: NodeId, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
+        let to = Destination::Node(to);
         PendingCall { to, call: EncodedCall::of_bytes(self.0.clone(), name, request.as_ref()) }
     }
 

@@ -12,6 +12,7 @@ use crate::{
     protocol::Protocol,
     protocols::Protocols,
     query::Query,
+    service_client::Destination,
     wire::{Request, RequestKind, Status},
 };
 
@@ -51,6 +52,9 @@ pub trait Call: Serialize + DeserializeOwned + Send + 'static {
     type Reply: Serialize + DeserializeOwned + Send + 'static;
     /// The error of the handler; [`Never`] if it cannot fail.
     type Error: Serialize + DeserializeOwned + Send + 'static;
+    /// Whether the call may run several times, even at once. A call to a [service](crate::ServiceClient) or
+    /// to an owner is then also repeated if it may have run. A call to one node never is.
+    const IDEMPOTENT: bool = false;
 }
 
 /// The error of a handler that cannot fail: `Infallible`, with serde's traits.
@@ -87,7 +91,7 @@ impl Protocol {
 impl Protocols {
     /// Calls a node, which may be this one.
     pub fn call<C: Call>(&self, to: NodeId, request: C) -> PendingCall<C::Reply, C::Error> {
-        PendingCall { to, call: self.encode(&request) }
+        PendingCall { to: Destination::Node(to), call: self.encode(&request) }
     }
 
     /// Makes the same call to many nodes.
@@ -99,7 +103,7 @@ impl Protocols {
         Query::new(nodes, self.encode(&request))
     }
 
-    fn encode<C: Call>(&self, request: &C) -> EncodedCall<C::Reply, C::Error> {
+    pub(crate) fn encode<C: Call>(&self, request: &C) -> EncodedCall<C::Reply, C::Error> {
         let head = Request::head(RequestKind::Call, C::NAME.as_bytes(), USUAL_BODY);
         EncodedCall {
             dispatcher: Arc::clone(&self.0),

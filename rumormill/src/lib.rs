@@ -78,7 +78,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The module [`protocol`] also has queries, which make one call to many members, and streams of bytes.
+//! `node.service("role=search".parse()?).call(request)` calls any healthy member that has a tag, with balancing and
+//! retries. The module [`protocol`] also has queries, which make one call to many members, and streams of bytes.
 //!
 //! # Views
 //!
@@ -168,7 +169,7 @@
 //! | feature | adds |
 //! |---|---|
 //! | `node` | [`Node`], with the layers below it: `gossip` (membership) and `endpoint` (encrypted messages) |
-//! | `typed`, `tower` | calls and topics with serde types; calls as a `tower::Service` |
+//! | `typed`, `tower` | calls and topics with serde types; calls as a `tower::Service`, and services as a `Discover` |
 //! | `testing` | the module `testing`: a cluster in virtual time, for the tests of a program |
 //! | `discover-file`, `discover-exec`, `discover-srv`, `discover-kubernetes`, `discover-mdns` | a source of addresses to join: see [`discovery`] |
 //! | `broker`, `nats`, `nats-tls` | the broker; its listener for NATS clients; TLS for that |
@@ -243,7 +244,7 @@ pub use rumormill_protocol as protocol;
 pub use rumormill_protocol::{Call, Never};
 #[cfg(feature = "node")]
 #[doc(no_inline)]
-pub use rumormill_protocol::{CallError, Caller, Protocol, Stream};
+pub use rumormill_protocol::{CallError, Caller, Protocol, ServiceClient, Stream};
 pub use rumormill_registry::{Error as RegistryError, Registry};
 #[cfg(feature = "node")]
 #[doc(inline)]

@@ -10,8 +10,8 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng};
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::Gossip;
-use rumormill_protocol::{Protocols, ServeError};
-use rumormill_transport_api::NodeId;
+use rumormill_protocol::{Protocols, ServeError, ServiceClient};
+use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::watch;
 
 use crate::{
@@ -24,6 +24,7 @@ use crate::{
     placement::Placement,
     replica::Stats,
     selector::Selector,
+    services::Services,
     view::View,
 };
 
@@ -37,6 +38,7 @@ use crate::shared::{Merge, Shared, SharedError};
 #[derive(Clone)]
 pub struct ClusterState {
     driver: Arc<Driver>,
+    services: Arc<Mutex<Services>>,
 }
 
 impl ClusterState {
@@ -53,7 +55,7 @@ impl ClusterState {
     ) -> Result<Self, ServeError> {
         let rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let driver = Driver::start(endpoint, gossip, protocols, has_joined, timeout, rng)?;
-        Ok(Self { driver })
+        Ok(Self { driver, services: Arc::new(Mutex::new(Services::new(seed))) })
     }
 
     /// Changes several keys of this node. Other members see all of the changes or none.
@@ -184,6 +186,12 @@ impl ClusterState {
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
     pub fn owners(&self, placement: Placement) -> Owners {
         Owners::start(self.driver.clone(), placement)
+    }
+
+    /// Returns a client that calls any ready member that matches a selector, and follows their changes.
+    /// Clients for the same selector share what they learn of the members, and their retry budget.
+    pub fn service(&self, selector: Selector) -> ServiceClient {
+        self.services.lock().get(&self.driver, selector)
     }
 
     /// Holds a value that all members write, beginning with its default. The name has up to 40 ASCII

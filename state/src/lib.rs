@@ -32,6 +32,7 @@ mod owners;
 mod ownership;
 mod placement;
 mod selector;
+mod services;
 #[cfg(feature = "typed")]
 mod shared;
 mod view;

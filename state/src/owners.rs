@@ -5,6 +5,9 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::SeqCst},
 };
 
+#[cfg(feature = "typed")]
+use rumormill_protocol::{Call, PendingCall};
+use rumormill_protocol::{CandidateSender, ServiceClient};
 use rumormill_transport_api::sync::RwLock;
 use tokio::{task::AbortHandle, time::Instant};
 
@@ -12,6 +15,7 @@ use crate::{
     driver::{Driver, sleep_until_some},
     ownership::{Ownership, OwnershipChange},
     placement::Placement,
+    services::send_candidates,
     signal::Signal,
 };
 
@@ -39,6 +43,8 @@ pub struct Owners {
     latest: Arc<Latest>,
     /// What [`changed`](Self::changed) has last returned.
     reported: Ownership,
+    #[cfg_attr(not(feature = "typed"), expect(dead_code, reason = "only typed calls use it"))]
+    client: ServiceClient,
     _task: Arc<AbortOnDrop>,
 }
 
@@ -65,14 +71,34 @@ impl Owners {
             changed: Signal::default(),
         });
         let publisher = Publisher(latest.clone());
-        let task =
-            driver.clone().spawn(async move { follow(&driver, &placement, publisher).await });
-        Self { latest, reported, _task: Arc::new(AbortOnDrop(task.abort_handle())) }
+        let description = format!("owns a key of '{}'", placement.name);
+        // Owners are called in their order, so the seed decides nothing.
+        let (client, sender) = ServiceClient::new(driver.protocols.clone(), &description, 0);
+        let task = driver
+            .clone()
+            .spawn(async move { follow(&driver, &placement, publisher, sender).await });
+        Self { latest, reported, client, _task: Arc::new(AbortOnDrop(task.abort_handle())) }
     }
 
     /// The present owners. Keep the result for many look-ups, or to use one view for all of them.
     pub fn current(&self) -> Ownership {
         self.latest.ownership.read().clone()
+    }
+
+    /// Calls the first owner of a key, or the next of its [replicas](Placement::replicas) if that one fails
+    /// calls, is busy, drains or is suspected. If no owner can be reached, the call waits until the key has
+    /// moved, within its deadline. It is repeated by the rules of a [`ServiceClient`].
+    #[cfg(feature = "typed")]
+    pub fn call<C: Call>(
+        &self,
+        key: impl AsRef<[u8]>,
+        request: C,
+    ) -> PendingCall<C::Reply, C::Error> {
+        let partition = self.reported.partition(key);
+        // The clone keeps the owners current for as long as the call lasts.
+        let owners = self.clone();
+        let order = move || owners.current().partition_owners(partition).to_vec();
+        self.client.call_in_order(order, request)
     }
 
     /// Waits until the owners differ from what the last call has returned, or a candidate has restarted.
@@ -118,15 +144,23 @@ impl Drop for AbortOnDrop {
     }
 }
 
-async fn follow(driver: &Arc<Driver>, placement: &Placement, publisher: Publisher) {
+async fn follow(
+    driver: &Arc<Driver>,
+    placement: &Placement,
+    publisher: Publisher,
+    sender: CandidateSender,
+) {
     if !driver.synced().await {
         return;
     }
     let mut views = driver.views();
-    let mut candidates = placement.candidates(&views.current());
+    let mut view = views.current();
+    let mut candidates = placement.candidates(&view);
     // When the candidates count as settled, and when they are taken in any case.
     let mut due = Some((Instant::now(), Instant::now()));
     loop {
+        // After a change of the owners, this wakes the calls that wait for one.
+        send_candidates(&sender, &view, &placement.selector);
         tokio::select! {
             biased;
             () = sleep_until_some(due.map(|(settled, latest)| settled.min(latest))) => {
@@ -135,8 +169,9 @@ async fn follow(driver: &Arc<Driver>, placement: &Placement, publisher: Publishe
                     publisher.publish(Ownership::among(candidates.clone(), placement, driver.node));
                 }
             }
-            view = views.changed() => {
-                let Some(view) = view else { return };
+            changed = views.changed() => {
+                let Some(changed) = changed else { return };
+                view = changed;
                 let new = placement.candidates(&view);
                 let now = Instant::now();
                 if new != candidates {

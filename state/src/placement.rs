@@ -26,8 +26,8 @@ use crate::{
 #[derive(Clone, Debug)]
 #[must_use = "a placement does nothing until `node.owners` follows it"]
 pub struct Placement {
-    name: Box<str>,
-    selector: Selector,
+    pub(crate) name: Box<str>,
+    pub(crate) selector: Selector,
     pub(crate) partitions: u32,
     replicas: usize,
     spread_tag: Option<Box<str>>,

@@ -1,0 +1,115 @@
+//! The handle that calls any member of a service.
+//!
+//! It knows nothing of membership: a [`CandidateSender`] gives it the members that may be called.
+
+mod attempts;
+mod balancer;
+mod candidates;
+#[cfg(feature = "tower")]
+mod discover;
+mod health;
+mod load;
+
+use std::{fmt, sync::Arc};
+
+use rumormill_transport_api::{NodeId, sync::Mutex};
+use tokio::sync::{Notify, oneshot};
+
+pub(crate) use self::attempts::{Destination, Work};
+pub use self::candidates::{Candidate, CandidateSender};
+#[cfg(feature = "tower")]
+pub use self::discover::ServiceDiscover;
+use self::{attempts::Selection, balancer::Balancer};
+#[cfg(feature = "typed")]
+use crate::typed::Call;
+use crate::{
+    call::{EncodedCall, PendingCall},
+    protocols::Protocols,
+};
+
+/// Calls a service: any one of the ready members that match a selector. `node.service` returns it.
+///
+/// Each call goes to the less loaded of two random members, first in the caller's own `zone`. Members that
+/// fail calls are left out for a while. While there is no member, a call waits for one until its deadline.
+///
+/// A call that has not run is repeated at another member, within its deadline and a retry budget. One that
+/// may have run is repeated only if its type is idempotent. The error of a handler is a reply, and ends the
+/// call. [`may_have_run`](crate::CallError::may_have_run) covers all attempts.
+///
+/// It is cheap to clone and does not keep its node running, so it suits the state of a handler.
+#[derive(Clone)]
+pub struct ServiceClient(Arc<Inner>);
+
+struct Inner {
+    protocols: Protocols,
+    /// What the members have in common, for errors and logs.
+    description: Box<str>,
+    balancer: Mutex<Balancer>,
+    /// Notified when the candidates change or end. It wakes tasks in order, so a simulation repeats.
+    changed: Notify,
+    /// Dropping it ends [`CandidateSender::closed`].
+    _in_use: oneshot::Receiver<()>,
+}
+
+impl ServiceClient {
+    /// Returns a client without members, and the sender that gives it some. `description` completes "no
+    /// ready member ..." in errors, and `seed` decides its random choices.
+    #[doc(hidden)]
+    pub fn new(protocols: Protocols, description: &str, seed: u64) -> (Self, CandidateSender) {
+        let (in_use, _in_use) = oneshot::channel();
+        let inner = Arc::new(Inner {
+            protocols,
+            description: description.into(),
+            balancer: Mutex::new(Balancer::new(seed)),
+            changed: Notify::new(),
+            _in_use,
+        });
+        let sender = CandidateSender { client: Arc::downgrade(&inner), in_use };
+        (Self(inner), sender)
+    }
+
+    /// Calls one of the members.
+    #[cfg(feature = "typed")]
+    pub fn call<C: Call>(&self, request: C) -> PendingCall<C::Reply, C::Error> {
+        let to = self.any(Work::of_call(C::IDEMPOTENT));
+        PendingCall { to, call: self.0.protocols.encode(&request) }
+    }
+
+    /// Calls the protocol `name` of one of the members with bytes. The call counts as not idempotent.
+    pub fn call_bytes(&self, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
+        let call = EncodedCall::of_bytes(self.0.protocols.0.clone(), name, request.as_ref());
+        PendingCall { to: self.any(Work::of_call(false)), call }
+    }
+
+    /// Returns the members that it knows now, by id, including those that it leaves out.
+    pub fn members(&self) -> Vec<NodeId> {
+        self.0.balancer.lock().candidates().map(|candidate| candidate.id).collect()
+    }
+
+    /// Calls the first healthy one of the members that `order` returns. It is asked for each attempt.
+    #[cfg(feature = "typed")]
+    #[doc(hidden)]
+    pub fn call_in_order<C: Call>(
+        &self,
+        order: impl Fn() -> Vec<NodeId> + Send + Sync + 'static,
+        request: C,
+    ) -> PendingCall<C::Reply, C::Error> {
+        let work = Work::of_call(C::IDEMPOTENT);
+        let selection = Selection { client: self.clone(), order: Some(Box::new(order)), work };
+        PendingCall { to: Destination::Service(selection), call: self.0.protocols.encode(&request) }
+    }
+
+    fn any(&self, work: Work) -> Destination {
+        Destination::Service(Selection { client: self.clone(), order: None, work })
+    }
+
+    fn local(&self) -> NodeId {
+        self.0.protocols.0.node
+    }
+}
+
+impl fmt::Debug for ServiceClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ServiceClient").field(&self.0.description).finish()
+    }
+}

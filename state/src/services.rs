@@ -1,0 +1,77 @@
+//! Keeps the service clients of a node supplied with the ready members that match their selectors.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use rumormill_protocol::{Candidate, CandidateSender, ServiceClient};
+
+use crate::{
+    driver::Driver,
+    selector::Selector,
+    view::{Member, View},
+};
+
+/// The service clients that a node has made last, so that a program which asks for one with each call
+/// still has one retry budget and one record of failures.
+pub(crate) struct Services {
+    /// The one that was asked for last is first.
+    recent: VecDeque<(Selector, ServiceClient)>,
+    rng: StdRng,
+}
+
+impl Services {
+    pub(crate) fn new(seed: Option<u64>) -> Self {
+        let rng = seed.map_or_else(rand::make_rng, |seed| StdRng::seed_from_u64(!seed));
+        Self { recent: VecDeque::new(), rng }
+    }
+
+    /// Returns the client for a selector.
+    pub(crate) fn get(&mut self, driver: &Arc<Driver>, selector: Selector) -> ServiceClient {
+        let index = self.recent.iter().position(|(known, _)| *known == selector);
+        let client = match index.and_then(|index| self.recent.remove(index)) {
+            Some((_, client)) => client,
+            None => start(driver, selector.clone(), self.rng.next_u64()),
+        };
+        self.recent.push_front((selector, client.clone()));
+        self.recent.truncate(MAX_RECENT);
+        client
+    }
+}
+
+/// Gives a client the ready members of a view that match a selector.
+pub(crate) fn send_candidates(sender: &CandidateSender, view: &View, selector: &Selector) {
+    let own_zone = view.iter().find(|member| member.is_local()).and_then(|own| own.tag(ZONE_TAG));
+    let members = view.iter().filter(|member| member.is_ready() && member.matches(selector));
+    sender.send(own_zone, members.map(candidate).collect());
+}
+
+/// Returns a client, and starts the task that follows the members until the client is dropped.
+fn start(driver: &Arc<Driver>, selector: Selector, seed: u64) -> ServiceClient {
+    let description = format!("matches '{selector}'");
+    let (client, mut sender) = ServiceClient::new(driver.protocols.clone(), &description, seed);
+    let mut views = driver.views();
+    send_candidates(&sender, &views.current(), &selector);
+    driver.spawn(async move {
+        loop {
+            let view = tokio::select! {
+                biased;
+                () = sender.closed() => None,
+                view = views.changed() => view,
+            };
+            let Some(view) = view else { return };
+            send_candidates(&sender, &view, &selector);
+        }
+    });
+    client
+}
+
+fn candidate(member: &Member) -> Candidate {
+    let mut candidate = Candidate::new(member.id(), member.tag(ZONE_TAG));
+    candidate.epoch = member.epoch();
+    candidate.is_suspected = member.is_suspected();
+    candidate
+}
+
+const ZONE_TAG: &str = "zone";
+/// The clients that a node keeps. Beyond it, the oldest lives on only in the program's own clones.
+const MAX_RECENT: usize = 64;
