@@ -85,7 +85,12 @@ impl Endpoint {
 impl NamedSender {
     /// Whether the peer is known to run a version without named protocols.
     pub fn is_unsupported(&self) -> bool {
-        self.peer.features().is_some_and(|features| !features.contains(Features::PROTOCOLS))
+        self.lacks(Features::PROTOCOLS)
+    }
+
+    /// Whether the peer is known to run a version without a feature.
+    pub fn lacks(&self, feature: Features) -> bool {
+        self.peer.features().is_some_and(|features| !features.contains(feature))
     }
 
     /// Whether the peer is a member that has left, and is not known to have started again.
@@ -96,6 +101,11 @@ impl NamedSender {
     /// The length of the longest payload.
     pub fn max_message(&self) -> usize {
         self.endpoint.max_message_to(&self.peer, usize::MAX)
+    }
+
+    /// Whether it is the routes to the peer that limit a payload, and not a setting of either node.
+    pub fn is_limited_by_routes(&self) -> bool {
+        self.max_message() == self.peer.max_message()
     }
 
     /// Whether a payload of this length can be sent at all. For a short one, that takes no lock.

@@ -33,7 +33,7 @@ use rumormill_gossip::{
     TopicError,
 };
 #[cfg(feature = "typed")]
-use rumormill_protocol::Call;
+use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{PendingCall, PendingOpen, Protocol, Protocols, Query, ServeError};
 use rumormill_registry::Registry;
 use rumormill_state::{ClusterState, MemberChanges, Owners, Placement, Selector, View};
@@ -269,6 +269,28 @@ impl Node {
     #[cfg(feature = "typed")]
     pub fn call<C: Call>(&self, to: NodeId, request: C) -> PendingCall<C::Reply, C::Error> {
         self.protocols().call(to, request)
+    }
+
+    /// Calls a member or this node for a stream of items. The type of the request names the protocol: see
+    /// [`StreamCall`].
+    ///
+    /// ```
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct Tail(String);
+    /// # impl rumormill::StreamCall for Tail { const NAME: &str = "tail/1"; type Item = String; type Error = String; }
+    /// # async fn example(node: rumormill::Node, member: rumormill::NodeId) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut lines = node.call_stream(member, Tail("access.log".into())).await?;
+    /// while let Some(line) = lines.next().await {
+    ///     println!("{}", line?);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    #[cfg(feature = "typed")]
+    pub fn call_stream<C: StreamCall>(
+        &self,
+        to: NodeId,
+        request: C,
+    ) -> PendingItems<C::Item, C::Error> {
+        self.protocols().call_stream(to, request)
     }
 
     /// Calls the protocol `name` of a member or of this node with bytes.

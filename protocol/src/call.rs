@@ -16,9 +16,10 @@ use tracing::{Instrument, Span, field::Empty, info_span};
 
 use crate::{
     dispatcher::Dispatcher,
-    error::{CallError, Error, ErrorKind},
+    error::{CallError, Cause, ErrorKind, Failure},
     handlers::Origin,
-    link::{Link, ReplyTo},
+    link::{Link, ReplyTo, too_long},
+    metadata::Metadata,
     wire::{Message, Request, RequestKind, Status},
 };
 
@@ -40,19 +41,28 @@ pub struct PendingCall<T = Bytes, E = Bytes> {
 pub(crate) struct EncodedCall<T, E> {
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) name: Cow<'static, str>,
-    /// The request, or `None` if its body cannot be encoded.
-    pub(crate) request: Option<Vec<u8>>,
+    /// The request without its metadata, or why the call cannot be made.
+    pub(crate) request: Result<Vec<u8>, Failure>,
+    pub(crate) metadata: Metadata,
     pub(crate) timeout: Duration,
     pub(crate) decode: (Decode<T>, Decode<E>),
 }
 
-type Decode<T> = fn(Bytes) -> Option<T>;
+pub(crate) type Decode<T> = fn(Bytes) -> Result<T, Cause>;
 
 impl<T, E> PendingCall<T, E> {
     /// Sets how long the call may take; 10 s by default, and a day at most. The handler gets the same
     /// deadline.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.call.timeout = timeout;
+        self
+    }
+
+    /// Adds a pair to the metadata, in place of one with this key that the node's
+    /// [`Propagator`](crate::Propagator) has added. If [`Metadata::insert`] refuses it, the call fails with
+    /// [`InvalidRequest`](ErrorKind::InvalidRequest).
+    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.call.add_metadata(key, value);
         self
     }
 }
@@ -71,30 +81,95 @@ impl EncodedCall<Bytes, Bytes> {
     pub(crate) fn of_bytes(dispatcher: Arc<Dispatcher>, name: &str, body: &[u8]) -> Self {
         let mut request = Request::head(RequestKind::Call, name.as_bytes(), body.len());
         request.extend_from_slice(body);
-        let name = name.to_owned().into();
-        let request = Some(request);
-        Self { dispatcher, name, request, timeout: DEFAULT_TIMEOUT, decode: (Some, Some) }
+        Self::new(dispatcher, name.to_owned().into(), Ok(request), (Ok, Ok))
     }
 }
 
 impl<T, E> EncodedCall<T, E> {
-    pub(crate) async fn run(self, to: NodeId, deadline: Instant) -> Result<T, CallError<E>> {
-        let Self { dispatcher, name, request, decode: (decode_reply, decode_error), .. } = self;
-        let span = info_span!("call", protocol = &*name, %to, call = Empty);
-        let reply = match request {
-            Some(request) => {
-                exchange(&dispatcher, to, &name, request, deadline).instrument(span).await
-            }
-            None => Err(ErrorKind::InvalidRequest),
-        };
-        let decoded = reply.and_then(|(status, body)| match status {
-            Status::Ok => decode_reply(body).map(Ok).ok_or(ErrorKind::InvalidReply),
-            Status::Failed => decode_error(body).map(Err).ok_or(ErrorKind::InvalidReply),
-            status => Err(ErrorKind::of_status(status)),
-        });
-        let result = decoded.inspect_err(|kind| dispatcher.count_error(*kind));
-        result.map_err(|kind| Error::new(kind, to, &name))?.map_err(CallError::Failed)
+    /// Returns a call with the metadata that the node's propagator injects here.
+    pub(crate) fn new(
+        dispatcher: Arc<Dispatcher>,
+        name: Cow<'static, str>,
+        request: Result<Vec<u8>, Failure>,
+        decode: (Decode<T>, Decode<E>),
+    ) -> Self {
+        let metadata = dispatcher.propagation.inject(&name);
+        Self { dispatcher, name, request, metadata, timeout: DEFAULT_TIMEOUT, decode }
     }
+
+    pub(crate) fn add_metadata(&mut self, key: &str, value: &str) {
+        if let Err(error) = self.metadata.insert(key, value) {
+            self.request = Err(error.into());
+        }
+    }
+
+    pub(crate) async fn run(self, to: NodeId, deadline: Instant) -> Result<T, CallError<E>> {
+        let Self { dispatcher, name, request, metadata, decode, .. } = self;
+        let span = info_span!("call", protocol = &*name, %to, call = Empty);
+        let explain = |kind| explain(&dispatcher, to, kind);
+        let reply = match request {
+            Ok(request) if metadata.is_empty() => {
+                let exchange = exchange(&dispatcher, to, &name, request, deadline);
+                exchange.instrument(span).await.map_err(explain)
+            }
+            Ok(request) => {
+                let exchange =
+                    exchange_with_metadata(&dispatcher, to, &name, request, &metadata, deadline);
+                // Boxed, so that calls without metadata have no larger future.
+                Box::pin(exchange.instrument(span)).await.map_err(explain)
+            }
+            Err(failure) => Err(failure),
+        };
+        let decoded = reply.and_then(|reply| decode_reply(reply, decode));
+        let result = decoded.inspect_err(|failure| dispatcher.count_error(failure.kind));
+        result.map_err(|failure| failure.at(to, &name))?.map_err(CallError::Failed)
+    }
+}
+
+/// Returns what a handler has returned, or why it has not.
+pub(crate) fn decode_reply<T, E>(
+    (status, body): (Status, Bytes),
+    (decode_value, decode_error): (Decode<T>, Decode<E>),
+) -> Result<Result<T, E>, Failure> {
+    let decoded = match status {
+        Status::Ok => decode_value(body).map(Ok),
+        Status::Failed => decode_error(body).map(Err),
+        status => return Err(Failure::of_reply(status, &body)),
+    };
+    decoded.map_err(|cause| {
+        Failure::new(ErrorKind::InvalidReply, format_args!("the reply cannot be decoded: {cause}"))
+    })
+}
+
+/// Adds the limit to the error of a request that is too long.
+pub(crate) fn explain(dispatcher: &Dispatcher, to: NodeId, kind: ErrorKind) -> Failure {
+    if kind == ErrorKind::TooLarge
+        && let Ok(Link::Remote(sender)) = dispatcher.link(to)
+    {
+        return Failure::new(kind, too_long("request", &sender));
+    }
+    kind.into()
+}
+
+/// Sends a request with its metadata, or without them to an older node. If that shows its version only by
+/// refusing the request, no handler has run, and the request is sent again.
+async fn exchange_with_metadata(
+    dispatcher: &Dispatcher,
+    to: NodeId,
+    name: &str,
+    request: Vec<u8>,
+    metadata: &Metadata,
+    deadline: Instant,
+) -> Result<(Status, Bytes), ErrorKind> {
+    let link = dispatcher.link_for_request(to, name)?;
+    if !link.lacks_metadata() {
+        let request = Request::with_metadata(&request, metadata);
+        let reply = exchange(dispatcher, to, name, request, deadline).await?;
+        if reply.0 != Status::UnknownProtocol || !link.lacks_metadata() {
+            return Ok(reply);
+        }
+    }
+    exchange(dispatcher, to, name, request, deadline).await
 }
 
 /// Sends a request, and returns the status and the body of its reply.
@@ -225,11 +300,12 @@ impl Drop for LocalRequest<'_> {
 
 impl<T, E> Clone for EncodedCall<T, E> {
     fn clone(&self) -> Self {
-        let Self { dispatcher, name, request, .. } = self;
+        let Self { dispatcher, name, request, metadata, .. } = self;
         Self {
             dispatcher: dispatcher.clone(),
             name: name.clone(),
             request: request.clone(),
+            metadata: metadata.clone(),
             ..*self
         }
     }

@@ -7,6 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     handlers::{Key, Phase, reached},
+    metadata::Metadata,
     service::ServiceId,
 };
 
@@ -17,6 +18,7 @@ pub struct Caller {
     pub(crate) deadline: Instant,
     pub(crate) service: ServiceId,
     pub(crate) handler: Key,
+    pub(crate) has_metadata: bool,
 }
 
 impl Caller {
@@ -28,6 +30,13 @@ impl Caller {
     /// How much longer the caller waits. Calls that the handler makes should take no longer.
     pub fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Returns a copy of the metadata of the call. They are gone once the handler has ended, so a task that
+    /// outlives it takes the copy along.
+    pub fn metadata(&self) -> Metadata {
+        let service = self.has_metadata.then(|| self.service.get()).flatten();
+        service.map(|service| service.metadata(self.handler)).unwrap_or_default()
     }
 
     /// Waits until the caller waits no more: it has dropped the call, has left, failed or restarted, or the

@@ -22,6 +22,7 @@ use crate::{
     error::{ErrorKind, ServeError},
     handlers::Origin,
     link::{Link, ReplyTo},
+    metadata::{Metadata, Propagation},
     service::{Boxed, Job, Service, task::catch_panic},
     stats::Stats,
     stream::{Stream, slots::Slots, table::StreamTable},
@@ -40,6 +41,7 @@ pub(crate) struct Dispatcher {
     /// The program's protocols of calls, including those that are not served any more but still have work.
     services: Mutex<Vec<Weak<Service>>>,
     pub(crate) tasks: Arc<Tasks>,
+    pub(crate) propagation: Propagation,
     /// Begins at random, so that streams of an earlier start have other ids.
     next_id: AtomicU64,
     stats: Mutex<Stats>,
@@ -58,10 +60,11 @@ pub(crate) enum Handler {
 }
 
 pub(crate) type Allow = Box<dyn Fn(NodeId) -> bool + Send + Sync>;
-pub(crate) type StreamHandler = Arc<dyn Fn(Stream) -> Boxed<()> + Send + Sync>;
+/// Handles a stream. Any status but `Ok` is counted as the outcome of its handler.
+pub(crate) type StreamHandler = Arc<dyn Fn(Stream) -> Boxed<Status> + Send + Sync>;
 
 impl Dispatcher {
-    pub(crate) fn new(endpoint: &Arc<Endpoint>) -> Arc<Self> {
+    pub(crate) fn new(endpoint: &Arc<Endpoint>, propagation: Propagation) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             node: endpoint.node(),
             endpoint: Arc::downgrade(endpoint),
@@ -70,6 +73,7 @@ impl Dispatcher {
             streams: Arc::new(StreamTable::new()),
             services: Mutex::default(),
             tasks: Arc::new(Tasks::new(endpoint.runtime().clone())),
+            propagation,
             next_id: AtomicU64::new(rand::random::<u64>() >> 2 << 1),
             stats: Mutex::default(),
         })
@@ -94,7 +98,7 @@ impl Dispatcher {
 
     /// Returns the link for a request to the protocol `name` of a node, unless it cannot have a reply.
     pub(crate) fn link_for_request(&self, to: NodeId, name: &str) -> Result<Link, ErrorKind> {
-        if name.len() > MAX_NAME {
+        if name.is_empty() || name.len() > MAX_NAME {
             return Err(ErrorKind::UnknownProtocol);
         }
         match self.link(to)? {
@@ -169,13 +173,14 @@ impl Dispatcher {
         let served = self.served.read().get(name).cloned();
         let served = served.as_deref();
         let status = match (request.kind, served) {
-            (RequestKind::Open, _) => self.open(from, served, &request.body),
+            (RequestKind::Open, _) => self.open(from, served, &request.body, request.metadata),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
                 if served.allows(from.node) {
-                    let Request { id, body, timeout, .. } = request;
+                    let Request { id, metadata, body, timeout, .. } = request;
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;
-                    return service.offer(Job { from, id, body, arrival, deadline, reply_to });
+                    let job = Job { from, id, metadata, body, arrival, deadline, reply_to };
+                    return service.offer(job);
                 }
                 service.count(Status::Denied);
                 Status::Denied
@@ -186,7 +191,13 @@ impl Dispatcher {
     }
 
     /// Handles a request to open a stream. A repetition gets the same reply, whatever has changed meanwhile.
-    fn open(&self, from: Origin, served: Option<&Served>, body: &[u8]) -> Status {
+    fn open(
+        &self,
+        from: Origin,
+        served: Option<&Served>,
+        body: &[u8],
+        metadata: Metadata,
+    ) -> Status {
         let id = body.try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
         if let Some(status) = id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
             return status;
@@ -195,7 +206,7 @@ impl Dispatcher {
             Some(served @ Served { handler: Handler::Streams(slots, handler), .. }) => {
                 let status = match id {
                     _ if !served.allows(from.node) => Status::Denied,
-                    Some(id) => self.accept(from, &served.name, id, slots, handler),
+                    Some(id) => self.accept(from, &served.name, id, metadata, slots, handler),
                     None => Status::InvalidRequest,
                 };
                 slots.count(status);
@@ -215,6 +226,7 @@ impl Dispatcher {
         from: Origin,
         name: &str,
         id: u64,
+        metadata: Metadata,
         slots: &Arc<Slots>,
         handler: &StreamHandler,
     ) -> Status {
@@ -225,9 +237,11 @@ impl Dispatcher {
         let Ok(link) = self.link(from.node) else { return Status::Busy };
         let Some(slot) = slots.take(from, id).map(Arc::new) else { return Status::Busy };
         let Some(driver) = self.streams.add(from.node, id, link) else { return Status::Ok };
-        let stream = Stream::start(self, from, driver, name, Some(slot.clone()), tracked.clone());
         let span =
             info_span!(parent: None, "handle", protocol = name, from = %from.node, stream = id ^ 1);
+        self.propagation.extract(name, &metadata, &span);
+        let stream =
+            Stream::start(self, from, driver, name, metadata, Some(slot.clone()), tracked.clone());
         let name = name.to_owned();
         let slots = slots.clone();
         let handler = handler.clone();
@@ -236,8 +250,9 @@ impl Dispatcher {
             tokio::select! {
                 biased;
                 () = tasks.closed() => (),
-                done = catch_panic(&name, async { handler(stream).await }) => if done.is_none() {
-                    slots.count(Status::Panicked);
+                done = catch_panic(&name, async { handler(stream).await }) => match done {
+                    Some(Status::Ok) => (),
+                    status => slots.count(status.unwrap_or(Status::Panicked)),
                 },
                 () = slot.cancelled() => (),
             }

@@ -3,10 +3,15 @@
 use std::fmt;
 
 use bytes::Bytes;
+#[cfg(feature = "typed")]
+use rumormill_codec::CodecError;
 use rumormill_endpoint::{RequestFailure, SendError};
 use rumormill_transport_api::{NodeId, excerpt};
 
-use crate::wire::{MAX_NAME, Status};
+use crate::{
+    metadata::MetadataError,
+    wire::{MAX_NAME, Status},
+};
 
 /// Why a call has no reply. `E` is the error of the handler.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +31,7 @@ pub struct Error {
     kind: ErrorKind,
     node: NodeId,
     protocol: Box<str>,
+    cause: Option<Cause>,
 }
 
 /// The reason of an [`Error`].
@@ -42,10 +48,11 @@ pub enum ErrorKind {
     /// The protocol does not allow this node. The handler has not run.
     #[error("it does not allow this node")]
     Denied,
-    /// The handler has run, and its reply is too long or does not have the expected type.
+    /// The handler has run, and its reply is too long, has no encoding, or does not have the expected type.
     #[error("the reply is too long, or of another type; a changed type needs a new name")]
     InvalidReply,
-    /// The request does not have the type that the handler takes. The handler has not run.
+    /// The request has no encoding, its metadata are not allowed, or it does not have the type that the handler
+    /// takes. The handler has not run.
     #[error(
         "the request is of another type than the handler takes; a changed type needs a new name"
     )]
@@ -73,7 +80,9 @@ pub enum ErrorKind {
     #[error("no reply came in time")]
     Timeout,
     /// The request is longer than `endpoint.max_message`, or than the routes carry. It was not sent.
-    #[error("the request is too long; use a stream, or raise endpoint.max_message")]
+    #[error(
+        "the request is longer than the routes carry or endpoint.max_message allows; use a stream"
+    )]
     TooLarge,
     /// The other node does not serve this name for calls, or not for streams. No handler has run.
     #[error("the node does not serve this protocol")]
@@ -112,6 +121,17 @@ pub enum ServeError {
     },
 }
 
+/// An [`Error`] without its node and its protocol.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) kind: ErrorKind,
+    cause: Option<Cause>,
+}
+
+/// A text that says more than the kind of an error, and is shown in its place. It is short and printable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cause(Box<str>);
+
 impl<E> CallError<E> {
     /// The reason, unless it is the handler's own error.
     pub fn kind(&self) -> Option<ErrorKind> {
@@ -129,7 +149,7 @@ impl<E> CallError<E> {
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, node: NodeId, protocol: &str) -> Self {
-        Self { kind, node, protocol: protocol.into() }
+        Failure::from(kind).at(node, protocol)
     }
 
     /// The reason.
@@ -145,6 +165,14 @@ impl Error {
     /// The name of the protocol.
     pub fn protocol(&self) -> &str {
         &self.protocol
+    }
+
+    /// What has gone wrong and what to do, without the node and the protocol.
+    pub fn reason(&self) -> &dyn fmt::Display {
+        match &self.cause {
+            Some(cause) => cause,
+            None => &self.kind,
+        }
     }
 
     /// Whether the handler may have run. If not, it is safe to repeat the call.
@@ -172,6 +200,7 @@ impl ErrorKind {
     /// Returns the error of a reply that has no body.
     pub(crate) fn of_status(status: Status) -> Self {
         match status {
+            Status::Aborted => Self::Reset,
             Status::Busy => Self::Busy,
             Status::Denied => Self::Denied,
             Status::InvalidRequest => Self::InvalidRequest,
@@ -179,6 +208,13 @@ impl ErrorKind {
             Status::UnknownProtocol => Self::UnknownProtocol,
             Status::Ok | Status::Failed | Status::InvalidReply => Self::InvalidReply,
         }
+    }
+
+    /// Returns the kind of an error of a [`Stream`](crate::Stream).
+    #[cfg(feature = "typed")]
+    pub(crate) fn of_stream(error: &std::io::Error) -> Self {
+        let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+        inner.map_or(Self::Reset, Error::kind)
     }
 
     pub(crate) fn of_send(error: SendError) -> Self {
@@ -205,10 +241,78 @@ impl ErrorKind {
     }
 }
 
+impl Failure {
+    #[cold]
+    pub(crate) fn new(kind: ErrorKind, cause: impl fmt::Display) -> Self {
+        Self { kind, cause: Some(Cause::new(cause)) }
+    }
+
+    /// Returns the failure that a reply reports. Its body is the cause, if it has one.
+    pub(crate) fn of_reply(status: Status, body: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(&body[..body.len().min(MAX_CAUSE)]);
+        let cause = (!text.is_empty()).then(|| Cause::new(text));
+        Self { kind: ErrorKind::of_status(status), cause }
+    }
+
+    #[cfg(feature = "typed")]
+    pub(crate) fn of_unencodable_request(error: CodecError) -> Self {
+        Self::new(ErrorKind::InvalidRequest, format_args!("the request cannot be encoded: {error}"))
+    }
+
+    pub(crate) fn at(self, node: NodeId, protocol: &str) -> Error {
+        Error { kind: self.kind, node, protocol: protocol.into(), cause: self.cause }
+    }
+}
+
+impl Cause {
+    #[cold]
+    pub(crate) fn new(text: impl fmt::Display) -> Self {
+        let text = text.to_string().replace(char::is_control, " ");
+        let fitting =
+            text.char_indices().take_while(|(at, char)| at + char.len_utf8() <= MAX_CAUSE);
+        Self(fitting.map(|(_, char)| char).collect())
+    }
+
+    #[cfg(feature = "typed")]
+    pub(crate) fn of_undecodable_request(error: CodecError) -> Self {
+        Self::new(format_args!("the handler cannot decode the request: {error}"))
+    }
+
+    #[cfg(feature = "typed")]
+    pub(crate) fn of_unencodable_reply(error: CodecError) -> Self {
+        Self::new(format_args!("the handler cannot encode its reply: {error}"))
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
+}
+
+impl From<ErrorKind> for Failure {
+    fn from(kind: ErrorKind) -> Self {
+        Self { kind, cause: None }
+    }
+}
+
+impl From<MetadataError> for Failure {
+    fn from(error: MetadataError) -> Self {
+        Self::new(ErrorKind::InvalidRequest, error)
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "'{}' at {}: {}", excerpt(&self.protocol), self.node, self.kind)
+        write!(f, "'{}' at {}: {}", excerpt(&self.protocol), self.node, self.reason())
     }
 }
 
 impl std::error::Error for Error {}
+
+/// The bytes of a cause, which has to fit a datagram. The rest is cut off.
+const MAX_CAUSE: usize = 400;

@@ -9,6 +9,8 @@ use std::time::Duration;
 use rumormill_transport_api::NodeId;
 use tokio::{sync::watch, time::Instant};
 
+use crate::metadata::Metadata;
+
 /// The running handlers of one protocol. Adding and removing one allocates nothing once the table has grown.
 #[derive(Debug)]
 pub(crate) struct Handlers {
@@ -63,6 +65,7 @@ struct Entry {
     origin: Origin,
     serial: u64,
     phase: Phase,
+    metadata: Metadata,
     /// Made when it is first needed, since most handlers end before.
     watchers: Option<watch::Sender<Phase>>,
 }
@@ -126,8 +129,9 @@ impl Handlers {
             self.entries.push(None);
             self.entries.len() - 1
         });
+        let metadata = Metadata::new();
         self.entries[index] =
-            Some(Entry { id, origin, serial, phase: Phase::Attended, watchers: None });
+            Some(Entry { id, origin, serial, phase: Phase::Attended, metadata, watchers: None });
         Key { index, serial }
     }
 
@@ -164,6 +168,11 @@ impl Handlers {
     pub(crate) fn watch(&mut self, key: Key) -> Option<watch::Receiver<Phase>> {
         let Entry { watchers, phase, .. } = self.entry(key)?;
         Some(watchers.get_or_insert_with(|| watch::Sender::new(*phase)).subscribe())
+    }
+
+    /// Returns the metadata of a handler's call; `None` if it has ended.
+    pub(crate) fn metadata(&mut self, key: Key) -> Option<&mut Metadata> {
+        self.entry(key).map(|entry| &mut entry.metadata)
     }
 
     fn entry(&mut self, key: Key) -> Option<&mut Entry> {

@@ -25,6 +25,9 @@ mod protocols;
 
 mod call;
 mod caller;
+#[cfg(feature = "typed")]
+mod items;
+mod metadata;
 mod open;
 mod query;
 mod stream;
@@ -46,10 +49,15 @@ mod wire;
 pub use call::PendingCall;
 pub use caller::Caller;
 pub use error::{CallError, Error, ErrorKind, ServeError};
+#[cfg(feature = "typed")]
+pub use items::{ItemSender, Items, PendingItems, StreamCall};
+pub use metadata::{MAX_METADATA, Metadata, MetadataError, Propagator};
 pub use open::PendingOpen;
 pub use protocol::Protocol;
 pub use protocols::Protocols;
 pub use query::{Query, QuorumError};
+#[cfg(feature = "typed")]
+pub use rumormill_codec::{Codec, CodecError};
 pub use stats::{ProtocolStats, Stats};
 pub use stream::Stream;
 #[cfg(feature = "tower")]
@@ -58,6 +66,6 @@ pub use tower::Client;
 pub use typed::{Call, Never};
 pub use wire::MAX_NAME;
 #[doc(hidden)]
-pub use wire::recode;
-#[doc(hidden)]
 pub use wire::{REVOCATIONS_PROTOCOL, TICKETS_PROTOCOL};
+#[doc(hidden)]
+pub use wire::{recode, recode_item};

@@ -4,13 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    SendError,
+    Features, SendError,
     named::{NamedKind, NamedReceiver, NamedSender},
 };
 use rumormill_transport_api::NodeId;
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::error::ErrorKind;
+use crate::error::{Cause, ErrorKind};
 
 /// The way to one node.
 #[derive(Clone)]
@@ -72,6 +72,11 @@ impl Link {
         }
     }
 
+    /// Whether the other node is known to run a version without metadata.
+    pub(crate) fn lacks_metadata(&self) -> bool {
+        matches!(self, Self::Remote(sender) if sender.lacks(Features::METADATA))
+    }
+
     /// The length of the longest message.
     pub(crate) fn max_message(&self) -> usize {
         match self {
@@ -107,11 +112,11 @@ impl ReplyTo {
         }
     }
 
-    /// Whether a reply of this length can be sent at all.
-    pub(crate) fn carries(&self, len: usize) -> bool {
+    /// Returns why a reply of this length cannot be sent at all, if that is so.
+    pub(crate) fn too_long(&self, len: usize) -> Option<Cause> {
         match self {
-            Self::Local(_) => true,
-            Self::Remote(sender, _) => sender.carries(len),
+            Self::Remote(sender, _) if !sender.carries(len) => Some(too_long("reply", sender)),
+            _ => None,
         }
     }
 
@@ -134,4 +139,15 @@ impl ReplyTo {
         {
         }
     }
+}
+
+/// Returns the limit that a request or a reply has exceeded, with the advice that helps against it.
+pub(crate) fn too_long(what: &str, sender: &NamedSender) -> Cause {
+    let advice = if sender.is_limited_by_routes() {
+        "that the routes between the nodes carry; use a stream, or let the nodes listen on tcp or quic, too"
+    } else {
+        "that the nodes allow; use a stream, or raise endpoint.max_message on both"
+    };
+    let max = sender.max_message();
+    Cause::new(format_args!("the {what} is too long for the {max} bytes {advice}"))
 }

@@ -14,11 +14,12 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::{deadline, error_of, local, time_left},
+    call::{deadline, error_of, explain, local, time_left},
     dispatcher::Dispatcher,
-    error::{Error, ErrorKind},
+    error::{Error, ErrorKind, Failure},
     handlers::Origin,
     link::Link,
+    metadata::{Metadata, MetadataError},
     protocols::Protocols,
     stream::{Stream, driver::Driver},
     wire::{Request, RequestKind, Status},
@@ -31,6 +32,7 @@ pub struct PendingOpen {
     pub(crate) protocols: Protocols,
     pub(crate) to: NodeId,
     pub(crate) name: Box<str>,
+    pub(crate) metadata: Result<Metadata, MetadataError>,
     pub(crate) timeout: Duration,
 }
 
@@ -41,10 +43,37 @@ impl PendingOpen {
         self
     }
 
-    async fn open(&self) -> Result<Stream, ErrorKind> {
+    /// Adds a pair to the metadata, as [`PendingCall::metadata`](crate::PendingCall::metadata) does.
+    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.metadata =
+            self.metadata.and_then(|mut metadata| metadata.insert(key, value).map(|()| metadata));
+        self
+    }
+
+    /// Opens the stream with its metadata, or without them at an older node, as a call does.
+    pub(crate) async fn open(&self, deadline: Instant) -> Result<Stream, Failure> {
+        let dispatcher = &*self.protocols.0;
+        let metadata = self.metadata.as_ref().map_err(Clone::clone)?;
+        let explain = |kind| explain(dispatcher, self.to, kind);
+        let link = dispatcher.link_for_request(self.to, &self.name)?;
+        if !metadata.is_empty() && !link.lacks_metadata() {
+            match self.attempt(metadata, deadline).await {
+                Err(ErrorKind::UnknownProtocol) if link.lacks_metadata() => (),
+                opened => return opened.map_err(explain),
+            }
+        }
+        self.attempt(&Metadata::new(), deadline).await.map_err(explain)
+    }
+
+    /// Counts a failure, and returns its error.
+    pub(crate) fn fail(&self, failure: Failure) -> Error {
+        self.protocols.0.count_error(failure.kind);
+        failure.at(self.to, &self.name)
+    }
+
+    async fn attempt(&self, metadata: &Metadata, deadline: Instant) -> Result<Stream, ErrorKind> {
         let dispatcher = &*self.protocols.0;
         let to = self.to;
-        let deadline = deadline(self.timeout);
         let link = dispatcher.link_for_request(to, &self.name)?;
         // Added before the request, since the other side may write before its reply arrives.
         let id = dispatcher.next_id();
@@ -53,6 +82,7 @@ impl PendingOpen {
         let tracked = dispatcher.track_stream(&self.name);
         let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);
         request.extend_from_slice(&(id ^ 1).to_be_bytes());
+        let request = Request::with_metadata(&request, metadata);
         let (status, session) = match &link {
             Link::Local(..) => (local(dispatcher, &link, request, deadline).await?.0, 0),
             Link::Remote(sender) => remote(sender, &driver, request, deadline).await?,
@@ -62,7 +92,7 @@ impl PendingOpen {
         }
         std::mem::forget(unopened);
         let peer = Origin { session, node: to };
-        Ok(Stream::start(dispatcher, peer, driver, &self.name, None, tracked))
+        Ok(Stream::start(dispatcher, peer, driver, &self.name, Metadata::new(), None, tracked))
     }
 }
 
@@ -72,8 +102,7 @@ impl IntoFuture for PendingOpen {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let opened = self.open().await.inspect_err(|kind| self.protocols.0.count_error(*kind));
-            opened.map_err(|kind| Error::new(kind, self.to, &self.name))
+            self.open(deadline(self.timeout)).await.map_err(|failure| self.fail(failure))
         })
     }
 }

@@ -64,9 +64,13 @@ impl Protocol {
         F: Fn(S, Stream) -> R + Send + Sync + 'static,
         R: Future<Output = ()> + Send + 'static,
     {
-        let handler: StreamHandler =
-            Arc::new(move |stream| Box::pin(handler(state.clone(), stream)));
-        Self::new(name, Unstarted::Streams(handler))
+        Self::streams_with_status(name, move |stream| {
+            let handling = handler(state.clone(), stream);
+            async move {
+                handling.await;
+                Status::Ok
+            }
+        })
     }
 
     /// Sets how many handlers run at a time, or how many streams are open; 256 by default, and at least
@@ -130,6 +134,18 @@ impl Protocol {
         Self::new(name, Unstarted::Calls(handler))
     }
 
+    /// Returns a protocol of streams whose handler returns the status that is counted for it.
+    pub(crate) fn streams_with_status<R>(
+        name: &str,
+        handler: impl Fn(Stream) -> R + Send + Sync + 'static,
+    ) -> Self
+    where
+        R: Future<Output = Status> + Send + 'static,
+    {
+        let handler: StreamHandler = Arc::new(move |stream| Box::pin(handler(stream)));
+        Self::new(name, Unstarted::Streams(handler))
+    }
+
     pub(crate) fn start(self, dispatcher: &Dispatcher) -> Result<(), ServeError> {
         let Self { name, handler, allow, concurrency, queue, cancellation, is_reserved } = self;
         let is_text =
@@ -145,6 +161,7 @@ impl Protocol {
                     handler,
                     limits,
                     dispatcher.tasks.clone(),
+                    dispatcher.propagation.clone(),
                 ))
             }
             Unstarted::Streams(handler) => {

@@ -13,6 +13,7 @@ use crate::{
     call::{DEFAULT_TIMEOUT, EncodedCall, PendingCall},
     dispatcher::Dispatcher,
     error::ServeError,
+    metadata::{Propagation, Propagator},
     open::PendingOpen,
     protocol::Protocol,
     query::Query,
@@ -29,7 +30,12 @@ pub struct Protocols(pub(crate) Arc<Dispatcher>);
 impl Protocols {
     /// Starts to receive the requests that arrive at `endpoint`, in place of any earlier `Protocols`.
     pub fn start(endpoint: &Arc<Endpoint>) -> Self {
-        let dispatcher = Dispatcher::new(endpoint);
+        Self::start_with(endpoint, None)
+    }
+
+    /// Like [`start`](Self::start), with a hook that fills and reads the metadata of all requests.
+    pub fn start_with(endpoint: &Arc<Endpoint>, propagator: Option<Arc<dyn Propagator>>) -> Self {
+        let dispatcher = Dispatcher::new(endpoint, Propagation(propagator));
         endpoint.set_named_receiver(Arc::<Dispatcher>::downgrade(&dispatcher));
         Self(dispatcher)
     }
@@ -65,7 +71,14 @@ impl Protocols {
 
     /// Opens a stream to the protocol `name` of a node.
     pub fn open(&self, to: NodeId, name: &str) -> PendingOpen {
-        PendingOpen { protocols: self.clone(), to, name: name.into(), timeout: DEFAULT_TIMEOUT }
+        let metadata = Ok(self.0.propagation.inject(name));
+        PendingOpen {
+            protocols: self.clone(),
+            to,
+            name: name.into(),
+            metadata,
+            timeout: DEFAULT_TIMEOUT,
+        }
     }
 
     /// The counters at this moment.

@@ -58,6 +58,12 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
         self
     }
 
+    /// Adds a pair to the metadata, as [`PendingCall::metadata`](crate::PendingCall::metadata) does.
+    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.call.add_metadata(key, value);
+        self
+    }
+
     /// Sets how many calls are open at a time; at least one. The others wait, with what is left of the
     /// timeout. By default all are, unless their requests take more than 64 MiB: then as many as fit, but at
     /// least 64.

@@ -26,6 +26,7 @@ use crate::{
     caller::Caller,
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
+    metadata::{Metadata, Propagation},
     stats::ProtocolStats,
     tasks::Tasks,
     wire::{RESERVED, Status},
@@ -44,6 +45,7 @@ pub(crate) struct Service {
     handler: CallHandler,
     limits: Limits,
     tasks: Arc<Tasks>,
+    propagation: Propagation,
     state: Mutex<State>,
 }
 
@@ -62,6 +64,7 @@ pub(crate) struct Limits {
 pub(crate) struct Job {
     pub(crate) from: Origin,
     pub(crate) id: u64,
+    pub(crate) metadata: Metadata,
     pub(crate) body: Bytes,
     pub(crate) arrival: Instant,
     pub(crate) deadline: Instant,
@@ -98,6 +101,7 @@ impl Service {
         handler: CallHandler,
         limits: Limits,
         tasks: Arc<Tasks>,
+        propagation: Propagation,
     ) -> Arc<Self> {
         let state = Mutex::new(State {
             handlers: Handlers::new(limits.concurrency, limits.concurrency, Duration::ZERO),
@@ -109,7 +113,7 @@ impl Service {
             stats: ProtocolStats::default(),
         });
         let id = ServiceId(NEXT_SERVICE.fetch_add(1, Relaxed));
-        let service = Arc::new(Self { id, name, handler, limits, tasks, state });
+        let service = Arc::new(Self { id, name, handler, limits, tasks, propagation, state });
         SERVICES.lock().insert(id, Arc::downgrade(&service));
         service
     }
@@ -142,7 +146,7 @@ impl Service {
                 job.body = Bytes::copy_from_slice(&job.body);
             }
             let from = job.from.node;
-            let len = job.body.len();
+            let len = job.body.len() + job.metadata.encoded().len();
             state.queue.push(from, job, len)
         };
         Self::refuse(state, refused);
@@ -166,6 +170,11 @@ impl Service {
     /// Returns a receiver of the phase of a handler; `None` if it has ended.
     pub(crate) fn watch(&self, key: Key) -> Option<watch::Receiver<Phase>> {
         self.state.lock().handlers.watch(key)
+    }
+
+    /// Returns the metadata of a handler's call, which are empty if it has ended.
+    pub(crate) fn metadata(&self, key: Key) -> Metadata {
+        self.state.lock().handlers.metadata(key).cloned().unwrap_or_default()
     }
 
     /// The calls that are queued, that run, or whose replies wait for room.
@@ -316,7 +325,7 @@ impl State {
     }
 }
 
-/// The services that exist in this process. Only [`Caller::gone`] reads this.
+/// The services that exist in this process. Only a [`Caller`] reads this.
 static SERVICES: LazyLock<Mutex<BTreeMap<ServiceId, Weak<Service>>>> =
     LazyLock::new(Mutex::default);
 static NEXT_SERVICE: AtomicU64 = AtomicU64::new(0);

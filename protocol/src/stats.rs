@@ -52,7 +52,7 @@ impl ProtocolStats {
     pub(crate) fn count(&mut self, status: Status) {
         *match status {
             Status::Ok => &mut self.ok,
-            Status::Failed => &mut self.failed,
+            Status::Failed | Status::Aborted => &mut self.failed,
             Status::Panicked => &mut self.panicked,
             Status::Busy | Status::UnknownProtocol => &mut self.busy,
             Status::Denied => &mut self.denied,

@@ -24,6 +24,7 @@ use crate::{
     dispatcher::Dispatcher,
     error::{Error, ErrorKind},
     handlers::Origin,
+    metadata::Metadata,
     tasks::TrackedStream,
 };
 
@@ -39,6 +40,7 @@ pub struct Stream {
     driver: Arc<Driver>,
     peer: NodeId,
     protocol: Box<str>,
+    metadata: Metadata,
     _slot: Option<Arc<Slot>>,
 }
 
@@ -50,6 +52,7 @@ impl Stream {
         peer: Origin,
         driver: Arc<Driver>,
         protocol: &str,
+        metadata: Metadata,
         slot: Option<Arc<Slot>>,
         tracked: Option<Arc<TrackedStream>>,
     ) -> Self {
@@ -64,7 +67,7 @@ impl Stream {
             table.remove(peer.node, running.id());
             drop(tracked);
         });
-        Self { driver, peer: peer.node, protocol: protocol.into(), _slot: slot }
+        Self { driver, peer: peer.node, protocol: protocol.into(), metadata, _slot: slot }
     }
 
     /// Waits until the stream is over: both directions have ended, the other side has dropped it, or its node
@@ -98,6 +101,11 @@ impl Stream {
     /// The name of the protocol.
     pub fn protocol(&self) -> &str {
         &self.protocol
+    }
+
+    /// The metadata with which the other node has opened the stream. They are empty at the opener.
+    pub fn metadata(&self) -> &Metadata {
+        &self.metadata
     }
 
     fn error(&self, kind: ErrorKind) -> io::Error {

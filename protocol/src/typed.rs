@@ -1,14 +1,16 @@
-//! Calls with serde types, encoded by postcard.
+//! Calls with serde types.
 
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use rumormill_codec::Codec;
 use rumormill_transport_api::NodeId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
 use crate::{
-    call::{DEFAULT_TIMEOUT, EncodedCall, PendingCall},
+    call::{EncodedCall, PendingCall},
     caller::Caller,
+    error::{Cause, Failure},
     protocol::Protocol,
     protocols::Protocols,
     query::Query,
@@ -17,8 +19,8 @@ use crate::{
 
 /// A request, with the name of its protocol and the types of its reply and its error.
 ///
-/// The encoding is postcard, which has no names of fields. So a changed type needs a new version in
-/// the name, and a node can serve both during an upgrade. Variants can be appended to an enum.
+/// Its [`Codec`] decides how the types may change. Any other change needs a new version in the name, and a
+/// node can serve both during an upgrade.
 ///
 /// ```
 /// use rumormill_protocol::{Call, Caller, Never, Protocol, Protocols};
@@ -47,6 +49,8 @@ use crate::{
 pub trait Call: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the protocol, with a version, as in `kv/get/1`.
     const NAME: &str;
+    /// The encoding of the request, the reply and the error.
+    const CODEC: Codec = Codec::Postcard;
     /// What the handler returns.
     type Reply: Serialize + DeserializeOwned + Send + 'static;
     /// The error of the handler; [`Never`] if it cannot fail.
@@ -71,14 +75,23 @@ impl Protocol {
         R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
     {
         Self::encoded(C::NAME, move |caller, body| {
-            let handling = decode(body).map(|request| handler(state.clone(), caller, request));
+            let handling =
+                C::CODEC.decode(&body).map(|request| handler(state.clone(), caller, request));
             async move {
-                let Some(handling) = handling else { return Status::InvalidRequest.encode() };
-                let reply = match handling.await {
-                    Ok(reply) => encode(reply_head(Status::Ok), &reply),
-                    Err(error) => encode(reply_head(Status::Failed), &error),
+                let reply = match handling {
+                    Ok(handling) => handling.await,
+                    Err(error) => {
+                        let cause = Cause::of_undecodable_request(error);
+                        return Status::InvalidRequest.with_body(cause.as_bytes());
+                    }
                 };
-                reply.map_or_else(|| Status::InvalidReply.encode(), Bytes::from)
+                let encoded = match reply {
+                    Ok(reply) => C::CODEC.encode(&reply, reply_head(Status::Ok)),
+                    Err(error) => C::CODEC.encode(&error, reply_head(Status::Failed)),
+                };
+                encoded.map(Bytes::from).unwrap_or_else(|error| {
+                    Status::InvalidReply.with_body(Cause::of_unencodable_reply(error).as_bytes())
+                })
             }
         })
     }
@@ -101,13 +114,15 @@ impl Protocols {
 
     fn encode<C: Call>(&self, request: &C) -> EncodedCall<C::Reply, C::Error> {
         let head = Request::head(RequestKind::Call, C::NAME.as_bytes(), USUAL_BODY);
-        EncodedCall {
-            dispatcher: Arc::clone(&self.0),
-            name: C::NAME.into(),
-            request: encode(head, request),
-            timeout: DEFAULT_TIMEOUT,
-            decode: (decode, decode),
-        }
+        EncodedCall::new(
+            Arc::clone(&self.0),
+            C::NAME.into(),
+            C::CODEC.encode(request, head).map_err(Failure::of_unencodable_request),
+            (
+                |bytes| C::CODEC.decode(&bytes).map_err(Cause::new),
+                |bytes| C::CODEC.decode(&bytes).map_err(Cause::new),
+            ),
+        )
     }
 }
 
@@ -135,16 +150,6 @@ fn reply_head(status: Status) -> Vec<u8> {
     let mut head = Vec::with_capacity(USUAL_BODY);
     head.push(status as u8);
     head
-}
-
-fn encode(head: Vec<u8>, value: &impl Serialize) -> Option<Vec<u8>> {
-    postcard::to_extend(value, head).ok()
-}
-
-/// Refuses bytes behind the value, which show that the sender has another type.
-fn decode<T: DeserializeOwned>(bytes: Bytes) -> Option<T> {
-    let (value, rest) = postcard::take_from_bytes(&bytes).ok()?;
-    rest.is_empty().then_some(value)
 }
 
 /// The room that is allocated for a body before its length is known.

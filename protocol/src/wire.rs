@@ -2,9 +2,13 @@
 //!
 //! All numbers are big-endian, and bodies are slices of the received message.
 
+pub(crate) mod item;
+
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+use crate::metadata::Metadata;
 
 /// The longest name of a protocol, in bytes.
 pub const MAX_NAME: usize = 64;
@@ -16,6 +20,7 @@ pub(crate) struct Request {
     pub(crate) kind: RequestKind,
     /// How much longer the caller waits. Clocks of nodes may differ, so this is no time of day.
     pub(crate) timeout: Duration,
+    pub(crate) metadata: Metadata,
     pub(crate) name: Bytes,
     /// The body of a call, or the id of a stream.
     pub(crate) body: Bytes,
@@ -27,7 +32,7 @@ pub(crate) enum RequestKind {
     Open = 1,
 }
 
-/// The first byte of a reply. A body follows it after `Ok` and `Failed`.
+/// The first byte of a reply. A body follows `Ok` and `Failed`, and a text with the cause may follow the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     Ok = 0,
@@ -38,6 +43,8 @@ pub(crate) enum Status {
     InvalidRequest = 5,
     Panicked = 6,
     InvalidReply = 7,
+    /// Only on a stream of items: the handler has ended with an error that is not of its type.
+    Aborted = 8,
 }
 
 /// A message that expects no reply.
@@ -114,6 +121,17 @@ impl Request {
         encoded[9..13].copy_from_slice(&millis.to_be_bytes());
     }
 
+    /// Returns an encoded request with metadata, which follow an empty name. So an older node finds a
+    /// well-formed request for an unknown protocol.
+    pub(crate) fn with_metadata(encoded: &[u8], metadata: &Metadata) -> Vec<u8> {
+        if metadata.is_empty() {
+            return encoded.to_vec();
+        }
+        let (numbers, name_and_body) = encoded.split_at(REQUEST_HEAD - 1);
+        let len = (metadata.encoded().len() as u16).to_be_bytes();
+        [numbers, &[0], &len, metadata.encoded(), name_and_body].concat()
+    }
+
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         let id = bytes.try_get_u64().ok()?;
         let kind = match bytes.try_get_u8().ok()? {
@@ -122,16 +140,29 @@ impl Request {
             _ => return None,
         };
         let timeout = Duration::from_millis(bytes.try_get_u32().ok()?.into());
-        let len = usize::from(bytes.try_get_u8().ok()?);
-        let name = (len <= MAX_NAME.min(bytes.len())).then(|| bytes.split_to(len))?;
-        Some(Self { id, kind, timeout, name, body: bytes })
+        let name = take_name(&mut bytes)?;
+        let request = Self { id, kind, timeout, metadata: Metadata::new(), name, body: bytes };
+        if request.name.is_empty() {
+            return Some(request.unwrap_metadata().unwrap_or(request));
+        }
+        Some(request)
+    }
+
+    /// Decodes the body as metadata, a name and a body.
+    fn unwrap_metadata(&self) -> Option<Self> {
+        let mut body = self.body.clone();
+        let len = usize::from(body.try_get_u16().ok()?);
+        let metadata = Metadata::decode(body.get(..len)?)?;
+        body.advance(len);
+        let name = take_name(&mut body).filter(|name| !name.is_empty())?;
+        Some(Self { metadata, name, body, ..*self })
     }
 }
 
 impl Status {
     /// Returns a reply without a body.
     pub(crate) fn encode(self) -> Bytes {
-        Bytes::from_static(&[0, 1, 2, 3, 4, 5, 6, 7][self as usize..=self as usize])
+        Bytes::from_static(&[0, 1, 2, 3, 4, 5, 6, 7, 8][self as usize..=self as usize])
     }
 
     pub(crate) fn with_body(self, body: &[u8]) -> Bytes {
@@ -214,16 +245,27 @@ impl Data {
     }
 }
 
+/// Decodes `bytes` as the frame of an item, and encodes it again.
+pub fn recode_item(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (status, body) = item::take(&mut bytes.into()).ok()??;
+    Some(item::seal([&item::head(status), &body[..]].concat()))
+}
+
 /// Decodes `bytes` as a request, a reply and a message, and encodes each that is valid again.
 pub fn recode(bytes: &Bytes) -> [Option<Bytes>; 3] {
     let request = Request::decode(bytes.clone()).map(|request| {
         let mut encoded = Request::head(request.kind, &request.name, request.body.len());
         encoded.extend_from_slice(&request.body);
         Request::stamp(&mut encoded, request.id, request.timeout);
-        encoded.into()
+        Request::with_metadata(&encoded, &request.metadata).into()
     });
     let reply = Status::decode(bytes.clone()).map(|(status, body)| status.with_body(&body));
     [request, reply, Message::decode(bytes.clone()).map(|message| message.encode())]
+}
+
+fn take_name(bytes: &mut Bytes) -> Option<Bytes> {
+    let len = usize::from(bytes.try_get_u8().ok()?);
+    (len <= MAX_NAME.min(bytes.len())).then(|| bytes.split_to(len))
 }
 
 /// The length of a [`Message::Data`] without its bytes.
@@ -239,7 +281,7 @@ const END: u8 = 1;
 const BLOCKED: u8 = 2;
 const NO_ACK: u8 = 4;
 
-const STATUSES: [Status; 8] = [
+const STATUSES: [Status; 9] = [
     Status::Ok,
     Status::Failed,
     Status::UnknownProtocol,
@@ -248,6 +290,7 @@ const STATUSES: [Status; 8] = [
     Status::InvalidRequest,
     Status::Panicked,
     Status::InvalidReply,
+    Status::Aborted,
 ];
 
 #[cfg(test)]
@@ -264,7 +307,11 @@ mod tests {
         let data = Data { is_end: true, bytes: "hi".into(), ..Data::empty(256) };
         let piece = Data { is_blocked: true, needs_no_ack: true, is_end: false, ..data.clone() };
         let ack = Ack { received: 256, gap_end: 258, limit: 1 << 18 };
+        let mut metadata = Metadata::new();
+        metadata.insert("k", "v").unwrap();
         let vectors = [
+            (0, Request::with_metadata(&request(RequestKind::Call, b"hi"), &metadata).into()),
+            (1, Status::InvalidRequest.with_body(b"why")),
             (0, request(RequestKind::Call, b"hi")),
             (0, request(RequestKind::Open, &9_u64.to_be_bytes())),
             (1, Status::Ok.with_body(b"hi")),
@@ -279,6 +326,36 @@ mod tests {
             let hex: String = vector.iter().map(|byte| format!("{byte:02x}")).collect();
             assert!(page.contains(&hex), "{hex}");
             assert_eq!(recode(&vector)[decoder].as_ref(), Some(&vector));
+        }
+    }
+
+    #[test]
+    fn the_page_has_vectors_of_items() {
+        let page = include_str!("../../docs/reference/wire.md");
+        for (status, body) in [(Status::Ok, "hi"), (Status::Aborted, "why")] {
+            let frame = item::seal([&item::head(status), body.as_bytes()].concat());
+            let hex: String = frame.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert!(page.contains(&hex), "{hex}");
+            assert_eq!(recode_item(&frame[..frame.len() - 1]), None);
+            assert_eq!(recode_item(&frame), Some(frame));
+        }
+        let too_long = &mut BytesMut::from(&[1, 0, 0, 1, 0][..]);
+        assert_eq!(item::take(too_long), Err(item::Malformed));
+    }
+
+    #[test]
+    fn a_request_with_malformed_metadata_is_for_no_protocol() {
+        let bodies: [&[u8]; 5] = [
+            b"",
+            b"\0\x09\x01k",
+            b"\0\x04\x01 \0\0\x01a",
+            b"\0\x05\x01k\0\x01\xff\x01a",
+            b"\0\0\0",
+        ];
+        for body in bodies {
+            let encoded = [&Request::head(RequestKind::Call, b"", 0), body].concat();
+            let request = Request::decode(encoded.into()).unwrap();
+            assert!(request.name.is_empty() && request.metadata.is_empty(), "{request:?}");
         }
     }
 

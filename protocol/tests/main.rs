@@ -4,6 +4,9 @@ mod calls;
 mod drain;
 mod gone_callers;
 mod inbox;
+#[cfg(feature = "typed")]
+mod items;
+mod metadata;
 mod overload;
 mod queries;
 mod sessions;

@@ -240,7 +240,7 @@ pub use rumormill_node::{
 pub use rumormill_protocol as protocol;
 #[cfg(feature = "typed")]
 #[doc(no_inline)]
-pub use rumormill_protocol::{Call, Never};
+pub use rumormill_protocol::{Call, Codec, ItemSender, Never, StreamCall};
 #[cfg(feature = "node")]
 #[doc(no_inline)]
 pub use rumormill_protocol::{CallError, Caller, Protocol, Stream};

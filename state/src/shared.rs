@@ -12,6 +12,7 @@ mod wire;
 
 use std::{fmt, sync::Arc};
 
+use rumormill_codec::{Codec, CodecError};
 use rumormill_protocol::ServeError;
 use rumormill_transport_api::{NodeId, excerpt};
 use serde::{Serialize, de::DeserializeOwned};
@@ -26,8 +27,8 @@ pub const MAX_SHARED: usize = 16 << 20;
 
 /// A value that members change independently of each other, and that converges by merging.
 ///
-/// The encoding is postcard, so a changed type needs a new name. Members compare hashes of it: use ordered
-/// collections, or equal values look different and are exchanged again and again.
+/// Its [`Codec`] decides how the type may change; any other change needs a new name. Members compare hashes of
+/// the encoding: use ordered collections, or equal values look different and are exchanged again and again.
 ///
 /// ```
 /// use std::collections::BTreeSet;
@@ -44,6 +45,9 @@ pub const MAX_SHARED: usize = 16 << 20;
 /// }
 /// ```
 pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The encoding of the value and of its changes.
+    const CODEC: Codec = Codec::Postcard;
+
     /// Merges `other` into this value, and returns whether that has changed it.
     ///
     /// The result must not depend on the order or the grouping of merges, and merging a value twice, or
@@ -74,6 +78,12 @@ pub enum SharedError {
     Duplicate {
         /// The name.
         name: Box<str>,
+    },
+    /// The codec cannot carry the change.
+    #[error("the change cannot be encoded: {reason}")]
+    Encode {
+        /// What the codec reported.
+        reason: CodecError,
     },
     /// The value of another holder cannot be used: it has another type, has outgrown its limit, or makes
     /// [`Merge::merge`] panic. This node goes on with what it has.
@@ -111,8 +121,8 @@ pub enum SharedError {
         /// The length that its encoding would have.
         len: usize,
     },
-    /// The change is longer than [`MAX_SHARED`], or postcard cannot encode its type.
-    #[error("the change cannot be encoded by postcard in {MAX_SHARED} bytes")]
+    /// The change is longer than [`MAX_SHARED`].
+    #[error("the change cannot be encoded in {MAX_SHARED} bytes")]
     Unencodable,
 }
 
@@ -141,8 +151,8 @@ impl<T: Merge> Shared<T> {
     /// is new. Never waits: changes that cannot be sent at once are merged with each other.
     ///
     /// # Errors
-    /// [`SharedError::Closed`], [`SharedError::TooLarge`] and [`SharedError::Unencodable`]. A full value
-    /// still takes the changes that do not make it longer.
+    /// [`SharedError::Closed`], [`SharedError::Encode`], [`SharedError::TooLarge`] and
+    /// [`SharedError::Unencodable`]. A full value still takes the changes that do not make it longer.
     pub fn merge(&self, change: T) -> Result<(), SharedError> {
         self.0.holder.merge_local(change)
     }

@@ -1,7 +1,7 @@
-//! The requests, replies and messages of named protocols.
+//! The requests, replies, messages and items of named protocols.
 
 use bytes::Bytes;
-use rumormill_protocol::recode;
+use rumormill_protocol::{recode, recode_item};
 
 /// Decodes the input as each of them, and encodes it again.
 ///
@@ -13,5 +13,8 @@ pub fn protocols(input: &[u8]) {
             assert!(again.len() <= input.len(), "{input:?} became {again:?}");
             assert_eq!(recode(&again)[decoder].as_ref(), Some(&again));
         }
+    }
+    if let Some(again) = recode_item(input) {
+        assert!(input.starts_with(&again), "{input:?} became {again:?}");
     }
 }

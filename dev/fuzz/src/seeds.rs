@@ -36,6 +36,9 @@ pub fn seeds() -> Vec<Seed> {
         {
             add(target, name, bytes.clone());
         }
+        if name.starts_with("codec ") {
+            add("codecs", name, bytes.clone());
+        }
     }
     for mode in 0..=ENDPOINT_DIALS | DATAGRAMS | WITH_NONCE {
         let all = vectors.iter().map(|(_, bytes)| &bytes[..]);

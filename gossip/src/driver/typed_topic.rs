@@ -1,30 +1,39 @@
-//! Topics with serde types, encoded by postcard.
+//! Topics with serde types.
 
 use std::{fmt, marker::PhantomData};
 
-use bytes::Bytes;
+use rumormill_codec::Codec;
 use serde::{Serialize, de::DeserializeOwned};
+use tracing::debug;
 
 use crate::{Subscription, Topic, TopicError};
 
 /// A [`Topic`] whose messages are values of one type.
 ///
-/// The encoding is postcard, which has no names of fields. So a changed type needs a new version in the
-/// name of the topic. A subscriber gets a [gap](crate::GapCause::Undecodable) for a message that it
-/// cannot decode.
+/// Its [codec](Self::codec) decides how the type may change; any other change needs a new version in the name
+/// of the topic. A subscriber gets a [gap](crate::GapCause::Undecodable) for a message that it cannot
+/// decode, and logs the cause at the level `DEBUG`.
 pub struct TypedTopic<T> {
     topic: Topic,
+    codec: Codec,
     value: PhantomData<fn(T) -> T>,
 }
 
 impl Topic {
     /// Returns this topic for values of the type `T`, as in `node.topic("prices/1")?.typed::<Price>()`.
     pub fn typed<T: Serialize + DeserializeOwned>(self) -> TypedTopic<T> {
-        TypedTopic { topic: self, value: PhantomData }
+        TypedTopic { topic: self, codec: Codec::default(), value: PhantomData }
     }
 }
 
 impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
+    /// Sets the encoding of the values; postcard by default. All members have to choose the same.
+    #[must_use]
+    pub fn codec(mut self, codec: Codec) -> Self {
+        self.codec = codec;
+        self
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         self.topic.name()
@@ -35,20 +44,26 @@ impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
     /// # Errors
     /// [`TopicError::Encode`], and those of [`Topic::publish`].
     pub async fn publish(&self, value: &T) -> Result<(), TopicError> {
-        let bytes = postcard::to_allocvec(value)
+        let bytes = self
+            .codec
+            .encode(value, Vec::new())
             .map_err(|error| TopicError::Encode { reason: error.to_string().into() })?;
         self.topic.publish(bytes).await
     }
 
     /// Subscribes to the values that arrive from now on.
     pub fn subscribe(&self) -> Subscription<T> {
-        self.topic.subscribe_with(decode)
+        self.topic.subscribe_with(if self.codec == Codec::MessagePack {
+            |bytes| decode(Codec::MessagePack, &bytes)
+        } else {
+            |bytes| decode(Codec::Postcard, &bytes)
+        })
     }
 }
 
 impl<T> Clone for TypedTopic<T> {
     fn clone(&self) -> Self {
-        Self { topic: self.topic.clone(), value: PhantomData }
+        Self { topic: self.topic.clone(), codec: self.codec, value: PhantomData }
     }
 }
 
@@ -58,8 +73,7 @@ impl<T> fmt::Debug for TypedTopic<T> {
     }
 }
 
-/// Refuses bytes behind the value, which show that the origin has another type.
-fn decode<T: DeserializeOwned>(bytes: Bytes) -> Option<T> {
-    let (value, rest) = postcard::take_from_bytes(&bytes).ok()?;
-    rest.is_empty().then_some(value)
+fn decode<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Option<T> {
+    let decoded = codec.decode(bytes);
+    decoded.inspect_err(|error| debug!(%error, "a message of a topic cannot be decoded")).ok()
 }

@@ -4,11 +4,12 @@ use std::{
     env,
     fmt::{self, Display},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use rumormill_discovery::{AnySource, Source};
 use rumormill_endpoint::{Clock, Inbox};
-use rumormill_protocol::Protocol;
+use rumormill_protocol::{Propagator, Protocol};
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
 
@@ -211,6 +212,20 @@ impl NodeBuilder {
     /// Adds a protocol that the node serves from its start.
     pub fn serve(mut self, protocol: Protocol) -> Self {
         self.options.protocols.push(protocol);
+        self
+    }
+
+    /// Sets the hook that fills the metadata of the node's calls and streams, and sees those that arrive.
+    ///
+    /// ```
+    /// use rumormill::{Admission, Node, protocol::Metadata};
+    ///
+    /// let builder = Node::builder("shop", Admission::Open).propagator(|metadata: &mut Metadata| {
+    ///     metadata.insert("region", "eu").expect("the pair is valid");
+    /// });
+    /// ```
+    pub fn propagator(mut self, propagator: impl Propagator) -> Self {
+        self.options.propagator = Some(Arc::new(propagator));
         self
     }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
-use rumormill_protocol::{Protocol, Protocols};
+use rumormill_protocol::{Propagator, Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
 use rumormill_transport_api::{Addr, HostPort, sync::Mutex};
@@ -41,6 +41,7 @@ use crate::{
 pub(crate) struct StartOptions {
     /// The protocols that are served before the node listens.
     pub(crate) protocols: Vec<Protocol>,
+    pub(crate) propagator: Option<Arc<dyn Propagator>>,
     pub(crate) readiness: Readiness,
     /// The sources that the program has built, with their names.
     pub(crate) sources: Vec<(Box<str>, AnySource)>,
@@ -51,7 +52,7 @@ pub(crate) struct StartOptions {
 impl StartOptions {
     /// Starts the protocols, and returns them with the seed.
     fn apply(self, endpoint: &Arc<Endpoint>) -> Result<(Protocols, Option<u64>), StartError> {
-        let protocols = Protocols::start(endpoint);
+        let protocols = Protocols::start_with(endpoint, self.propagator);
         self.protocols.into_iter().try_for_each(|protocol| protocols.serve(protocol))?;
         Ok((protocols, self.simulation.map(|(seed, _)| seed)))
     }

@@ -60,7 +60,11 @@ impl Service {
 
     /// Returns the span of a handler. It has no parent: the current span is that of whichever call has started it.
     fn span(&self, job: &Job) -> Span {
-        info_span!(parent: None, "handle", protocol = &*self.name, from = %job.from.node, call = job.id)
+        let protocol = &*self.name;
+        let span =
+            info_span!(parent: None, "handle", protocol, from = %job.from.node, call = job.id);
+        self.propagation.extract(protocol, &job.metadata, &span);
+        span
     }
 
     /// Calls the handler, and polls it once. Returns it if it has to wait. `now` is read again afterwards.
@@ -71,8 +75,17 @@ impl Service {
         now: &mut Instant,
         cx: &mut Context<'_>,
     ) -> Option<Waiting> {
-        let caller =
-            Caller { node: job.from.node, deadline: job.deadline, service: self.id, handler: key };
+        let has_metadata = !job.metadata.is_empty();
+        if has_metadata && let Some(metadata) = self.state.lock().handlers.metadata(key) {
+            *metadata = take(&mut job.metadata);
+        }
+        let caller = Caller {
+            node: job.from.node,
+            deadline: job.deadline,
+            service: self.id,
+            handler: key,
+            has_metadata,
+        };
         let polled = without_panic(&self.name, || {
             let mut handling = (self.handler)(caller, take(&mut job.body));
             (handling.as_mut().poll(cx), handling)
@@ -138,8 +151,9 @@ impl Service {
         [start, end]: [Instant; 2],
     ) {
         let Job { from, arrival, deadline, reply_to, .. } = job;
-        let reply = reply.map(|reply| {
-            if reply_to.carries(reply.len()) { reply } else { Status::InvalidReply.encode() }
+        let reply = reply.map(|reply| match reply_to.too_long(reply.len()) {
+            Some(cause) => Status::InvalidReply.with_body(cause.as_bytes()),
+            None => reply,
         });
         let status = match &reply {
             Ok(reply) => Ok(Status::of_reply(reply).unwrap_or(Status::InvalidReply)),
@@ -184,7 +198,8 @@ struct Waiting {
     start: Instant,
 }
 
-fn without_panic<T>(name: &str, handler: impl FnOnce() -> T) -> Option<T> {
+/// Runs code of the program for the protocol `name`. Returns `None` if it panics.
+pub(crate) fn without_panic<T>(name: &str, handler: impl FnOnce() -> T) -> Option<T> {
     let result = catch_unwind(AssertUnwindSafe(handler));
     result.inspect_err(|_| warn!(protocol = name, "a handler panicked")).ok()
 }

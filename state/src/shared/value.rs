@@ -6,7 +6,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
 use tokio::sync::watch;
 
 use super::{
@@ -42,7 +41,7 @@ pub(super) enum Fault {
     Panicked,
     #[error("the value has outgrown its limit, so the holders differ; remove entries from it")]
     TooLarge,
-    #[error("postcard cannot encode the value")]
+    #[error("the codec cannot encode the value")]
     Unencodable,
 }
 
@@ -75,8 +74,11 @@ impl<T: Merge> Value<T> {
 
     /// Merges a change of this node. A panic of the program's code reaches the caller.
     pub(super) fn merge_local(&mut self, now: Duration, change: T) -> Result<(), SharedError> {
-        let len = encoded_len(&change).filter(|len| *len <= MAX_SHARED);
-        let len = len.ok_or(SharedError::Unencodable)?;
+        let len = T::CODEC.check(&change).and_then(|()| T::CODEC.encoded_len(&change));
+        let len = len.map_err(|reason| SharedError::Encode { reason })?;
+        if len > MAX_SHARED {
+            return Err(SharedError::Unencodable);
+        }
         if self.merge(now, change.clone(), len, MAX_SHARED)? {
             match &mut self.unsent {
                 Some(unsent) => _ = unsent.merge(change),
@@ -179,9 +181,7 @@ impl<T: Merge> Value<T> {
 
     fn merge_encoded(&mut self, now: Duration, bytes: &[u8]) -> Result<bool, Fault> {
         let merged = guarded(|| {
-            let Ok((other, [])) = postcard::take_from_bytes(bytes) else {
-                return Err(Fault::OtherType);
-            };
+            let other = T::CODEC.decode(bytes).map_err(|_| Fault::OtherType)?;
             self.merge(now, other, bytes.len(), MAX_MERGED).map_err(|_| Fault::TooLarge)
         });
         // The program may have left the value half merged.
@@ -245,13 +245,14 @@ impl<T: Merge> Value<T> {
     }
 }
 
-fn encode(value: &impl Merge) -> Result<Bytes, Fault> {
-    let bytes = guarded(|| postcard::to_allocvec(value))?.map_err(|_| Fault::Unencodable)?;
+fn encode<T: Merge>(value: &T) -> Result<Bytes, Fault> {
+    let bytes = guarded(|| T::CODEC.encode_unchecked(value, Vec::new()))?;
+    let bytes = bytes.map_err(|_| Fault::Unencodable)?;
     if bytes.len() > MAX_MERGED { Err(Fault::TooLarge) } else { Ok(bytes.into()) }
 }
 
-fn encoded_len(value: &impl Merge) -> Option<usize> {
-    postcard::serialize_with_flavor(value, Size::default()).ok()
+fn encoded_len<T: Merge>(value: &T) -> Option<usize> {
+    T::CODEC.encoded_len(value).ok()
 }
 
 /// Runs code of the program, whose panic must not end a task of the node.

@@ -141,10 +141,14 @@ fn call_reason(error: &CallError) -> String {
             }
             Err(_) => format!("the handler returned an error of {} bytes, no text", bytes.len()),
         },
-        (_, Some(kind @ (ErrorKind::InvalidReply | ErrorKind::Panicked))) => kind.to_string(),
-        (_, Some(kind)) if kind.may_have_run() => format!("{kind} (the handler may have run)"),
-        (_, Some(kind)) => format!("{kind} (no handler has run)"),
-        (_, None) => error.to_string(),
+        (CallError::Other(error), Some(ErrorKind::InvalidReply | ErrorKind::Panicked)) => {
+            error.reason().to_string()
+        }
+        (CallError::Other(error), _) if error.may_have_run() => {
+            format!("{} (the handler may have run)", error.reason())
+        }
+        (CallError::Other(error), _) => format!("{} (no handler has run)", error.reason()),
+        _ => error.to_string(),
     }
 }
 

@@ -1,0 +1,61 @@
+//! MessagePack with names.
+//!
+//! Types get their readable forms, as in JSON. serde decodes whatever is inside `flatten` or a tagged enum as
+//! readable, so the compact form of an `IpAddr` would fail there.
+
+use std::io::{self, Write};
+
+use rmp_serde::{Deserializer, Serializer};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
+
+use crate::CodecError;
+
+pub(crate) fn encode(value: &impl Serialize, into: impl Write) -> Result<(), CodecError> {
+    let mut serializer = Serializer::new(into).with_struct_map().with_human_readable();
+    value.serialize(&mut serializer).map_err(CodecError::new)
+}
+
+pub(crate) fn encoded_len(value: &impl Serialize) -> Result<usize, CodecError> {
+    let mut counter = Counter(0);
+    encode(value, &mut counter).map(|()| counter.0)
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    check_shape(bytes)?;
+    let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
+    T::deserialize(&mut deserializer).map_err(CodecError::new)
+}
+
+/// Checks that the bytes are one whole value within the limit of depth. The decoder of a type does not count
+/// the levels of enums, and reserves memory for the lengths that the input claims.
+fn check_shape(mut bytes: &[u8]) -> Result<(), CodecError> {
+    let mut deserializer = Deserializer::new(&mut bytes);
+    deserializer.set_max_depth(MAX_DEPTH + 1);
+    match IgnoredAny::deserialize(&mut deserializer) {
+        Ok(_) if bytes.is_empty() => Ok(()),
+        Err(rmp_serde::decode::Error::DepthLimitExceeded) => {
+            Err(CodecError::new(format_args!("it nests more than {MAX_DEPTH} levels deep")))
+        }
+        _ => Err(CodecError::new("it is not MessagePack; a changed codec needs a new name")),
+    }
+}
+
+/// Counts the bytes that are written to it.
+struct Counter(usize);
+
+impl Write for Counter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A deeper value is refused, since decoding it could overflow the stack.
+const MAX_DEPTH: usize = 128;

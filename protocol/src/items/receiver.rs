@@ -1,0 +1,195 @@
+//! The caller's side of a call whose reply is a stream of items.
+
+use std::{
+    fmt,
+    future::poll_fn,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::{Bytes, BytesMut};
+use rumormill_transport_api::NodeId;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::timeout_at,
+};
+
+use super::{MAX_REQUEST, StreamCall};
+use crate::{
+    call::{Decode, deadline, decode_reply},
+    error::{CallError, Cause, Error, ErrorKind, Failure},
+    open::PendingOpen,
+    protocols::Protocols,
+    stream::Stream,
+    wire::{
+        Status,
+        item::{self, Malformed},
+    },
+};
+
+/// A call that is made when it is awaited, and then yields its [`Items`]. Dropping the future cancels it.
+#[must_use = "a call is made when it is awaited"]
+pub struct PendingItems<T, E> {
+    open: PendingOpen,
+    request: Result<Vec<u8>, Failure>,
+    decode: (Decode<T>, Decode<E>),
+}
+
+/// The items of a [`StreamCall`], in the order in which its handler has sent them.
+///
+/// The handler waits while the caller is a window behind. Dropping this cancels the call. With the feature
+/// `stream`, it is a `futures::Stream`.
+#[must_use = "dropping the items cancels their call"]
+pub struct Items<T, E> {
+    /// `None` once the call has ended.
+    stream: Option<Stream>,
+    buffer: BytesMut,
+    decode: (Decode<T>, Decode<E>),
+}
+
+impl Protocols {
+    /// Calls a node, which may be this one, for a stream of items.
+    pub fn call_stream<C: StreamCall>(
+        &self,
+        to: NodeId,
+        request: C,
+    ) -> PendingItems<C::Item, C::Error> {
+        let request = match C::CODEC.encode(&request, Vec::new()) {
+            Ok(bytes) if bytes.len() > MAX_REQUEST => Err(Failure::new(
+                ErrorKind::TooLarge,
+                format_args!(
+                    "the request is longer than {MAX_REQUEST} bytes; use a stream of bytes"
+                ),
+            )),
+            encoded => encoded.map_err(Failure::of_unencodable_request),
+        };
+        PendingItems {
+            open: self.open(to, C::NAME),
+            request,
+            decode: (
+                |bytes| C::CODEC.decode(&bytes).map_err(Cause::new),
+                |bytes| C::CODEC.decode(&bytes).map_err(Cause::new),
+            ),
+        }
+    }
+}
+
+impl<T, E> PendingItems<T, E> {
+    /// Sets how long it may take until the other node has the request; 10 s by default. The items have no
+    /// deadline.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.open = self.open.timeout(timeout);
+        self
+    }
+
+    /// Adds a pair to the metadata, as [`PendingCall::metadata`](crate::PendingCall::metadata) does.
+    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.open = self.open.metadata(key, value);
+        self
+    }
+}
+
+impl<T: 'static, E: 'static> IntoFuture for PendingItems<T, E> {
+    type Output = Result<Items<T, E>, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self { open, request, decode } = self;
+        Box::pin(async move {
+            let stream =
+                send_request(&open, request).await.map_err(|failure| open.fail(failure))?;
+            Ok(Items { stream: Some(stream), buffer: BytesMut::new(), decode })
+        })
+    }
+}
+
+impl<T, E> Items<T, E> {
+    /// Waits for the next item. An error is the last result: the handler's own, or why the call was cut off.
+    /// `None` without an error before it means that the handler has succeeded, and all its items have
+    /// arrived. Cancel-safe.
+    pub async fn next(&mut self) -> Option<Result<T, CallError<E>>> {
+        poll_fn(|cx| self.poll_item(cx)).await
+    }
+
+    fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, CallError<E>>>> {
+        let Some(stream) = &mut self.stream else { return Poll::Ready(None) };
+        let last = match ready!(poll_reply(stream, &mut self.buffer, cx)) {
+            Ok(Some(reply)) => match decode_reply(reply, self.decode) {
+                Ok(Ok(item)) => return Poll::Ready(Some(Ok(item))),
+                Ok(Err(error)) => Some(Ok(error)),
+                Err(failure) => Some(Err(failure)),
+            },
+            Ok(None) => None,
+            Err(kind) => Some(Err(kind.into())),
+        };
+        let error = last.map(|last| match last {
+            Ok(error) => CallError::Failed(error),
+            Err(failure) => failure.at(stream.peer(), stream.protocol()).into(),
+        });
+        self.stream = None;
+        self.buffer = BytesMut::new();
+        Poll::Ready(error.map(Err))
+    }
+}
+
+#[cfg(feature = "stream")]
+impl<T, E> futures_core::Stream for Items<T, E> {
+    type Item = Result<T, CallError<E>>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll_item(cx)
+    }
+}
+
+impl<T, E> fmt::Debug for PendingItems<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("PendingItems").field(&self.open).finish()
+    }
+}
+
+impl<T, E> fmt::Debug for Items<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Items").field(&self.stream).finish()
+    }
+}
+
+/// Opens the stream, and returns it once the other node has the whole request.
+async fn send_request(
+    open: &PendingOpen,
+    request: Result<Vec<u8>, Failure>,
+) -> Result<Stream, Failure> {
+    let request = request?;
+    let deadline = deadline(open.timeout);
+    let mut stream = open.open(deadline).await?;
+    let sending = async {
+        stream.write_all(&request).await?;
+        stream.shutdown().await
+    };
+    let sent = timeout_at(deadline, sending).await.map_err(|_| ErrorKind::Timeout)?;
+    sent.map_err(|error| ErrorKind::of_stream(&error))?;
+    Ok(stream)
+}
+
+/// Reads the next status with its body; `None` at the end of the stream.
+fn poll_reply(
+    stream: &mut Stream,
+    buffer: &mut BytesMut,
+    cx: &mut Context<'_>,
+) -> Poll<Result<Option<(Status, Bytes)>, ErrorKind>> {
+    loop {
+        if let Some(reply) = item::take(buffer).map_err(|Malformed| ErrorKind::InvalidReply)? {
+            return Poll::Ready(Ok(Some(reply)));
+        }
+        buffer.reserve(MIN_READ);
+        // Cancel-safe: bytes land in the buffer or nowhere.
+        match ready!(pin!(stream.read_buf(buffer)).poll(cx)) {
+            Ok(0) if buffer.is_empty() => return Poll::Ready(Ok(None)),
+            Ok(0) => return Poll::Ready(Err(ErrorKind::InvalidReply)),
+            Ok(_) => (),
+            Err(error) => return Poll::Ready(Err(ErrorKind::of_stream(&error))),
+        }
+    }
+}
+
+const MIN_READ: usize = 8 << 10;

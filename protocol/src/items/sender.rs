@@ -1,0 +1,214 @@
+//! The handler's side of a call whose reply is a stream of items.
+
+use std::{fmt, io, marker::PhantomData, sync::Arc};
+
+use rumormill_codec::Codec;
+use rumormill_transport_api::NodeId;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::Mutex,
+};
+
+use super::{MAX_REQUEST, StreamCall};
+use crate::{
+    error::{CallError, Cause, Error, ErrorKind, Failure},
+    metadata::Metadata,
+    protocol::Protocol,
+    service::task::catch_panic,
+    stream::Stream,
+    wire::{
+        Status,
+        item::{self, MAX_ITEM},
+    },
+};
+
+/// Sends the items of a [`StreamCall`] to its caller, until the handler returns.
+pub struct ItemSender<T> {
+    /// Empty once the handler has returned.
+    writer: Arc<Mutex<Option<Writer>>>,
+    codec: Codec,
+    peer: NodeId,
+    protocol: &'static str,
+    metadata: Metadata,
+    item: PhantomData<fn(&T)>,
+}
+
+struct Writer {
+    stream: Stream,
+    /// The frame that was begun last, and how much of it the stream has taken.
+    frame: Vec<u8>,
+    written: usize,
+    /// Why an item was not encoded. The call ends with this, so that its caller misses no item unawares.
+    refused: Option<Cause>,
+}
+
+impl Protocol {
+    /// Returns the protocol of the calls of type `C`, whose handler sends any number of items.
+    ///
+    /// The call ends when the handler returns. The caller gets `CallError::Failed` as it is, and any other
+    /// error as [`Reset`](ErrorKind::Reset) with its text. The future of a handler is dropped when its caller
+    /// has gone. [`concurrency`](Self::concurrency) applies as it does to streams.
+    pub fn stream_calls<C, S, F, R>(state: S, handler: F) -> Self
+    where
+        C: StreamCall,
+        S: Clone + Send + Sync + 'static,
+        F: Fn(S, C, ItemSender<C::Item>) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<(), CallError<C::Error>>> + Send + 'static,
+    {
+        let handler = Arc::new(handler);
+        let protocol = Self::streams_with_status(C::NAME, move |stream| {
+            let state = state.clone();
+            let handler = handler.clone();
+            serve(stream, move |request, items| handler(state, request, items))
+        });
+        protocol.cancel_with_caller()
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> ItemSender<T> {
+    /// Sends an item. Waits while the caller is a window behind.
+    ///
+    /// # Errors
+    /// The caller has gone, the handler has returned, or an item has no encoding or is too long. The call is
+    /// over then, and the caller does not take it for complete unless the handler had returned before.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the item is either not sent, or completed before the next one and the end.
+    pub fn send(&self, item: &T) -> impl Future<Output = Result<(), Error>> + Send + use<'_, T> {
+        let frame = encode(self.codec, Status::Ok, item);
+        async move {
+            let sent = match &mut *self.writer.lock().await {
+                Some(writer) => writer.send(frame).await,
+                None => Err(Failure::new(ErrorKind::Reset, "the handler has returned")),
+            };
+            sent.map_err(|failure| failure.at(self.peer, self.protocol))
+        }
+    }
+}
+
+impl<T> ItemSender<T> {
+    /// The id of the calling node, which it has proven.
+    pub fn peer(&self) -> NodeId {
+        self.peer
+    }
+
+    /// The metadata of the call.
+    pub fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+}
+
+impl Writer {
+    async fn send(&mut self, frame: Result<Vec<u8>, Cause>) -> Result<(), Failure> {
+        let frame = self.refused.clone().map_or(frame, Err).map_err(|cause| {
+            self.refused = Some(cause.clone());
+            Failure::new(ErrorKind::InvalidReply, cause)
+        })?;
+        self.write(frame).await.map_err(|error| ErrorKind::of_stream(&error).into())
+    }
+
+    /// Writes the last frame if there is one, and ends the stream. Returns the status of the call.
+    async fn finish(mut self, last: Option<Vec<u8>>) -> Status {
+        let refused = self.refused.take().map(|cause| refusal(Status::InvalidReply, &cause));
+        let frame = refused.or(last).unwrap_or_default();
+        let status = item::status(&frame).unwrap_or(Status::Ok);
+        // An error means that the caller has gone.
+        if self.write(frame).await.is_ok() {
+            self.stream.shutdown().await.unwrap_or_default();
+        }
+        status
+    }
+
+    async fn write(&mut self, frame: Vec<u8>) -> io::Result<()> {
+        self.flush().await?;
+        self.frame = frame;
+        self.flush().await
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        while self.written < self.frame.len() {
+            // Cancel-safe: the bytes that the stream has taken are counted at once.
+            self.written += self.stream.write(&self.frame[self.written..]).await?;
+        }
+        self.frame = Vec::new();
+        self.written = 0;
+        Ok(())
+    }
+}
+
+impl<T> fmt::Debug for ItemSender<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ItemSender")
+            .field("peer", &self.peer)
+            .field("protocol", &self.protocol)
+            .finish()
+    }
+}
+
+/// Reads the request, runs the handler, and reports its end. Returns the status that is counted.
+async fn serve<C, R>(
+    mut stream: Stream,
+    handler: impl FnOnce(C, ItemSender<C::Item>) -> R,
+) -> Status
+where
+    C: StreamCall,
+    R: Future<Output = Result<(), CallError<C::Error>>>,
+{
+    let mut request = Vec::new();
+    if (&mut stream).take(MAX_REQUEST as u64 + 1).read_to_end(&mut request).await.is_err() {
+        return Status::Ok;
+    }
+    let peer = stream.peer();
+    let metadata = stream.metadata().clone();
+    let writer = Writer { stream, frame: Vec::new(), written: 0, refused: None };
+    let writer = Arc::new(Mutex::new(Some(writer)));
+    let items = ItemSender {
+        writer: writer.clone(),
+        codec: C::CODEC,
+        peer,
+        protocol: C::NAME,
+        metadata,
+        item: PhantomData,
+    };
+    let handling = async {
+        let request = match decode_request(request) {
+            Ok(request) => request,
+            Err(cause) => return Some(refusal(Status::InvalidRequest, &cause)),
+        };
+        Some(match handler(request, items).await.err()? {
+            CallError::Failed(error) => encode(C::CODEC, Status::Failed, &error)
+                .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause)),
+            CallError::Other(error) => {
+                let cause = Cause::new(format_args!("the handler has given up: {error}"));
+                refusal(Status::Aborted, &cause)
+            }
+        })
+    };
+    let last = catch_panic(C::NAME, handling).await;
+    let last = last.unwrap_or_else(|| Some(item::seal(item::head(Status::Panicked))));
+    let Some(writer) = writer.lock().await.take() else { return Status::Ok };
+    writer.finish(last).await
+}
+
+fn decode_request<C: StreamCall>(bytes: Vec<u8>) -> Result<C, Cause> {
+    if bytes.len() > MAX_REQUEST {
+        return Err(Cause::new(format_args!("the request is longer than {MAX_REQUEST} bytes")));
+    }
+    C::CODEC.decode(&bytes).map_err(Cause::of_undecodable_request)
+}
+
+fn encode<T>(codec: Codec, status: Status, value: &T) -> Result<Vec<u8>, Cause>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let frame = codec.encode(value, item::head(status)).map_err(Cause::of_unencodable_reply)?;
+    if frame.len() - item::HEAD > MAX_ITEM {
+        return Err(Cause::new(format_args!("an item is longer than {MAX_ITEM} bytes; split it")));
+    }
+    Ok(item::seal(frame))
+}
+
+fn refusal(status: Status, cause: &Cause) -> Vec<u8> {
+    item::seal([&item::head(status), cause.as_bytes()].concat())
+}

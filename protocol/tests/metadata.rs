@@ -1,0 +1,121 @@
+//! Metadata of calls, queries and streams, and the hook that fills them.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use rumormill_endpoint::Features;
+use rumormill_protocol::{
+    Caller, ErrorKind, MAX_METADATA, Metadata, MetadataError, Propagator, Protocol, Protocols,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tracing::Span;
+
+use crate::peer::{MS, network, pair, pause};
+
+tokio::task_local!(static USER: &str);
+
+/// Injects the user of the calling task, and notes the metadata that arrive.
+#[derive(Default)]
+struct Users(Mutex<Vec<String>>);
+
+impl Propagator for Users {
+    fn inject(&self, metadata: &mut Metadata) {
+        USER.try_with(|user| assert_eq!(metadata.insert("user", user), Ok(()))).unwrap_or_default();
+    }
+
+    fn extract(&self, metadata: &Metadata, _: &Span) {
+        assert_ne!(metadata.get("user"), Some("panic"));
+        self.0.lock().expect("no holder panics").push(text(metadata));
+    }
+}
+
+fn text(metadata: &Metadata) -> String {
+    metadata.iter().map(|(key, value)| format!("{key}={value};")).collect()
+}
+
+/// Returns a protocol that replies with the metadata of its call, which it reads after a pause.
+fn mirror(name: &str) -> Protocol {
+    Protocol::bytes(name, (), async |(), caller: Caller, _| {
+        pause(MS).await;
+        Ok(text(&caller.metadata()).into())
+    })
+}
+
+fn stream_mirror() -> Protocol {
+    Protocol::streams("stream/1", (), async |(), mut stream| {
+        let text = text(stream.metadata());
+        stream.write_all(text.as_bytes()).await.expect("the opener reads");
+        stream.shutdown().await.unwrap_or_default();
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_hook_and_the_call_site_fill_the_metadata_of_each_kind_of_request() {
+    let (mut a, mut b) = pair(&network(), "datagram").await;
+    let users = Arc::new(Users::default());
+    for peer in [&mut a, &mut b] {
+        peer.protocols = Protocols::start_with(&peer.endpoint, Some(users.clone()));
+        peer.serve(mirror("call/1").concurrency(1));
+        peer.serve(mirror("rumormill/own/1").reserved());
+        peer.serve(stream_mirror());
+    }
+    let call = |to| a.protocols.call_bytes(to, "call/1", "");
+    let as_ann = async {
+        for to in [a.id, b.id] {
+            // Two of them wait in the queue.
+            let replies = tokio::join!(
+                call(to).metadata("n", "1"),
+                call(to).metadata("user", "bob"),
+                call(to).metadata("n", "").metadata("ü", "").timeout(MS),
+                call(to),
+            );
+            assert_eq!(replies.0.unwrap(), "user=ann;n=1;");
+            assert_eq!(replies.1.unwrap(), "user=bob;");
+            assert_eq!(replies.2.unwrap_err().kind(), Some(ErrorKind::InvalidRequest));
+            assert_eq!(replies.3.unwrap(), "user=ann;");
+
+            let query = a.protocols.query_bytes([to], "call/1", "").metadata("n", "2");
+            assert_eq!(query.first(1).await.unwrap()[0].1, "user=ann;n=2;");
+            let mut stream = a.protocols.open(to, "stream/1").metadata("n", "3").await.unwrap();
+            let mut read = String::new();
+            stream.read_to_string(&mut read).await.unwrap();
+            assert_eq!(read, "user=ann;n=3;");
+            assert_eq!(a.protocols.call_bytes(to, "rumormill/own/1", "").await.unwrap(), "");
+        }
+    };
+    USER.scope("ann", as_ann).await;
+    assert_eq!(call(b.id).await.unwrap(), "");
+    assert_eq!(call(b.id).metadata("user", "panic").await.unwrap(), "user=panic;");
+    let each = ["user=ann;n=1;", "user=bob;", "user=ann;", "user=ann;n=2;", "user=ann;n=3;"];
+    assert_eq!(*users.0.lock().unwrap(), each.repeat(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn metadata_have_a_limit() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(mirror("call/1"));
+    let full = "x".repeat(MAX_METADATA - 4);
+    let call = || a.protocols.call_bytes(b.id, "call/1", "").metadata("k", &full);
+    assert_eq!(call().metadata("k", &full).await.unwrap(), format!("k={full};"));
+    let error = call().metadata("l", "").await.unwrap_err();
+    assert!(!error.may_have_run() && error.to_string().contains("8196 bytes"), "{error}");
+    let error = a.protocols.open(b.id, "stream/1").metadata("", "").await.unwrap_err();
+    assert!(error.to_string().contains("no key of metadata"), "{error}");
+
+    let mut metadata = Metadata::new();
+    metadata.insert("token", "secret").unwrap();
+    assert!(matches!(metadata.insert("token", &full), Err(MetadataError::TooLarge { .. })));
+    assert_eq!(metadata.get("token"), Some("secret"));
+    assert_eq!(format!("{metadata:?}"), r#"{"token"}"#);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_the_feature_gets_the_request_alone() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(mirror("call/1"));
+    a.endpoint.set_advertised_features(b.id, 1, Features::SUPPORTED.difference(Features::METADATA));
+    let call = || a.protocols.call_bytes(b.id, "call/1", "").metadata("k", "v");
+    assert_eq!(call().await, Ok(Bytes::new()));
+    // The handshake has overruled what was advertised.
+    assert_eq!(call().await.unwrap(), "k=v;");
+}
