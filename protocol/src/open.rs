@@ -3,7 +3,7 @@
 //! Over datagrams the request or its reply may be lost, so the request is repeated. All attempts are one
 //! request with one id, and only the start of the peer for which the first one has left gets the others.
 
-use std::{pin::Pin, time::Duration};
+use std::{convert::Infallible, pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
@@ -16,11 +16,12 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     call::{deadline, error_of, explain, local, time_left},
     dispatcher::Dispatcher,
-    error::{Error, ErrorKind, Failure},
+    error::{CallError, Error, ErrorKind, Failure},
     handlers::Origin,
     link::Link,
     metadata::{Metadata, MetadataError},
     protocols::Protocols,
+    service_client::Destination,
     stream::{Stream, driver::Driver},
     wire::{Request, RequestKind, Status},
 };
@@ -30,7 +31,7 @@ use crate::{
 #[must_use = "a stream is opened when this is awaited"]
 pub struct PendingOpen {
     pub(crate) protocols: Protocols,
-    pub(crate) to: NodeId,
+    pub(crate) to: Destination,
     pub(crate) name: Box<str>,
     pub(crate) metadata: Result<Metadata, MetadataError>,
     pub(crate) timeout: Duration,
@@ -50,30 +51,49 @@ impl PendingOpen {
         self
     }
 
+    /// Opens the stream at its node, or at a member of its service.
+    pub(crate) async fn open(&self, deadline: Instant) -> Result<Stream, Error> {
+        let open_at = |to| async move {
+            self.open_at(to, deadline).await.map_err(|failure| self.fail(to, failure))
+        };
+        match &self.to {
+            Destination::Node(to) => open_at(*to).await,
+            Destination::Service(selection) => {
+                let attempt = |to| async move { Ok(open_at(to).await?) };
+                let opened = selection.run(&self.name, deadline, attempt).await;
+                opened.map_err(|CallError::<Infallible>::Other(error)| error)
+            }
+        }
+    }
+
     /// Opens the stream with its metadata, or without them at an older node, as a call does.
-    pub(crate) async fn open(&self, deadline: Instant) -> Result<Stream, Failure> {
+    async fn open_at(&self, to: NodeId, deadline: Instant) -> Result<Stream, Failure> {
         let dispatcher = &*self.protocols.0;
         let metadata = self.metadata.as_ref().map_err(Clone::clone)?;
-        let explain = |kind| explain(dispatcher, self.to, kind);
-        let link = dispatcher.link_for_request(self.to, &self.name)?;
+        let explain = |kind| explain(dispatcher, to, kind);
+        let link = dispatcher.link_for_request(to, &self.name)?;
         if !metadata.is_empty() && !link.lacks_metadata() {
-            match self.attempt(metadata, deadline).await {
+            match self.attempt(to, metadata, deadline).await {
                 Err(ErrorKind::UnknownProtocol) if link.lacks_metadata() => (),
                 opened => return opened.map_err(explain),
             }
         }
-        self.attempt(&Metadata::new(), deadline).await.map_err(explain)
+        self.attempt(to, &Metadata::new(), deadline).await.map_err(explain)
     }
 
     /// Counts a failure, and returns its error.
-    pub(crate) fn fail(&self, failure: Failure) -> Error {
+    pub(crate) fn fail(&self, to: NodeId, failure: Failure) -> Error {
         self.protocols.0.count_error(failure.kind);
-        failure.at(self.to, &self.name)
+        failure.at(to, &self.name)
     }
 
-    async fn attempt(&self, metadata: &Metadata, deadline: Instant) -> Result<Stream, ErrorKind> {
+    async fn attempt(
+        &self,
+        to: NodeId,
+        metadata: &Metadata,
+        deadline: Instant,
+    ) -> Result<Stream, ErrorKind> {
         let dispatcher = &*self.protocols.0;
-        let to = self.to;
         let link = dispatcher.link_for_request(to, &self.name)?;
         // Added before the request, since the other side may write before its reply arrives.
         let id = dispatcher.next_id();
@@ -101,9 +121,7 @@ impl IntoFuture for PendingOpen {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            self.open(deadline(self.timeout)).await.map_err(|failure| self.fail(failure))
-        })
+        Box::pin(async move { self.open(deadline(self.timeout)).await })
     }
 }
 

@@ -76,7 +76,7 @@ impl Protocols {
         let metadata = Ok(self.0.propagation.inject(name));
         PendingOpen {
             protocols: self.clone(),
-            to,
+            to: Destination::Node(to),
             name: name.into(),
             metadata,
             timeout: DEFAULT_TIMEOUT,

@@ -20,11 +20,15 @@ pub use self::candidates::{Candidate, CandidateSender};
 #[cfg(feature = "tower")]
 pub use self::discover::ServiceDiscover;
 use self::{attempts::Selection, balancer::Balancer};
-#[cfg(feature = "typed")]
-use crate::typed::Call;
 use crate::{
     call::{EncodedCall, PendingCall},
+    open::PendingOpen,
     protocols::Protocols,
+};
+#[cfg(feature = "typed")]
+use crate::{
+    items::{PendingItems, StreamCall},
+    typed::Call,
 };
 
 /// Calls a service: any one of the ready members that match a selector. `node.service` returns it.
@@ -79,6 +83,19 @@ impl ServiceClient {
     pub fn call_bytes(&self, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
         let call = EncodedCall::of_bytes(self.0.protocols.0.clone(), name, request.as_ref());
         PendingCall { to: self.any(Work::of_call(false)), call }
+    }
+
+    /// Calls one of the members for a stream of items. Once a member has the request, the call stays there.
+    #[cfg(feature = "typed")]
+    pub fn call_stream<C: StreamCall>(&self, request: C) -> PendingItems<C::Item, C::Error> {
+        let mut pending = self.0.protocols.call_stream(self.local(), request);
+        pending.open.to = self.any(Work::OPEN_FOR_ITEMS);
+        pending
+    }
+
+    /// Opens a stream to the protocol `name` of one of the members. It stays with that member.
+    pub fn open(&self, name: &str) -> PendingOpen {
+        PendingOpen { to: self.any(Work::OPEN), ..self.0.protocols.open(self.local(), name) }
     }
 
     /// Returns the members that it knows now, by id, including those that it leaves out.

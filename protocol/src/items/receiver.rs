@@ -31,7 +31,7 @@ use crate::{
 /// A call that is made when it is awaited, and then yields its [`Items`]. Dropping the future cancels it.
 #[must_use = "a call is made when it is awaited"]
 pub struct PendingItems<T, E> {
-    open: PendingOpen,
+    pub(crate) open: PendingOpen,
     request: Result<Vec<u8>, Failure>,
     decode: (Decode<T>, Decode<E>),
 }
@@ -97,8 +97,7 @@ impl<T: 'static, E: 'static> IntoFuture for PendingItems<T, E> {
     fn into_future(self) -> Self::IntoFuture {
         let Self { open, request, decode } = self;
         Box::pin(async move {
-            let stream =
-                send_request(&open, request).await.map_err(|failure| open.fail(failure))?;
+            let stream = send_request(&open, request).await?;
             Ok(Items { stream: Some(stream), buffer: BytesMut::new(), decode })
         })
     }
@@ -158,17 +157,21 @@ impl<T, E> fmt::Debug for Items<T, E> {
 async fn send_request(
     open: &PendingOpen,
     request: Result<Vec<u8>, Failure>,
-) -> Result<Stream, Failure> {
-    let request = request?;
+) -> Result<Stream, Error> {
+    let to = open.to.node().unwrap_or(open.protocols.0.node);
+    let request = request.map_err(|failure| open.fail(to, failure))?;
     let deadline = deadline(open.timeout);
     let mut stream = open.open(deadline).await?;
     let sending = async {
         stream.write_all(&request).await?;
         stream.shutdown().await
     };
-    let sent = timeout_at(deadline, sending).await.map_err(|_| ErrorKind::Timeout)?;
-    sent.map_err(|error| ErrorKind::of_stream(&error))?;
-    Ok(stream)
+    let kind = match timeout_at(deadline, sending).await {
+        Ok(Ok(())) => return Ok(stream),
+        Ok(Err(error)) => ErrorKind::of_stream(&error),
+        Err(_) => ErrorKind::Timeout,
+    };
+    Err(open.fail(stream.peer(), kind.into()))
 }
 
 /// Reads the next status with its body; `None` at the end of the stream.

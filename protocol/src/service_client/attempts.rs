@@ -13,7 +13,7 @@ use super::{
     Inner, ServiceClient,
     balancer::{Attempt, Outcome},
 };
-use crate::error::{CallError, Error, ErrorKind};
+use crate::error::{CallError, Error, ErrorKind, Failure};
 
 /// Where a call or a stream goes.
 #[derive(Debug)]
@@ -74,7 +74,23 @@ struct Running<'a, F> {
     future: Pin<Box<F>>,
 }
 
+impl Destination {
+    /// The node, unless a service is still to select one.
+    #[cfg(feature = "typed")]
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        match self {
+            Self::Node(node) => Some(*node),
+            Self::Service(_) => None,
+        }
+    }
+}
+
 impl Work {
+    pub(super) const OPEN: Self = Self { is_idempotent: false, is_timed: false };
+    /// The request is sent only after the stream is open, so opening it runs no handler.
+    #[cfg(feature = "typed")]
+    pub(super) const OPEN_FOR_ITEMS: Self = Self { is_idempotent: true, is_timed: false };
+
     pub(super) fn of_call(is_idempotent: bool) -> Self {
         Self { is_idempotent, is_timed: true }
     }
@@ -238,7 +254,16 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             let is_closed = client.0.balancer.lock().is_closed;
             let kind = if is_closed { ErrorKind::Closed } else { ErrorKind::NoMember };
             client.0.protocols.0.count_error(kind);
-            Error::new(kind, client.local(), self.protocol)
+            let failure = if is_closed {
+                kind.into()
+            } else {
+                let service = &client.0.description;
+                Failure::new(
+                    kind,
+                    format_args!("no ready member {service}; check tags and readiness"),
+                )
+            };
+            failure.at(client.local(), self.protocol)
         })
     }
 }
