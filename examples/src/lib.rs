@@ -149,6 +149,11 @@ struct BrokerPage;
 #[doc = include_str!("../../docs/guide/recipes.md")]
 struct RecipesPage;
 
+/// Compiles the code in docs/guide/services.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/services.md")]
+struct ServicesPage;
+
 /// Compiles and runs the code in docs/guide/state.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/state.md")]

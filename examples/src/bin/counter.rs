@@ -37,22 +37,8 @@ fn server(node: NodeBuilder) -> NodeBuilder {
     node.tag("role", "counter").serve(Protocol::calls(Counts::default(), count))
 }
 
-struct Client {
-    node: Node,
-    owners: Owners,
-}
-
-impl Client {
-    async fn new(node: Node) -> Result<Self, Error> {
-        let owners = node.owners(Placement::new("hits").among("role=counter".parse()?));
-        owners.wait_for(|owners| owners.members().len() > 0).await.ok_or("the node has left")?;
-        Ok(Self { node, owners })
-    }
-
-    async fn hit(&self, page: &str) -> Result<u64, Error> {
-        let owner = self.owners.current().owner(page).ok_or("no server is ready")?;
-        Ok(self.node.call(owner, Hit(page.into())).await?)
-    }
+fn counters(node: &Node) -> Result<Owners, Error> {
+    Ok(node.owners(Placement::new("hits").among("role=counter".parse()?)))
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -60,11 +46,12 @@ async fn main() -> Result<(), Error> {
     let secret = Secret::generate();
     let builder = || Node::builder("hits", secret.clone()).preset(Preset::Local);
     let first = server(builder()).listen("tcp://127.0.0.1:0").start().await?;
-    let client = Client::new(builder().join_all(first.addresses()).start().await?).await?;
+    let client = builder().join_all(first.addresses()).start().await?;
+    let counters = counters(&client)?;
 
-    client.hit("/index.html").await?;
-    println!("{} hits", client.hit("/index.html").await?);
-    client.node.leave().await;
+    counters.call("/", Hit("/".into())).await?;
+    println!("{} hits", counters.call("/", Hit("/".into())).await?);
+    client.leave().await;
     Ok(())
 }
 
@@ -74,15 +61,17 @@ async fn a_page_moves_when_its_server_crashes() -> Result<(), Error> {
     for name in ["a", "b", "c"] {
         cluster.start_with(name, server).await?;
     }
-    let client = Client::new(cluster.start("client").await?).await?;
-    let all = client.owners.wait_for(|owners| owners.members().len() == 3).await.ok_or("left")?;
-    assert_eq!(client.hit("/").await?, 1);
-    assert_eq!(client.hit("/").await?, 2);
+    let client = cluster.start("client").await?;
+    let counters = counters(&client)?;
+    let hit = || counters.call("/", Hit("/".into()));
+    let all = counters.wait_for(|owners| owners.members().len() == 3).await.ok_or("left")?;
+    assert_eq!(hit().await?, 1);
+    assert_eq!(hit().await?, 2);
 
-    let view = client.node.state().view();
+    let view = client.state().view();
     let owner = all.owner("/").and_then(|owner| view.get(owner)).ok_or("no owner")?;
     cluster.crash(owner.name()).await;
-    client.owners.wait_for(|owners| owners.owner("/") != Some(owner.id())).await;
-    assert_eq!(client.hit("/").await?, 1, "the count was in the memory of the old owner");
+    counters.wait_for(|owners| owners.owner("/") != Some(owner.id())).await;
+    assert_eq!(hit().await?, 1, "the count was in the memory of the old owner");
     Ok(())
 }

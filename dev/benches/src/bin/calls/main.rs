@@ -83,6 +83,11 @@ async fn run(options: Options, addrs: Vec<String>) -> Outcome {
         compare(&options, name, &rivals).await?;
     }
     let body = &Bytes::from(vec![7; 64]);
+    let rivals = [
+        rival("to a member", move || rate(time, client, body, Client::call)),
+        rival("to a service", move || rate(time, client, body, Client::call_service)),
+    ];
+    compare(&options, "balanced calls/s, 64 B", &rivals).await?;
     let call = move |share| latency(time, share, move || client.clone().call(body.clone()));
     let request = move || client.clone().request(body.clone());
     let rivals = [

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill::{Admission, Batch, Call, Inbox, Message, Never, Node, NodeId, Protocol};
+use rumormill::{
+    Admission, Batch, Call, Inbox, Message, Never, Node, NodeId, Protocol, ServiceClient,
+};
 use rumormill_benches::Outcome;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
@@ -14,6 +16,7 @@ use crate::load::{sink, write_all};
 pub(crate) struct Client {
     node: Node,
     server: NodeId,
+    service: ServiceClient,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +31,7 @@ impl Call for Echo {
 pub(crate) async fn serve() -> Outcome<Node> {
     let (node, inbox) = Node::builder("bench", Admission::Open)
         .listen("tcp://127.0.0.1:0")
+        .tag("role", "echo")
         .serve(Protocol::calls((), async |(), _, Echo(body)| Ok(body)))
         .serve(Protocol::streams(SINK, (), async |(), stream| drop(sink(stream).await)))
         .start_with_inbox()
@@ -60,11 +64,16 @@ impl Client {
     pub(crate) async fn join(addr: &str) -> Outcome<Self> {
         let node = Node::builder("bench", Admission::Open).join(addr).start().await?;
         let members = timeout(TIMEOUT, node.wait_for_members(|all| !all.is_empty())).await?;
-        Ok(Self { server: members[0].node, node })
+        let service = node.service("role=echo".parse()?);
+        Ok(Self { server: members[0].node, service, node })
     }
 
     pub(crate) async fn call(self, body: Bytes) -> Outcome<Bytes> {
         Ok(self.node.call(self.server, Echo(body)).await?)
+    }
+
+    pub(crate) async fn call_service(self, body: Bytes) -> Outcome<Bytes> {
+        Ok(self.service.call(Echo(body)).await?)
     }
 
     pub(crate) async fn request(self, body: Bytes) -> Outcome<Bytes> {
