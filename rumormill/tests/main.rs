@@ -16,6 +16,7 @@ mod one_machine;
 mod program;
 mod relay;
 mod reverse_proxies;
+mod services;
 mod shared_values;
 mod started_programs;
 mod state;

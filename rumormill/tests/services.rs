@@ -1,0 +1,230 @@
+//! Calls to a service and to an owner, in virtual time: balance, retries, ejection and zones.
+#![cfg(all(feature = "testing", feature = "tower"))]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use futures_util::StreamExt;
+use rumormill::{
+    Call, ItemSender, Never, Node, Placement, Protocol, ServiceClient, StreamCall,
+    protocol::{ErrorKind, Items},
+    testing::Cluster,
+};
+use serde::{Deserialize, Serialize};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, interval, sleep_until},
+};
+
+/// The reply is the number of the server.
+#[derive(Serialize, Deserialize)]
+struct Work<const IDEMPOTENT: bool>;
+
+impl<const IDEMPOTENT: bool> Call for Work<IDEMPOTENT> {
+    const NAME: &str = "work/1";
+    const IDEMPOTENT: bool = IDEMPOTENT;
+    type Reply = usize;
+    type Error = Never;
+}
+
+#[derive(Serialize, Deserialize)]
+struct List;
+
+impl StreamCall for List {
+    const NAME: &str = "list/1";
+    type Item = u8;
+    type Error = Never;
+}
+
+/// The latencies of the calls that have succeeded, and the number of the others.
+type Results = (Vec<Duration>, usize);
+
+fn work(number: usize, millis: u64) -> Protocol {
+    Protocol::calls((), move |(), _, Work::<false>| async move {
+        pause(millis).await;
+        Ok(number)
+    })
+}
+
+async fn pause(millis: u64) {
+    sleep_until(Instant::now() + Duration::from_millis(millis)).await;
+}
+
+async fn serve(cluster: &mut Cluster, number: usize, protocol: Protocol) -> Node {
+    let name = format!("s{number}");
+    let zone = (number % 2).to_string();
+    let starting = cluster
+        .start_with(&name, |node| node.tag("role", "work").tag("zone", &zone).serve(protocol));
+    Box::pin(starting).await.unwrap()
+}
+
+/// Starts servers and callers, and returns once each caller knows all servers.
+async fn start(
+    servers: usize,
+    callers: usize,
+    protocol: impl Fn(usize) -> Protocol,
+) -> (Cluster, Vec<ServiceClient>) {
+    let mut cluster = Cluster::new(1);
+    for number in 0..servers {
+        serve(&mut cluster, number, protocol(number)).await;
+    }
+    let mut clients = Vec::new();
+    for number in 0..callers {
+        let node = Box::pin(cluster.start(&format!("c{number}"))).await.unwrap();
+        let client = node.service("role=work".parse().unwrap());
+        client.discover(|_| ()).take(servers).count().await;
+        clients.push(client);
+    }
+    (cluster, clients)
+}
+
+/// Lets each client begin calls at a steady rate.
+async fn load<const IDEMPOTENT: bool>(
+    clients: &[ServiceClient],
+    calls: u32,
+    gap_ms: u64,
+) -> Results {
+    let mut ticks = interval(Duration::from_millis(gap_ms));
+    let mut tasks = JoinSet::new();
+    for _ in 0..calls {
+        let start = ticks.tick().await;
+        for client in clients {
+            let call = client.call(Work::<IDEMPOTENT>).timeout(Duration::from_secs(2));
+            tasks.spawn(async move { call.await.ok().map(|_| start.elapsed()) });
+        }
+    }
+    let all = tasks.join_all().await;
+    let mut latencies: Vec<_> = all.iter().flatten().copied().collect();
+    latencies.sort();
+    let failed = all.len() - latencies.len();
+    (latencies, failed)
+}
+
+/// Returns the attempts that have reached each server.
+fn attempts(cluster: &Cluster, servers: usize) -> Vec<u64> {
+    let of = |number| {
+        let stats = &cluster.node(&format!("s{number}")).protocols().stats().served["work/1"];
+        stats.ok + stats.busy + stats.panicked + stats.expired + stats.cancelled
+    };
+    (0..servers).map(of).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn equal_servers_get_equal_shares() {
+    let (cluster, clients) = start(10, 5, |number| work(number, 20)).await;
+    assert_eq!(load::<false>(&clients, 400, 5).await.1, 0);
+    let attempts = attempts(&cluster, 10);
+    assert!(attempts.iter().all(|count| *count <= 240), "the mean is 200: {attempts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_server_stays_out_of_the_99th_percentile() {
+    let (_cluster, clients) =
+        start(10, 5, |number| work(number, if number == 0 { 100 } else { 10 })).await;
+    let (latencies, failed) = load::<false>(&clients, 600, 5).await;
+    assert_eq!(failed, 0);
+    // No call is faster than the handler and a round trip, with or without the slow server.
+    let p99 = latencies[latencies.len() * 99 / 100];
+    assert!(p99 <= Duration::from_millis(2 * 12), "{p99:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_fails_no_call() {
+    let (mut cluster, clients) = start(10, 5, |number| work(number, 100)).await;
+    let restart = async {
+        for number in 0..10 {
+            cluster.leave(&format!("s{number}")).await;
+            serve(&mut cluster, number, work(number, 100)).await;
+        }
+        Instant::now()
+    };
+    let ((_, failed), restarted) = tokio::join!(load::<false>(&clients, 300, 70), restart);
+    assert!(restarted < Instant::now(), "the load has ended before the restarts");
+    assert_eq!(failed, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_and_a_silent_server_fail_no_idempotent_call() {
+    let (mut cluster, clients) = start(10, 5, |number| work(number, 100)).await;
+    let faults = async {
+        pause(1000).await;
+        cluster.crash("s0").await;
+        pause(1000).await;
+        cluster.partition(&["s1"]);
+    };
+    assert_eq!(tokio::join!(load::<true>(&clients, 250, 20), faults).0.1, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_add_little_to_an_overload() {
+    let (cluster, clients) = start(10, 5, |number| work(number, 50).concurrency(1).queue(2)).await;
+    let (_, failed) = load::<true>(&clients, 400, 5).await;
+    assert!(failed > 1000, "{failed}");
+    let attempts: u64 = attempts(&cluster, 10).iter().sum();
+    assert!((2001..=2400).contains(&attempts), "{attempts} for 2,000 calls");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_may_have_run_is_not_repeated_and_its_server_is_left_out() {
+    let runs = Arc::new(AtomicU32::new(0));
+    let panicking = || {
+        Protocol::bytes("work/1", runs.clone(), async |runs, _, _| {
+            runs.fetch_add(1, Relaxed);
+            std::panic::resume_unwind(Box::new(()))
+        })
+    };
+    let (_cluster, clients) =
+        start(2, 1, |number| if number == 0 { panicking() } else { work(1, 0) }).await;
+    assert_eq!(load::<false>(&clients, 80, 10).await.1, 5);
+    assert_eq!(runs.load(Relaxed), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_own_zone_gets_the_calls_while_it_has_room() {
+    let (cluster, clients) = start(2, 1, |number| work(number, 10).concurrency(1)).await;
+    cluster.node("c0").state().set_tag("zone", "1").unwrap();
+    pause(1).await;
+    load::<false>(&clients, 50, 20).await;
+    assert_eq!(attempts(&cluster, 2), [0, 50]);
+    assert_eq!(load::<false>(&clients, 200, 6).await.1, 0);
+    assert!(attempts(&cluster, 2)[0] > 30, "{:?}", attempts(&cluster, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_follows_its_key_to_the_next_owner() {
+    let (mut cluster, _) = start(3, 1, |number| work(number, 0)).await;
+    let owners =
+        cluster.node("c0").owners(Placement::new("keys").among("role=work".parse().unwrap()));
+    let first = owners.call("key", Work::<false>).await.unwrap();
+    let name = format!("s{first}");
+    assert_eq!(owners.current().owner("key"), Some(cluster.node(&name).id()));
+    cluster.crash(&name).await;
+    let next = owners.call("key", Work::<true>).timeout(Duration::from_secs(60)).await;
+    assert_ne!(next.unwrap(), first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_of_items_finds_the_member_that_serves_it() {
+    let (cluster, clients) = start(4, 1, |number| work(number, 0)).await;
+    let list = async |(), List, items: ItemSender<u8>| Ok(items.send(&7).await?);
+    cluster.node("s2").serve(Protocol::stream_calls((), list)).unwrap();
+    for _ in 0..10 {
+        let mut items = clients[0].call_stream(List).await.unwrap();
+        assert_eq!(Items::next(&mut items).await, Some(Ok(7)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_service_without_members_names_its_selector() {
+    let (cluster, _) = start(1, 1, |number| work(number, 0)).await;
+    let service = cluster.node("c0").service("role=wrok".parse().unwrap());
+    let error = service.call(Work::<false>).await.unwrap_err();
+    assert_eq!((error.kind(), error.may_have_run()), (Some(ErrorKind::NoMember), false));
+    assert!(error.to_string().contains("'role=wrok'"), "{error}");
+}
