@@ -30,6 +30,7 @@ mod items;
 mod metadata;
 mod open;
 mod query;
+mod service_client;
 mod stream;
 #[cfg(feature = "tower")]
 mod tower;
@@ -58,6 +59,11 @@ pub use protocols::Protocols;
 pub use query::{Query, QuorumError};
 #[cfg(feature = "typed")]
 pub use rumormill_codec::{Codec, CodecError};
+pub use service_client::ServiceClient;
+#[cfg(feature = "tower")]
+pub use service_client::ServiceDiscover;
+#[doc(hidden)]
+pub use service_client::{Candidate, CandidateSender};
 pub use stats::{ProtocolStats, Stats};
 pub use stream::Stream;
 #[cfg(feature = "tower")]

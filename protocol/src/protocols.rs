@@ -17,6 +17,7 @@ use crate::{
     open::PendingOpen,
     protocol::Protocol,
     query::Query,
+    service_client::Destination,
     stats::Stats,
 };
 
@@ -56,6 +57,7 @@ impl Protocols {
 
     /// Calls the protocol `name` of a node with bytes.
     pub fn call_bytes(&self, to: NodeId, name: &str, request: impl AsRef<[u8]>) -> PendingCall {
+        let to = Destination::Node(to);
         PendingCall { to, call: EncodedCall::of_bytes(self.0.clone(), name, request.as_ref()) }
     }
 
@@ -74,7 +76,7 @@ impl Protocols {
         let metadata = Ok(self.0.propagation.inject(name));
         PendingOpen {
             protocols: self.clone(),
-            to,
+            to: Destination::Node(to),
             name: name.into(),
             metadata,
             timeout: DEFAULT_TIMEOUT,
