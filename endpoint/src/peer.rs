@@ -385,6 +385,11 @@ impl Peer {
         before
     }
 
+    /// Returns the session in the peer's record with the ticket in it, if it is a member.
+    pub(crate) fn session_in_record(&self) -> Option<(u64, Bytes)> {
+        self.lock().membership.as_ref().map(|it| (it.session, it.ticket.clone()))
+    }
+
     /// Whether the peer is a member that has left, and no conn shows that it has started again.
     pub(crate) fn has_left(&self) -> bool {
         if !self.is_reported_left.load(Relaxed) {

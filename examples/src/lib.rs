@@ -154,6 +154,11 @@ struct RecipesPage;
 #[doc = include_str!("../../docs/guide/state.md")]
 struct StatePage;
 
+/// Compiles and runs the code in docs/guide/clients.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/clients.md")]
+struct ClientsPage;
+
 /// Compiles the code in docs/guide/inbox.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/inbox.md")]

@@ -13,6 +13,7 @@ mod status;
 mod discovery;
 mod remembered;
 mod screen;
+mod seed;
 mod source_task;
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
@@ -30,7 +31,9 @@ use tokio::{
 };
 use tracing::debug;
 
-pub(crate) use self::{discovery::Discovery, remembered::saved_members, status::JoinStatus};
+pub(crate) use self::{
+    discovery::Discovery, remembered::saved_members, seed::Seed, status::JoinStatus,
+};
 use self::{discovery::Gains, lookups::Lookups, screen::Screen};
 pub use self::{source_task::SourceStatus, status::JoinAttempt};
 use crate::{

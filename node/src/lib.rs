@@ -11,6 +11,7 @@ mod admin_api;
 mod admission;
 #[cfg(feature = "broker")]
 mod broker;
+mod client;
 pub mod config;
 mod join;
 // `rumormill` has it as `admin::json`. The program prints events with it, even without the admin API.
@@ -34,6 +35,9 @@ pub use admission::{Admission, Setup, SetupError};
 #[cfg(feature = "broker")]
 #[doc(inline)]
 pub use broker::server as broker_server;
+#[doc(hidden)]
+pub use client::recode_client_frame;
+pub use client::{Client, FollowError};
 #[doc(inline)]
 pub use config::{Preset, Settings};
 #[cfg(feature = "broker")]

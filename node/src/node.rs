@@ -158,7 +158,7 @@ struct Inner {
     join_status: Arc<JoinStatus>,
     discovery: Arc<Discovery>,
     join_task: AbortHandle,
-    /// The tasks that watch the addresses of this machine and of the members, and the admission.
+    /// The tasks that watch the addresses of this machine and of the members, and those of the admission and for clients.
     address_tasks: Mutex<JoinSet<()>>,
     reload_status: ReloadStatus,
     /// Held until the node has ended.

@@ -233,8 +233,8 @@ pub use rumormill_node::hub;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use rumormill_node::{
-    Admission, Inbox, Message, Node, NodeBuilder, Preset, Rumor, RumorEvent, Secret, Setup,
-    SetupError, StartError, Topic, TopicEvent, config, node, tickets,
+    Admission, Client, FollowError, Inbox, Message, Node, NodeBuilder, Preset, Rumor, RumorEvent,
+    Secret, Setup, SetupError, StartError, Topic, TopicEvent, config, node, tickets,
 };
 #[cfg(feature = "node")]
 #[doc(inline)]

@@ -32,7 +32,7 @@ use std::{
 
 use rumormill_endpoint::Clock;
 use rumormill_identity::SecretKey;
-use rumormill_node::{Admission, Node, NodeBuilder, Preset, StartError};
+use rumormill_node::{Admission, Client, Node, NodeBuilder, Preset, StartError};
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 pub use rumormill_transport_mem::{Link, Network};
 use tokio::time::{Instant, sleep_until};
@@ -104,6 +104,29 @@ impl Cluster {
         let node = configure(builder).start().await?;
         self.running.insert(name.into(), node.clone());
         Ok(node)
+    }
+
+    /// Starts a client at the host `name`, with a fresh key and the addresses of some running nodes. The test
+    /// keeps it, and dropping it is a crash. Of the methods that take a name, only
+    /// [`partition`](Self::partition) knows it.
+    ///
+    /// # Errors
+    /// [`StartError`], for example if no node runs.
+    pub async fn client(&self, name: &str) -> Result<Client, StartError> {
+        self.client_with(name, |builder| builder).await
+    }
+
+    /// Starts a client like [`client`](Self::client), with further steps of its builder, such as its zone.
+    ///
+    /// # Errors
+    /// [`StartError`].
+    pub async fn client_with(
+        &self,
+        name: &str,
+        configure: impl FnOnce(NodeBuilder) -> NodeBuilder,
+    ) -> Result<Client, StartError> {
+        let builder = self.builder(name, Admission::Open)?.join_all(self.seeds(name));
+        configure(builder).start_client().await
     }
 
     /// Returns the builder of a node that the test starts and keeps itself: one with an inbox or another

@@ -2,6 +2,7 @@
 #![cfg(all(feature = "mem", feature = "node", feature = "testing"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod clients;
 mod invitations;
 mod issuers;
 mod joining;

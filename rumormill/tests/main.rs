@@ -4,6 +4,7 @@ mod addresses;
 mod admission;
 mod alerts;
 mod builder;
+mod clients;
 mod cut_off;
 mod dependencies;
 mod event_loops;

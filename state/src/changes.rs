@@ -12,6 +12,7 @@ use rumormill_transport_api::NodeId;
 use crate::{
     driver::ViewReceiver,
     member_state::{MemberState, join},
+    observer::Views,
     selector::Selector,
     view::{Member, View},
 };
@@ -19,7 +20,7 @@ use crate::{
 /// The changes of the live members since a [`View`]. Applied to it in their order, they give the present
 /// view. A slow reader gets the present, and not each step that has led to it.
 pub struct MemberChanges {
-    views: ViewReceiver,
+    views: Views,
     selector: Selector,
     seen: View,
     unread: VecDeque<MemberChange>,
@@ -94,7 +95,8 @@ pub struct KeyChange {
 }
 
 impl MemberChanges {
-    pub(crate) fn start(mut views: ViewReceiver, selector: Selector) -> (View, Self) {
+    pub(crate) fn start(views: impl Into<Views>, selector: Selector) -> (View, Self) {
+        let mut views = views.into();
         let seen = views.current().select(&selector);
         (seen.clone(), Self { views, selector, seen, unread: VecDeque::new() })
     }

@@ -20,6 +20,7 @@ use crate::{
     edit::Edit,
     error::StateError,
     member_state::{MemberState, Readiness},
+    observer::Observer,
     owners::Owners,
     placement::Placement,
     replica::Stats,
@@ -185,13 +186,13 @@ impl ClusterState {
 
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
     pub fn owners(&self, placement: Placement) -> Owners {
-        Owners::start(self.driver.clone(), placement)
+        Owners::start(Observer::Member(self.driver.clone()), placement)
     }
 
     /// Returns a client that calls any ready member that matches a selector, and follows their changes.
     /// Clients for the same selector share what they learn of the members, and their retry budget.
     pub fn service(&self, selector: Selector) -> ServiceClient {
-        self.services.lock().get(&self.driver, selector)
+        self.services.lock().get(&Observer::Member(self.driver.clone()), selector)
     }
 
     /// Holds a value that all members write, beginning with its default. The name has up to 40 ASCII

@@ -28,6 +28,7 @@ mod changes;
 mod edit;
 mod hand_over;
 mod member_state;
+mod mirror;
 mod owners;
 mod ownership;
 mod placement;
@@ -41,6 +42,7 @@ mod error;
 
 mod driver;
 mod exchange;
+mod observer;
 mod replica;
 mod ring;
 mod signal;
@@ -52,6 +54,8 @@ pub use edit::{Edit, parse_tag};
 pub use error::{SelectorError, StateError};
 pub use hand_over::{HandOver, LocalPartitions};
 pub use member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE, MemberState, Readiness};
+#[doc(hidden)]
+pub use mirror::Mirror;
 pub use owners::Owners;
 pub use ownership::{Ownership, OwnershipChange};
 pub use placement::{DEFAULT_SETTLE, Placement};

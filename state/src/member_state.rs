@@ -242,7 +242,7 @@ pub(crate) fn join<K: Ord + Copy, A, B>(
     })
 }
 
-fn encode_entry((key, value): Entry<'_>, into: &mut Vec<u8>) {
+pub(crate) fn encode_entry((key, value): Entry<'_>, into: &mut Vec<u8>) {
     into.put_u8(key.len() as u8);
     into.put_slice(key.as_bytes());
     into.put_u16(value.map_or(REMOVED, |value| value.len() as u16));

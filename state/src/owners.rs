@@ -12,7 +12,8 @@ use rumormill_transport_api::sync::RwLock;
 use tokio::{task::AbortHandle, time::Instant};
 
 use crate::{
-    driver::{Driver, sleep_until_some},
+    driver::sleep_until_some,
+    observer::Observer,
     ownership::{Ownership, OwnershipChange},
     placement::Placement,
     services::send_candidates,
@@ -63,8 +64,8 @@ struct Publisher(Arc<Latest>);
 struct AbortOnDrop(AbortHandle);
 
 impl Owners {
-    pub(crate) fn start(driver: Arc<Driver>, placement: Placement) -> Self {
-        let reported = Ownership::among(Vec::new(), &placement, driver.node);
+    pub(crate) fn start(observer: Observer, placement: Placement) -> Self {
+        let reported = Ownership::among(Vec::new(), &placement, observer.node());
         let latest = Arc::new(Latest {
             ownership: RwLock::new(reported.clone()),
             is_final: AtomicBool::new(false),
@@ -73,10 +74,10 @@ impl Owners {
         let publisher = Publisher(latest.clone());
         let description = format!("owns a key of '{}'", placement.name);
         // Owners are called in their order, so the seed decides nothing.
-        let (client, sender) = ServiceClient::new(driver.protocols.clone(), &description, 0);
-        let task = driver
+        let (client, sender) = ServiceClient::new(observer.protocols().clone(), &description, 0);
+        let task = observer
             .clone()
-            .spawn(async move { follow(&driver, &placement, publisher, sender).await });
+            .spawn(async move { follow(&observer, &placement, publisher, sender).await });
         Self { latest, reported, client, _task: Arc::new(AbortOnDrop(task.abort_handle())) }
     }
 
@@ -145,28 +146,28 @@ impl Drop for AbortOnDrop {
 }
 
 async fn follow(
-    driver: &Arc<Driver>,
+    observer: &Observer,
     placement: &Placement,
     publisher: Publisher,
     sender: CandidateSender,
 ) {
-    if !driver.synced().await {
+    if !observer.synced().await {
         return;
     }
-    let mut views = driver.views();
+    let mut views = observer.views();
     let mut view = views.current();
     let mut candidates = placement.candidates(&view);
     // When the candidates count as settled, and when they are taken in any case.
     let mut due = Some((Instant::now(), Instant::now()));
     loop {
         // After a change of the owners, this wakes the calls that wait for one.
-        send_candidates(&sender, &view, &placement.selector);
+        send_candidates(observer, &sender, &view, &placement.selector);
         tokio::select! {
             biased;
             () = sleep_until_some(due.map(|(settled, latest)| settled.min(latest))) => {
                 due = None;
                 if publisher.0.ownership.read().candidates() != candidates {
-                    publisher.publish(Ownership::among(candidates.clone(), placement, driver.node));
+                    publisher.publish(Ownership::among(candidates.clone(), placement, observer.node()));
                 }
             }
             changed = views.changed() => {

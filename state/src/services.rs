@@ -1,12 +1,12 @@
 //! Keeps the service clients of a node supplied with the ready members that match their selectors.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use rumormill_protocol::{Candidate, CandidateSender, ServiceClient};
 
 use crate::{
-    driver::Driver,
+    observer::{Observer, ZONE_TAG},
     selector::Selector,
     view::{Member, View},
 };
@@ -26,11 +26,11 @@ impl Services {
     }
 
     /// Returns the client for a selector.
-    pub(crate) fn get(&mut self, driver: &Arc<Driver>, selector: Selector) -> ServiceClient {
+    pub(crate) fn get(&mut self, observer: &Observer, selector: Selector) -> ServiceClient {
         let index = self.recent.iter().position(|(known, _)| *known == selector);
         let client = match index.and_then(|index| self.recent.remove(index)) {
             Some((_, client)) => client,
-            None => start(driver, selector.clone(), self.rng.next_u64()),
+            None => start(observer, selector.clone(), self.rng.next_u64()),
         };
         self.recent.push_front((selector, client.clone()));
         self.recent.truncate(MAX_RECENT);
@@ -39,19 +39,24 @@ impl Services {
 }
 
 /// Gives a client the ready members of a view that match a selector.
-pub(crate) fn send_candidates(sender: &CandidateSender, view: &View, selector: &Selector) {
-    let own_zone = view.iter().find(|member| member.is_local()).and_then(|own| own.tag(ZONE_TAG));
+pub(crate) fn send_candidates(
+    observer: &Observer,
+    sender: &CandidateSender,
+    view: &View,
+    selector: &Selector,
+) {
     let members = view.iter().filter(|member| member.is_ready() && member.matches(selector));
-    sender.send(own_zone, members.map(candidate).collect());
+    sender.send(observer.zone(view), members.map(candidate).collect());
 }
 
 /// Returns a client, and starts the task that follows the members until the client is dropped.
-fn start(driver: &Arc<Driver>, selector: Selector, seed: u64) -> ServiceClient {
+fn start(observer: &Observer, selector: Selector, seed: u64) -> ServiceClient {
     let description = format!("matches '{selector}'");
-    let (client, mut sender) = ServiceClient::new(driver.protocols.clone(), &description, seed);
-    let mut views = driver.views();
-    send_candidates(&sender, &views.current(), &selector);
-    driver.spawn(async move {
+    let (client, mut sender) = ServiceClient::new(observer.protocols().clone(), &description, seed);
+    let mut views = observer.views();
+    send_candidates(observer, &sender, &views.current(), &selector);
+    let following = observer.clone();
+    observer.spawn(async move {
         loop {
             let view = tokio::select! {
                 biased;
@@ -59,7 +64,7 @@ fn start(driver: &Arc<Driver>, selector: Selector, seed: u64) -> ServiceClient {
                 view = views.changed() => view,
             };
             let Some(view) = view else { return };
-            send_candidates(&sender, &view, &selector);
+            send_candidates(&following, &sender, &view, &selector);
         }
     });
     client
@@ -72,6 +77,5 @@ fn candidate(member: &Member) -> Candidate {
     candidate
 }
 
-const ZONE_TAG: &str = "zone";
 /// The clients that a node keeps. Beyond it, the oldest lives on only in the program's own clones.
 const MAX_RECENT: usize = 64;

@@ -9,6 +9,7 @@ mod addresses;
 mod broker_frames;
 mod certificates;
 mod client_hellos;
+mod client_lists;
 mod discovery;
 mod endpoints;
 mod frames;
@@ -33,6 +34,7 @@ pub use addresses::addresses;
 pub use broker_frames::broker_frames;
 pub use certificates::certificates;
 pub use client_hellos::client_hellos;
+pub use client_lists::client_lists;
 pub use discovery::discovery;
 pub use endpoints::endpoints;
 pub use frames::frames;
@@ -65,6 +67,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "broker_frames", run: broker_frames },
     Target { name: "certificates", run: certificates },
     Target { name: "client_hellos", run: client_hellos },
+    Target { name: "client_lists", run: client_lists },
     Target { name: "discovery", run: discovery },
     Target { name: "endpoints", run: endpoints },
     Target { name: "frames", run: frames },

@@ -37,6 +37,9 @@ pub fn seeds() -> Vec<Seed> {
             add(target, name, bytes.clone());
         }
     }
+    for (name, bytes) in vectors.iter().filter(|(name, _)| name.starts_with("list ")) {
+        add("client_lists", name, bytes.clone());
+    }
     for mode in 0..=ENDPOINT_DIALS | DATAGRAMS | WITH_NONCE {
         let all = vectors.iter().map(|(_, bytes)| &bytes[..]);
         add("endpoints", &format!("vectors-{mode}"), [vec![mode], messages::join(all)].concat());

@@ -103,7 +103,9 @@ impl Error {
     }
 
     /// Whether the node at the address has another cluster name.
-    pub(crate) fn is_other_cluster(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_other_cluster(&self) -> bool {
         matches!(self, Self::NoPeer { problem, .. } if *problem == OTHER_CLUSTER)
     }
 

@@ -64,6 +64,18 @@ impl Endpoint {
         }
     }
 
+    /// Returns the session and the ticket that [`set_member`](Self::set_member) has reported last.
+    #[doc(hidden)]
+    pub fn member_session(&self, node: NodeId) -> Option<(u64, Bytes)> {
+        self.inner.peer(node)?.session_in_record()
+    }
+
+    /// Whether a request to a peer waits for its reply, or a stream to it is open.
+    #[doc(hidden)]
+    pub fn awaits_reply(&self, node: NodeId) -> bool {
+        self.inner.peer(node).is_some_and(|peer| !peer.requests.is_empty())
+    }
+
     /// Dials a known peer at all its addresses, whatever their back-off, unless it is connected. Returns
     /// whether it is connected now. An address at which another cluster has answered is left out for some
     /// minutes.

@@ -2,6 +2,7 @@
 //! own ticket.
 
 mod catch_up;
+mod client;
 mod invitations;
 mod issuer;
 mod other_issuers;

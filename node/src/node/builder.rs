@@ -14,6 +14,7 @@ use rumormill_state::Readiness;
 
 use crate::{
     admission::Admission,
+    client::Client,
     config::{Identity, Loaded, Preset, ProgramValues, Settings, Sources},
     node::{Node, StartError, StartOptions},
     tickets::StateDir,
@@ -249,6 +250,23 @@ impl NodeBuilder {
         let registry = self.registry.take().map_or_else(Registry::linked, Ok)?;
         let loaded = self.load_for(&registry)?;
         Node::start_with_options(registry, &loaded, self.options).await
+    }
+
+    /// Starts a [`Client`], which calls the members and is none itself. Returns once it has their list.
+    ///
+    /// It needs the admission of a member, and the address of one from [`join`](Self::join) or
+    /// [`discover`](Self::discover). It listens nowhere and has no admin API or broker, so it ignores those keys.
+    /// Of its tags it uses `zone`. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// [`StartError::Client`] after each address was tried once, or another [`StartError`]; nothing is left open.
+    ///
+    /// # Cancel safety
+    /// As for [`start`](Self::start).
+    pub async fn start_client(mut self) -> Result<Client, StartError> {
+        let registry = self.registry.take().map_or_else(Registry::linked, Ok)?;
+        let loaded = self.load_for(&registry)?;
+        super::start::start_client(registry, &loaded, self.options).await
     }
 
     /// Reads and checks the configuration and the files that it names, and starts nothing.

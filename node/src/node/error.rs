@@ -29,6 +29,9 @@ pub enum StartError {
     #[cfg(feature = "nats")]
     #[error("the uplink of the broker that it hosts does not start")]
     BrokerUplink(#[from] rumormill_broker::nats::AttachError),
+    /// A client has found no member to follow.
+    #[error(transparent)]
+    Client(#[from] crate::client::FollowError),
     /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),

@@ -5,6 +5,7 @@
 //! use.
 
 use std::{
+    pin::Pin,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -31,8 +32,9 @@ use crate::{
         ipv6,
     },
     admission::Admitter,
+    client::{Client, Directory},
     config::{Admission, Config, Loaded, Settings},
-    join::JoinLoop,
+    join::{JoinLoop, Seed},
     tickets::{StateDir, StateLock},
 };
 
@@ -64,18 +66,7 @@ impl Node {
         loaded: &Loaded,
         options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
-        let (Settings { config, .. }, files) = (loaded.to_settings(), &loaded.files);
-        loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
-        config.configure(&registry)?;
-        create_state_dir(loaded)?;
-        let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
-        let mut of_endpoint = config.endpoint(files);
-        if let Some((seed, clock)) = options.simulation {
-            (of_endpoint.seed, of_endpoint.clock) = (Some(seed), clock);
-        }
-        let (endpoint, inboxes) =
-            Endpoint::start(registry.clone(), files.key.clone(), of_endpoint)?;
-        let endpoint = Arc::new(endpoint);
+        let (endpoint, inboxes, registry) = start_endpoint(registry, loaded, &options)?;
         let started =
             Self::start_on_endpoint(endpoint.clone(), inboxes, registry, loaded, options).await;
         if started.is_err() {
@@ -116,6 +107,8 @@ impl Node {
         let (ready_sender, is_ready, became_ready) = ready_channel();
         let layers = (&endpoint, &*gossip, &protocols);
         let state = state::start(layers, is_ready.clone(), &settings, (readiness, seed))?;
+        let layers = (&endpoint, &gossip, &protocols);
+        let clients = Directory::start(layers, &state, is_ready.clone(), config.endpoint.max_conns);
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),
@@ -158,8 +151,44 @@ impl Node {
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
         node.keep_admitted();
+        node.0.address_tasks.lock().spawn(clients);
         Ok((node, bulk))
     }
+}
+
+/// Starts a client. Boxed, so that the future is compiled here and not in each crate that awaits it.
+pub(super) fn start_client(
+    registry: Registry,
+    loaded: &Loaded,
+    mut options: StartOptions,
+) -> Pin<Box<dyn Future<Output = Result<Client, StartError>> + Send + '_>> {
+    Box::pin(async move {
+        // Without its inboxes, the endpoint drops direct messages and gossip.
+        let (endpoint, _, registry) = start_endpoint(registry, loaded, &options)?;
+        let sources = std::mem::take(&mut options.sources);
+        let seeds = Seed::all(endpoint.node(), registry, &loaded.to_settings(), sources);
+        let (protocols, _) = options.apply(&endpoint)?;
+        Ok(Client::connect(endpoint, protocols, seeds, loaded).await?)
+    })
+}
+
+/// Starts an endpoint that does not listen yet, and returns it with its inboxes and its transports.
+fn start_endpoint(
+    registry: Registry,
+    loaded: &Loaded,
+    options: &StartOptions,
+) -> Result<(Arc<Endpoint>, Inboxes, Arc<Registry>), StartError> {
+    let (Settings { config, .. }, files) = (loaded.to_settings(), &loaded.files);
+    loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
+    config.configure(&registry)?;
+    create_state_dir(loaded)?;
+    let registry = Arc::new(registry.with_credentials(files.key.credentials().into()));
+    let mut of_endpoint = config.endpoint(files);
+    if let Some((seed, clock)) = options.simulation {
+        (of_endpoint.seed, of_endpoint.clock) = (Some(seed), clock);
+    }
+    let (endpoint, inboxes) = Endpoint::start(registry.clone(), files.key.clone(), of_endpoint)?;
+    Ok((Arc::new(endpoint), inboxes, registry))
 }
 
 /// Creates the state directory, if there is one, and saves the key of a first start there.

@@ -9,7 +9,7 @@ use rumormill_endpoint::{Config, Endpoint, Ticket};
 use rumormill_identity::SecretKey;
 use rumormill_protocol::{Protocols, REVOCATIONS_PROTOCOL};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, AddrUse, Delivery, Transport};
+use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport};
 use tokio::{
     task::JoinSet,
     time::{Instant, timeout_at},
@@ -97,14 +97,22 @@ impl Admitter {
         Endpoint::start(registry.into(), key, config).ok().map(|(endpoint, _)| endpoint.into())
     }
 
-    /// Takes the lists of the node at an address. One reply may not hold them all.
+    /// Takes the lists of the node at an address.
     async fn ask(
         self: Arc<Self>,
         endpoint: Arc<Endpoint>,
         protocols: Protocols,
         addr: Addr,
     ) -> Option<()> {
-        let node = endpoint.connect(&addr).await.ok()?;
+        self.learn_revocations(&protocols, endpoint.connect(&addr).await.ok()?).await
+    }
+
+    /// Takes the lists of a node. One reply may not hold them all.
+    pub(super) async fn learn_revocations(
+        &self,
+        protocols: &Protocols,
+        node: NodeId,
+    ) -> Option<()> {
         loop {
             let digest = self.revoked.lock().digest();
             let reply = protocols.call_bytes(node, REVOCATIONS_PROTOCOL, digest).await.ok()?;

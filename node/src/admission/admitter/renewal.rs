@@ -3,13 +3,13 @@
 //! A ticket does not say when it began, so its issuer decides when it is due. A node asks now and then, and
 //! gets the same ticket back until then. From the replies it learns the lifetime, by which it warns.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rumormill_endpoint::Ticket;
 use rumormill_identity::Timestamp;
-use rumormill_protocol::TICKETS_PROTOCOL;
+use rumormill_protocol::{Protocols, TICKETS_PROTOCOL};
 use rumormill_transport_api::{NodeId, with_causes};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
@@ -50,7 +50,43 @@ enum Reply {
     Renewed(Bytes),
 }
 
-impl Context {
+/// What renews the ticket of a member or of a client.
+pub(super) struct Renewer<'a, M> {
+    pub(super) admitter: &'a Arc<Admitter>,
+    pub(super) protocols: &'a Protocols,
+    pub(super) members: &'a M,
+}
+
+/// How the holder of a ticket knows the members, and they know its ticket.
+pub(super) trait Members {
+    fn live(&self) -> Vec<NodeId>;
+
+    /// Waits until there is a live member, and returns those by which the holder has come in.
+    async fn contacts(&self) -> Vec<NodeId>;
+
+    /// Lets the members know the new ticket of the endpoint.
+    async fn announce_ticket(&self);
+}
+
+impl Members for Context {
+    fn live(&self) -> Vec<NodeId> {
+        member_ids(&self.gossip, |member| member.status().is_live())
+    }
+
+    async fn contacts(&self) -> Vec<NodeId> {
+        self.gossip.wait_for(|members| members.iter().any(|it| it.status().is_live())).await;
+        let joined = self.join_status.last_attempts();
+        joined.into_iter().filter_map(|attempt| attempt.outcome.ok()).take(MAX_ASKED).collect()
+    }
+
+    async fn announce_ticket(&self) {
+        let current = self.profile.lock().await;
+        // The record has the ticket, too. The profile was accepted before.
+        self.gossip.change(current.profile.clone()).await.unwrap_or_default();
+    }
+}
+
+impl<M: Members> Renewer<'_, M> {
     pub(super) async fn keep_renewed(&self) {
         let admitter = &self.admitter;
         let mut changes = admitter.policy.subscribe();
@@ -155,13 +191,9 @@ impl Context {
 
     /// Returns the nodes to ask: first those that are likely to be issuers, then random members.
     async fn candidates(&self, renewal: &mut Renewal) -> Vec<NodeId> {
-        let any_live =
-            self.gossip.wait_for(|members| members.iter().any(|it| it.status().is_live()));
-        drop(timeout(JOIN_TIMEOUT, any_live).await);
+        let joined = timeout(JOIN_TIMEOUT, self.members.contacts()).await.unwrap_or_default();
         renewal.other_keys = self.other_keys();
-        let live = member_ids(&self.gossip, |member| member.status().is_live());
-        let joined = self.join_status.last_attempts();
-        let joined = joined.into_iter().filter_map(|attempt| attempt.outcome.ok()).take(MAX_ASKED);
+        let live = self.members.live();
         let of_other_keys = renewal.other_keys.values().flatten().copied();
         let likely = renewal.issuer.into_iter().chain(joined).chain(of_other_keys);
         let likely = likely.filter(|node| live.contains(node));
@@ -183,7 +215,7 @@ impl Context {
             return keys;
         }
         let own = Ticket::unverified(&admitter.endpoint.ticket()).ok().map(|(_, key)| key);
-        for node in member_ids(&self.gossip, |member| member.status().is_live()) {
+        for node in self.members.live() {
             if let Some((_, key)) = admitter.ticket_of(node).filter(|(_, key)| Some(*key) != own) {
                 let members = keys.entry(key).or_default();
                 members.extend((members.len() < MAX_ASKED).then_some(node));
@@ -201,9 +233,7 @@ impl Context {
 
     async fn use_ticket(&self, ticket: Bytes) {
         self.admitter.endpoint.set_ticket(ticket);
-        let current = self.profile.lock().await;
-        // The record has the ticket, too. The profile was accepted before.
-        self.gossip.change(current.profile.clone()).await.unwrap_or_default();
+        self.members.announce_ticket().await;
     }
 
     async fn load_lifetime(&self) -> Option<Lifetime> {

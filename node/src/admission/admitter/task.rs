@@ -14,7 +14,7 @@ use tokio::{
 };
 use tracing::{error, info};
 
-use super::Admitter;
+use super::{Admitter, renewal::Renewer};
 use crate::{addresses::OwnProfile, join::JoinStatus};
 
 /// What the parts of the task share. It does not keep the node running.
@@ -43,7 +43,8 @@ impl Context {
     async fn keep_own_ticket(&self) {
         let mut policy = self.admitter.policy.subscribe();
         if policy.wait_for(|policy| policy.has_ticket()).await.is_ok() {
-            self.keep_renewed().await;
+            let Self { admitter, protocols, .. } = self;
+            Renewer { admitter, protocols, members: self }.keep_renewed().await;
         }
     }
 

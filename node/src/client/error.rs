@@ -1,0 +1,98 @@
+//! Why a client follows no member.
+
+use std::fmt::Display;
+
+use rumormill_endpoint::{Error as EndpointError, RefusalReason};
+use rumormill_transport_api::with_causes;
+
+/// Why a [`Client`](super::Client) follows no member. `attempts` has the first addresses or members that were
+/// tried, each with what went wrong.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FollowError {
+    /// The client was closed.
+    #[error("the client is closed")]
+    Closed,
+    /// The builder names no member.
+    #[error("a client needs the address of a member; call join or discover")]
+    NoAddress,
+    /// A member does not admit the client, or the client does not admit that member.
+    #[error(
+        "the client is not admitted; it needs the cluster's name, and a secret or ticket as a member \
+         does: {attempts}"
+    )]
+    #[non_exhaustive]
+    Refused {
+        /// What was tried.
+        attempts: Box<str>,
+    },
+    /// A live member has the key of the client. The client is closed, since the two would displace each other.
+    #[error("a live member has the key of this client; give the client a key of its own")]
+    SameKey,
+    /// No member has sent its list.
+    #[error("the client reaches no member: {attempts}")]
+    #[non_exhaustive]
+    Unreachable {
+        /// What was tried.
+        attempts: Box<str>,
+    },
+    /// The members that have replied run a version before 0.4.
+    #[error("the client needs the address of a member of version 0.4 or later: {attempts}")]
+    #[non_exhaustive]
+    Unsupported {
+        /// What was tried.
+        attempts: Box<str>,
+    },
+}
+
+/// Why one attempt to follow a member has failed.
+#[derive(Debug)]
+pub(super) struct Failure {
+    cause: Cause,
+    text: String,
+}
+
+/// The kind of a [`Failure`]. Of several, the first decides the error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    Refused,
+    Unsupported,
+    Unreachable,
+}
+
+impl Failure {
+    pub(super) fn new(cause: Cause, target: impl Display, why: impl Display) -> Self {
+        let target = target.to_string();
+        let why = why.to_string();
+        let text = if why.contains(&target) { why } else { format!("{target}: {why}") };
+        Self { cause, text }
+    }
+
+    pub(super) fn of_dial(target: impl Display, error: &EndpointError) -> Self {
+        let is_refused = match error {
+            EndpointError::Refused { refusal, .. } => refusal.why != RefusalReason::NoRoom,
+            EndpointError::Denied { .. } => true,
+            error => error.is_other_cluster(),
+        };
+        let cause = if is_refused { Cause::Refused } else { Cause::Unreachable };
+        Self::new(cause, target, with_causes(error))
+    }
+}
+
+impl FollowError {
+    /// Sums up a round in which all attempts have failed.
+    pub(super) fn of_round(mut failures: Vec<Failure>) -> Self {
+        failures.sort_by_key(|failure| failure.cause);
+        let texts: Vec<_> = failures.iter().take(MAX_NAMED).map(|it| it.text.as_str()).collect();
+        let attempts = texts.join("; ").into();
+        match failures.first().map(|failure| failure.cause) {
+            Some(Cause::Refused) => Self::Refused { attempts },
+            Some(Cause::Unsupported) => Self::Unsupported { attempts },
+            Some(Cause::Unreachable) => Self::Unreachable { attempts },
+            None => Self::NoAddress,
+        }
+    }
+}
+
+/// The attempts that an error names.
+const MAX_NAMED: usize = 4;
