@@ -160,7 +160,11 @@ impl Client {
         let admitter = Admitter::new(endpoint.clone(), loaded);
         let mirror = Mirror::new(&endpoint, &protocols, &settings.tags);
         let followed = Mutex::new(Err(FollowError::NoAddress));
-        let status = Arc::new(Status { followed, revocations_due: Notify::new() });
+        let status = Arc::new(Status {
+            followed,
+            revocations_due: Notify::new(),
+            witness: Mutex::default(),
+        });
         let parts = Parts { endpoint, protocols, mirror, status };
         let state_lock =
             settings.state_dir.as_ref().and_then(|dir| StateLock::shared(&StateDir::new(dir)));
@@ -206,7 +210,8 @@ impl Parts {
                 if is_current { REVOCATIONS_INTERVAL } else { REVOCATIONS_RETRY_INTERVAL };
             timeout(interval, self.status.revocations_due.notified()).await.unwrap_or_default();
             let followed = self.status.followed.lock().clone();
-            if let Ok(member) = followed {
+            let witness = self.status.witness.lock().take();
+            if let Some(member) = witness.or_else(|| followed.ok()) {
                 is_current = admitter.copy_revocations(&self.protocols, member).await;
             }
         }

@@ -32,6 +32,8 @@ pub(super) struct Status {
     pub(super) followed: Mutex<Result<NodeId, FollowError>>,
     /// Notified when another member is followed, or one may have been removed from the cluster.
     pub(super) revocations_due: Notify,
+    /// A member to ask for them in place of the followed one, which would not report its own removal.
+    pub(super) witness: Mutex<Option<NodeId>>,
 }
 
 /// The state of the task.
@@ -63,12 +65,14 @@ impl Follower {
         Self { search, seeds, list, mirror, status, has_warned_of_reach: false, rng }
     }
 
-    /// Makes one round of attempts, and takes the list of the first member that sends one. `lost` comes last.
+    /// Makes one round of attempts, and takes the list of the first member that sends one. `lost` comes late.
     pub(super) async fn connect(&mut self, lost: Option<NodeId>) -> Result<Feed, FollowError> {
         let members = self.list.entries().filter(|entry| entry.info.standing.is_live());
         let members = serving(members).filter(|node| Some(*node) != lost).collect();
         let mut targets = self.targets(members);
-        targets.extend(lost.map(Target::Member));
+        // The lost member may have been the only one that took these for failed.
+        let troubled = serving(self.list.troubled()).take(MAX_MEMBERS_OF_ROUND);
+        targets.extend(lost.into_iter().chain(troubled).map(Target::Member));
         let (feed, whole) = self.search.clone().run(targets, self.rng.next_u64()).await?;
         self.switch_to(&feed, whole).map_err(|end| match end {
             End::Lost(why) => {
@@ -167,6 +171,8 @@ impl Follower {
     /// Changes to another feed if its list has more members that are alive.
     fn compare(&mut self, feed: &mut Feed, other: Feed, whole: Update) -> Result<(), End> {
         if count_alive(whole.entries()) <= self.list.alive() {
+            *self.status.witness.lock() = Some(other.member());
+            self.status.revocations_due.notify_one();
             return Ok(());
         }
         info!(from = %feed.member(), to = %other.member(), "the client follows a member that sees more");

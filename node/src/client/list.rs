@@ -108,9 +108,9 @@ impl List {
         self.entries().filter(move |entry| is_troubled(entry.info.standing))
     }
 
-    /// Whether its sender may be cut off from a larger part of the cluster.
+    /// Whether its sender may be cut off from at least half of the cluster, or removed by it.
     pub(super) fn is_doubtful(&self) -> bool {
-        self.troubled().count() > self.alive()
+        self.troubled().count() >= self.alive()
     }
 }
 

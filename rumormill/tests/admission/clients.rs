@@ -26,8 +26,8 @@ async fn a_client_renews_its_ticket_from_an_invitation_or_a_secret() {
         };
         a.serve(Protocol::bytes("echo/1", (), async |(), _, request| Ok(request))).unwrap();
         let client = machines.client("client", builder).await;
-        for _ in 0..5 {
-            machines.pass_days(100).await;
+        for _ in 0..15 {
+            machines.pass_days(10).await;
         }
         machines.cut(&["client"], &["a"]);
         WAIT.until(|| client.followed().is_err()).await;
