@@ -6,6 +6,7 @@
 
 mod admission;
 mod brokers;
+mod clients;
 mod clusters;
 mod long_messages;
 mod protocols;
@@ -37,6 +38,11 @@ macro_rules! tests {
             #[test]
             fn calls_fail_with_their_reason_when_a_node_is_rolled_back_under_load() -> Outcome {
                 crate::protocols::check(&Programs::of($release)?, $release)
+            }
+
+            #[test]
+            fn a_client_follows_through_a_current_member_or_says_that_it_needs_one() -> Outcome {
+                crate::clients::check(&Programs::of($release)?, $release)
             }
 
             #[test]

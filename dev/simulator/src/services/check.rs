@@ -97,6 +97,7 @@ const ALWAYS: &[Check] = &[
 /// These hold some time after the faults have ended.
 const AFTER_FAULTS: &[Check] = &[
     ("members agree", members::all_agree),
+    ("clients agree", members::clients_agree),
     ("leaves end", members::leaves_end),
     ("calls end in time", calls::end_in_time),
     ("streams end", streams::end),

@@ -84,6 +84,8 @@ pub(super) struct Snapshot {
     /// The live members and itself, each with whether it is under suspicion.
     pub(super) live: BTreeMap<NodeIndex, bool>,
     pub(super) view: BTreeMap<NodeIndex, Shown>,
+    /// The epochs of the members that its client lists as ready, if it has a client.
+    pub(super) ready_at_client: Option<BTreeMap<NodeIndex, u64>>,
     pub(super) keys: Keys,
     pub(super) shared: BTreeSet<u64>,
     /// The fingerprint of the owners that it follows, and of those that its view gives.

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use rand::{RngExt, rngs::StdRng};
-use rumormill::{MemberStatus, Node, NodeBuilder, Owners, Readiness, state::Ownership};
+use rumormill::{Client, MemberStatus, Node, NodeBuilder, Owners, Readiness, state::Ownership};
 use rumormill_kv::Store;
 use tokio::task::JoinSet;
 
-use crate::services::{
-    history::{Ending, Keys, Snapshot, TOPICS},
-    random::fork,
-    recorder::Recorder,
-    workload::{Workload, calls, state, store, streams, topics},
+use crate::{
+    nodes::NodeIndex,
+    services::{
+        history::{Ending, Keys, Snapshot, TOPICS},
+        random::fork,
+        recorder::Recorder,
+        workload::{Workload, calls, state, store, streams, topics},
+    },
 };
 
 /// A node with its service.
@@ -19,12 +22,18 @@ pub(super) struct Process {
     pub(super) node: Arc<Node>,
     pub(super) workload: Workload,
     owners: Owners,
-    /// The task that waits for the join, which would keep the node running.
+    /// The tasks that wait for the join, which would keep the node running.
     joining: JoinSet<()>,
 }
 
 impl Process {
-    pub(super) async fn start(builder: NodeBuilder, recorder: Recorder, mut rng: StdRng) -> Self {
+    /// Starts the node. The first two nodes also get a client at their host, once they have joined.
+    pub(super) async fn start(
+        builder: NodeBuilder,
+        client: NodeBuilder,
+        recorder: Recorder,
+        mut rng: StdRng,
+    ) -> Self {
         let builder = builder.readiness(Readiness::Starting).tag(state::SERVICE, "yes");
         let builder = builder.serve(calls::protocol(&recorder));
         let builder = streams::protocols(&recorder, rng.random()).fold(builder, NodeBuilder::serve);
@@ -33,6 +42,7 @@ impl Process {
         recorder.with(|_| ());
         let workload = Workload {
             recorder,
+            client: Arc::default(),
             node: Arc::downgrade(&node),
             protocols: node.protocols().clone(),
             state: node.state().clone(),
@@ -49,6 +59,9 @@ impl Process {
         workload.start(&mut rng);
         let mut joining = JoinSet::new();
         joining.spawn(record_join(node.clone(), workload.clone()));
+        if workload.recorder.process.node_index < NODES_WITH_CLIENTS {
+            joining.spawn(start_client(client, node.clone(), workload.clone()));
+        }
         Self { node, workload, owners, joining }
     }
 
@@ -79,6 +92,9 @@ impl Process {
         } else {
             Box::pin(self.node.leave()).await;
         }
+        if let Some(client) = self.workload.client.get().cloned() {
+            tokio::spawn(async move { client.close().await });
+        }
         let ending = if has_failed { Ending::Left } else { how };
         self.workload.recorder.with(|lifetime| _ = lifetime.ending.get_or_insert(ending));
     }
@@ -104,7 +120,16 @@ impl Process {
                 && stats.running + stats.queued > 0
         });
         let puts = run.history().puts.len();
+        let of_client = |client: &Client| {
+            client
+                .view()
+                .ready()
+                .iter()
+                .map(|member| (run.index(member.id()), member.epoch()))
+                .collect()
+        };
         Snapshot {
+            ready_at_client: self.workload.client.get().map(of_client),
             live: live.map(|(node, is_suspect)| (run.index(node), is_suspect)).collect(),
             view: members().map(|(index, member)| (index, state::shown(index, member))).collect(),
             keys,
@@ -125,3 +150,13 @@ async fn record_join(node: Arc<Node>, workload: Workload) {
     workload.shared.synced().await;
     recorder.with(|lifetime| lifetime.is_synced = true);
 }
+
+/// Starts a client with the address of its own node. That fails if the node is suspended just then.
+async fn start_client(builder: NodeBuilder, node: Arc<Node>, workload: Workload) {
+    node.ready().await;
+    if let Ok(client) = builder.join_all(node.addresses()).start_client().await {
+        workload.client.get_or_init(|| client);
+    }
+}
+
+const NODES_WITH_CLIENTS: NodeIndex = 2;

@@ -197,7 +197,10 @@ impl<'a> Runner<'a> {
         let start = self.starts.get(&index).map_or(0, |(starts, _)| *starts);
         let process = ProcessId { node_index: index, start };
         let recorder = Recorder { run: self.run.clone(), process };
-        let process = Process::start(builder, recorder.clone(), fork(&mut self.rng)).await;
+        let client = self.cluster.builder(&host, Admission::Open);
+        let client = client.expect("invariant: each scheme has one transport");
+        let client = client.preset(self.scenario.preset);
+        let process = Process::start(builder, client, recorder.clone(), fork(&mut self.rng)).await;
         self.stores.push((recorder, process.workload.store.clone()));
         self.starts.insert(index, (start + 1, process.node.addresses().remove(0)));
         self.running.insert(index, process);

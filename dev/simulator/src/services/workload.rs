@@ -7,13 +7,13 @@ pub(super) mod streams;
 pub(super) mod topics;
 
 use std::{
-    sync::{Weak, atomic::Ordering::Relaxed},
+    sync::{Arc, OnceLock, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{
-    Member, MemberStatus, Node, Topic,
+    Client, Member, MemberStatus, Node, Topic,
     protocol::Protocols,
     state::{ClusterState, Shared},
 };
@@ -34,6 +34,8 @@ pub(super) struct Workload {
     pub(super) recorder: Recorder,
     pub(super) node: Weak<Node>,
     pub(super) protocols: Protocols,
+    /// A client beside the node, which makes some of the calls.
+    pub(super) client: Arc<OnceLock<Client>>,
     pub(super) state: ClusterState,
     pub(super) topics: [Topic; TOPICS.len()],
     pub(super) shared: Shared<state::Items>,

@@ -16,6 +16,17 @@ pub(super) fn all_agree(history: &History) -> Verdict {
     })
 }
 
+pub(super) fn clients_agree(history: &History) -> Verdict {
+    history.running().try_for_each(|(process, _, snapshot)| {
+        let Some(listed) = &snapshot.ready_at_client else { return Ok(()) };
+        let is_current =
+            |(node, epoch)| snapshot.view.get(node).is_some_and(|it| it.epoch == epoch);
+        let agrees = listed.len() == snapshot.view.len()
+            && listed.iter().all(|(node, epoch)| is_current((node, *epoch)));
+        ensure(agrees, history.observed_at, || format!("the client of {process} has {listed:?}"))
+    })
+}
+
 pub(super) fn none_fails_in_calm(history: &History) -> Verdict {
     let Some(calm_at) = history.calm_at else { return Ok(()) };
     history.running().try_for_each(|(process, lifetime, _)| {

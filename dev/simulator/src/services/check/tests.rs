@@ -126,6 +126,7 @@ const OF_THE_REST: &[Defect] = &[
     ("tasks end with their nodes", |history| history.tasks_left = 1),
     ("the agreement lasts", |history| history.calm_at = None),
     ("members agree", |history| _ = snapshot(history).live.insert(9, false)),
+    ("clients agree", |history| _ = snapshot(history).ready_at_client.as_mut().unwrap().pop_last()),
     ("leaves end", |history| history.processes.get_mut(&LEAVER).unwrap().ending = None),
     ("no member fails in calm", |history| {
         let at = history.observed_at;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use rand::{RngExt, rngs::StdRng};
-use rumormill::{CallError, Caller, Protocol};
+use rumormill::{CallError, Caller, Client, Member, Protocol};
 
 use crate::{
     nodes::NodeIndex,
@@ -35,12 +35,16 @@ pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRn
     request.put_u64(handler_ms(&run, rng));
     request.put_u64(reply_len as u64);
     request.put_slice(pattern(number, random_len(&run, rng)));
+    let client = workload.client.get().filter(|_| number.is_multiple_of(3)).cloned();
     for to in &targets {
+        // A client learns a little later than its node.
+        let is_known =
+            |client: &Client| client.view().get(run.id(*to)).is_some_and(Member::is_ready);
         let call = Call {
             from: process,
             deadline: run.now() + timeout,
-            must_succeed: workload.must_succeed(*to),
-            is_to_leaver: workload.knows_leave(*to),
+            must_succeed: workload.must_succeed(*to) && client.as_ref().is_none_or(is_known),
+            is_to_leaver: client.is_none() && workload.knows_leave(*to),
             is_unconnected: false,
             runs: Vec::new(),
             is_garbled: false,
@@ -50,9 +54,10 @@ pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRn
     }
     let workload = workload.clone();
     tokio::spawn(async move {
-        let protocols = &workload.protocols;
+        let protocols = client.as_ref().map_or(&workload.protocols, Client::protocols);
         if let [to] = targets[..] {
-            let had_no_conn = timeout <= MAX_SHORT_TIMEOUT && workload.lacks_conn(to);
+            let had_no_conn =
+                client.is_none() && timeout <= MAX_SHORT_TIMEOUT && workload.lacks_conn(to);
             let result = protocols.call_bytes(run.id(to), NAME, &request).timeout(timeout).await;
             let is_unconnected = had_no_conn && workload.lacks_conn(to);
             change(&run, number, to, |call| call.is_unconnected = is_unconnected);
