@@ -53,6 +53,8 @@ impl Features {
     pub const TOPIC_ENDS: Self = Self(1 << 7);
     /// Requests of named protocols carry metadata.
     pub const METADATA: Self = Self(1 << 10);
+    /// Clients can follow the members through this one.
+    pub const CLIENTS: Self = Self(1 << 13);
     /// All features of this version.
     pub const SUPPORTED: Self = {
         let mut all = Self::NONE;
@@ -121,6 +123,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::STATE, "state"),
     (Features::TOPIC_ENDS, "topic-ends"),
     (Features::METADATA, "metadata"),
+    (Features::CLIENTS, "clients"),
 ];
 
 #[cfg(test)]

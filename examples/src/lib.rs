@@ -159,6 +159,11 @@ struct ServicesPage;
 #[doc = include_str!("../../docs/guide/state.md")]
 struct StatePage;
 
+/// Compiles and runs the code in docs/guide/clients.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/clients.md")]
+struct ClientsPage;
+
 /// Compiles the code in docs/guide/inbox.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/inbox.md")]
