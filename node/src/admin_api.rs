@@ -10,6 +10,7 @@ mod routes;
 mod event_log;
 mod event_recorder;
 mod event_stream;
+mod state_events;
 
 #[cfg(feature = "broker")]
 mod broker_json;
@@ -27,6 +28,7 @@ use self::{
     event_log::EventLog,
     event_recorder::{EventRecorder, MemberLookup},
     handler::Handler,
+    state_events::StateEvents,
 };
 #[cfg(feature = "broker")]
 use crate::broker::{metrics::broker_page, server::BrokerServer};
@@ -98,6 +100,7 @@ impl ListeningServer {
             node: node.downgrade(),
             log,
             events,
+            states: StateEvents::new(node.state()),
             rumors: node.rumors(),
             messages: self.server.hooks().messages(),
             shutdown: self.server.shutdown(),

@@ -21,7 +21,7 @@ pub use admission::{AdmissionRecords, KnownTicket, OpenInvitation, RemovedNode};
 pub use broker::{BrokerAddress, Conn, Dropped, StopReport, Topic, Traffic, Undelivered, Uplink};
 pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
-    Rumor, Snapshot, TopicGap, TopicMessage,
+    Rumor, Snapshot, StateEvent, TopicGap, TopicMessage,
 };
 pub use member::{AddressFailure, Member};
 pub use node::{

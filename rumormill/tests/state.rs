@@ -6,10 +6,11 @@ use std::{collections::BTreeSet, num::NonZeroU64, time::Duration};
 
 use rumormill::{
     Admission, MemberChange, Node, NodeBuilder, Placement, Preset, Readiness, View,
-    state::{MAX_STATE, MemberChanges, Removal, StateError},
+    state::{Edit, MAX_STATE, MemberChanges, Removal, StateError},
     testing::{Cluster, Link},
 };
 use rumormill_testkit::Wait;
+use rumormill_transport_mem::EventKind;
 use tokio::time::{Instant, sleep_until};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -160,7 +161,7 @@ async fn a_joiner_gets_large_states_over_a_slow_link() {
     let mut cluster = Cluster::new(12);
     let lan = |node: NodeBuilder| node.preset(Preset::Lan);
     for node in start(&mut cluster, 5, lan).await {
-        node.state().set("key", vec![7; MAX_STATE - 6]).unwrap();
+        node.state().set("key", vec![7; (56 << 10) - 6]).unwrap();
     }
     pause(MINUTE).await;
     // Neither one state nor a page of them arrives within the time of a call.
@@ -168,6 +169,89 @@ async fn a_joiner_gets_large_states_over_a_slow_link() {
     cluster.network().set_default_link(Link { bandwidth, ..Link::default() });
     let joiner = cluster.start_with("joiner", lan).await.unwrap();
     WAIT.soon(joiner.state().wait_for(|view| view.ready().len() == 6)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_key_of_the_largest_state_costs_each_member_less_than_8_kib() {
+    let mut cluster = Cluster::new(13);
+    let lan = |node: NodeBuilder| node.preset(Preset::Lan);
+    let readers = start(&mut cluster, 3, lan).await;
+    let writer = cluster.start_with("writer", |node| lan(node).state(fill)).await.unwrap();
+    assert!(matches!(writer.state().set("more", ""), Err(StateError::TooLarge { .. })));
+    pause(MINUTE).await;
+
+    cluster.network().record(1 << 16);
+    writer.state().set("task/1234", "done").unwrap();
+    pause(Duration::from_secs(3)).await;
+    let events = cluster.network().take_events();
+    let sent = events.iter().map(|it| if let EventKind::Sent { len } = it.kind { len } else { 0 });
+    let bytes = sent.sum::<usize>() / readers.len();
+    assert!(bytes <= 8 << 10, "{bytes} bytes, with probes and repair");
+    let local = Some(writer.state().local());
+    assert!(readers.iter().all(|reader| reader.state().of(writer.id()) == local));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joiner_on_a_slow_link_gets_tags_first_and_then_a_state_that_keeps_changing() {
+    let mut cluster = Cluster::new(14);
+    let lan = |node: NodeBuilder| node.preset(Preset::Lan);
+    let writer = |node| lan(node).tag("role", "db").state(fill);
+    let writer = cluster.start_with("writer", writer).await.unwrap();
+    let bandwidth = NonZeroU64::new(125_000);
+    let latency = Duration::from_millis(100);
+    cluster.network().set_default_link(Link { bandwidth, latency, ..Link::default() });
+    let state = writer.state().clone();
+    tokio::spawn(async move {
+        for step in 0_u32.. {
+            let step = step.to_string();
+            state.update(|edit| _ = edit.set("task/0000", &step).set("task/4095", &step)).unwrap();
+            pause(Duration::from_millis(150)).await;
+        }
+    });
+    let begin = Instant::now();
+    let joiner = cluster.start_with("joiner", lan).await.unwrap();
+    let view = WAIT.soon(joiner.state().wait_for(|view| view.ready().len() == 2)).await.unwrap();
+    let member = view.get(writer.id()).unwrap();
+    assert!(member.tag("role") == Some("db") && member.state().is_none());
+
+    WAIT.soon(joiner.synced()).await;
+    assert!(begin.elapsed() < Duration::from_secs(45), "one transfer takes 34 s");
+    let state = joiner.state().of(writer.id()).unwrap();
+    assert_eq!((state.len(), state.get("task/0000")), (4097, state.get("task/4095")));
+    pause(Duration::from_secs(3)).await;
+    let step = |node: &Node| node.state().of(writer.id())?.text("task/0000")?.parse::<u32>().ok();
+    assert!(step(&writer).unwrap() - step(&joiner).unwrap() < 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_change_is_delivered_before_the_leave() {
+    let mut cluster = Cluster::new(15);
+    let nodes = start(&mut cluster, 2, |node| node.preset(Preset::Lan).tag("role", "db")).await;
+    WAIT.soon(nodes[1].synced()).await;
+    let bandwidth = NonZeroU64::new(125_000);
+    cluster.network().set_default_link(Link { bandwidth, ..Link::default() });
+    nodes[0].state().set("last", vec![7; 100_000]).unwrap();
+    let has_last = |view: &View| view.get(nodes[0].id())?.state()?.get("last").map(<[u8]>::len);
+    let seeing = nodes[1].state().wait_for(|view| has_last(view).is_some());
+    let (seen, ()) = tokio::join!(WAIT.soon(seeing), cluster.leave("n0"));
+    assert!(seen.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_room_for_states_has_tags_and_owners() {
+    let mut cluster = Cluster::new(16);
+    let large = |node: NodeBuilder| node.state(|edit| _ = edit.set("key", vec![7; 100_000]));
+    let writer = cluster.start_with("writer", |node| large(node).tag("role", "db")).await.unwrap();
+    let full =
+        cluster.start_with("full", |node| node.set("state.max_total", "1KiB")).await.unwrap();
+    WAIT.soon(full.synced()).await;
+    assert_eq!((full.state().of(writer.id()), full.state().stats().skipped), (None, 1));
+    let owners = full.owners(Placement::new("test").among("role=db".parse().unwrap()));
+    WAIT.soon(owners.wait_for(|owners| owners.owner("key") == Some(writer.id()))).await.unwrap();
+    assert_eq!(&*WAIT.soon(full.state().watch_keys("").next()).await.unwrap().key, "tag/role");
+
+    let refused = cluster.start_with("small", |node| large(node).set("state.max_size", "1KiB"));
+    assert!(refused.await.unwrap_err().to_string().contains("state.max_size"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -267,6 +351,19 @@ mod shared {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn holders_find_each_other_without_room_for_their_states() {
+        let mut cluster = Cluster::new(17);
+        let large = |node: NodeBuilder| node.state(|edit| _ = edit.set("key", vec![7; 100_000]));
+        let nodes = start(&mut cluster, 2, |node| large(node).set("state.max_total", "1KiB")).await;
+        let values = nodes
+            .iter()
+            .map(|it| it.state().shared("set/1").unwrap())
+            .collect::<Vec<Shared<Set>>>();
+        values[0].merge(Set([1].into())).unwrap();
+        have(&values, 1).await;
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_name_is_held_once_and_until_its_handle_is_dropped() {
         let node = Cluster::new(9).start("a").await.unwrap();
         let hold = |name| node.state().shared::<Set>(name);
@@ -290,6 +387,11 @@ async fn start(
     }
     cluster.converged().await;
     nodes
+}
+
+/// Sets 4,096 keys, which fill a state.
+fn fill(edit: &mut Edit) {
+    (0..4096).for_each(|task| _ = edit.set(&format!("task/{task:04}"), [7; MAX_STATE / 4096 - 12]));
 }
 
 /// Skips changes up to the first one for which `is_it` holds.

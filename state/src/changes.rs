@@ -11,7 +11,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     driver::ViewReceiver,
-    member_state::{MemberState, join},
+    member_state::{Entry, MemberState, is_in_summary, join},
     selector::Selector,
     view::{Member, View},
 };
@@ -125,7 +125,7 @@ impl MemberChanges {
             return selected;
         };
         if let Some(new) = new.filter(|new| new.epoch() != old.epoch()) {
-            if selected.is_none() && new.state().is_none() && !self.views.has_given_up_on(new.id())
+            if selected.is_none() && new.summary.is_none() && !self.views.has_given_up_on(new.id())
             {
                 return Some(old);
             }
@@ -180,20 +180,29 @@ impl KeyChanges {
     fn add(&mut self, change: &MemberChange) {
         let node = change.member().id();
         match change {
-            MemberChange::Added(member) => self.add_keys(node, None, member.state()),
-            MemberChange::Changed { old, new } => self.add_keys(node, old.state(), new.state()),
+            MemberChange::Added(member) => self.add_keys(node, None, Some(member)),
+            MemberChange::Changed { old, new } => self.add_keys(node, Some(old), Some(new)),
             MemberChange::Restarted { old, new } => {
-                self.add_keys(node, old.state(), None);
-                self.add_keys(node, None, new.state());
+                self.add_keys(node, Some(old), None);
+                self.add_keys(node, None, Some(new));
             }
-            MemberChange::Removed { member, .. } => self.add_keys(node, member.state(), None),
+            MemberChange::Removed { member, .. } => self.add_keys(node, Some(member), None),
         }
     }
 
-    fn add_keys(&mut self, node: NodeId, old: Option<&MemberState>, new: Option<&MemberState>) {
+    /// Tags come from the summaries, so they are reported even if the state is late or has no room.
+    fn add_keys(&mut self, node: NodeId, old: Option<&Member>, new: Option<&Member>) {
         let empty = MemberState::default();
-        let keys = old.unwrap_or(&empty).changes_to(new.unwrap_or(&empty), &self.prefix);
-        self.unread.extend(keys.map(|(key, value)| KeyChange {
+        let members = [old, new];
+        let changes = |part: fn(&Member) -> Option<&MemberState>| {
+            let [old, new] = members.map(|member| member.and_then(part).unwrap_or(&empty));
+            old.changes_to(new, &self.prefix)
+        };
+        let tags = changes(|member| member.summary.as_ref()).filter(|(key, _)| is_in_summary(key));
+        let others = changes(Member::state).filter(|(key, _)| !is_in_summary(key));
+        let mut keys: Vec<Entry<'_>> = tags.chain(others).collect();
+        keys.sort_by_key(|(key, _)| *key);
+        self.unread.extend(keys.into_iter().map(|(key, value)| KeyChange {
             node,
             key: key.into(),
             value: value.map(Bytes::copy_from_slice),

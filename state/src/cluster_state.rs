@@ -22,7 +22,7 @@ use crate::{
     member_state::{MemberState, Readiness},
     owners::Owners,
     placement::Placement,
-    replica::Stats,
+    replica::{Replica, Stats},
     selector::Selector,
     view::View,
 };
@@ -33,7 +33,8 @@ use crate::shared::{Merge, Shared, SharedError};
 /// Writes the state of this node, and reads that of all live members.
 ///
 /// It is cheap to clone and does not keep its node running, so it suits the state of a handler. The state
-/// of a member belongs to one start of it: after a restart it is empty, but for the configured tags.
+/// of a member belongs to one start of it: after a restart it is empty, but for what the builder and the
+/// configuration set.
 #[derive(Clone)]
 pub struct ClusterState {
     driver: Arc<Driver>,
@@ -41,6 +42,7 @@ pub struct ClusterState {
 
 impl ClusterState {
     /// Starts the state of a node. A member has `timeout` to reply before the next one takes over.
+    /// `limits` are the most bytes of this node's state and of all states.
     ///
     /// # Errors
     /// [`ServeError`] if `protocols` serves it already.
@@ -49,10 +51,11 @@ impl ClusterState {
         (endpoint, gossip, protocols): (&Arc<Endpoint>, &Gossip, &Protocols),
         has_joined: watch::Receiver<bool>,
         timeout: Duration,
+        limits: (usize, usize),
         seed: Option<u64>,
     ) -> Result<Self, ServeError> {
         let rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
-        let driver = Driver::start(endpoint, gossip, protocols, has_joined, timeout, rng)?;
+        let driver = Driver::start(endpoint, gossip, protocols, has_joined, timeout, limits, rng)?;
         Ok(Self { driver })
     }
 
@@ -77,7 +80,9 @@ impl ClusterState {
         if self.driver.is_draining.load(SeqCst) {
             edit.set_readiness(Readiness::Draining);
         }
-        if self.driver.peek(|replica| edit.apply(replica.local()).as_ref() == Ok(replica.local())) {
+        if self.driver.peek(|replica| {
+            edit.changes_of(replica.local()).is_ok_and(|changes| changes.is_empty())
+        }) {
             return Ok(());
         }
         if self.driver.is_closed() {
@@ -89,7 +94,7 @@ impl ClusterState {
     /// Returns the error that [`update`](Self::update) would, and changes nothing.
     #[doc(hidden)]
     pub fn check(&self, edit: &Edit) -> Result<(), StateError> {
-        edit.apply(&self.local()).map(drop)
+        self.driver.peek(|replica| replica.edited(edit)).map(drop)
     }
 
     /// Sets one key of this node: see [`Edit::set`].
@@ -106,6 +111,14 @@ impl ClusterState {
     /// [`StateError`]; nothing has changed.
     pub fn remove(&self, key: &str) -> Result<(), StateError> {
         self.update(|edit| _ = edit.remove(key))
+    }
+
+    /// Removes the keys of this node that begin with `prefix`: see [`Edit::remove_prefix`].
+    ///
+    /// # Errors
+    /// [`StateError`]; nothing has changed.
+    pub fn remove_prefix(&self, prefix: &str) -> Result<(), StateError> {
+        self.update(|edit| _ = edit.remove_prefix(prefix))
     }
 
     /// Sets one tag of this node.
@@ -137,7 +150,7 @@ impl ClusterState {
 
     /// Returns all live members with their state, including this node.
     pub fn view(&self) -> View {
-        self.driver.view()
+        self.driver.whole_view()
     }
 
     /// Returns the live members that match a selector. This node may be one of them.
@@ -176,7 +189,8 @@ impl ClusterState {
     /// changes may still be on their way. A member that ignores ten requests for its state is logged, and
     /// not waited for any longer. Never returns if the node leaves before that. Cancel-safe.
     pub async fn synced(&self) {
-        if !self.driver.synced().await {
+        let has_all = |replica: &Replica| replica.is_synced() && replica.has_large_states();
+        if !(self.driver.synced().await && self.driver.until(has_all).await) {
             pending().await
         }
     }
@@ -225,19 +239,25 @@ impl ClusterState {
         self.driver.peek(|replica| replica.stats())
     }
 
-    /// Returns the states that have arrived, and asks no member for one.
+    /// As [`watch_members`](Self::watch_members), but asks no member for its state.
+    #[doc(hidden)]
+    pub fn watch_known(&self) -> (View, MemberChanges) {
+        MemberChanges::start(self.driver.passive_views(), Selector::default())
+    }
+
+    /// Returns the tags and the readiness that have arrived, and asks no member for them.
     #[doc(hidden)]
     pub fn known_state(&self, node: NodeId) -> Option<MemberState> {
         if node == self.driver.node {
             return Some(self.local());
         }
-        self.driver.peek(|replica| replica.view().get(node)?.state().cloned())
+        self.driver.peek(|replica| replica.view().get(node)?.summary.clone())
     }
 
     /// As [`known_state`](Self::known_state), but also for another member that has failed in the last minutes.
     #[doc(hidden)]
     pub fn last_state(&self, node: NodeId) -> Option<MemberState> {
-        self.driver.peek(|replica| replica.last_state(node).cloned())
+        self.driver.peek(|replica| replica.last_summary(node).cloned())
     }
 }
 

@@ -28,7 +28,7 @@ use tokio::{
 use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::{
-    exchange::Exchange,
+    exchange::{Exchange, MAX_SHORT},
     replica::{Call, Replica, Step},
     signal::Signal,
     view::View,
@@ -44,6 +44,8 @@ pub(crate) struct Driver {
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
+    /// For the messages of large states, which nodes of 0.3 do not know.
+    large_exchange: Exchange,
     locked: Mutex<Locked>,
     values: Mutex<Vec<Weak<dyn Flush>>>,
     has_joined: watch::Receiver<bool>,
@@ -75,6 +77,8 @@ pub(crate) struct ViewReceiver {
     driver: Arc<Driver>,
     /// The number of changes up to the last view that it has returned.
     seen: u64,
+    /// Whether it only follows what arrives anyway.
+    is_passive: bool,
 }
 
 struct Locked {
@@ -101,6 +105,7 @@ impl Driver {
         protocols: &Protocols,
         has_joined: watch::Receiver<bool>,
         timeout: Duration,
+        (max_local, max_total): (usize, usize),
         rng: StdRng,
     ) -> Result<Arc<Self>, ServeError> {
         let node = endpoint.node();
@@ -108,7 +113,8 @@ impl Driver {
         let sign = move |digest: &[u8; 32]| {
             signer.upgrade().map_or([0; SIGNATURE_LEN], |endpoint| endpoint.sign(PURPOSE, digest))
         };
-        let replica = Replica::new(node, endpoint.cluster(), Box::new(sign), rng);
+        let replica = Replica::new(node, endpoint.cluster(), Box::new(sign), rng)
+            .with_limits(max_local, max_total);
         let (own, others) = gossip.watch_records();
         let membership = Membership { own, others };
         let driver = Arc::new(Self {
@@ -117,6 +123,8 @@ impl Driver {
             timeout,
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE),
+            large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)
+                .with_max_streams(MAX_LARGE_STREAMS),
             locked: Mutex::new(Locked {
                 replica,
                 is_active: false,
@@ -137,10 +145,11 @@ impl Driver {
             runtime: Handle::current(),
             span: debug_span!(parent: None, "state", local = %node),
         });
-        let weak = Arc::downgrade(&driver);
-        driver
-            .exchange
-            .serve(protocols, move |from, request| weak.upgrade()?.on_request(from, request))?;
+        for exchange in [&driver.exchange, &driver.large_exchange] {
+            let weak = Arc::downgrade(&driver);
+            exchange
+                .serve(protocols, move |from, request| weak.upgrade()?.on_request(from, request))?;
+        }
         tokio::spawn(driver.clone().run(membership).instrument(driver.span.clone()));
         Ok(driver)
     }
@@ -161,8 +170,15 @@ impl Driver {
         read(&self.locked.lock().replica)
     }
 
-    /// Returns the present view, and asks members for their states from now on.
+    /// Returns the present view for readers of reserved keys. Each member has its summary as its state,
+    /// since that is never late or skipped.
+    #[cfg(feature = "typed")]
     pub(crate) fn view(&self) -> View {
+        self.whole_view().summaries()
+    }
+
+    /// Returns the present view, and asks members for their states from now on.
+    pub(crate) fn whole_view(&self) -> View {
         self.with(|replica, _| {
             replica.want();
             replica.view().clone()
@@ -170,7 +186,16 @@ impl Driver {
     }
 
     pub(crate) fn views(self: &Arc<Self>) -> ViewReceiver {
-        ViewReceiver { driver: self.clone(), seen: self.view_changes.load(SeqCst) }
+        ViewReceiver {
+            driver: self.clone(),
+            seen: self.view_changes.load(SeqCst),
+            is_passive: false,
+        }
+    }
+
+    /// Returns views that ask no member for its state.
+    pub(crate) fn passive_views(self: &Arc<Self>) -> ViewReceiver {
+        ViewReceiver { is_passive: true, ..self.views() }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -205,10 +230,10 @@ impl Driver {
         self.runtime.spawn(task.instrument(self.span.clone()))
     }
 
-    /// Waits until the node has joined and has the state of each live member. Returns false if it leaves
+    /// Waits until the node has joined and has the summary of each live member. Returns false if it leaves
     /// first.
     pub(crate) async fn synced(&self) -> bool {
-        self.view();
+        self.whole_view();
         let has_joined = || {
             let cannot_join = self.has_joined.has_changed().is_err() || self.has_ended();
             let has_joined = *self.has_joined.borrow();
@@ -217,13 +242,18 @@ impl Driver {
         self.changed.until(has_joined).await && self.has_states().await
     }
 
-    /// Waits until the node has the state of each live member. Returns false if it leaves first.
+    /// Waits until the node has the summary of each live member. Returns false if it leaves first.
     pub(crate) async fn has_states(&self) -> bool {
-        let is_synced = || {
-            let is_synced = self.with(|replica, _| replica.is_synced());
-            (is_synced || self.has_ended()).then_some(is_synced)
+        self.until(Replica::is_synced).await
+    }
+
+    /// Waits until the replica meets a condition. Returns false if the node leaves first.
+    pub(crate) async fn until(&self, condition: fn(&Replica) -> bool) -> bool {
+        let is_met = || {
+            let is_met = self.with(|replica, _| condition(replica));
+            (is_met || self.has_ended()).then_some(is_met)
         };
-        self.changed.until(is_synced).await
+        self.changed.until(is_met).await
     }
 
     /// Lets [`flushed`](Self::flushed) wait for a shared value, for as long as that exists.
@@ -236,10 +266,11 @@ impl Driver {
 
     /// Waits until the changes that the state and the shared values have accepted so far are delivered, or
     /// the node has left.
-    pub(crate) async fn flushed(&self) {
+    pub(crate) async fn flushed(self: &Arc<Self>) {
         let values = self.values.lock().clone();
         let flushes: Vec<_> = values.iter().filter_map(Weak::upgrade).map(Flush::flush).collect();
         self.pushed().await;
+        self.pulled().await;
         for flush in flushes {
             flush.await.unwrap_or_default();
         }
@@ -258,6 +289,29 @@ impl Driver {
         self.stepped.until(|| (self.peek(&mut has_pushed) || self.has_ended()).then_some(())).await;
     }
 
+    /// Waits until no member that replies shows an older version of this node's large state.
+    async fn pulled(self: &Arc<Self>) {
+        let Some((inquiry, members)) = self.peek(Replica::inquiry) else { return };
+        let inquiry = inquiry.encode();
+        let mut open = JoinSet::new();
+        for member in members {
+            if open.len() >= MAX_INQUIRIES {
+                open.join_next().await;
+            }
+            let driver = self.clone();
+            let inquiry = inquiry.clone();
+            let asking = async move {
+                while driver.pull(member, &inquiry, MAX_SHORT, driver.timeout).await
+                    == Ok(Message::Behind.encode())
+                {
+                    sleep_until(Instant::now() + INQUIRY_INTERVAL).await;
+                }
+            };
+            open.spawn_on(asking.instrument(self.span.clone()), &self.runtime);
+        }
+        while open.join_next().await.is_some() {}
+    }
+
     fn has_ended(&self) -> bool {
         self.has_ended.load(SeqCst)
     }
@@ -269,7 +323,9 @@ impl Driver {
             let own = membership.own.borrow_and_update();
             let others = membership.others.borrow_and_update();
             if !std::mem::replace(is_active, true) || own.has_changed() || others.has_changed() {
-                replica.set_members(now, &own, &others, |node| self.has_feature(node));
+                replica.set_members(now, &own, &others, |node| {
+                    self.has_feature(node, Features::STATE)
+                });
             }
         }
         let result = change(replica, now);
@@ -280,9 +336,9 @@ impl Driver {
         result
     }
 
-    fn has_feature(&self, node: NodeId) -> bool {
+    fn has_feature(&self, node: NodeId, feature: Features) -> bool {
         let endpoint = self.endpoint.upgrade();
-        endpoint.is_some_and(|endpoint| endpoint.require_features(node, Features::STATE).is_ok())
+        endpoint.is_some_and(|endpoint| endpoint.require_features(node, feature).is_ok())
     }
 
     fn on_request(&self, from: NodeId, request: Bytes) -> Option<Bytes> {
@@ -303,7 +359,9 @@ impl Driver {
             match &reply {
                 Ok(Some(_)) => (),
                 Ok(None) => replica.count_malformed(),
-                Err(ErrorKind::Unsupported) => replica.set_unsupported(now, call.to),
+                Err(ErrorKind::Unsupported) if !matches!(call.step, Step::Pull { .. }) => {
+                    replica.set_unsupported(now, call.to)
+                }
                 Err(error) => {
                     debug!(to = %call.to, step = ?call.step, %error, "a request has failed")
                 }
@@ -348,7 +406,6 @@ impl Driver {
                     continue;
                 }
                 let driver = self.clone();
-                let request = request.encode();
                 let calling = async move { (call, driver.request(call, &request).await) };
                 calls.spawn(calling.in_current_span());
             }
@@ -356,11 +413,28 @@ impl Driver {
         })
     }
 
-    async fn request(&self, call: Call, request: &[u8]) -> Result<Bytes, ErrorKind> {
-        let Self { exchange, protocols, .. } = self;
+    async fn request(&self, call: Call, mut request: &Message) -> Result<Bytes, ErrorKind> {
+        let Self { exchange, large_exchange, protocols, .. } = self;
+        if let Message::LargePush { push, .. } = request {
+            if self.has_feature(call.to, Features::LARGE_STATE) {
+                let request = request.encode();
+                match large_exchange.request(protocols, call.to, &request, self.timeout).await {
+                    // It was rolled back, or its streams are taken by pulls. The summary must not wait.
+                    Err(ErrorKind::Unsupported | ErrorKind::Busy) => (),
+                    reply => return reply,
+                }
+            }
+            request = push;
+        }
+        let request = &request.encode();
         let limit = match call.step {
             Step::Push(_) | Step::Sum => {
                 return exchange.request(protocols, call.to, request, self.timeout).await;
+            }
+            Step::Pull { max_len, .. } => {
+                return self
+                    .pull(call.to, request, max_len as usize, self.timeout * PAGE_TIMEOUTS)
+                    .await;
             }
             Step::Ask => self.timeout,
             Step::Versions | Step::Fetch => self.timeout * PAGE_TIMEOUTS,
@@ -377,13 +451,35 @@ impl Driver {
         }
         reply
     }
+
+    async fn pull(
+        &self,
+        to: NodeId,
+        request: &[u8],
+        max_len: usize,
+        limit: Duration,
+    ) -> Result<Bytes, ErrorKind> {
+        if !self.has_feature(to, Features::LARGE_STATE) {
+            return Err(ErrorKind::Unsupported);
+        }
+        let exchange = Exchange::new(LARGE_CALLS, LARGE_STREAMS, max_len);
+        if max_len > MAX_SHORT {
+            exchange.transfer(&self.protocols, to, request, limit).await
+        } else {
+            exchange.request(&self.protocols, to, request, limit).await
+        }
+    }
 }
 
 impl ViewReceiver {
     /// Returns the present view. Later changes end the next [`changed`](Self::changed).
     pub(crate) fn current(&mut self) -> View {
         self.seen = self.driver.view_changes.load(SeqCst);
-        self.driver.view()
+        if self.is_passive {
+            self.driver.peek(|replica| replica.view().clone())
+        } else {
+            self.driver.whole_view()
+        }
     }
 
     /// Waits until the view may have changed, and returns it; `None` once the node has left. Cancel-safe.
@@ -394,7 +490,7 @@ impl ViewReceiver {
         (!driver.has_ended()).then(|| self.current())
     }
 
-    /// Whether a live member has no state, and none is expected soon.
+    /// Whether a live member has no summary, and none is expected soon.
     pub(crate) fn has_given_up_on(&self, node: NodeId) -> bool {
         self.driver.peek(|replica| replica.has_given_up_on(node))
     }
@@ -409,6 +505,14 @@ pub(crate) async fn sleep_until_some(deadline: Option<Instant>) {
 
 const CALLS: &str = "rumormill/state/1";
 const STREAMS: &str = "rumormill/state-long/1";
+const LARGE_CALLS: &str = "rumormill/large-state/1";
+const LARGE_STREAMS: &str = "rumormill/large-state-long/1";
+/// The long pulls that a node serves at a time, each with a copy of a state. Further ones are refused, and
+/// their senders try other members.
+const MAX_LARGE_STREAMS: usize = 8;
+/// The members that a leaving node asks at a time whether they have its last large state, and how often.
+const MAX_INQUIRIES: usize = 64;
+const INQUIRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A full page of states is shorter.
 const MAX_MESSAGE: usize = 512 << 10;
 /// The open calls, beyond which pushes for other members are dropped and counted. Repair has a few dozen

@@ -1,6 +1,6 @@
 //! Why a change of the state or a selector is refused.
 
-use crate::member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE};
+use crate::member_state::{MAX_KEY, MAX_TAG_NAME, MAX_TAG_VALUE};
 
 /// Why the state of this node was not changed. None of the changes of the call has been applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,9 +26,11 @@ pub enum StateError {
         /// The tag, shortened and escaped.
         tag: Box<str>,
     },
-    /// The state would be larger than [`MAX_STATE`].
+    /// The state would be larger than `state.max_size`, which is [`MAX_STATE`](crate::MAX_STATE) by default,
+    /// or its tags would exceed 56 KiB.
     #[error(
-        "the state would take {len} bytes, and {MAX_STATE} are the limit; serve large data by a call or a stream"
+        "the state would take {len} bytes, but tags have 56 KiB and other keys state.max_size, by default \
+         4 MiB; serve large data by a call or a stream"
     )]
     TooLarge {
         /// The bytes of all keys and values, and three more for each key.

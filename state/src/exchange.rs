@@ -22,6 +22,8 @@ pub(crate) struct Exchange {
     pub(crate) streams: Arc<str>,
     /// The longest request or reply. A longer one fails the exchange.
     max_len: usize,
+    /// The streams that are served at a time. Further ones are refused.
+    max_streams: usize,
     /// When each stream began whose request is being read, the oldest first.
     arriving: Arc<Mutex<Vec<Instant>>>,
 }
@@ -34,7 +36,17 @@ struct Arrival<'a> {
 
 impl Exchange {
     pub(crate) fn new(calls: &str, streams: &str, max_len: usize) -> Self {
-        Self { calls: calls.into(), streams: streams.into(), max_len, arriving: Arc::default() }
+        Self {
+            calls: calls.into(),
+            streams: streams.into(),
+            max_len,
+            max_streams: MAX_STREAMS,
+            arriving: Arc::default(),
+        }
+    }
+
+    pub(crate) fn with_max_streams(self, max_streams: usize) -> Self {
+        Self { max_streams, ..self }
     }
 
     /// Serves requests. A handler that returns `None` fails the exchange.
@@ -59,7 +71,7 @@ impl Exchange {
             }
         };
         let streams = Protocol::streams(&self.streams, self.clone(), on_stream);
-        protocols.serve(streams.concurrency(MAX_STREAMS).reserved())
+        protocols.serve(streams.concurrency(self.max_streams).reserved())
     }
 
     /// Returns how many requests are arriving on streams, and the age of the oldest.
@@ -176,7 +188,7 @@ fn allowance(len: usize) -> Duration {
 pub(crate) const MAX_SHORT: usize = 16 << 10;
 /// The longest request that is tried as a call.
 const MAX_CALL: usize = 64 << 10;
-/// The streams that a node serves at a time. Further ones are refused, and their senders try again later.
+/// The streams that a node serves at a time by default. The senders of further ones try again later.
 const MAX_STREAMS: usize = 32;
 /// A transfer fails if nothing arrives for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);

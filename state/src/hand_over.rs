@@ -167,7 +167,7 @@ mod tests {
                 version: Version::default(),
             };
             let state = Some(MemberState::default());
-            Member { info: Arc::new(info), state, kind: MemberKind::Remote }
+            Member { info: Arc::new(info), summary: state.clone(), state, kind: MemberKind::Remote }
         };
         let view =
             View { members: Arc::new(owners.iter().map(member).collect()), ..View::default() };

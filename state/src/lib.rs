@@ -40,6 +40,7 @@ mod error;
 
 mod driver;
 mod exchange;
+mod pages;
 mod replica;
 mod ring;
 mod signal;
@@ -54,7 +55,7 @@ pub use member_state::{MAX_KEY, MAX_STATE, MAX_TAG_NAME, MAX_TAG_VALUE, MemberSt
 pub use owners::Owners;
 pub use ownership::{Ownership, OwnershipChange};
 pub use placement::{DEFAULT_SETTLE, Placement};
-pub use replica::Stats;
+pub use replica::{MAX_ALL_STATES, Stats};
 pub use selector::Selector;
 #[cfg(feature = "typed")]
 #[doc(hidden)]

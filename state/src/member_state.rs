@@ -1,12 +1,17 @@
 //! The keys and values of one member, and the differences between two versions of them. Pure.
 
-use std::{cmp::Ordering, fmt, iter, sync::Arc};
+use std::{cmp::Ordering, fmt, iter};
 
 use bytes::BufMut;
 
-/// The most bytes of a member's state: all keys and values, and three more for each key. A full state
-/// can still change its [`Readiness`].
-pub const MAX_STATE: usize = 56 << 10;
+use crate::{
+    pages::{Action, Change, Pages, Size},
+    wire::DIGEST_KEY,
+};
+
+/// The most bytes of a member's state by default: all keys and values, and three more for each key. Tags
+/// and the [`Readiness`] have 56 KiB beside that, so they can change in a full state.
+pub const MAX_STATE: usize = 4 << 20;
 /// The longest key, in bytes.
 pub const MAX_KEY: usize = 255;
 /// The longest name of a tag, in characters.
@@ -18,8 +23,8 @@ pub const MAX_TAG_VALUE: usize = 255;
 ///
 /// Tags are the keys that begin with `tag/`. A tag is what a member says about itself, so it is no
 /// permission.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct MemberState(Arc<Encoded>);
+#[derive(Clone, Default)]
+pub struct MemberState(Pages);
 
 /// Whether a member wants work. Only ready members own keys, and `/readyz` follows it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -37,17 +42,10 @@ pub enum Readiness {
 /// A key with its value, or with `None` if a delta removes it.
 pub(crate) type Entry<'a> = (&'a str, Option<&'a [u8]>);
 
-/// The entries as they are on the wire, in the order of their keys, and the offset of each.
-#[derive(Default, PartialEq, Eq)]
-struct Encoded {
-    bytes: Box<[u8]>,
-    offsets: Box<[u16]>,
-}
-
 impl MemberState {
     /// Returns the value of a key.
     pub fn get(&self, key: &str) -> Option<&[u8]> {
-        self.entries_from(key).next().filter(|(found, _)| *found == key).map(|(_, value)| value)
+        self.0.entries_from(key).next().filter(|(found, _)| *found == key).map(|(_, value)| value)
     }
 
     /// Returns the value of a key, if it is UTF-8.
@@ -57,12 +55,12 @@ impl MemberState {
 
     /// Returns all keys with their values, in the order of the keys.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.entries_from("")
+        self.0.entries_from("")
     }
 
     /// Returns the keys that begin with `prefix`, with their values, in the order of the keys.
     pub fn with_prefix<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
-        self.entries_from(prefix).take_while(move |(key, _)| key.starts_with(prefix))
+        self.0.entries_from(prefix).take_while(move |(key, _)| key.starts_with(prefix))
     }
 
     /// Returns the value of a tag.
@@ -86,54 +84,71 @@ impl MemberState {
 
     /// The number of keys.
     pub fn len(&self) -> usize {
-        self.0.offsets.len()
+        let Size { count, .. } = self.0.size();
+        count
     }
 
     /// Whether there is no key.
     pub fn is_empty(&self) -> bool {
-        self.0.offsets.is_empty()
+        self.len() == 0
     }
 
     /// Returns `None` unless the keys are in ascending order, so that a state has one encoding.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let entries = decode_entries(bytes).filter(|_| bytes.len() <= MAX_STATE)?;
+        let entries = decode_entries(bytes).filter(|_| bytes.len() <= MAX_SMALL)?;
         let is_state = entries.iter().all(|(_, value)| value.is_some());
-        is_state.then(|| Self::default().changed(&entries).ok())?
+        is_state.then(|| Self::default().edited(&entries))
     }
 
-    pub(crate) fn encoded(&self) -> &[u8] {
-        &self.0.bytes
+    pub(crate) fn of(pages: Pages) -> Self {
+        Self(pages)
     }
 
-    /// Applies changes that are in the order of their keys. The error is a length beyond [`MAX_STATE`]
-    /// and the room for a readiness.
-    pub(crate) fn changed(&self, changes: &[Entry<'_>]) -> Result<Self, usize> {
-        let merged = || {
-            join(self.iter(), changes.iter().copied())
-                .filter_map(|(key, old, new)| Some((key, new.unwrap_or(old)?)))
-        };
-        let len = merged().map(|(key, value)| 3 + key.len() + value.len()).sum();
-        if len > MAX_STATE + MAX_READINESS {
-            return Err(len);
-        }
-        let mut bytes = Vec::with_capacity(len);
-        let mut offsets = Vec::new();
-        for (key, value) in merged() {
-            offsets.push(bytes.len() as u16);
-            encode_entry((key, Some(value)), &mut bytes);
-        }
-        Ok(Self(Arc::new(Encoded { bytes: bytes.into(), offsets: offsets.into() })))
+    pub(crate) fn pages(&self) -> &Pages {
+        &self.0
     }
 
-    /// Returns this state with another readiness, for which the rest of a valid state always has room.
+    /// Returns the encoding of a state that is not [large](Self::is_large).
+    pub(crate) fn encoded(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.encoded_len());
+        self.iter().for_each(|(key, value)| encode_entry((key, Some(value)), &mut bytes));
+        bytes
+    }
+
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.0.size().len
+    }
+
+    /// Applies changes that are in the order of their keys, as the next revision.
+    pub(crate) fn edited(&self, changes: &[Entry<'_>]) -> Self {
+        let changes = changes.iter().map(|&(key, value)| Change {
+            key,
+            action: value.map_or(Action::Remove, Action::Set),
+            clears: false,
+        });
+        Self(self.0.changed(changes, self.0.revision() + 1))
+    }
+
     pub(crate) fn with_readiness(&self, readiness: Readiness) -> Self {
-        self.changed(&[(READINESS_KEY, readiness.value())]).unwrap_or_else(|_| self.clone())
+        self.edited(&[(READINESS_KEY, readiness.value())])
     }
 
-    /// The length of the encoding without the readiness.
-    pub(crate) fn len_without_readiness(&self) -> usize {
-        let readiness = self.get(READINESS_KEY).map(|value| 3 + READINESS_KEY.len() + value.len());
-        self.encoded().len() - readiness.unwrap_or_default()
+    /// The length of the entry of the readiness.
+    pub(crate) fn readiness_len(&self) -> usize {
+        self.get(READINESS_KEY).map_or(0, |value| 3 + READINESS_KEY.len() + value.len())
+    }
+
+    /// Whether it is too long to be signed as it is.
+    pub(crate) fn is_large(&self) -> bool {
+        self.encoded_len() - self.readiness_len() > MAX_SMALL
+    }
+
+    /// Returns its tags and its reserved keys, without a digest.
+    pub(crate) fn summary(&self) -> Self {
+        let entries = self.with_prefix(RESERVED_PREFIX).chain(self.with_prefix(TAG_PREFIX));
+        let entries = entries.filter(|(key, _)| *key != DIGEST_KEY);
+        let entries: Vec<_> = entries.map(|(key, value)| (key, Some(value))).collect();
+        if entries.len() == self.len() { self.clone() } else { Self::default().edited(&entries) }
     }
 
     /// Returns the encoded changes that make `new` of this state.
@@ -149,24 +164,17 @@ impl MemberState {
         new: &'a Self,
         prefix: &str,
     ) -> impl Iterator<Item = Entry<'a>> {
-        join(self.with_prefix(prefix), new.with_prefix(prefix))
-            .filter(|(_, old, new)| old != new)
-            .map(|(key, _, new)| (key, new))
-    }
-
-    fn entries_from<'a>(
-        &'a self,
-        key: &str,
-    ) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
-        let Encoded { bytes, offsets } = &*self.0;
-        let entry = move |offset: &u16| {
-            let (key, value) = decode_entry(&mut bytes.get(usize::from(*offset)..)?)?;
-            Some((key, value?))
-        };
-        let first = offsets.partition_point(|offset| entry(offset).is_some_and(|at| at.0 < key));
-        offsets[first..].iter().filter_map(entry)
+        self.0.differences(&new.0, prefix).take_while(move |(key, _)| key.starts_with(prefix))
     }
 }
+
+impl PartialEq for MemberState {
+    fn eq(&self, other: &Self) -> bool {
+        self.encoded_len() == other.encoded_len() && self.changes_to(other, "").next().is_none()
+    }
+}
+
+impl Eq for MemberState {}
 
 impl fmt::Debug for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -211,6 +219,11 @@ pub(crate) fn as_tag<'a>(key: &'a str, value: &'a [u8]) -> Option<(&'a str, &'a 
     let name = key.strip_prefix(TAG_PREFIX)?;
     let value = str::from_utf8(value).ok()?;
     (is_tag_name(name) && is_tag_value(value)).then_some((name, value))
+}
+
+/// Whether a key is a tag or reserved. Those reach all members, however large the state is.
+pub(crate) fn is_in_summary(key: &str) -> bool {
+    key.starts_with(TAG_PREFIX) || key.starts_with(RESERVED_PREFIX)
 }
 
 pub(crate) fn is_tag_name(name: &str) -> bool {
@@ -258,10 +271,11 @@ fn decode_entry<'a>(from: &mut &'a [u8]) -> Option<Entry<'a>> {
     }
 }
 
+/// The most bytes that a head describes, which is all that nodes of 0.3 accept.
+pub(crate) const MAX_SMALL: usize = 56 << 10;
+pub(crate) const RESERVED_PREFIX: &str = "rumormill/";
 pub(crate) const TAG_PREFIX: &str = "tag/";
 pub(crate) const READINESS_KEY: &str = "rumormill/readiness";
-/// The length of the entry of a readiness.
-const MAX_READINESS: usize = 3 + READINESS_KEY.len() + "draining".len();
 /// The length of the value of a key that a delta removes.
 const REMOVED: u16 = u16::MAX;
 
@@ -272,7 +286,7 @@ mod tests {
     fn state(entries: &[(&str, &str)]) -> MemberState {
         let entries: Vec<_> =
             entries.iter().map(|(key, value)| (*key, Some(value.as_bytes()))).collect();
-        MemberState::default().changed(&entries).unwrap()
+        MemberState::default().edited(&entries)
     }
 
     #[test]
@@ -282,7 +296,7 @@ mod tests {
         let delta = old.delta_to(&new);
         let changes = decode_entries(&delta).unwrap();
         assert_eq!(changes.iter().map(|(key, _)| *key).collect::<Vec<_>>(), ["a", "b", "c/2", "d"]);
-        assert_eq!(old.changed(&changes), Ok(new.clone()));
+        assert_eq!(old.edited(&changes), new);
         assert_eq!((new.get("a"), new.text("b"), new.text("c/2")), (None, Some(""), Some("4")));
         assert_eq!(new.with_prefix("c/").count(), 2);
     }

@@ -246,7 +246,7 @@ mod tests {
                 version: Version::default(),
             };
             let state = edit.apply(&MemberState::default()).ok();
-            Member { info: Arc::new(info), state, kind: MemberKind::Remote }
+            Member { info: Arc::new(info), summary: state.clone(), state, kind: MemberKind::Remote }
         };
         View { members: Arc::new((1..=len).map(member).collect()), ..View::default() }
     }

@@ -3,12 +3,15 @@
 //! A member signs a *head*: its version and the hash of its whole state. A change is pushed over the tree
 //! of `ring.rs` as the head and an unsigned delta, and a receiver takes the result only if it has the
 //! hash. A key that is missing from the state is deleted, so there are no tombstones. Repair compares
-//! sums of heads with a child, and pulls whole states.
+//! sums of heads with a child, and fetches whole states. Beyond 56 KiB all that applies to a summary of
+//! the state, and `pull.rs` brings the rest.
 
 mod members;
+mod pull;
 mod push;
 mod repair;
 
+mod entry;
 mod store;
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
@@ -21,11 +24,16 @@ use rumormill_transport_api::{NodeId, Rate, RateUsage};
 use crate::{
     edit::Edit,
     error::StateError,
-    member_state::MemberState,
-    replica::{repair::Repair, store::Store},
+    member_state::{MAX_STATE, MemberState},
+    replica::{
+        entry::{Large, Whole},
+        pull::Pull,
+        repair::Repair,
+        store::Store,
+    },
     ring::{Hop, Ring},
     view::View,
-    wire::{Head, Message, Version},
+    wire::{Changes, Digest, Head, MAX_PUSHED, Message, Version},
 };
 
 /// What a node holds of the state of members, and what it has refused or dropped.
@@ -34,7 +42,8 @@ use crate::{
 pub struct Stats {
     /// The bytes of all states that the node holds.
     pub bytes: usize,
-    /// Live members whose state the node does not hold, because all states together would exceed 64 MiB.
+    /// Live members whose state the node does not hold, because all states together would exceed
+    /// `state.max_total`. It still has their tags and readiness.
     pub skipped: usize,
     /// Versions of its own state that the node has signed.
     pub signed: u64,
@@ -58,6 +67,7 @@ pub(crate) struct Replica {
     rng: StdRng,
     /// The present state of this node, which may be ahead of what it has signed.
     local: MemberState,
+    max_local: usize,
     has_unsigned: bool,
     /// The number of the version that this node has signed last.
     number: u64,
@@ -71,6 +81,8 @@ pub(crate) struct Replica {
     ring: Ring,
     /// The live members whose state is missing, each with how often it was asked in vain.
     missing: BTreeMap<NodeId, u8>,
+    /// The live members whose large state is behind their summary.
+    pulls: BTreeMap<NodeId, Pull>,
     store: Store,
     repair: Repair,
     calls: Vec<(Call, Message)>,
@@ -95,6 +107,11 @@ pub(crate) enum Step {
     Fetch,
     /// A fetch of a missing state from its member.
     Ask,
+    /// A pull of the large state of a member, whose reply has at most `max_len` bytes.
+    Pull {
+        of: NodeId,
+        max_len: u32,
+    },
 }
 
 /// A push of the latest version of a member.
@@ -115,6 +132,7 @@ impl Replica {
             sign,
             rng,
             local: MemberState::default(),
+            max_local: MAX_STATE,
             has_unsigned: false,
             number: 0,
             own_pushes: BTreeMap::new(),
@@ -124,34 +142,43 @@ impl Replica {
             has_view_changed: false,
             ring: Ring::new(own, [].into_iter()),
             missing: BTreeMap::new(),
-            store: Store::new(MAX_TOTAL),
+            pulls: BTreeMap::new(),
+            store: Store::new(MAX_ALL_STATES),
             repair: Repair::default(),
             calls: Vec::new(),
             stats: Stats::default(),
         }
     }
 
+    /// Sets the most bytes of this node's state and of all states, before the first use.
+    pub(crate) fn with_limits(self, max_local: usize, max_total: usize) -> Self {
+        Self { max_local, store: Store::new(max_total), ..self }
+    }
+
     pub(crate) fn view(&self) -> &View {
         &self.view
     }
 
-    /// Returns the state of a member, even if that has failed lately.
-    pub(crate) fn last_state(&self, node: NodeId) -> Option<&MemberState> {
-        self.view.get(node).map_or_else(|| self.store.state(node), |member| member.state())
+    /// Returns the summary of a member, even if that has failed lately.
+    pub(crate) fn last_summary(&self, node: NodeId) -> Option<&MemberState> {
+        match self.view.get(node) {
+            Some(member) => member.summary.as_ref(),
+            None => self.store.get(node)?.summary.as_ref(),
+        }
     }
 
     pub(crate) fn local(&self) -> &MemberState {
         &self.local
     }
 
-    /// Whether no state is missing, but of members that do not reply.
+    /// Whether no summary is missing, but of members that do not reply.
     pub(crate) fn is_synced(&self) -> bool {
         self.missing.values().all(|failures| *failures >= repair::MAX_FAILED_ASKS)
     }
 
-    /// Whether a live member has no state in the view, and none is expected soon.
+    /// Whether a live member has no summary in the view, and none is expected soon.
     pub(crate) fn has_given_up_on(&self, node: NodeId) -> bool {
-        let is_stateless = self.view.get(node).is_some_and(|member| member.state.is_none());
+        let is_stateless = self.view.get(node).is_some_and(|member| member.summary.is_none());
         let failures = self.missing.get(&node);
         is_stateless && failures.is_none_or(|failures| *failures >= repair::MAX_FAILED_ASKS)
     }
@@ -198,13 +225,18 @@ impl Replica {
         mem::take(&mut self.calls)
     }
 
+    /// Returns the state that this node would have after an edit.
+    pub(crate) fn edited(&self, edit: &Edit) -> Result<MemberState, StateError> {
+        edit.apply_within(&self.local, self.max_local)
+    }
+
     /// Changes the state of this node. The next [`wake`](Self::wake) signs it.
     pub(crate) fn update(&mut self, edit: &Edit) -> Result<(), StateError> {
-        let state = edit.apply(&self.local)?;
+        let state = self.edited(edit)?;
         if state != self.local {
             self.local = state.clone();
             self.has_unsigned = true;
-            self.show(self.own, Some(state));
+            self.show(self.own, Some(state.clone()), Some(state));
         }
         Ok(())
     }
@@ -223,7 +255,8 @@ impl Replica {
         // The wait from the start of the clock is the time at which the quota allows it.
         let signing =
             self.has_unsigned.then(|| self.signing_quota.wait(1, SIGNING_RATE, Duration::ZERO));
-        [calls, signing, self.round_due(), self.asks_due(), self.store.next_expiry()]
+        let pull = self.next_pull().map(|(due, _)| due);
+        [calls, signing, pull, self.round_due(), self.asks_due(), self.store.next_expiry()]
             .into_iter()
             .flatten()
             .min()
@@ -238,6 +271,7 @@ impl Replica {
         if self.asks_due().is_some_and(|due| due <= now) {
             self.ask_members();
         }
+        self.start_pulls(now);
     }
 
     /// Handles a request, and returns its reply; `None` if the message is no request.
@@ -249,7 +283,14 @@ impl Replica {
     ) -> Option<Message> {
         match request {
             Message::Push { bound, head, contents } => {
-                Some(self.on_push(now, bound, head, contents))
+                Some(self.on_push(now, bound, head, contents, None))
+            }
+            Message::LargePush { changes, push } => {
+                let Message::Push { bound, head, contents } = *push else { return None };
+                Some(self.on_push(now, bound, head, contents, Some(&changes)))
+            }
+            Message::Pull { node, oldest, since, max_len } => {
+                Some(self.on_pull(node, oldest, since, max_len))
             }
             Message::Sum(sum) => Some(self.on_sum(sum)),
             Message::Versions { ranges, versions } => {
@@ -264,6 +305,7 @@ impl Replica {
     pub(crate) fn on_reply(&mut self, now: Duration, call: Call, reply: Option<Message>) {
         match (call.step, reply) {
             (Step::Push(push), reply) => self.on_pushed(push, reply.as_ref()),
+            (Step::Pull { of, .. }, reply) => self.on_pulled(now, call.to, of, reply),
             (Step::Sum, Some(Message::Ranges(sums))) => self.on_ranges(now, call.to, &sums),
             (_, Some(Message::States { has_more, states })) => {
                 self.on_states(now, call, has_more, states);
@@ -280,13 +322,20 @@ impl Replica {
         }
         self.has_unsigned = false;
         self.stats.signed += 1;
-        let (version, state) = Version { epoch, number: self.number }.next(&self.local);
+        let local = self.local.clone();
+        let summary = local.is_large().then(|| Digest::of(&local).add_to(&local.summary()));
+        let (version, state) =
+            Version { epoch, number: self.number }.next(summary.as_ref().unwrap_or(&local));
         self.number = version.number;
         let mut head = Head::unsigned(self.own, version, &state);
         head.signature = (self.sign)(&head.digest(&self.cluster));
         let previous = self.store.state(self.own);
         let delta = previous.map(|previous| Bytes::from(previous.delta_to(&state)));
-        self.keep(now, head, state, delta);
+        self.keep(now, head.clone(), state.clone(), delta);
+        if let Some(since) = self.store.large(self.own).map(Large::revision) {
+            let changes = Changes::of(&local, since, MAX_PUSHED);
+            self.keep_whole(now, Whole::new(head, state, local), changes);
+        }
         self.push_to_children(self.own, self.own);
     }
 
@@ -298,19 +347,22 @@ impl Replica {
         self.repair.hurry(now);
     }
 
-    /// Puts the state of a live member into the view.
-    fn show(&mut self, node: NodeId, state: Option<MemberState>) {
-        if let Some(index) =
-            self.view.index(node).filter(|at| self.view.members[*at].state != state)
-        {
-            Arc::make_mut(&mut self.view.members)[index].state = state;
+    /// Puts the state and the summary of a live member into the view.
+    fn show(&mut self, node: NodeId, state: Option<MemberState>, summary: Option<MemberState>) {
+        let Some(index) = self.view.index(node) else { return };
+        let shown = &self.view.members[index];
+        if shown.state != state || shown.summary != summary {
+            let member = &mut Arc::make_mut(&mut self.view.members)[index];
+            member.state = state;
+            member.summary = summary;
             self.has_view_changed = true;
         }
     }
 }
 
-/// The bytes of all states. Beyond it the largest are not held, which [`Stats::skipped`] shows.
-const MAX_TOTAL: usize = 64 << 20;
+/// The most bytes of all states on a node by default. Beyond it the largest are not held, which
+/// [`Stats::skipped`] shows.
+pub const MAX_ALL_STATES: usize = 64 << 20;
 /// A node signs ten versions a second, and as many at once. Changes in between are merged.
 const SIGNING_RATE: Rate = Rate::per_second(10, 10);
 /// It accepts twice as many of each other member.

@@ -25,6 +25,8 @@ pub struct View {
 pub struct Member {
     pub(crate) info: Arc<MemberInfo>,
     pub(crate) state: Option<MemberState>,
+    /// Has its latest tags and reserved keys, even if `state` is older or missing.
+    pub(crate) summary: Option<MemberState>,
     pub(crate) kind: MemberKind,
 }
 
@@ -88,6 +90,14 @@ impl View {
         Self { members: Arc::new(members), departed: self.departed.clone() }
     }
 
+    /// Returns the view with the summary of each member in the place of its state.
+    #[cfg(feature = "typed")]
+    pub(crate) fn summaries(&self) -> Self {
+        let members =
+            self.iter().map(|member| Member { state: member.summary.clone(), ..member.clone() });
+        Self { members: Arc::new(members.collect()), departed: self.departed.clone() }
+    }
+
     pub(crate) fn index(&self, node: NodeId) -> Option<usize> {
         self.members.binary_search_by_key(&node, Member::id).ok()
     }
@@ -134,24 +144,37 @@ impl Member {
     }
 
     /// Its state; `None` until that has arrived, which [`synced`](crate::ClusterState::synced) waits
-    /// for. A member of an older release has an empty one.
+    /// for, or if this node has no room for it. A member of an older release has an empty one.
+    ///
+    /// It is always a whole version. The [tags](Self::tags) and the [readiness](Self::readiness) of a large
+    /// state can be ahead of it.
     pub fn state(&self) -> Option<&MemberState> {
         self.state.as_ref()
     }
 
     /// Returns the value of one of its tags.
     pub fn tag(&self, name: &str) -> Option<&str> {
-        self.state()?.tag(name)
+        self.summary.as_ref()?.tag(name)
     }
 
-    /// Whether its state has arrived, and says that it is neither starting nor draining.
+    /// Returns the names and values of its tags, in the order of the names.
+    pub fn tags(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.summary.iter().flat_map(MemberState::tags)
+    }
+
+    /// Whether it wants work; `None` until that has arrived, together with its tags.
+    pub fn readiness(&self) -> Option<Readiness> {
+        self.summary.as_ref().map(MemberState::readiness)
+    }
+
+    /// Whether its readiness has arrived, and says that it is neither starting nor draining.
     pub fn is_ready(&self) -> bool {
-        self.state().is_some_and(|state| state.readiness() == Readiness::Ready)
+        self.readiness() == Some(Readiness::Ready)
     }
 
-    /// Whether its tags match. Until its state has arrived, only the empty selector does.
+    /// Whether its tags match. Until they have arrived, only the empty selector does.
     pub fn matches(&self, selector: &Selector) -> bool {
-        match self.state() {
+        match &self.summary {
             Some(state) => selector.matches_tags(|name| state.tag(name)),
             None => *selector == Selector::default(),
         }
@@ -169,6 +192,8 @@ impl Member {
             (&a.name, &a.addresses, a.standing, &a.metadata)
                 != (&b.name, &b.addresses, b.standing, &b.metadata)
         };
-        self.state != other.state || (!Arc::ptr_eq(a, b) && info_differs())
+        self.state != other.state
+            || self.summary != other.summary
+            || (!Arc::ptr_eq(a, b) && info_differs())
     }
 }

@@ -1,10 +1,14 @@
 //! The messages by which states spread. docs/reference/wire.md specifies them, with test vectors.
 
+mod large;
+
 use bytes::{Buf, BufMut, Bytes};
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::NodeId;
 
-use crate::member_state::{MAX_STATE, MemberState, Readiness};
+use crate::member_state::{MAX_SMALL, MemberState, Readiness};
+
+pub(crate) use large::{Changes, DIGEST_KEY, DIGEST_LEN, Digest, MAX_PUSHED};
 
 /// A request, or the reply to one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,16 +21,24 @@ pub(crate) enum Message {
     Versions { ranges: u64, versions: Vec<(NodeId, Version)> },
     /// Asks for the states of these members.
     Fetch(Vec<NodeId>),
+    /// A push of the summary of a large state, with the changes of that state.
+    LargePush { changes: Changes, push: Box<Self> },
+    /// Asks for the changes of a large state since a revision, in a reply of at most `max_len` bytes.
+    Pull { node: NodeId, oldest: Version, since: u64, max_len: u32 },
     /// Nothing is left to do.
     Done,
-    /// The delta does not fit what the receiver has.
+    /// The delta does not fit what the receiver has, or it still waits for the version of a pull.
     Behind,
-    /// The receiver cannot pass the version on.
+    /// The receiver cannot pass the version on, or has none for a pull.
     Declined,
     /// The sum of each range.
     Ranges(Box<[u64; RANGES]>),
     /// Whole states. `has_more` says that others did not fit.
     States { has_more: bool, states: Vec<(Head, Bytes)> },
+    /// A version of a large state: what its member has signed, and the changes that lead to it.
+    Pulled { head: Head, signed: Bytes, changes: Changes },
+    /// The reply to a pull would be longer than that allows.
+    TooLong,
 }
 
 /// What a member signs: the result of its changes, not the changes.
@@ -56,10 +68,10 @@ pub(crate) enum Contents {
 impl Version {
     /// Returns the next version, and the state to sign with it.
     ///
-    /// Nodes of 0.3 refuse a state beyond [`MAX_STATE`]. So a readiness that does not fit is in the number,
+    /// Nodes of 0.3 refuse a state beyond [`MAX_SMALL`]. So a readiness that does not fit is in the number,
     /// which they only compare.
     pub(crate) fn next(self, state: &MemberState) -> (Self, MemberState) {
-        let fits = state.encoded().len() <= MAX_STATE;
+        let fits = state.encoded_len() <= MAX_SMALL;
         if fits && self.number & HAS_READINESS == 0 {
             return (Self { number: self.number + 1, ..self }, state.clone());
         }
@@ -84,8 +96,8 @@ impl Version {
 impl Head {
     /// Returns a head whose signature is still to be set.
     pub(crate) fn unsigned(node: NodeId, version: Version, state: &MemberState) -> Self {
-        let len = state.encoded().len() as u16;
-        let hash = blake3::hash(state.encoded()).into();
+        let len = state.encoded_len() as u16;
+        let hash = blake3::hash(&state.encoded()).into();
         Self { node, version, len, hash, signature: [0; SIGNATURE_LEN] }
     }
 
@@ -104,8 +116,7 @@ impl Head {
     }
 
     pub(crate) fn describes(&self, state: &MemberState) -> bool {
-        let encoded = state.encoded();
-        encoded.len() == usize::from(self.len) && blake3::hash(encoded) == self.hash
+        state.encoded_len() == usize::from(self.len) && blake3::hash(&state.encoded()) == self.hash
     }
 
     /// The first 8 bytes of the hash of its member and version.
@@ -124,7 +135,7 @@ impl Head {
 
     fn decode(from: &mut Bytes) -> Option<Self> {
         let (node, version) = decode_version(from)?;
-        let len = from.try_get_u16().ok().filter(|len| usize::from(*len) <= MAX_STATE)?;
+        let len = from.try_get_u16().ok().filter(|len| usize::from(*len) <= MAX_SMALL)?;
         Some(Self { node, version, len, hash: array(from)?, signature: array(from)? })
     }
 }
@@ -145,7 +156,21 @@ impl Message {
                 versions.iter().for_each(|(node, at)| encode_version(*node, *at, &mut bytes));
             }
             Self::Fetch(nodes) => nodes.iter().for_each(|node| bytes.put_slice(&node.0)),
-            Self::Done | Self::Behind | Self::Declined => (),
+            Self::LargePush { changes, push } => {
+                changes.encode(&mut bytes);
+                bytes.put_slice(&push.encode());
+            }
+            Self::Pull { node, oldest, since, max_len } => {
+                encode_version(*node, *oldest, &mut bytes);
+                bytes.put_u64(*since);
+                bytes.put_u32(*max_len);
+            }
+            Self::Pulled { head, signed, changes } => {
+                head.encode(&mut bytes);
+                bytes.put_slice(signed);
+                changes.encode(&mut bytes);
+            }
+            Self::Done | Self::Behind | Self::Declined | Self::TooLong => (),
             Self::Ranges(sums) => sums.iter().for_each(|sum| bytes.put_u64(*sum)),
             Self::States { has_more, states } => {
                 bytes.put_u8(u8::from(*has_more));
@@ -161,14 +186,23 @@ impl Message {
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         let from = &mut bytes;
         let message = match from.try_get_u8().ok()? {
-            0 => decode_push(from, Contents::Whole)?,
-            1 => decode_push(from, Contents::Delta)?,
+            kind @ (0 | 1) => decode_push(from, kind)?,
             2 => Self::Sum(from.try_get_u64().ok()?),
             3 => {
                 let ranges = from.try_get_u64().ok()?;
                 Self::Versions { ranges, versions: list(from, MAX_VERSIONS, decode_version)? }
             }
             4 => Self::Fetch(list(from, MAX_STATES, |from| array(from).map(NodeId))?),
+            5 => {
+                let changes = Changes::decode(from, MAX_PUSHED)?;
+                let kind = from.try_get_u8().ok()?;
+                Self::LargePush { changes, push: decode_push(from, kind)?.into() }
+            }
+            6 => {
+                let (node, oldest) = decode_version(from)?;
+                let since = from.try_get_u64().ok()?;
+                Self::Pull { node, oldest, since, max_len: from.try_get_u32().ok()? }
+            }
             0x80 => Self::Done,
             0x81 => Self::Behind,
             0x82 => Self::Declined,
@@ -180,6 +214,11 @@ impl Message {
                 let has_more = from.try_get_u8().ok().filter(|flag| *flag <= 1)? == 1;
                 Self::States { has_more, states: list(from, MAX_STATES, decode_state)? }
             }
+            0x85 => {
+                let (head, signed) = decode_state(from)?;
+                Self::Pulled { head, signed, changes: Changes::decode(from, usize::MAX)? }
+            }
+            0x86 => Self::TooLong,
             _ => return None,
         };
         bytes.is_empty().then_some(message)
@@ -192,19 +231,30 @@ impl Message {
             Self::Sum(_) => 2,
             Self::Versions { .. } => 3,
             Self::Fetch(_) => 4,
+            Self::LargePush { .. } => 5,
+            Self::Pull { .. } => 6,
             Self::Done => 0x80,
             Self::Behind => 0x81,
             Self::Declined => 0x82,
             Self::Ranges(_) => 0x83,
             Self::States { .. } => 0x84,
+            Self::Pulled { .. } => 0x85,
+            Self::TooLong => 0x86,
         }
     }
 }
 
-/// Decodes the input as a message and as a state, and encodes each again. For the fuzzer.
+/// Decodes the input as a message and as a state, and encodes each again. It also applies the changes in
+/// the message. For the fuzzer.
 pub fn recode(input: &Bytes) -> [Option<Bytes>; 2] {
-    let state = MemberState::decode(input).map(|state| Bytes::copy_from_slice(state.encoded()));
-    [Message::decode(input.clone()).as_ref().map(Message::encode), state]
+    let message = Message::decode(input.clone());
+    if let Some(Message::LargePush { changes, .. } | Message::Pulled { changes, .. }) = &message {
+        let base = MemberState::default().edited(&[("a", Some(b"1")), ("key", Some(b""))]);
+        changes.apply(&base, &Digest::of(&base));
+    }
+    let state = MemberState::decode(input);
+    state.as_ref().and_then(Digest::find);
+    [message.as_ref().map(Message::encode), state.map(|state| state.encoded().into())]
 }
 
 /// Returns the range of a member: the first six bits of its id.
@@ -223,7 +273,12 @@ fn decode_version(from: &mut Bytes) -> Option<(NodeId, Version)> {
     Some((node, Version { epoch: from.try_get_u64().ok()?, number: from.try_get_u64().ok()? }))
 }
 
-fn decode_push(from: &mut Bytes, contents: fn(Bytes) -> Contents) -> Option<Message> {
+fn decode_push(from: &mut Bytes, kind: u8) -> Option<Message> {
+    let contents = match kind {
+        0 => Contents::Whole,
+        1 => Contents::Delta,
+        _ => return None,
+    };
     let bound = NodeId(array(from)?);
     let head = Head::decode(from)?;
     let rest = (from.len() <= usize::from(head.len)).then(|| std::mem::take(from))?;
@@ -256,6 +311,8 @@ pub(crate) fn array<const N: usize>(from: &mut Bytes) -> Option<[u8; N]> {
 
 /// The released purposes cannot grow, so heads share one, with a digest that no record has.
 pub(crate) const PURPOSE: Purpose = Purpose::Record;
+/// The bytes of a reply to a pull, beside what is signed and the changes.
+pub(crate) const PULLED_LEN: usize = 1 + 48 + 2 + 32 + SIGNATURE_LEN + 8 + 4;
 pub(crate) const RANGES: usize = 64;
 /// The states in one message, each of which costs its receiver the check of a signature.
 pub(crate) const MAX_STATES: usize = 128;
@@ -296,6 +353,53 @@ mod tests {
                 Message::States { has_more: false, states: vec![(head.clone(), state.into())] },
             ),
         ];
+        assert_vectors(vectors);
+    }
+
+    #[test]
+    fn the_page_has_a_vector_of_each_message_for_large_states() {
+        let key = SecretKey::from_bytes(&[1; 32]);
+        let mut edit = crate::Edit::default();
+        (0..40).for_each(|key| _ = edit.set(&format!("k{key:02}"), [key; 1500]));
+        let old = edit.set_tag("role", "db").apply(&MemberState::default()).unwrap();
+        let new = old.edited(&[("k07", None), ("k20", Some(b"hi"))]);
+        let signed = Digest::of(&new).add_to(&new.summary());
+        let oldest = Version { epoch: 7, number: 2 };
+        let mut head = Head::unsigned(key.node(), oldest, &signed);
+        head.signature = key.sign(PURPOSE, &head.digest("docs"));
+        let changes = Changes::of(&new, 1, MAX_PUSHED).unwrap();
+        assert_eq!(changes.apply(&old, &Digest::find(&signed).unwrap()), Some(new));
+        let signed = Bytes::from(signed.encoded());
+        let contents = Contents::Whole(signed.clone());
+        let push = Message::Push { bound: NodeId([2; 32]), head: head.clone(), contents }.into();
+        let pulled = Message::Pulled { head, signed: signed.clone(), changes: changes.clone() };
+        assert_eq!(pulled.encode().len(), PULLED_LEN + signed.len() + 26);
+        assert_vectors([
+            ("large push", Message::LargePush { changes, push }),
+            ("pull", Message::Pull { node: key.node(), oldest, since: 1, max_len: 16 << 10 }),
+            ("pulled", pulled),
+            ("too long", Message::TooLong),
+        ]);
+    }
+
+    #[test]
+    fn changes_have_one_encoding_and_no_claimed_length() {
+        let decode = |changes: &[u8], len: usize| {
+            let bytes = [&[0; 8][..], &(len as u32).to_be_bytes(), changes].concat();
+            Changes::decode(&mut bytes.into(), usize::MAX)
+        };
+        let valid = b"\0\xff\xff\xff\xff\x01a\0\0\0\x011";
+        assert!(decode(valid, valid.len()).is_some() && decode(valid, 1 << 30).is_none());
+        let wrong: [&[u8]; 4] = [
+            b"\x01a\0\0\0\0\x01a\0\0\0\0",
+            b"\0\0\0\0\0",
+            b"\x01\xff\0\0\0\0",
+            b"\x01a\x7f\0\0\x001",
+        ];
+        wrong.iter().for_each(|bytes| assert_eq!(decode(bytes, bytes.len()), None, "{bytes:?}"));
+    }
+
+    fn assert_vectors(vectors: impl IntoIterator<Item = (&'static str, Message)>) {
         let (page, mut missing) = (include_str!("../../docs/reference/wire.md"), String::new());
         for (name, message) in vectors {
             let hex: String = message.encode().iter().map(|byte| format!("{byte:02x}")).collect();

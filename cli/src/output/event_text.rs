@@ -60,6 +60,12 @@ impl EventText<'_> {
                 let payload = self.payload(&message.payload, message.bytes);
                 format!("{what} from {}: {payload}", node(&message.from))
             }
+            EventKind::State(state) => {
+                let member = self.node(&state.node, Some(&state.name));
+                let tags = state.tags.iter().map(|(name, value)| format!(", {name}={value}"));
+                let tags = escape(&tags.collect::<String>());
+                format!("state of {member}: {}{tags}", escape(&state.readiness))
+            }
             EventKind::Missed(missed) => {
                 format!("missed {} {}", missed.count, escape(&missed.what))
             }

@@ -1,4 +1,4 @@
-//! The messages by which the states of members spread, the states in them, and the messages of shared values.
+//! The messages by which the states of members spread, the states and changes in them, and the messages of shared values.
 
 use bytes::Bytes;
 use rumormill_state::{recode, recode_shared};

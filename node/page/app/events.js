@@ -73,6 +73,8 @@ export function describe(event, nameOf) {
       return { what: `${name} has new addresses or a new name`, details: "", look: "" };
     case "described":
       return { what: `${name} has new metadata`, details: "", look: "" };
+    case "state":
+      return { what: `${name} has new tags or a new readiness`, details: "", look: "" };
     case "left":
       return { what: `${name} has left`, details: "", look: "quiet" };
     case "suspected":

@@ -15,10 +15,10 @@ use crate::{
 };
 
 /// The last events of a node, in bounded memory. Each stream reads them at its own speed, and learns how
-/// many it has missed. A flood of messages or rumors evicts no membership events.
+/// many it has missed. A flood of messages, rumors or tags evicts no membership events.
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
-    queues: [Queue; 3],
+    queues: [Queue; 4],
     /// The number of all entries that were ever added.
     added: u64,
     reports: StatusReports,
@@ -45,6 +45,7 @@ pub(super) enum LoggedKind {
         count: u64,
     },
     Rumor(RumorEvent),
+    State(Arc<json::StateEvent>),
 }
 
 /// The name and the addresses of a member.
@@ -60,11 +61,12 @@ pub(super) enum Source {
     Members,
     Messages,
     Rumors,
+    States,
 }
 
 /// How many events a reader has taken from each queue, including those that it has missed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Position([u64; 3]);
+pub(super) struct Position([u64; 4]);
 
 /// The last report about each suspected or failed member, by its id.
 #[derive(Clone, Debug, Default)]
@@ -150,7 +152,7 @@ impl EventLog {
 
     /// Returns the next event of a reader, and moves its position.
     pub(super) fn take(&self, position: &mut Position) -> Option<LoggedEvent> {
-        let sources = [Source::Members, Source::Messages, Source::Rumors];
+        let sources = [Source::Members, Source::Messages, Source::Rumors, Source::States];
         for (source, (queue, taken)) in
             sources.into_iter().zip(self.queues.iter().zip(&mut position.0))
         {
@@ -201,6 +203,7 @@ impl LoggedEvent {
                 EventKind::Missed(json::Missed { what: source.name().into(), count: *count })
             }
             LoggedKind::Rumor(event) => EventKind::of_rumor(event, max_payload),
+            LoggedKind::State(event) => EventKind::State(json::StateEvent::clone(event)),
         };
         json::Event { kind, at: self.at.into() }
     }
@@ -211,6 +214,7 @@ impl LoggedEvent {
             LoggedKind::Message(_) => Source::Messages,
             LoggedKind::Missed { source, .. } => *source,
             LoggedKind::Rumor(_) => Source::Rumors,
+            LoggedKind::State(_) => Source::States,
         }
     }
 
@@ -234,6 +238,9 @@ impl LoggedEvent {
         match &self.what {
             LoggedKind::Message(message) => message.bytes.len(),
             LoggedKind::Rumor(RumorEvent::Rumor(rumor)) => rumor.bytes.len(),
+            LoggedKind::State(event) => {
+                event.tags.iter().map(|(name, value)| TAG_COST + name.len() + value.len()).sum()
+            }
             _ => 0,
         }
     }
@@ -275,6 +282,7 @@ impl Source {
             Self::Members => "events",
             Self::Messages => "messages",
             Self::Rumors => "rumors",
+            Self::States => "states",
         }
     }
 }
@@ -282,6 +290,8 @@ impl Source {
 /// Events of a source, and bytes of their payloads, at most.
 const MAX_ENTRIES: usize = 4096;
 const MAX_BYTES: usize = 4 << 20;
+/// The memory of a tag beside its text.
+const TAG_COST: usize = 2 * size_of::<String>();
 
 /// Members whose reports are kept. Reports about further ones are not.
 const MAX_REPORTS: usize = 16_384;

@@ -12,6 +12,7 @@ use tokio::sync::{
 use super::{
     event_log::{EventLog, KnownMember, LoggedEvent, LoggedKind, Source, Tags},
     members_json::tags_of,
+    state_events::StateEvents,
 };
 use crate::{admin::server::MirroredMessage, member_lookup::find, node::WeakNode};
 
@@ -20,6 +21,7 @@ pub(super) struct EventRecorder<F> {
     pub(super) node: WeakNode,
     pub(super) log: watch::Sender<EventLog>,
     pub(super) events: broadcast::Receiver<Event>,
+    pub(super) states: StateEvents,
     pub(super) rumors: RumorReceiver,
     pub(super) messages: broadcast::Receiver<MirroredMessage>,
     pub(super) shutdown: watch::Receiver<bool>,
@@ -94,6 +96,7 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
                     LoggedKind::Member { event, member }
                 })
             }
+            event = self.states.next() => Some(LoggedKind::State(event.into())),
             rumor = self.rumors.recv() => rumor.map(LoggedKind::Rumor),
             message = self.messages.recv() => {
                 logged(message, Source::Messages, LoggedKind::Message)

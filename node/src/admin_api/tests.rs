@@ -349,6 +349,34 @@ async fn event_stream_starts_with_the_node_and_finishes_with_end() {
 }
 
 #[tokio::test]
+async fn changes_of_tags_and_readiness_are_events() {
+    let fixture = Fixture::with(1).await;
+    let mut lines = fixture.client.follow("/events").await.unwrap();
+    assert_eq!(event(lines.next().await.unwrap())["event"], "node");
+    let mut next = async || {
+        let event = event(timeout(DEADLINE, lines.next()).await.unwrap().unwrap());
+        json!(["event", "node", "tags", "readiness"].map(|key| &event[key]))
+    };
+    for node in [&fixture.peers[0], &fixture.node] {
+        let id = node.id().to_string();
+        node.state().set_tag("role", "db").unwrap();
+        assert_eq!(next().await, json!(["state", id, { "role": "db" }, "ready"]));
+        node.state().set("no tag", vec![0; 100_000]).unwrap();
+        fixture
+            .node
+            .state()
+            .wait_for(|view| {
+                view.get(node.id()).and_then(|it| it.state()).is_some_and(|it| it.len() == 2)
+            })
+            .await;
+        node.state().set_readiness(rumormill_state::Readiness::Draining).unwrap();
+        assert_eq!(next().await, json!(["state", id, { "role": "db" }, "draining"]));
+        node.state().remove_prefix("tag/").unwrap();
+        assert_eq!(next().await, json!(["state", id, {}, "draining"]));
+    }
+}
+
+#[tokio::test]
 async fn a_node_without_its_admin_socket_opens_nothing_else() {
     let fixture = Fixture::with(0).await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

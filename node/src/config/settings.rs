@@ -49,6 +49,10 @@ pub struct Settings {
     pub ticket_lifetime: Duration,
     /// The tags with which the node starts, by name. The default is none.
     pub tags: BTreeMap<Box<str>, Box<str>>,
+    /// The most bytes of the node's state beside its tags; 4 MiB by default.
+    pub max_state: usize,
+    /// The most bytes of the states of all members that the node holds; 64 MiB by default.
+    pub max_all_states: usize,
     /// The sources of addresses to join, as in `srv://_rumormill._tcp.example.com`. The default is none.
     pub discover: Vec<Addr>,
     /// Whether the node relays connections between members that cannot dial each other; the default
@@ -130,6 +134,8 @@ impl Settings {
             permissive_admission: false,
             ticket_lifetime: Duration::from_secs(90 * 24 * 3600),
             tags: BTreeMap::new(),
+            max_state: rumormill_state::MAX_STATE,
+            max_all_states: rumormill_state::MAX_ALL_STATES,
             discover: Vec::new(),
             relay: true,
             admin_origins: Vec::new(),

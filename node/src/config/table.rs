@@ -28,6 +28,7 @@ pub(super) const OF_NODE: &[&[Key<Draft>]] = &[
     node::ADMISSION,
     node::GOSSIP,
     node::RUMORS,
+    node::STATE,
     node::ENDPOINT,
     node::REACH,
     node::POOL,

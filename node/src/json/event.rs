@@ -1,5 +1,7 @@
 //! The events of a node, as its event stream and `rumormill node --json` have them.
 
+use std::collections::BTreeMap;
+
 use rumormill_gossip::{Event as GossipEvent, RumorEvent, TopicEvent};
 use rumormill_transport_api::{Addr, NodeId};
 use serde::{Deserialize, Serialize};
@@ -66,6 +68,8 @@ pub enum EventKind {
     Missed(Missed),
     /// The last line of a stream.
     End(End),
+    /// The tags or the readiness of a member have changed, or a new one has tags or is not ready.
+    State(StateEvent),
     /// An event of a later version.
     #[serde(other)]
     Unknown,
@@ -97,6 +101,21 @@ pub struct MemberEvent {
     /// The member that has reported it. Only `suspected` and `failed` have the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+}
+
+/// The tags and the readiness of a member, which may be the node itself. Quick changes are merged.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StateEvent {
+    /// Its id.
+    pub node: String,
+    /// Its name.
+    pub name: String,
+    /// All its tags.
+    pub tags: BTreeMap<String, String>,
+    /// Its readiness, as `/members` has it.
+    pub readiness: String,
 }
 
 /// Two members with one name.
@@ -207,7 +226,7 @@ pub struct Message {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Missed {
-    /// `events` of the membership, `rumors` or `messages`.
+    /// `events` of the membership, `rumors`, `messages` or `states`.
     pub what: String,
     /// How many they are.
     pub count: u64,

@@ -176,9 +176,9 @@ pub(crate) const PROTOCOLS: &[Family<rumormill_protocol::Stats>] = families! { |
 };
 
 pub(crate) const STATE: &[Family<rumormill_state::Stats>] = families! { |stats|
-    /// Bytes of the states of all members that this node holds; the limit is 64 MiB.
+    /// Bytes of the states of all members that this node holds; the limit is state.max_total.
     Gauge "rumormill_state_bytes" => stats.bytes;
-    /// Live members whose state this node does not hold because of that limit.
+    /// Live members of which this node holds only tags and readiness because of that limit.
     Gauge "rumormill_state_skipped" => stats.skipped;
     /// Versions of states that this node has signed (local) or accepted (remote).
     Counter "rumormill_state_versions_total" ["origin"] =>

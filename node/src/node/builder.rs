@@ -134,8 +134,14 @@ impl NodeBuilder {
 
     /// Sets whether the node wants work from its start, which is the default. With
     /// [`Readiness::Starting`] it owns no keys until the program calls `node.state().set_readiness`.
-    pub fn readiness(mut self, readiness: Readiness) -> Self {
-        self.options.readiness = readiness;
+    pub fn readiness(self, readiness: Readiness) -> Self {
+        self.state(|edit| _ = edit.set_readiness(readiness))
+    }
+
+    /// Sets keys with which the node starts, so that no member sees its state without them. Configured tags
+    /// override those that are set here. [`start`](Self::start) fails if the keys are invalid or too large.
+    pub fn state(mut self, change: impl FnOnce(&mut rumormill_state::Edit)) -> Self {
+        change(&mut self.options.state);
         self
     }
 

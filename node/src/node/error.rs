@@ -70,7 +70,7 @@ pub enum StartError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] crate::tickets::StateError),
-    /// The state of the node cannot hold its tags.
+    /// The state of the node cannot hold its first keys or its tags.
     #[error(transparent)]
     Tags(#[from] rumormill_state::StateError),
 }

@@ -15,7 +15,7 @@ use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
 use rumormill_protocol::{Protocol, Protocols};
 use rumormill_registry::Registry;
-use rumormill_state::Readiness;
+use rumormill_state::Edit;
 use rumormill_transport_api::{Addr, HostPort, sync::Mutex};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
@@ -41,7 +41,8 @@ use crate::{
 pub(crate) struct StartOptions {
     /// The protocols that are served before the node listens.
     pub(crate) protocols: Vec<Protocol>,
-    pub(crate) readiness: Readiness,
+    /// The first keys and the readiness of the node.
+    pub(crate) state: Edit,
     /// The sources that the program has built, with their names.
     pub(crate) sources: Vec<(Box<str>, AnySource)>,
     /// The seed of all random choices and the clock, in a simulation.
@@ -94,7 +95,8 @@ impl Node {
         mut options: StartOptions,
     ) -> Result<(Self, Inbox), StartError> {
         let sources = std::mem::take(&mut options.sources);
-        let (readiness, (protocols, seed)) = (options.readiness, options.apply(&endpoint)?);
+        let first_state = std::mem::take(&mut options.state);
+        let (protocols, seed) = options.apply(&endpoint)?;
         let (settings, admitter) = (loaded.to_settings(), Admitter::new(endpoint.clone(), loaded));
         let config = &settings.config;
         let state_lock =
@@ -115,7 +117,7 @@ impl Node {
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
         let (ready_sender, is_ready, became_ready) = ready_channel();
         let layers = (&endpoint, &*gossip, &protocols);
-        let state = state::start(layers, is_ready.clone(), &settings, (readiness, seed))?;
+        let state = state::start(layers, is_ready.clone(), &settings, (first_state, seed))?;
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),

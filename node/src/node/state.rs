@@ -1,11 +1,11 @@
-//! The state of a node as its configuration has it: its first tags, and those of a reload.
+//! The state of a node as its configuration has it: its first keys and tags, and those of a reload.
 
 use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::Gossip;
 use rumormill_protocol::Protocols;
-use rumormill_state::{ClusterState, Edit, Readiness};
+use rumormill_state::{ClusterState, Edit};
 use tokio::sync::watch;
 
 use super::{Node, StartError};
@@ -32,12 +32,13 @@ pub(super) fn start(
     layers: (&Arc<Endpoint>, &Gossip, &Protocols),
     has_joined: watch::Receiver<bool>,
     settings: &Settings,
-    (readiness, seed): (Readiness, Option<u64>),
+    (first, seed): (Edit, Option<u64>),
 ) -> Result<ClusterState, StartError> {
     let timeout = (settings.config.gossip.probe_timeout * 4).max(MIN_REPLY_TIMEOUT);
-    let state = ClusterState::start(layers, has_joined, timeout, seed)?;
+    let limits = (settings.max_state, settings.max_all_states);
+    let state = ClusterState::start(layers, has_joined, timeout, limits, seed)?;
     state.update(|edit| {
-        edit.set_readiness(readiness);
+        *edit = first;
         for (name, value) in &settings.tags {
             edit.set_tag(name, value);
         }

@@ -5,7 +5,7 @@ use std::{mem, sync::Arc, time::Duration};
 use rumormill_gossip::{MemberInfo, MemberStatus};
 use rumormill_transport_api::NodeId;
 
-use super::{Replica, store::Held};
+use super::{Replica, entry::Held};
 use crate::{
     member_state::{MemberState, join},
     ring::Ring,
@@ -72,6 +72,7 @@ impl Replica {
         let member = &mut Arc::make_mut(&mut self.view.members)[index];
         member.kind = MemberKind::Unsupported;
         member.state.get_or_insert_default();
+        member.summary.get_or_insert_default();
         self.has_view_changed = true;
         self.on_members_changed(now, &[node]);
     }
@@ -102,8 +103,9 @@ impl Replica {
         let is_remote = self.view.get(node).is_some_and(|member| member.kind == MemberKind::Remote);
         let is_missing = is_remote && entry.is_none_or(|entry| entry.held == Held::Dropped);
         if let Some(entry) = entry.filter(|_| node != self.own) {
-            self.show(node, entry.state().map(|state| entry.head.version.restore(state)));
+            self.show(node, entry.shown(), entry.summary.clone());
         }
+        self.plan_pull(now, node);
         if !is_missing {
             self.has_view_changed |= self.missing.remove(&node).is_some();
         } else if !self.missing.contains_key(&node) {
@@ -138,7 +140,7 @@ impl Replica {
         } else {
             (MemberKind::Unsupported, Some(MemberState::default()))
         };
-        Member { info: Arc::new(info.clone()), state, kind }
+        Member { info: Arc::new(info.clone()), summary: state.clone(), state, kind }
     }
 }
 

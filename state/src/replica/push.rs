@@ -7,8 +7,8 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     member_state::{MemberState, decode_entries},
-    replica::{ACCEPTED_RATE, Call, Push, Replica, Step, members::Relation, store::Held},
-    wire::{Contents, Head, Message},
+    replica::{ACCEPTED_RATE, Call, Push, Replica, Step, entry::Held, members::Relation},
+    wire::{Changes, Contents, Head, Message},
 };
 
 /// Why a version was not taken.
@@ -30,6 +30,7 @@ impl Replica {
         bound: NodeId,
         head: Head,
         contents: Contents,
+        changes: Option<&Changes>,
     ) -> Message {
         let origin = head.node;
         // Twice what an honest member signs.
@@ -44,6 +45,9 @@ impl Replica {
             Err(Refusal::Known) => (),
             Err(Refusal::Behind) => return Message::Behind,
             Err(Refusal::Forged | Refusal::Unwanted) => return Message::Done,
+        }
+        if let Some(changes) = changes {
+            self.take_pushed(now, origin, changes);
         }
         self.forward(origin, bound)
     }
@@ -115,7 +119,7 @@ impl Replica {
         let Some(entry) = self.store.get(push.origin) else { return };
         let contents = match (entry.delta.clone().filter(|_| push.is_delta), entry.state()) {
             (Some(delta), _) => Contents::Delta(delta),
-            (None, Some(state)) => Contents::Whole(Bytes::copy_from_slice(state.encoded())),
+            (None, Some(state)) => Contents::Whole(state.encoded().into()),
             (None, None) => return,
         };
         if push.origin == self.own {
@@ -123,6 +127,10 @@ impl Replica {
         }
         let step = Step::Push(Push { is_delta: matches!(contents, Contents::Delta(_)), ..push });
         let message = Message::Push { bound: push.hop.bound, head: entry.head.clone(), contents };
+        let message = match entry.large.as_ref().and_then(|large| large.changes.clone()) {
+            Some(changes) => Message::LargePush { changes, push: message.into() },
+            None => message,
+        };
         self.calls.push((Call { to: push.hop.to, step }, message));
     }
 
@@ -156,6 +164,6 @@ impl Replica {
     }
 
     fn apply(&self, node: NodeId, delta: &[u8]) -> Option<MemberState> {
-        self.store.state(node)?.changed(&decode_entries(delta)?).ok()
+        Some(self.store.state(node)?.edited(&decode_entries(delta)?))
     }
 }

@@ -15,7 +15,7 @@ use rand::{
 use rumormill_transport_api::NodeId;
 use tracing::warn;
 
-use super::{Call, Replica, Step, push::Refusal, store::Held};
+use super::{Call, Replica, Step, entry::Held, push::Refusal};
 use crate::wire::{Contents, Head, MAX_STATES, MAX_VERSIONS, Message, RANGES, Version, range_of};
 
 /// When rounds and requests for missing states are due.
@@ -168,7 +168,7 @@ impl Replica {
                 let pause = self.count_failed_ask(call.to);
                 self.repair.next_asks = self.repair.next_asks.max(Some(now + pause));
             }
-            Step::Push(_) => (),
+            Step::Push(_) | Step::Pull { .. } => (),
         }
     }
 
@@ -241,15 +241,15 @@ impl Replica {
     fn page(&self, nodes: impl Iterator<Item = NodeId>) -> Message {
         let entries =
             nodes.filter_map(|node| self.store.get(node)).filter(|entry| entry.is_current);
-        let mut held = entries.filter_map(|entry| Some((&entry.head, entry.state()?.encoded())));
+        let mut held = entries.filter_map(|entry| Some((&entry.head, entry.state()?)));
         let mut states = Vec::new();
         let mut bytes = 0;
         while states.len() < MAX_STATES
             && bytes < MAX_PAGE
             && let Some((head, state)) = held.next()
         {
-            bytes += state.len();
-            states.push((head.clone(), Bytes::copy_from_slice(state)));
+            bytes += state.encoded_len();
+            states.push((head.clone(), state.encoded().into()));
         }
         Message::States { has_more: held.next().is_some(), states }
     }

@@ -1,15 +1,15 @@
-//! The latest known version of each member, within a limit of bytes.
+//! The latest known version of each member, within a limit of bytes. Tags and readiness are held beyond it.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::{NodeId, RateUsage};
+use rumormill_transport_api::NodeId;
 use tracing::warn;
 
+use super::entry::{Entry, Held, Large, Whole};
 use crate::{
     member_state::MemberState,
-    ring::Forwarded,
-    wire::{Head, RANGES, Version, range_of},
+    wire::{Changes, Head, RANGES, Version, range_of},
 };
 
 #[derive(Debug)]
@@ -22,29 +22,6 @@ pub(super) struct Store {
     max_bytes: usize,
     next_expiry: Option<Duration>,
     has_skipped: bool,
-}
-
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) head: Head,
-    pub(super) held: Held,
-    /// The changes since the previous version, if they are short.
-    pub(super) delta: Option<Bytes>,
-    /// Whether its member is live in the epoch of the head. Other entries are neither shown nor offered.
-    pub(super) is_current: bool,
-    pub(super) forwarded: Forwarded,
-    pub(super) quota: RateUsage<Duration>,
-    expiry: Option<Duration>,
-    fingerprint: u64,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Held {
-    State(MemberState),
-    /// The state found no room.
-    Skipped,
-    /// The state has to be fetched again. The head stays, so that no older version is taken.
-    Dropped,
 }
 
 impl Store {
@@ -64,7 +41,7 @@ impl Store {
     }
 
     pub(super) fn skipped(&self) -> usize {
-        self.listed().filter(|entry| entry.held == Held::Skipped).count()
+        self.listed().filter(|entry| entry.is_skipped()).count()
     }
 
     pub(super) fn next_expiry(&self) -> Option<Duration> {
@@ -81,6 +58,10 @@ impl Store {
 
     pub(super) fn state(&self, node: NodeId) -> Option<&MemberState> {
         self.get(node)?.state()
+    }
+
+    pub(super) fn large(&self, node: NodeId) -> Option<&Large> {
+        self.get(node)?.large.as_ref()
     }
 
     /// Returns the entries that repair compares, by id.
@@ -115,23 +96,41 @@ impl Store {
         own: NodeId,
     ) -> Vec<NodeId> {
         let node = head.node;
-        let len = usize::from(head.len);
-        let fingerprint = head.fingerprint();
-        let quota = self.get(node).map(|entry| entry.quota).unwrap_or_default();
-        self.remove(node);
-        let entry = Entry {
-            head,
-            held: Held::State(state),
-            delta: delta.filter(|delta| delta.len() < len.min(MAX_DELTA)),
-            is_current: true,
-            forwarded: Forwarded::default(),
-            quota,
-            expiry: None,
-            fingerprint,
-        };
+        let previous = self.entries.remove(&node).map(|entry| *entry);
+        self.bytes -= previous.as_ref().map_or(0, Entry::len);
+        let entry = Entry::new(head, state, delta, previous);
+        self.bytes += entry.len();
+        let is_skipped = entry.is_skipped();
         self.entries.insert(node, Box::new(entry));
-        self.bytes += len;
+        if is_skipped && self.has_room(node, own) {
+            self.change(node, |entry| entry.large.iter_mut().for_each(|it| it.is_skipped = false));
+        }
         std::iter::from_fn(|| self.displace(node, own)).collect()
+    }
+
+    /// Stores a version of a large state. Returns the members whose states had to make room.
+    pub(super) fn insert_whole(
+        &mut self,
+        whole: Whole,
+        changes: Option<Changes>,
+        own: NodeId,
+    ) -> Vec<NodeId> {
+        let node = whole.head.node;
+        self.change(node, |entry| {
+            let Some(large) = &mut entry.large else { return };
+            large.oldest = whole.head.version;
+            large.whole = Some(whole);
+            large.changes = changes;
+            large.is_skipped = false;
+        });
+        std::iter::from_fn(|| self.displace(node, own)).collect()
+    }
+
+    /// Skips a large state before it is pulled, if it would not be held.
+    pub(super) fn skip_if_full(&mut self, node: NodeId, own: NodeId) {
+        if !self.has_room(node, own) {
+            self.skip(node);
+        }
     }
 
     pub(super) fn remove(&mut self, node: NodeId) {
@@ -173,7 +172,8 @@ impl Store {
             if entry.expiry.take_if(|expiry| *expiry <= now).is_none() {
                 return true;
             }
-            self.bytes -= entry.release(Held::Dropped);
+            self.bytes -= entry.len();
+            entry.drop_state();
             is_listed(*node)
         });
         self.next_expiry = self.entries.values().filter_map(|entry| entry.expiry).min();
@@ -182,13 +182,27 @@ impl Store {
     /// Marks skipped states for which there is room now as to be fetched. Returns their members.
     pub(super) fn unskip(&mut self) -> Vec<NodeId> {
         let mut room = self.max_bytes.saturating_sub(self.bytes);
-        let skipped = self.entries.values_mut().filter(|entry| entry.held == Held::Skipped);
+        let skipped = self.entries.values_mut().filter(|entry| entry.is_skipped());
         let unskip = |entry: &mut Box<Entry>| {
-            room = room.checked_sub(entry.head.len.into())?;
-            entry.held = Held::Dropped;
+            room = room.checked_sub(needed(entry).saturating_sub(entry.len()))?;
+            match &mut entry.large {
+                Some(large) => large.is_skipped = false,
+                None => entry.held = Held::Dropped,
+            }
             Some(entry.head.node)
         };
         skipped.filter_map(unskip).collect()
+    }
+
+    /// Whether the latest state of a member fits, if need be in the place of hidden states and of those
+    /// that are twice as large. States of similar sizes would take each other's place without end.
+    fn has_room(&self, node: NodeId, own: NodeId) -> bool {
+        let Some(entry) = self.get(node) else { return false };
+        let len = needed(entry);
+        let excess = (self.bytes - entry.len()).saturating_add(len).saturating_sub(self.max_bytes);
+        let others = self.entries.values().filter(|other| ![node, own].contains(&other.head.node));
+        let yielding = others.filter(|other| !other.is_current || other.spare_len() / 2 > len);
+        excess == 0 || yielding.map(|other| other.spare_len()).sum::<usize>() >= excess
     }
 
     /// Beyond the limit, drops the largest state: of a hidden member first, and of `new` among equals.
@@ -196,45 +210,48 @@ impl Store {
         if self.bytes <= self.max_bytes {
             return None;
         }
-        let others = self.entries.values_mut().filter(|entry| entry.head.node != own);
+        let others = self.entries.values().filter(|entry| entry.head.node != own);
         let entry = others
-            .filter(|entry| entry.len() > 0)
-            .max_by_key(|entry| (!entry.is_current, entry.len(), entry.head.node == new))?;
-        self.bytes -= entry.release(Held::Skipped);
+            .filter(|entry| entry.spare_len() > 0)
+            .max_by_key(|entry| (!entry.is_current, entry.spare_len(), entry.head.node == new))?;
+        let node = entry.head.node;
+        self.skip(node);
+        Some(node)
+    }
+
+    fn skip(&mut self, node: NodeId) {
+        self.change(node, Entry::skip);
         if !std::mem::replace(&mut self.has_skipped, true) {
             warn!(
                 limit = self.max_bytes,
-                "the states of all members exceed the limit of bytes; the largest are not held"
+                "the states of all members exceed state.max_total; of the largest, only tags and readiness are held"
             );
         }
-        Some(entry.head.node)
+    }
+
+    /// Changes an entry, and counts its bytes again.
+    fn change(&mut self, node: NodeId, change: impl FnOnce(&mut Entry)) {
+        let Some(entry) = self.entries.get_mut(&node) else { return };
+        self.bytes -= entry.len();
+        change(entry);
+        self.bytes += entry.len();
     }
 }
 
-impl Entry {
-    pub(super) fn state(&self) -> Option<&MemberState> {
-        match &self.held {
-            Held::State(state) => Some(state),
-            Held::Skipped | Held::Dropped => None,
-        }
-    }
-
-    fn len(&self) -> usize {
-        self.state().map_or(0, |state| state.encoded().len())
-    }
-
-    /// Lets go of the state, and returns its length.
-    fn release(&mut self, held: Held) -> usize {
-        let len = self.len();
-        self.held = held;
-        self.delta = None;
-        len
+/// The room that the latest state of an entry needs. A skipped large one needs an eighth more, so that
+/// small changes near the limit do not cause it to be pulled again and again.
+fn needed(entry: &Entry) -> usize {
+    match &entry.large {
+        Some(large) if large.digest.len > MAX_LARGE => usize::MAX,
+        Some(large) if large.is_skipped => large.digest.len + large.digest.len / 8,
+        Some(large) => large.digest.len,
+        None => entry.head.len.into(),
     }
 }
 
+/// The length from which a state is skipped, however much room there is. No node can be set to sign one.
+const MAX_LARGE: usize = 128 << 20;
 /// Hidden entries, beyond which versions of members that are not known yet are dropped and counted.
 const MAX_EARLY: usize = 1024;
 /// The versions of forgotten members that are kept. Beyond that, the oldest is dropped.
 const MAX_FORGOTTEN: usize = 16_384;
-/// The length from which a change is pushed as the whole state.
-const MAX_DELTA: usize = 4096;

@@ -1,5 +1,7 @@
 //! Replicas on a simulated network with loss, partitions and restarts, and against hostile input.
 
+mod large;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
@@ -11,7 +13,7 @@ use rumormill_transport_api::NodeId;
 use super::{Call, Replica, store::Store};
 use crate::{
     edit::Edit,
-    member_state::{MAX_STATE, MemberState, Readiness},
+    member_state::{MAX_SMALL, MemberState, Readiness},
     wire::{Contents, Head, Message, PURPOSE, Version},
 };
 
@@ -34,7 +36,11 @@ struct Network {
     /// Nodes on different sides cannot reach each other.
     sides: Vec<u8>,
     events: BTreeMap<(Duration, u64), Event>,
+    /// Nodes that know nothing of large states, like those of 0.3.
+    older: Vec<usize>,
     messages: u64,
+    /// The bytes of the messages that each node has received.
+    received: Vec<usize>,
     history: Vec<Vec<MemberState>>,
     shown: BTreeMap<(usize, usize), usize>,
 }
@@ -51,7 +57,9 @@ impl Network {
             epochs: vec![1; len],
             sides: vec![0; len],
             events: BTreeMap::new(),
+            older: Vec::new(),
             messages: 0,
+            received: vec![0; len],
             history: vec![vec![MemberState::default()]; len],
             shown: BTreeMap::new(),
         };
@@ -134,6 +142,15 @@ impl Network {
     fn wake(&mut self, from: usize) {
         self.nodes[from].wake(self.now);
         for (call, message) in self.nodes[from].take_calls() {
+            let is_older = self.older.iter().any(|at| *at == from || self.id(*at) == call.to);
+            let message = match message {
+                Message::LargePush { push, .. } if is_older => *push,
+                Message::Pull { .. } if is_older => {
+                    self.nodes[from].on_reply(self.now, call, None);
+                    continue;
+                }
+                message => message,
+            };
             let (epoch, bytes) = (self.epochs[from], message.encode());
             self.schedule(HOP, Event::Request { from, epoch, call, bytes });
         }
@@ -143,6 +160,7 @@ impl Network {
         match self.events.pop_first().unwrap().1 {
             Event::Request { from, epoch, call, bytes } => {
                 let at = self.keys.iter().position(|key| key.node() == call.to).unwrap();
+                self.received[at] += bytes.len();
                 let arrives =
                     self.sides[from] == self.sides[at] && !self.rng.random_bool(self.loss);
                 let reply =
@@ -153,6 +171,7 @@ impl Network {
                 self.schedule(delay, Event::Reply { to: from, epoch, call, bytes });
             }
             Event::Reply { to, epoch, call, bytes } if epoch == self.epochs[to] => {
+                self.received[to] += bytes.as_ref().map_or(0, Bytes::len);
                 let reply = bytes.map(|bytes| Message::decode(bytes).unwrap());
                 self.nodes[to].on_reply(self.now, call, reply);
                 self.check(to);
@@ -209,7 +228,7 @@ fn head(signer: &SecretKey, node: NodeId, number: u64, state: &MemberState) -> H
 }
 
 fn push(head: Head, state: &MemberState) -> Message {
-    let contents = Contents::Whole(Bytes::copy_from_slice(state.encoded()));
+    let contents = Contents::Whole(state.encoded().into());
     Message::Push { bound: head.node, head, contents }
 }
 
@@ -261,7 +280,7 @@ fn nodes_without_state_send_nothing_and_those_with_state_little() {
 #[test]
 fn a_joiner_that_asks_for_nothing_gets_all_states_in_pages() {
     let mut network = Network::new(1, 10);
-    (0..9).for_each(|at| network.set(at, "key", vec![at as u8; MAX_STATE - 6]));
+    (0..9).for_each(|at| network.set(at, "key", vec![at as u8; MAX_SMALL - 6]));
     network.run(100 * SECOND);
     network.restart(9);
     network.run(SECOND / 10);
@@ -338,7 +357,7 @@ fn a_deleted_key_does_not_return_with_a_forgotten_member() {
 #[test]
 fn a_full_state_changes_its_readiness_within_the_limit_of_the_wire() {
     let mut network = Network::new(1, 3);
-    network.set(0, "key", vec![0; MAX_STATE - 6]);
+    network.set(0, "key", vec![0; MAX_SMALL - 6]);
     for readiness in
         [Readiness::Draining, Readiness::Ready, Readiness::Starting, Readiness::Draining]
     {
@@ -347,7 +366,7 @@ fn a_full_state_changes_its_readiness_within_the_limit_of_the_wire() {
         assert!(network.agrees());
         assert_eq!(network.state(2, 0).unwrap().readiness(), readiness);
     }
-    assert!(network.nodes[0].update(Edit::default().set("a", "")).is_err());
+    assert!(!network.nodes[0].local().is_large());
     network.restart(2);
     network.run(SECOND);
     assert!(network.agrees());
@@ -428,8 +447,8 @@ fn oversized_states_are_malformed() {
         Message::Push { bound: key.node(), head, contents: Contents::Whole(contents.into()) }
             .encode()
     };
-    assert!(Message::decode(encode(MAX_STATE, MAX_STATE)).is_some());
-    assert_eq!(Message::decode(encode(MAX_STATE + 1, MAX_STATE + 1)), None);
+    assert!(Message::decode(encode(MAX_SMALL, MAX_SMALL)).is_some());
+    assert_eq!(Message::decode(encode(MAX_SMALL + 1, MAX_SMALL + 1)), None);
     assert_eq!(Message::decode(encode(7, 1 << 20)), None);
 }
 

@@ -102,6 +102,11 @@ mod since_0_3 {
     }
 
     #[test]
+    fn tags_of_a_large_state_survive_a_rollback() -> Outcome {
+        state::check_large(&Programs::of("0.3")?)
+    }
+
+    #[test]
     fn a_secret_admits_both_versions() -> Outcome {
         admission::check_secret(&Programs::of("0.3")?)
     }

@@ -72,6 +72,14 @@ pub(super) const ADMISSION: &[Key<Draft>] = keys! {
         "With true, the node presents its ticket, but admits every node. Set it only while an open cluster moves to a secret.";
 };
 
+pub(super) const STATE: &[Key<Draft>] = keys! {
+    Draft:
+    "state.max_size", Restart size(0, 64 * MIB), |c| c.settings.max_state,
+        "The keys and values that this node may publish beside its tags. A change beyond it is refused.";
+    "state.max_total", Restart size(0, GIB), |c| c.settings.max_all_states,
+        "The states of all members that this node holds. Beyond it, it holds only the tags and the readiness of the largest.";
+};
+
 pub(super) const LEAVE: &[Key<Draft>] = keys! {
     Draft:
     "leave.deadline", Live duration(MS, DAY), |c| c.leave.deadline,

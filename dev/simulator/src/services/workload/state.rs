@@ -6,7 +6,7 @@ use bytes::Buf;
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{
     Member, MemberChange, Owners, Placement,
-    state::{MemberState, Merge},
+    state::{Edit, MemberState, Merge},
 };
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +58,7 @@ pub(super) fn update(workload: &Workload, rng: &mut StdRng) {
                 edit.set(&key, pattern(rng.random(), rng.random_range(0..max_len)));
             }
         }
+        change_bulk(edit, &workload.state.local(), rng);
         // This moves partitions, also those of the store.
         if rng.random_bool(0.04) {
             edit.set_tag(ZONE, &rng.random_range(0..3).to_string());
@@ -152,6 +153,26 @@ pub(crate) fn digest(bytes: &[u8]) -> Digest {
     *blake3::hash(bytes).as_bytes().first_chunk().expect("invariant: a hash is longer")
 }
 
+/// Takes a state beyond the 56 KiB that are signed as they are, changes it there, and takes it back.
+fn change_bulk(edit: &mut Edit, state: &MemberState, rng: &mut StdRng) {
+    let key = |number| format!("{BULK}{number:02}");
+    if state.with_prefix(BULK).next().is_none() {
+        if rng.random_bool(0.02) {
+            let value = pattern(rng.random(), 1600);
+            for number in 0..48 {
+                edit.set(&key(number), &value);
+            }
+        }
+        return;
+    }
+    match rng.random_range(0..100) {
+        0..2 => edit.remove_prefix(BULK),
+        2..12 => edit.remove(&key(rng.random_range(0..48))),
+        12..22 => edit.set(&key(rng.random_range(0..48)), pattern(rng.random(), 1600)),
+        _ => edit,
+    };
+}
+
 fn describe(run: &Run, change: &MemberChange) -> Change {
     let (old, new) = match change {
         MemberChange::Added(new) => (None, Some(new)),
@@ -179,12 +200,13 @@ fn describe(run: &Run, change: &MemberChange) -> Change {
 fn state_digest(state: &MemberState) -> Digest {
     let mut bytes = state.tag(ZONE).unwrap_or_default().as_bytes().to_vec();
     bytes.extend_from_slice(state.get(VERSION).unwrap_or_default());
-    for (key, value) in state.with_prefix(PREFIX) {
+    for (key, value) in state.with_prefix(PREFIX).chain(state.with_prefix(BULK)) {
         bytes.extend_from_slice(key.as_bytes());
         bytes.extend_from_slice(value);
     }
     digest(&bytes)
 }
 
+const BULK: &str = "bulk/";
 const VERSION: &str = "version";
 const ZONE: &str = "zone";
