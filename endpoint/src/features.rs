@@ -55,6 +55,8 @@ impl Features {
     pub const METADATA: Self = Self(1 << 10);
     /// Clients can follow the members through this one.
     pub const CLIENTS: Self = Self(1 << 13);
+    /// States beyond 56 KiB: their changes are pushed with a signed summary, or pulled.
+    pub const LARGE_STATE: Self = Self(1 << 14);
     /// All features of this version.
     pub const SUPPORTED: Self = {
         let mut all = Self::NONE;
@@ -124,6 +126,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::TOPIC_ENDS, "topic-ends"),
     (Features::METADATA, "metadata"),
     (Features::CLIENTS, "clients"),
+    (Features::LARGE_STATE, "large-state"),
 ];
 
 #[cfg(test)]

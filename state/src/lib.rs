@@ -43,6 +43,7 @@ mod error;
 mod driver;
 mod exchange;
 mod observer;
+mod pages;
 mod replica;
 mod ring;
 mod signal;
@@ -59,7 +60,7 @@ pub use mirror::Mirror;
 pub use owners::Owners;
 pub use ownership::{Ownership, OwnershipChange};
 pub use placement::{DEFAULT_SETTLE, Placement};
-pub use replica::Stats;
+pub use replica::{MAX_ALL_STATES, Stats};
 pub use selector::Selector;
 #[cfg(feature = "typed")]
 #[doc(hidden)]
