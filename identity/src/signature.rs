@@ -1,12 +1,12 @@
 //! Signatures of nodes, each for one purpose.
 //!
-//! ed25519-dalek signs, and ring verifies, because ring is quick in debug builds too. ring does not
-//! refuse an R of small order, so that is checked here. Encodings of a key that are not canonical
-//! are refused, or one key could be two nodes.
+//! ed25519-dalek signs and verifies. Unoptimised it is 30 times slower than ring, so ring verifies in
+//! debug builds; both accept the same signatures. Encodings of a key that are not canonical are
+//! refused, or one key could be two nodes.
 
 use std::array;
 
-use ed25519_dalek::{Signer, VerifyingKey};
+use ed25519_dalek::{Signature, Signer, VerifyingKey};
 use ring::signature::{ED25519, UnparsedPublicKey};
 use rumormill_transport_api::NodeId;
 
@@ -112,13 +112,26 @@ impl PublicKey {
         self.verify_message(message, signature)
     }
 
-    /// Accepts what `verify_strict` of `ed25519-dalek` accepts, which takes 30 times as long in a
-    /// debug build. ring refuses an `S` that is not below the order of the group, and an `R` in
-    /// another encoding than the canonical one. It checks the order of no point; that of the key was
-    /// checked before.
     pub(crate) fn verify_message(&self, message: &[u8], signature: &[u8; SIGNATURE_LEN]) -> bool {
+        if cfg!(debug_assertions) {
+            self.verify_by_ring(message, signature)
+        } else {
+            self.verify_by_dalek(message, signature)
+        }
+    }
+
+    /// ring refuses an `S` that is not below the order of the group, and an `R` in another encoding than
+    /// the canonical one. It checks the order of no point; that of the key was checked before.
+    fn verify_by_ring(&self, message: &[u8], signature: &[u8; SIGNATURE_LEN]) -> bool {
         let key = UnparsedPublicKey::new(&ED25519, self.0.as_bytes());
         !has_small_r(signature) && key.verify(message, signature).is_ok()
+    }
+
+    /// `S` is checked here, since any crate of a program can switch that off in ed25519-dalek, with the
+    /// feature `legacy_compatibility`.
+    fn verify_by_dalek(&self, message: &[u8], signature: &[u8; SIGNATURE_LEN]) -> bool {
+        [number_at(signature, 48), number_at(signature, 32)] < GROUP_ORDER
+            && self.0.verify_strict(message, &Signature::from_bytes(signature)).is_ok()
     }
 }
 
@@ -156,10 +169,17 @@ fn signed_bytes(tag: &[u8; 15], digest: &[u8; 32]) -> [u8; 47] {
 
 /// Whether a signature begins with the canonical encoding of a point of small order.
 fn has_small_r(signature: &[u8; SIGNATURE_LEN]) -> bool {
-    let half = |at| u128::from_le_bytes(array::from_fn(|index| signature[at + index]));
     // The highest bit is the sign of x. A point and its negative have the same order.
-    SMALL_ORDER.contains(&[half(0), half(16) & (u128::MAX >> 1)])
+    SMALL_ORDER.contains(&[number_at(signature, 0), number_at(signature, 16) & (u128::MAX >> 1)])
 }
+
+/// Reads 16 bytes of a signature as a number, the lowest first.
+fn number_at(signature: &[u8; SIGNATURE_LEN], at: usize) -> u128 {
+    u128::from_le_bytes(array::from_fn(|index| signature[at + index]))
+}
+
+/// The order of the group (L of RFC 8032), upper half first.
+const GROUP_ORDER: [u128; 2] = [1 << 124, 0x14def9de_a2f79cd6_5812631a_5cf5d3ed];
 
 /// The y of all points of small order, lower half first: 1 (order 1), -1 (order 2), 0 (order 4), and two of
 /// order 8.

@@ -52,9 +52,9 @@ fn the_vectors_of_rfc_8032_are_signed_and_verify() {
         assert_eq!(key.node().0, *node);
         assert_eq!(key.signing_key().sign(&message).to_bytes(), *signature);
         let mut signature: [u8; SIGNATURE_LEN] = signature.try_into().unwrap();
-        assert!(public(&key).verify_message(&message, &signature));
+        assert!(verify_by_both(&public(&key), &message, &signature));
         signature[0] ^= 1;
-        assert!(!public(&key).verify_message(&message, &signature));
+        assert!(!verify_by_both(&public(&key), &message, &signature));
     }
 }
 
@@ -67,7 +67,7 @@ fn the_vectors_of_wycheproof_verify_if_and_only_if_they_are_valid() {
         let key = PublicKey::of(key).expect("all keys are good ones");
         for test in &group.tests {
             let verifies = match test.sig.as_ref().try_into() {
-                Ok(signature) => key.verify_message(&test.msg, signature),
+                Ok(signature) => verify_by_both(&key, &test.msg, signature),
                 Err(_) => false,
             };
             assert_eq!(verifies, test.result == TestResult::Valid, "{test:?}");
@@ -123,7 +123,7 @@ fn the_same_signatures_are_accepted_as_by_verify_strict() {
                 let signature = [encoding, s.to_bytes()].concat().try_into().unwrap();
                 let strict = key.0.verify_strict(&[byte], &Signature::from_bytes(&signature));
                 assert_eq!(
-                    key.verify_message(&[byte], &signature),
+                    verify_by_both(&key, &[byte], &signature),
                     strict.is_ok(),
                     "{signature:?}"
                 );
@@ -175,6 +175,7 @@ fn the_same_signature_in_another_form_is_refused() {
     // multiples.
     let mut order = (-Scalar::ONE).to_bytes();
     order[0] += 1;
+    assert_eq!(*order.as_slice(), [GROUP_ORDER[1], GROUP_ORDER[0]].map(u128::to_le_bytes).concat());
     let mut forms = 0;
     while let Some(s) = sum(&signature[32..], &order) {
         signature[32..].copy_from_slice(&s);
@@ -247,6 +248,14 @@ fn sum(one: &[u8], other: &[u8]) -> Option<Vec<u8>> {
     };
     let sum = one.iter().zip(other).map(add).collect();
     (carry == 0).then_some(sum)
+}
+
+/// Verifies as a debug build does and as an optimised one, which have to agree.
+#[track_caller]
+fn verify_by_both(key: &PublicKey, message: &[u8], signature: &[u8; SIGNATURE_LEN]) -> bool {
+    let verifies = key.verify_by_ring(message, signature);
+    assert_eq!(key.verify_by_dalek(message, signature), verifies, "{signature:?}");
+    verifies
 }
 
 fn public(key: &SecretKey) -> PublicKey {
