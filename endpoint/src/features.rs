@@ -49,6 +49,8 @@ impl Features {
     pub const RANGES: Self = Self(1 << 4);
     /// The state of members: signed keys and values, and tags.
     pub const STATE: Self = Self(1 << 5);
+    /// Forwards within a zone, and batches from their origin at any rate that its quota allows.
+    pub const FAN_OUT: Self = Self(1 << 6);
     /// Origins of topic messages announce their last number, and members reply to inquiries about it.
     pub const TOPIC_ENDS: Self = Self(1 << 7);
     /// All features of this version.
@@ -117,6 +119,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::TREE, "tree"),
     (Features::RANGES, "ranges"),
     (Features::STATE, "state"),
+    (Features::FAN_OUT, "fan-out"),
     (Features::TOPIC_ENDS, "topic-ends"),
 ];
 

@@ -6,6 +6,7 @@ mod event_stream;
 mod member_list;
 mod outputs;
 mod peers;
+mod publish_queue;
 mod reachability;
 mod rumor_channel;
 pub(crate) mod subscription;
@@ -13,6 +14,7 @@ pub(crate) mod topic;
 mod topic_hub;
 #[cfg(feature = "typed")]
 pub(crate) mod typed_topic;
+pub(crate) mod zone;
 
 use std::{
     future::{pending, ready},
@@ -32,7 +34,7 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
-    task::{JoinHandle, yield_now},
+    task::{JoinHandle, coop::consume_budget, yield_now},
     time::{Instant, sleep_until, timeout},
 };
 use tracing::{Instrument, debug_span};
@@ -175,6 +177,7 @@ impl Gossip {
         let config = peers::clamp_config(config, &endpoint);
         let mut rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let clock = endpoint.clock();
+        let broadcasts = Broadcasts::new(&config.rumors, clock);
         let start = Start {
             cluster: endpoint.cluster().into(),
             session: endpoint.session(),
@@ -208,7 +211,7 @@ impl Gossip {
             former_members: FormerMembers::default(),
             events: events.clone(),
             rumor_sender: RumorSender(Arc::clone(&rumor_channel)),
-            broadcasts: Broadcasts::default(),
+            broadcasts,
             counters_sender,
             key_conflict_sender,
             unsent: Arc::clone(&unsent),
@@ -436,6 +439,7 @@ impl Gossip {
 
 impl Drop for Gossip {
     fn drop(&mut self) {
+        self.topics.queue.close();
         let task = self.task.lock().take();
         task.iter().for_each(JoinHandle::abort);
     }
@@ -471,7 +475,11 @@ impl Driver {
         mut rng: StdRng,
     ) {
         self.deliver_topics();
+        let hub = Arc::clone(&self.broadcasts.hub);
         while !self.swim.is_over() {
+            if self.take_from_hub() {
+                consume_budget().await;
+            }
             self.yield_to_subscribers().await;
             let due = self.next_wake();
             let input = tokio::select! {
@@ -506,6 +514,8 @@ impl Driver {
                     // Other events are of no use here, and missed ones are only hints.
                     Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => continue,
                 },
+                // Last, since each turn takes what is there.
+                () = hub.queue.wake.notified() => continue,
             };
             if input.is_none() {
                 self.take_arrived(&mut control, &mut rng).await;
@@ -570,6 +580,8 @@ impl Driver {
             Command::SetProfile(profile) => Some(Input::Changed(profile)),
             Command::SetMetadata(metadata) => Some(Input::Described(metadata)),
             Command::Leave(timeout, reply) => {
+                self.broadcasts.hub.queue.close();
+                self.take_from_hub();
                 self.leave_reply = Some(reply);
                 Some(Input::Leave(timeout))
             }

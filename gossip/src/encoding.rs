@@ -26,6 +26,20 @@ pub enum Malformed {
     Version,
 }
 
+/// The hash of the name of a member's zone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Zone(u32);
+
+impl Zone {
+    /// The members without a zone, which count as one.
+    pub(crate) const NONE: Self = Self(0);
+
+    pub(crate) fn named(name: &str) -> Self {
+        let [a, b, c, d, ..] = *blake3::hash(name.as_bytes()).as_bytes();
+        Self(u32::from_be_bytes([a, b, c, d]))
+    }
+}
+
 impl From<TryGetError> for Malformed {
     fn from(_: TryGetError) -> Self {
         Self::Short
@@ -65,6 +79,24 @@ pub fn pack_features(features: Features) -> Bytes {
 pub fn unpack_features(addresses: &[Bytes]) -> Features {
     let entry = addresses.iter().find_map(|address| address.strip_prefix(&FEATURES));
     entry.map_or(Features::NONE, Features::from_bytes)
+}
+
+/// Adds a zone to the entry with the features, behind the eight bytes that those can take.
+pub(crate) fn pack_zone(addresses: &mut [Bytes], zone: Zone) {
+    let entry = addresses.iter_mut().find(|address| address.starts_with(&FEATURES));
+    if let Some(entry) = entry.filter(|_| zone != Zone::NONE) {
+        let mut bytes = entry.to_vec();
+        bytes.resize(ZONE_AT, 0);
+        bytes.put_u32(zone.0);
+        *entry = bytes.into();
+    }
+}
+
+/// Returns the zone among the addresses of a record.
+pub(crate) fn unpack_zone(addresses: &[Bytes]) -> Zone {
+    let entry = addresses.iter().find(|address| address.starts_with(&FEATURES));
+    let bytes = entry.and_then(|entry| entry.get(ZONE_AT..)?.first_chunk());
+    bytes.map_or(Zone::NONE, |bytes| Zone(u32::from_be_bytes(*bytes)))
 }
 
 fn pack_as(addr: &Addr, flag: u8) -> Option<Bytes> {
@@ -147,6 +179,8 @@ const OF_BROKER: u8 = 0x80;
 /// The beginning of the entry with a member's features: an empty scheme, and a kind that older nodes
 /// ignore.
 const FEATURES: [u8; 2] = [0, 0x40];
+/// Where that entry has the zone.
+const ZONE_AT: usize = FEATURES.len() + 8;
 
 #[cfg(test)]
 pub(crate) mod tests {
@@ -179,6 +213,17 @@ pub(crate) mod tests {
         assert_eq!(unpack_features(std::slice::from_ref(&address)), Features::NONE);
         assert_eq!(unpack_features(&[address, entry]), Features::PIECES);
         assert_eq!(unpack_features(&[vec![0, 0x40, 1, 0, 0, 7, 7].into()]), Features::PIECES);
+    }
+
+    #[test]
+    fn a_zone_follows_the_features_and_changes_none() {
+        let mut addresses = [pack_features(Features::TREE)];
+        assert_eq!(unpack_zone(&addresses), Zone::NONE);
+        pack_zone(&mut addresses, Zone::named("a"));
+        assert_eq!(*addresses[0], [0, 0x40, 8, 0, 0, 0, 0, 0, 0, 0, 0x17, 0x76, 0x2f, 0xdd]);
+        assert_eq!(unpack_zone(&addresses), Zone::named("a"));
+        assert_eq!(unpack_features(&addresses), Features::TREE);
+        for_each_corruption(&addresses[0], |bytes| _ = unpack_zone(&[bytes.to_vec().into()]));
     }
 
     fn check(text: &str, len: usize) {

@@ -119,9 +119,11 @@ pub use swim::{
 #[doc(hidden)]
 pub use self::{
     broadcast::tree::wire::recode_tree_message,
+    driver::zone::ZoneSetter,
     encoding::{Malformed, pack_broker, unpack, unpack_broker, unpack_features},
     relay::recode_relay_message,
     signed::{
+        batch::Entry,
         record::{MAX_RECORD, Record, RecordState},
         rumor::MAX_RUMORS_MESSAGE,
         signer::{Grant, Signer, TestSigner},

@@ -378,8 +378,7 @@ impl<S: Signer> Swim<S> {
         let session = self.own.session;
         let issued = self.signer.unix_seconds(now);
         let header = RecordHeader { session, version, state, issued };
-        let profile = self.profile.clone();
-        self.own = Record::sign(header, profile, &self.signer);
+        self.own = Record::sign(header, self.profile_with_zone(), &self.signer);
         self.queue_own_record();
     }
 

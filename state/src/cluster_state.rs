@@ -83,7 +83,11 @@ impl ClusterState {
         if self.driver.is_closed() {
             return Err(StateError::Closed);
         }
-        self.driver.with(|replica, _| replica.update(&edit))
+        self.driver.with(|replica, _| {
+            replica.update(&edit)?;
+            self.driver.zone.set(replica.local().tag("zone"));
+            Ok(())
+        })
     }
 
     /// Returns the error that [`update`](Self::update) would, and changes nothing.

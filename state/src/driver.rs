@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rumormill_endpoint::{Endpoint, Features};
-use rumormill_gossip::{Gossip, MemberInfo};
+use rumormill_gossip::{Gossip, MemberInfo, ZoneSetter};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_protocol::{ErrorKind, Protocols, ServeError};
 use rumormill_transport_api::{NodeId, sync::Mutex};
@@ -41,6 +41,7 @@ pub(crate) struct Driver {
     pub(crate) protocols: Protocols,
     /// How long a member has to reply to a short request.
     pub(crate) timeout: Duration,
+    pub(crate) zone: ZoneSetter,
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
@@ -115,6 +116,7 @@ impl Driver {
             node,
             protocols: protocols.clone(),
             timeout,
+            zone: gossip.zone_setter(),
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE),
             locked: Mutex::new(Locked {

@@ -7,7 +7,7 @@ use rumormill_transport_api::{Rate, RateUsage};
 use crate::{
     config::Dissemination,
     signed::{
-        batch::{Batch, MAX_ENTRIES},
+        batch::{Batch, MAX_ENTRIES, Proof},
         rumor::{BroadcastError, MAX_RUMOR, RUMOR_OVERHEAD},
     },
     time::Time,
@@ -80,18 +80,21 @@ impl QuotaUsage {
     }
 
     /// Whether no batch passes now. One that passes may exceed the burst, and later ones pay for that.
-    pub(crate) fn is_exceeded(self, quota: Quota, now: Time) -> bool {
-        self.wait(0, quota, now).max(self.batches.wait(1, quota.batches, now)) != Duration::ZERO
+    pub(crate) fn is_exceeded(self, proof: Proof, quota: Quota, now: Time) -> bool {
+        !self.wait(0, quota, now).is_zero()
+            || (proof == Proof::Signature && !self.batches.wait(1, quota.batches, now).is_zero())
     }
 
     pub(crate) fn take_batch(&mut self, batch: &Batch, quota: Quota, now: Time) {
         self.rumors.take(batch.count(), quota.rumors, now);
         self.bytes.take(batch.whole.len() as u64, quota.bytes, now);
-        self.batches.take(1, quota.batches, now);
+        if batch.proof == Proof::Signature {
+            self.batches.take(1, quota.batches, now);
+        }
     }
 }
 
-/// The batches that an origin signs in a second, besides full ones.
+/// The batches that an origin signs in a second for members to verify, besides full ones.
 pub(crate) const BATCHES_PER_SECOND: u64 = 100;
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ use crate::{
     config::Dissemination,
     signed::{
         accusation::short_id,
-        batch::{Batch, BatchId},
+        batch::{Batch, BatchId, Proof},
         rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
     },
     time::Time,
@@ -322,7 +322,9 @@ impl RumorState {
         };
         if is_stale {
             RumorPrecheck::Stale
-        } else if origin.is_some_and(|origin| origin.usage.is_exceeded(self.quota, now)) {
+        } else if origin
+            .is_some_and(|origin| origin.usage.is_exceeded(Proof::Signature, self.quota, now))
+        {
             RumorPrecheck::Excessive
         } else {
             RumorPrecheck::Wanted

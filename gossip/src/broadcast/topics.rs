@@ -19,7 +19,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     broadcast::{
-        quota::{Quota, QuotaUsage},
+        quota::Quota,
         rumors::{RumorPrecheck, delivery_window::NumberRange},
         topics::{
             baseline::Baseline,
@@ -32,8 +32,8 @@ use crate::{
     config::{Config, Dissemination},
     signed::{
         accusation::{ShortId, short_id},
-        batch::{Batch, BatchId, Entry},
-        rumor::{BroadcastError, Gap, MAX_RUMOR},
+        batch::{Batch, BatchId, Proof},
+        rumor::Gap,
     },
     time::Time,
 };
@@ -56,7 +56,6 @@ pub(crate) struct Topics {
     returned: BTreeMap<NodeId, CatchUp>,
     /// The epoch and the number of this node's last message.
     last: (u64, u64),
-    usage: QuotaUsage,
     pub(crate) baseline: Baseline,
     sink: Sink,
 }
@@ -105,9 +104,6 @@ struct CatchUp {
     until: Time,
 }
 
-/// By how many bytes the longest topic message is shorter than the longest rumor. That is room for its
-/// topic and the heads.
-const TOPIC_OVERHEAD: usize = 128;
 /// How many times `pull_timeout` a held batch waits if repair brings nothing.
 const GAP_TIMEOUT_MULT: u32 = 5;
 
@@ -127,7 +123,6 @@ impl Topics {
             strangers: Strangers::default(),
             returned: BTreeMap::new(),
             last: (epoch, 0),
-            usage: QuotaUsage::default(),
             baseline: Baseline::new(origins_max),
             sink: Sink::new(kept_bytes),
         }
@@ -220,22 +215,7 @@ impl Topics {
 
 /// This node as an origin.
 impl Topics {
-    /// Takes the epoch and the number of this node's next message, if the quota allows it.
-    pub(crate) fn reserve_number(
-        &mut self,
-        entry: &Entry,
-        now: Time,
-    ) -> Result<(u64, u64), BroadcastError> {
-        let len = entry.payload.len();
-        let most = self.config.longest.min(MAX_RUMOR).saturating_sub(TOPIC_OVERHEAD);
-        if len > most {
-            return Err(BroadcastError::TooLong { len, most });
-        }
-        self.usage.reserve(len + entry.topic.len(), Quota::new(&self.config, 1), now)?;
-        Ok(self.next_number())
-    }
-
-    /// Takes the epoch and the number of this node's next entry, without a quota.
+    /// Takes the epoch and the number of this node's next entry.
     pub(crate) fn next_number(&mut self) -> (u64, u64) {
         self.last.1 += 1;
         self.last
@@ -285,6 +265,7 @@ impl Topics {
         id: BatchId,
         last: u64,
         current_epoch: u64,
+        proof: Proof,
         now: Time,
     ) -> RumorPrecheck {
         let origin = self.origins.get(&id.origin);
@@ -292,9 +273,10 @@ impl Topics {
             Some(start) => start.wants(id.first, last),
             None => self.is_owed(id.origin, id.epoch, current_epoch),
         };
+        let quota = Quota::new(&self.config, 2);
         if !is_wanted {
             RumorPrecheck::Stale
-        } else if origin.is_some_and(|it| it.usage.is_exceeded(Quota::new(&self.config, 2), now)) {
+        } else if origin.is_some_and(|it| it.usage.is_exceeded(proof, quota, now)) {
             RumorPrecheck::Excessive
         } else {
             RumorPrecheck::Wanted

@@ -3,12 +3,14 @@
 //! Every node knows all members, so it computes the tree and keeps no state for it (El-Ansary, Alima,
 //! Brand, Haridi: *Efficient Broadcast in Structured P2P Networks*, IPTPS 2003). The members form a
 //! [ring]. A node that is responsible for a range of it splits the range among its children. Ranges
-//! never overlap, so each member gets one copy, even if the views of the members differ.
+//! never overlap, so each member gets one copy, even if the views of the members differ. In a small
+//! cluster an origin sends its topic messages to all members [directly](direct), and with [zones] each of
+//! those has a tree of its own.
 //!
 //! # What each message can change
 //!
-//! - **A signed batch** alone is delivered, kept and passed on. The copy that is passed on is the
-//!   verified one.
+//! - **A batch** is delivered and kept if its signature is valid, or if it has topic messages and its origin
+//!   has sent it. Only a verified copy is passed on.
 //! - **A bound** is not signed. One that is too narrow leaves members to repair. One that is too wide
 //!   ends before the origin and the sender, and a node passes a batch to each part of the ring once,
 //!   however often it arrives.
@@ -16,12 +18,17 @@
 //! - **Digests and watermarks** cause requests, as those of [rumors](crate::broadcast::rumors) do. Those of
 //!   [topics](crate::broadcast::topics) can also cause a gap, but those of one member hide none.
 
+pub(crate) mod direct;
 pub(crate) mod forwards;
 pub(crate) mod ring;
 pub(crate) mod store;
 pub(crate) mod wire;
+pub(crate) mod zones;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use rumormill_transport_api::{NodeId, Rate, RateUsage};
 
@@ -29,10 +36,17 @@ use crate::{
     broadcast::{
         quota::BATCHES_PER_SECOND,
         topics::Topics,
-        tree::{forwards::Forwards, ring::Ring, store::BatchStore},
+        tree::{
+            direct::Direct,
+            forwards::Forwards,
+            ring::{Range, Ring},
+            store::BatchStore,
+            zones::{Scope, Zones},
+        },
     },
     config::Config,
     counters::BroadcastCounters,
+    encoding::Zone,
     signed::batch::{Entry, MAX_ENTRIES, Sequence},
     time::Time,
 };
@@ -41,6 +55,10 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Tree {
     pub(crate) ring: Ring,
+    pub(crate) zones: Zones,
+    /// The zone that this node's records are to have.
+    pub(crate) zone: Zone,
+    pub(crate) direct: Direct,
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
     pub(crate) claims: Claims,
@@ -74,8 +92,8 @@ type ClaimKey = (NodeId, Sequence, NodeId, u64);
 
 /// The entries of the next batch of one sequence.
 ///
-/// A signature costs each receiver more than all else, so an origin makes a limited number of them.
-/// An idle origin signs at once. A busy one signs what has accumulated, every 10 ms.
+/// A signature costs a receiver that verifies it more than all else, so an origin makes a limited number
+/// of those. An idle origin signs at once. A busy one signs what has accumulated, every 10 ms.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     entries: Vec<Entry>,
@@ -90,6 +108,9 @@ impl Tree {
     pub(crate) fn new(config: &Config, own: NodeId, epoch: u64, now: Time) -> Self {
         Self {
             ring: Ring::new(own),
+            zones: Zones::new(own),
+            zone: Zone::NONE,
+            direct: Direct::default(),
             store: BatchStore::new(config.rumors.kept_bytes),
             forwards: Forwards::new(config),
             claims: Claims::default(),
@@ -103,6 +124,18 @@ impl Tree {
 
     pub(crate) fn pending(&mut self, sequence: Sequence) -> &mut Pending {
         &mut self.pending[sequence as usize]
+    }
+
+    pub(crate) fn ring_of(&self, scope: Scope) -> Option<&Ring> {
+        match scope {
+            Scope::All => Some(&self.ring),
+            Scope::Zone(zone) => self.zones.ring(zone),
+        }
+    }
+
+    /// The members of a range, the nearest first.
+    pub(crate) fn within(&self, scope: Scope, range: Range) -> &[NodeId] {
+        self.ring_of(scope).map_or(&[], |ring| ring.within(range))
     }
 
     /// Whether digests are to be sent.
@@ -157,11 +190,19 @@ impl Pending {
         self.entries.len() < MAX_ENTRIES && self.bytes + entry.max_len() <= max_bytes
     }
 
-    /// Adds the entry with this epoch and number, which follows the others.
-    pub(crate) fn push(&mut self, entry: Entry, id: (u64, u64), now: Time) {
+    /// Adds the entry with this epoch and number, which follows the others. `direct_wait` is how long the
+    /// batch has to wait if no member will verify it.
+    pub(crate) fn push(
+        &mut self,
+        entry: Entry,
+        id: (u64, u64),
+        direct_wait: Option<Duration>,
+        now: Time,
+    ) {
         if self.entries.is_empty() {
             self.start = id;
-            self.due = Some(now + self.signatures.wait(1, SIGNATURES, now));
+            let wait = self.signatures.wait(1, SIGNATURES, now);
+            self.due = Some(now + direct_wait.map_or(wait, |direct| direct.min(wait)));
         }
         self.bytes += entry.max_len();
         self.entries.push(entry);

@@ -3,26 +3,26 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::yield_now,
-};
+use rumormill_endpoint::Clock;
+use tokio::{sync::oneshot, task::yield_now};
 
 use crate::{
-    BroadcastCounters, BroadcastError, Gossip, RumorId,
-    driver::{Command, Driver, now, rumor_channel::RumorReceiver, topic_hub::TopicHub},
-    signed::batch::Entry,
+    BroadcastCounters, BroadcastError, Dissemination, Gossip, RumorId,
+    driver::{
+        Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
+        topic_hub::TopicHub,
+    },
 };
 
-/// A rumor or a topic message to broadcast, and the channel for the result.
+/// A rumor to broadcast, and the channel for the result.
 #[derive(Debug)]
 pub(super) struct BroadcastRequest {
-    entry: Entry,
+    bytes: Bytes,
     reply: oneshot::Sender<Result<RumorId, BroadcastError>>,
 }
 
 /// The driver's part of broadcasts. Dropping it ends the subscriptions of topics.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Broadcasts {
     pub(super) hub: Arc<TopicHub>,
     requests: u64,
@@ -49,7 +49,10 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future leaves open whether it was broadcast.
     pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
-        request(&self.commands, Entry { topic: Bytes::new(), payload: bytes.into() }).await
+        let (reply, result) = oneshot::channel();
+        let command = Command::Broadcast(BroadcastRequest { bytes: bytes.into(), reply });
+        self.commands.send(command).await.map_err(|_| BroadcastError::Over)?;
+        result.await.unwrap_or(Err(BroadcastError::Over))
     }
 
     /// Subscribes to the rumors of other members, from now on.
@@ -63,28 +66,31 @@ impl Gossip {
     }
 }
 
-/// Has the driver broadcast an entry: as a rumor if its topic is empty.
-pub(super) async fn request(
-    commands: &mpsc::Sender<Command>,
-    entry: Entry,
-) -> Result<RumorId, BroadcastError> {
-    let (reply, result) = oneshot::channel();
-    let command = Command::Broadcast(BroadcastRequest { entry, reply });
-    commands.send(command).await.map_err(|_| BroadcastError::Over)?;
-    result.await.unwrap_or(Err(BroadcastError::Over))
-}
-
 impl Driver {
     /// Handles a request, and sends what follows from it at once.
-    pub(super) fn broadcast(&mut self, BroadcastRequest { entry, reply }: BroadcastRequest) {
-        let result = if entry.topic.is_empty() {
-            self.swim.broadcast(now(&self.clock), entry.payload)
-        } else {
-            self.swim.publish(now(&self.clock), entry)
-        };
+    pub(super) fn broadcast(&mut self, BroadcastRequest { bytes, reply }: BroadcastRequest) {
+        let result = self.swim.broadcast(now(&self.clock), bytes);
         self.handle_outputs();
         // An error means that the caller has stopped waiting.
         reply.send(result).ok();
+    }
+
+    /// Takes the zone and the topic messages that the program has left in the hub, and sends them. Returns
+    /// whether there were any.
+    pub(super) fn take_from_hub(&mut self) -> bool {
+        let zone = self.broadcasts.hub.new_zone.lock().take();
+        let entries = self.broadcasts.hub.queue.take();
+        if zone.is_none() && entries.is_empty() {
+            return false;
+        }
+        let now = now(&self.clock);
+        if let Some(zone) = zone {
+            self.swim.set_zone(now, zone.as_deref());
+        }
+        // The queue is closed before a leave begins, so an error means that another process has the key.
+        self.swim.publish(now, entries).ok();
+        self.handle_outputs();
+        true
     }
 
     /// Hands topic messages to their subscribers.
@@ -97,15 +103,21 @@ impl Driver {
     }
 
     pub(super) async fn yield_to_subscribers(&mut self) {
-        let received = self.swim.broadcast_counters().received;
-        if received - self.broadcasts.yielded_at >= MAX_DELIVERIES_IN_A_ROW {
-            self.broadcasts.yielded_at = received;
+        let counters = self.swim.broadcast_counters();
+        let delivered = counters.received + counters.topic_published;
+        if delivered - self.broadcasts.yielded_at >= MAX_DELIVERIES_IN_A_ROW {
+            self.broadcasts.yielded_at = delivered;
             yield_now().await;
         }
     }
 }
 
 impl Broadcasts {
+    pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
+        let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock)));
+        Self { hub, requests: 0, yielded_at: 0 }
+    }
+
     /// Counts a request. Returns whether the driver may go on without its other work.
     pub(super) fn is_quick(&mut self) -> bool {
         self.requests += 1;

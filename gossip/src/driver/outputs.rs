@@ -3,13 +3,13 @@
 use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
-use rumormill_endpoint::{Class, Features};
+use rumormill_endpoint::Class;
 use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
 
 use crate::{
     Event, Member, MemberStatus, Output, Via,
-    broadcast::tree::wire::is_tree_message,
+    broadcast::tree::wire::required_feature,
     driver::{
         Driver, KeyConflict, RumorEvent,
         member_list::{unpack_all, update_own},
@@ -82,7 +82,9 @@ impl Driver {
             return;
         }
         // The member was rolled back, and its new record has not arrived yet.
-        if is_tree_message(&bytes) && self.endpoint.require_features(to, Features::TREE).is_err() {
+        if let Some(feature) = required_feature(&bytes)
+            && self.endpoint.require_features(to, feature).is_err()
+        {
             self.unsent.fetch_add(1, Relaxed);
             return;
         }

@@ -7,13 +7,10 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_transport_api::excerpt;
-use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
-    BroadcastError, Gossip,
-    driver::{
-        Command, broadcast_request::request, subscription::Subscription, topic_hub::TopicHub,
-    },
+    Gossip,
+    driver::{subscription::Subscription, topic_hub::TopicHub},
     signed::batch::{Entry, MAX_TOPIC_NAME},
 };
 
@@ -44,7 +41,6 @@ use crate::{
 #[derive(Clone)]
 pub struct Topic {
     name: Bytes,
-    commands: mpsc::Sender<Command>,
     hub: Arc<TopicHub>,
 }
 
@@ -94,7 +90,7 @@ impl Gossip {
             return Err(TopicError::InvalidName { name: excerpt(name).into() });
         }
         let name = Bytes::copy_from_slice(name.as_bytes());
-        Ok(Topic { name, commands: self.commands.clone(), hub: Arc::clone(&self.topics) })
+        Ok(Topic { name, hub: Arc::clone(&self.topics) })
     }
 
     /// Waits until this node knows how far the topics of the members that it has joined have come, for a
@@ -127,21 +123,7 @@ impl Topic {
     /// # Cancel safety
     /// Dropping the future leaves open whether the message was published.
     pub async fn publish(&self, message: impl Into<Bytes>) -> Result<(), TopicError> {
-        let entry = Entry { topic: self.name.clone(), payload: message.into() };
-        let _turn = self.hub.turn.lock().await;
-        loop {
-            match request(&self.commands, entry.clone()).await {
-                Ok(_) => return Ok(()),
-                // If membership ends meanwhile, the next request reports it.
-                Err(BroadcastError::Full { wait }) => {
-                    _ = timeout(wait, self.commands.closed()).await
-                }
-                Err(BroadcastError::Over) => return Err(TopicError::Ended),
-                Err(BroadcastError::TooLong { len, most }) => {
-                    return Err(TopicError::TooLong { len, max: most });
-                }
-            }
-        }
+        self.hub.queue.push(Entry::new(self.name.clone(), message.into())).await
     }
 
     /// Subscribes to the messages that arrive from now on.

@@ -18,15 +18,18 @@ use tokio::sync::Notify;
 use crate::{
     BroadcastCounters, RumorEvent, RumorReceiver,
     broadcast::topics::Delivery,
-    driver::{rumor_channel::RumorSender, subscription::uncertain_gap},
+    driver::{
+        publish_queue::PublishQueue, rumor_channel::RumorSender, subscription::uncertain_gap,
+    },
 };
 
 /// The topics of a node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct TopicHub {
     subscribers: Mutex<Subscribers>,
-    /// Publishers take turns, so that all that wait for room get it in order.
-    pub(super) turn: tokio::sync::Mutex<()>,
+    pub(super) queue: PublishQueue,
+    /// The zone that was set last, until the driver has taken it.
+    pub(super) new_zone: Mutex<Option<Option<Box<str>>>>,
     pub(super) counters: Mutex<BroadcastCounters>,
     /// Messages that subscribers have missed.
     pub(super) missed: AtomicU64,
@@ -48,6 +51,20 @@ struct Subscribers {
 }
 
 impl TopicHub {
+    pub(super) fn new(queue: PublishQueue) -> Self {
+        Self {
+            subscribers: Mutex::default(),
+            queue,
+            new_zone: Mutex::default(),
+            counters: Mutex::default(),
+            missed: AtomicU64::new(0),
+            awaits_watermarks: AtomicBool::new(false),
+            watermarks_changed: Notify::new(),
+            is_promised: AtomicBool::new(false),
+            has_undelivered: AtomicBool::new(false),
+        }
+    }
+
     pub(super) fn subscribe(&self, topic: Bytes) -> RumorReceiver {
         let mut subscribers = self.subscribers.lock();
         if subscribers.is_closed {
@@ -102,12 +119,17 @@ impl TopicHub {
 
     /// Ends all subscriptions, those to come included.
     pub(super) fn close(&self) {
+        self.queue.close();
         *self.subscribers.lock() = Subscribers { channels: BTreeMap::new(), is_closed: true };
         self.set_awaits_watermarks(false);
     }
 
     pub(super) fn counters(&self) -> BroadcastCounters {
         let counters = *self.counters.lock();
-        BroadcastCounters { topic_missed: self.missed.load(Relaxed), ..counters }
+        BroadcastCounters {
+            topic_published: self.queue.accepted(),
+            topic_missed: self.missed.load(Relaxed),
+            ..counters
+        }
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct BatchId {
     pub(crate) first: u64,
 }
 
-/// A batch whose signature is valid.
+/// A batch whose origin is proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Batch {
     pub(crate) id: BatchId,
@@ -44,6 +44,16 @@ pub(crate) struct Batch {
     pub(crate) last: u64,
     /// Its encoding.
     pub(crate) whole: Bytes,
+    pub(crate) proof: Proof,
+}
+
+/// What shows that a batch is of its origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// Its signature, which convinces other members, too.
+    Signature,
+    /// The origin itself has sent it. The signature has to be verified before the batch leaves this node.
+    Session,
 }
 
 /// A batch as it was received, before its origin is resolved.
@@ -59,7 +69,7 @@ pub(crate) struct RawBatch<'a> {
 
 /// A message in a batch. The topic of a rumor is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub struct Entry {
     pub(crate) topic: Bytes,
     pub(crate) payload: Bytes,
 }
@@ -104,14 +114,20 @@ impl Batch {
         whole.put_u32(body.len() as u32);
         whole.put_slice(&body);
         whole.put_slice(&signer.sign(Purpose::Rumor, &signed_bytes(kind, id, &body)));
-        Self { id, last: id.first + entries.len() as u64 - 1, whole: whole.freeze() }
+        let last = id.first + entries.len() as u64 - 1;
+        Self { id, last, whole: whole.freeze(), proof: Proof::Signature }
     }
 
     /// Returns a rumor that is signed singly as a batch.
     pub(crate) fn single(rumor: &Rumor) -> Self {
         let RumorId { origin, epoch, number } = rumor.id();
         let id = BatchId { sequence: Sequence::Rumors, origin, epoch, first: number };
-        Self { id, last: number, whole: rumor.whole().clone() }
+        Self { id, last: number, whole: rumor.whole().clone(), proof: Proof::Signature }
+    }
+
+    /// Whether its signature is valid. This verifies it, whatever the proof is.
+    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer>) -> bool {
+        is_signed(self.kind(), self.id, &self.whole, signer)
     }
 
     pub(crate) fn is_single(&self) -> bool {
@@ -175,14 +191,23 @@ impl<'a> RawBatch<'a> {
         origin: NodeId,
         signer: &ClusterSigner<impl Signer>,
     ) -> Option<Batch> {
-        let id = self.id(origin);
-        let signed = signed_bytes(self.kind, id, body(self.whole));
-        let is_genuine = signer.verifies(origin, Purpose::Rumor, &signed, self.whole.last_chunk()?);
-        is_genuine.then(|| Batch { id, last: self.last, whole: Bytes::copy_from_slice(self.whole) })
+        let is_genuine = is_signed(self.kind, self.id(origin), self.whole, signer);
+        is_genuine.then(|| self.to_batch(origin, Proof::Signature))
+    }
+
+    /// Returns a copy of the batch, whose origin the caller has proved.
+    pub(crate) fn to_batch(self, origin: NodeId, proof: Proof) -> Batch {
+        let whole = Bytes::copy_from_slice(self.whole);
+        Batch { id: self.id(origin), last: self.last, whole, proof }
     }
 }
 
 impl Entry {
+    /// Creates a message of a topic whose name was checked.
+    pub fn new(topic: Bytes, payload: Bytes) -> Self {
+        Self { topic, payload }
+    }
+
     /// Its bytes in a batch, at most.
     pub(crate) fn max_len(&self) -> usize {
         1 + self.topic.len() + 4 + self.payload.len()
@@ -202,6 +227,12 @@ pub(crate) fn unnamed_payload(whole: &[u8]) -> Option<&[u8]> {
     let (topic, payload) = read_entry(Kind::Topics, &mut rest).ok()?;
     let is_topics = whole.first() == Some(&(Kind::Topics as u8));
     (is_topics && topic.is_empty() && rest.is_empty()).then_some(payload)
+}
+
+fn is_signed(kind: Kind, id: BatchId, whole: &[u8], signer: &ClusterSigner<impl Signer>) -> bool {
+    let signed = signed_bytes(kind, id, body(whole));
+    let verifies = |signature| signer.verifies(id.origin, Purpose::Rumor, &signed, signature);
+    whole.last_chunk().is_some_and(verifies)
 }
 
 fn body(whole: &[u8]) -> &[u8] {

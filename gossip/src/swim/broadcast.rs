@@ -3,6 +3,7 @@
 
 mod forwarder;
 mod origin;
+mod zones;
 
 mod batch_repair;
 mod rumor_repair;
@@ -18,7 +19,7 @@ use tracing::debug;
 use crate::{
     broadcast::{
         topics::Delivery,
-        tree::{ring::has_tree, wire::TreeMessage},
+        tree::{ring::has_tree, wire::TreeMessage, zones::Scope},
     },
     counters::BroadcastCounters,
     signed::{
@@ -135,7 +136,10 @@ impl<S: Signer> Swim<S> {
         };
         match message {
             TreeMessage::Forward { token, bound, batch } => {
-                self.handle_forward(now, from, token, bound, &batch)
+                self.handle_forward(now, from, token, Scope::All, bound, &batch)
+            }
+            TreeMessage::ZoneForward { token, bound, batch } => {
+                self.handle_forward(now, from, token, Scope::Zone(self.zone()), bound, &batch)
             }
             TreeMessage::Ack { token } => self.tree.forwards.ack(from, token, now),
             TreeMessage::Request(ranges) => self.serve_batches(now, from, &ranges),
@@ -195,6 +199,9 @@ impl<S: Signer> Swim<S> {
 
 /// What it costs to compare a digest, as bytes served.
 const DIGEST_COST: usize = 64 << 10;
+
+/// What it costs to verify a kept batch, as bytes served.
+const VERIFY_COST: usize = 4 << 10;
 
 /// What it costs to look up a rumor, as bytes served, whether it is found or not.
 pub(super) const LOOKUP_COST: usize = 64;

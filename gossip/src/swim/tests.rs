@@ -2,6 +2,7 @@
 
 mod network;
 
+mod fan_out;
 mod forget;
 mod former_members;
 mod identity;

@@ -139,6 +139,8 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
 pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters|
     /// Batches of rumors or topic messages that this node has signed. Under load each has many messages.
     Counter "rumormill_tree_batches_signed_total" => counters.batches_signed;
+    /// Signatures of batches that this node has verified. Topic messages from their origin need none.
+    Counter "rumormill_tree_batches_verified_total" => counters.batches_verified;
     /// Rumors and topic messages of other members that arrived in new batches.
     Counter "rumormill_tree_received_total" => counters.received;
     /// Copies of batches that this node has sent to members.

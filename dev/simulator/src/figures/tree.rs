@@ -1,8 +1,8 @@
-//! How soon a rumor reaches all members over the tree.
+//! How soon a rumor reaches all members over the tree, and what topics cost when all members publish.
 
 use std::time::Duration;
 
-use rumormill_gossip::Config;
+use rumormill_gossip::{BroadcastCounters, Config};
 
 use crate::{
     figures::{Options, TableReport, sample::Sample},
@@ -30,7 +30,34 @@ pub(super) fn table(options: &Options) -> TableReport {
     net.run(40 * SECOND);
     (size - size / 10..size).for_each(|at| net.crash(at));
     measure(&mut net, &mut report, "10 % just crashed", 3000.0);
+    let text = "All members publish 256 bytes on a topic in turn, for a second. Copies that are sent and signatures that are verified, for each delivery.";
+    report.begin(text, "members | zones | messages a second | copies | signatures |");
+    let size = options.pick(200, 60);
+    for (size, zones, per_second) in [(32, 1, 200), (size, 1, 200), (size, 3, 200)] {
+        measure_topics(&mut report, size, zones, per_second);
+    }
     report
+}
+
+fn measure_topics(report: &mut TableReport, size: usize, zones: usize, per_second: u32) {
+    let mut net = Net::settled(1, size, Config::lan());
+    net.link.delay = Duration::from_millis(1);
+    (0..size).for_each(|at| net.set_zone(at, &(at % zones).to_string()));
+    net.run(20 * SECOND);
+    for at in (0..size).cycle().take(per_second as usize) {
+        net.publish(at, vec![7; LEN]);
+        net.run(SECOND / per_second);
+    }
+    net.run(SECOND);
+    let deliveries = u64::from(per_second) * (size as u64 - 1);
+    let each = |count: fn(BroadcastCounters) -> u64| {
+        let all: u64 = net.hosts.iter().map(|host| count(host.swim.broadcast_counters())).sum();
+        all as f64 / deliveries as f64
+    };
+    let copies = each(|counters| counters.forwarded);
+    let signatures = each(|counters| counters.batches_verified);
+    let cells = format!("{size} | {zones} | {per_second} | {copies:.2} | {signatures:.2}");
+    report.check(&cells, each(|counters| counters.received) == 1.0 && copies <= 1.0);
 }
 
 fn measure(net: &mut Net, report: &mut TableReport, name: &str, expected_ms: f64) {

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::Features;
 use rumormill_gossip::{
-    Config, Event, Input, Profile, RumorId, Signer, Start, Swim, Time, Version, pack_features,
+    Config, Entry, Event, Input, Profile, RumorId, Signer, Start, Swim, Time, Version,
+    pack_features,
 };
 
 use crate::{
@@ -260,6 +261,20 @@ impl Net {
         let id = self.hosts[at].swim.broadcast(time, bytes.into()).ok();
         self.drain(at);
         id
+    }
+
+    /// Publishes a topic message from a host, unless that has left.
+    pub fn publish(&mut self, at: usize, bytes: Vec<u8>) {
+        let time = self.call_time(at);
+        self.hosts[at].swim.publish(time, [Entry::new("topic".into(), bytes.into())]).ok();
+        self.drain(at);
+    }
+
+    /// Puts a host into a zone.
+    pub fn set_zone(&mut self, at: usize, zone: &str) {
+        let time = self.call_time(at);
+        self.hosts[at].swim.set_zone(time, Some(zone));
+        self.drain(at);
     }
 
     /// When the last of the other running hosts received a rumor; `None` if one has not.

@@ -30,7 +30,7 @@ const MAX_CAPTURED_LEN: usize = 4096;
 const MAX_IN_FLIGHT: usize = 2 * MAX_SOCKET_QUEUE;
 const LEAVE_ACK: u8 = 7;
 /// The kinds of the messages that carry batches.
-const BATCH_KINDS: [u8; 2] = [48, 51];
+const BATCH_KINDS: [u8; 3] = [48, 51, 56];
 
 impl Net {
     /// Handles the next arrival or timer, if it is due by `end`; returns whether there was one.

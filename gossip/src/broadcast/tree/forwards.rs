@@ -7,7 +7,7 @@ use std::{
 
 use rumormill_transport_api::NodeId;
 
-use crate::{config::Config, signed::batch::Batch, time::Time};
+use crate::{broadcast::tree::zones::Scope, config::Config, signed::batch::Batch, time::Time};
 
 /// The forwards of this node that wait for an ack.
 #[derive(Debug)]
@@ -30,6 +30,7 @@ pub(crate) struct Forwards {
 pub(crate) struct Forward {
     pub(crate) to: NodeId,
     pub(crate) batch: Batch,
+    pub(crate) scope: Scope,
     /// The distance up to which the member is to pass it on.
     pub(crate) reach: u64,
     /// How many members before it were passed over for that range.

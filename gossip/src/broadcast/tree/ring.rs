@@ -10,7 +10,7 @@ use rumormill_endpoint::Features;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    encoding::unpack_features,
+    encoding::{Zone, unpack_features, unpack_zone},
     signed::{accusation::short_id, record::Record},
 };
 
@@ -26,6 +26,10 @@ pub(crate) struct Ring {
     older: Vec<NodeId>,
     /// The distances of the children, in order.
     children: Vec<u64>,
+    /// Whether all members have the feature `FAN_OUT`.
+    pub(crate) has_fan_out: bool,
+    /// Whether any member has a zone.
+    pub(crate) has_zones: bool,
 }
 
 /// The members with a distance above `after`, and up to `reach`.
@@ -40,6 +44,15 @@ pub(crate) fn has_tree(record: &Record) -> bool {
     unpack_features(&record.addresses).contains(Features::TREE)
 }
 
+/// Whether the node of a record has the feature `FAN_OUT`.
+pub(crate) fn has_fan_out(record: &Record) -> bool {
+    unpack_features(&record.addresses).contains(Features::FAN_OUT)
+}
+
+impl Range {
+    pub(crate) const ALL: Self = Self { after: 0, reach: u64::MAX };
+}
+
 impl Ring {
     pub(crate) fn new(own: NodeId) -> Self {
         Self {
@@ -48,6 +61,8 @@ impl Ring {
             members: Vec::new(),
             older: Vec::new(),
             children: Vec::new(),
+            has_fan_out: true,
+            has_zones: false,
         }
     }
 
@@ -104,8 +119,16 @@ impl Ring {
         }
         let mut members = Vec::new();
         let mut older = Vec::new();
+        self.has_fan_out = true;
+        self.has_zones = false;
         for record in live {
-            if has_tree(record) { members.push(record.node) } else { older.push(record.node) }
+            if has_tree(record) {
+                members.push(record.node);
+                self.has_fan_out &= has_fan_out(record);
+                self.has_zones |= unpack_zone(&record.addresses) != Zone::NONE;
+            } else {
+                older.push(record.node);
+            }
         }
         self.older = older;
         self.set_members(members);
@@ -114,7 +137,7 @@ impl Ring {
 
     /// Takes members that are sorted by id. A child stays while it is within an eighth of its
     /// place, or each join would change the conns of all nodes.
-    fn set_members(&mut self, mut members: Vec<NodeId>) {
+    pub(super) fn set_members(&mut self, mut members: Vec<NodeId>) {
         members.dedup_by_key(|node| position(*node));
         members.retain(|node| position(*node) != self.own);
         let before = members.partition_point(|node| position(*node) < self.own);
@@ -143,8 +166,6 @@ fn position(node: NodeId) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const ALL: Range = Range { after: 0, reach: u64::MAX };
 
     fn ids(count: u32) -> Vec<NodeId> {
         let mut ids: Vec<_> =
@@ -193,6 +214,6 @@ mod tests {
         members.insert(20, joiner);
         ring.set_members(members);
         assert_eq!((ring.children.len(), &ring.children), (15, &before));
-        assert!(ring.contains(joiner) && ring.within(ALL).len() == 999);
+        assert!(ring.contains(joiner) && ring.within(Range::ALL).len() == 999);
     }
 }

@@ -6,8 +6,11 @@ use std::{
 };
 
 use crate::{
-    broadcast::{cost, tree::ring::Range},
-    signed::batch::{Batch, BatchId},
+    broadcast::{
+        cost,
+        tree::{ring::Range, zones::Scope},
+    },
+    signed::batch::{Batch, BatchId, Proof},
     time::Time,
 };
 
@@ -27,8 +30,10 @@ pub(crate) struct BatchStore {
 struct Kept {
     batch: Batch,
     since: Time,
-    /// The distance up to which it was passed on.
+    /// The distance up to which it was passed on to all members.
     served: u64,
+    /// The same for the members of this node's zone.
+    served_in_zone: u64,
 }
 
 /// How long a batch is passed on after it has arrived. A later forward is a replay.
@@ -53,6 +58,17 @@ impl BatchStore {
         self.batches.contains_key(&id)
     }
 
+    pub(crate) fn get(&self, id: BatchId) -> Option<&Batch> {
+        self.batches.get(&id).map(|kept| &kept.batch)
+    }
+
+    /// Notes that the signature of a batch is valid.
+    pub(crate) fn set_verified(&mut self, id: BatchId) {
+        if let Some(kept) = self.batches.get_mut(&id) {
+            kept.batch.proof = Proof::Signature;
+        }
+    }
+
     /// Adds a batch, unless it is there. The newest one stays even if it exceeds the limit, so that it
     /// can be passed on.
     pub(crate) fn put(&mut self, batch: Batch, now: Time) {
@@ -66,16 +82,23 @@ impl BatchStore {
             self.displaced += if removed.is_single() { 0 } else { removed.count() };
         }
         self.oldest.push_back(batch.id);
-        self.batches.insert(batch.id, Kept { batch, since: now, served: 0 });
+        self.batches.insert(batch.id, Kept { batch, since: now, served: 0, served_in_zone: 0 });
     }
 
     /// Returns a recent batch, and the range up to `reach` to which it was not passed on yet. The caller
     /// has to do that.
-    pub(crate) fn serve(&mut self, id: BatchId, reach: u64, now: Time) -> Option<(Batch, Range)> {
+    pub(crate) fn serve(
+        &mut self,
+        id: BatchId,
+        scope: Scope,
+        reach: u64,
+        now: Time,
+    ) -> Option<(Batch, Range)> {
         let kept = self.batches.get_mut(&id)?;
-        let is_wanted = reach > kept.served && now.since(kept.since) < FORWARD_TIMEOUT;
+        let served = if scope == Scope::All { &mut kept.served } else { &mut kept.served_in_zone };
+        let is_wanted = reach > *served && now.since(kept.since) < FORWARD_TIMEOUT;
         is_wanted.then(|| {
-            let after = std::mem::replace(&mut kept.served, reach);
+            let after = std::mem::replace(served, reach);
             (kept.batch.clone(), Range { after, reach })
         })
     }

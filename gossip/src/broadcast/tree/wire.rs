@@ -2,6 +2,7 @@
 //! with the feature.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_endpoint::Features;
 use rumormill_transport_api::cursor::array;
 
 use crate::{
@@ -23,6 +24,8 @@ pub(crate) enum TreeMessage<B> {
     /// The receiver is to pass the batch to the members behind it, up to the position `bound`, and to
     /// ack it unless the token is 0.
     Forward { token: u32, bound: u64, batch: B },
+    /// The same for those of the members that are in the receiver's zone.
+    ZoneForward { token: u32, bound: u64, batch: B },
     /// Confirms the forward with this token.
     Ack { token: u32 },
     /// Asks for the batches with these numbers, as far as the receiver has them.
@@ -58,9 +61,18 @@ const DIGEST: u8 = 52;
 const DIGEST_REPLY: u8 = 53;
 const WATERMARKS_REQUEST: u8 = 54;
 const WATERMARKS: u8 = 55;
+const ZONE_FORWARD: u8 = 56;
 
 pub(crate) fn is_tree_message(whole: &[u8]) -> bool {
-    matches!(whole, [FORMAT, FORWARD..=WATERMARKS, ..])
+    matches!(whole, [FORMAT, FORWARD..=ZONE_FORWARD, ..])
+}
+
+/// The feature that the receiver of a message needs, if that is one of the tree.
+pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
+    match whole {
+        [FORMAT, ZONE_FORWARD, ..] => Some(Features::FAN_OUT),
+        _ => is_tree_message(whole).then_some(Features::TREE),
+    }
 }
 
 /// Decodes a message of the tree, and encodes it again. For fuzz targets.
@@ -78,6 +90,7 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
     pub(crate) fn encode(&self) -> Bytes {
         let (kind, len) = match self {
             Self::Forward { batch, .. } => (FORWARD, batch.as_ref().len()),
+            Self::ZoneForward { batch, .. } => (ZONE_FORWARD, batch.as_ref().len()),
             Self::Ack { .. } => (ACK, 0),
             Self::Request(_) => (REQUEST, 0),
             Self::Batches(batches) => (BATCHES, batches.iter().map(|it| it.as_ref().len()).sum()),
@@ -89,7 +102,7 @@ impl<B: AsRef<[u8]>> TreeMessage<B> {
         let mut buf = BytesMut::with_capacity(2 + FORWARD_OVERHEAD + len);
         buf.put_slice(&[FORMAT, kind]);
         match self {
-            Self::Forward { token, bound, batch } => {
+            Self::Forward { token, bound, batch } | Self::ZoneForward { token, bound, batch } => {
                 buf.put_u32(*token);
                 buf.put_u64(*bound);
                 buf.put_slice(batch.as_ref());
@@ -119,6 +132,11 @@ impl<'a> TreeMessage<RawBatch<'a>> {
         }
         let message = match rest.try_get_u8()? {
             FORWARD => Self::Forward {
+                token: rest.try_get_u32()?,
+                bound: rest.try_get_u64()?,
+                batch: RawBatch::read(rest)?,
+            },
+            ZONE_FORWARD => Self::ZoneForward {
                 token: rest.try_get_u32()?,
                 bound: rest.try_get_u64()?,
                 batch: RawBatch::read(rest)?,
@@ -209,6 +227,10 @@ mod tests {
                 "forward",
                 TreeMessage::Forward { token: 7, bound: 9, batch: batch(Sequence::Rumors) },
             ),
+            (
+                "zone forward",
+                TreeMessage::ZoneForward { token: 7, bound: 9, batch: batch(Sequence::Rumors) },
+            ),
             ("forward ack", TreeMessage::Ack { token: 7 }),
             ("batch request", TreeMessage::Request(vec![wanted])),
             ("batches", TreeMessage::Batches(vec![batch(Sequence::Topics)])),
@@ -243,7 +265,7 @@ mod tests {
     #[test]
     fn no_altered_batch_is_accepted() {
         let signer = ClusterSigner::new(SecretKey::from_bytes(&[1; 32]), "test");
-        let whole = vectors().swap_remove(3).1.split_off(2).to_vec();
+        let whole = vectors().swap_remove(4).1.split_off(2).to_vec();
         let verify = |mut bytes: &[u8]| {
             let raw = RawBatch::read(&mut bytes).ok()?;
             raw.verify(signer.node(), &signer).filter(|_| raw.by == short_id(signer.node()))

@@ -18,7 +18,7 @@ use crate::{
     },
     signed::{
         accusation::short_id,
-        batch::{BatchId, Sequence},
+        batch::{Batch, BatchId, Sequence},
         signer::Signer,
     },
     swim::{
@@ -182,24 +182,37 @@ impl<S: Signer> Swim<S> {
             return found;
         }
         let own = Some(self.node()).filter(|own| short_id(*own) == by);
-        for origin in own.into_iter().chain(self.table.matching(by)) {
+        for origin in own.into_iter().chain(self.table.matching(by)).collect::<Vec<_>>() {
             let first = BatchId { sequence, origin, epoch, first: from };
+            let mut next = self.tree.store.covering(first, to).next().cloned();
+            while let Some(batch) = next {
+                let after = BatchId { first: batch.last + 1, ..first };
+                if !self.give_out(batch, peer, now, &mut found) {
+                    return found;
+                }
+                let kept = self.tree.store.covering(after, to).next();
+                next = kept.filter(|_| after.first <= to).cloned();
+            }
             let last = self.tree.topics.last_batch(origin, epoch).filter(|batch| {
                 let is_wanted = batch.id.sequence == sequence && batch.last >= from;
                 is_wanted && !self.tree.store.contains(batch.id)
             });
-            for batch in self.tree.store.covering(first, to).chain(last) {
-                if !self.rumors.may_serve(peer, LOOKUP_COST + batch.whole.len(), now) {
-                    self.counters.rumors_unserved += 1;
-                    return found;
-                }
-                found.push(batch.whole.clone());
+            if let Some(batch) = last.cloned() {
+                self.give_out(batch, peer, now, &mut found);
             }
         }
         found
     }
 
-    fn may_serve_batches(&mut self, peer: NodeId, cost: usize, now: Time) -> bool {
+    /// Adds a batch to a reply, unless it is forged or the peer has reached its limit. Returns whether it has.
+    fn give_out(&mut self, batch: Batch, peer: NodeId, now: Time, into: &mut Vec<Bytes>) -> bool {
+        let is_given = self.may_serve_batches(peer, LOOKUP_COST + batch.whole.len(), now)
+            && self.verify_for(&batch, peer, now);
+        into.extend(is_given.then_some(batch.whole));
+        is_given
+    }
+
+    pub(super) fn may_serve_batches(&mut self, peer: NodeId, cost: usize, now: Time) -> bool {
         let is_served = self.table.get(peer).is_some() && self.rumors.may_serve(peer, cost, now);
         self.counters.rumors_unserved += u64::from(!is_served);
         is_served

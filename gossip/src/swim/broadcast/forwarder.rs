@@ -11,15 +11,17 @@ use crate::{
             forwards::{Forward, MAX_TIMEOUTS},
             ring::Range,
             wire::TreeMessage,
+            zones::Scope,
         },
     },
     signed::{
-        batch::{Batch, BatchId, MAX_ENTRIES, RawBatch, Sequence},
+        accusation::short_id,
+        batch::{Batch, BatchId, MAX_ENTRIES, Proof, RawBatch, Sequence},
         signer::Signer,
     },
     swim::{
         MAX_OUTPUTS, Swim,
-        broadcast::RumorRejection,
+        broadcast::{RumorRejection, VERIFY_COST},
         members::member::MemberStatus,
         output::{Output, Via},
     },
@@ -39,15 +41,20 @@ impl<S: Signer> Swim<S> {
         now: Time,
         from: NodeId,
         token: u32,
+        scope: Scope,
         bound: u64,
         raw: &RawBatch<'_>,
     ) {
-        match self.take_batch(now, from, raw) {
+        let reach = self.tree.ring.reach(bound);
+        let least = if reach == 0 { Proof::Session } else { Proof::Signature };
+        match self.take_batch(now, from, raw, least) {
             Ok(id) => {
                 let ring = &self.tree.ring;
                 let before = |node| ring.distance(node).saturating_sub(1);
-                let reach = ring.reach(bound).min(before(id.origin)).min(before(from));
-                self.pass_on(id, reach, now);
+                let reach = reach.min(before(id.origin)).min(before(from));
+                if reach > 0 && self.verify_kept(id, from, now) {
+                    self.pass_on(id, scope, reach, now);
+                }
             }
             // Without an ack, the next member takes over, and the sender tries again.
             Err(RumorRejection::Unknown | RumorRejection::Unpolled | RumorRejection::Forged) => {
@@ -63,7 +70,7 @@ impl<S: Signer> Swim<S> {
     /// Takes requested batches. A forged one ends the message: an honest sender has verified them.
     pub(super) fn handle_batches(&mut self, now: Time, from: NodeId, batches: &[RawBatch<'_>]) {
         for raw in batches {
-            if self.take_batch(now, from, raw) == Err(RumorRejection::Forged) {
+            if self.take_batch(now, from, raw, Proof::Session) == Err(RumorRejection::Forged) {
                 return;
             }
         }
@@ -85,24 +92,24 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Passes a kept batch to the members up to a distance that this node has not passed it to.
-    pub(super) fn pass_on(&mut self, id: BatchId, reach: u64, now: Time) {
-        let Some((batch, range)) = self.tree.store.serve(id, reach, now) else { return };
-        self.refresh_ring();
-        for part in self.tree.ring.split(range) {
-            self.delegate(&batch, part, 0, now);
+    pub(super) fn pass_on(&mut self, id: BatchId, scope: Scope, reach: u64, now: Time) {
+        let Some((batch, range)) = self.tree.store.serve(id, scope, reach, now) else { return };
+        self.refresh_scope(scope);
+        for part in self.tree.ring_of(scope).map(|ring| ring.split(range)).unwrap_or_default() {
+            self.delegate(&batch, scope, part, 0, now);
         }
     }
 
     pub(super) fn on_forward_timer(&mut self, now: Time) {
         while let Some((forward, token, timeouts)) = self.tree.forwards.take_overdue(now) {
-            self.refresh_ring();
-            let Forward { to, batch, reach, skipped } = forward;
+            let Forward { to, batch, scope, reach, skipped } = forward;
+            self.refresh_scope(scope);
             let after = self.tree.ring.distance(to);
             let rest = Range { after, reach };
-            if timeouts == 1 && skipped < MAX_SKIPPED && !self.tree.ring.within(rest).is_empty() {
+            if timeouts == 1 && skipped < MAX_SKIPPED && !self.tree.within(scope, rest).is_empty() {
                 debug!(forwarder = %to, "a forwarder has not acked; the next member takes over");
                 self.tree.counters.takeovers += 1;
-                self.delegate(&batch, rest, skipped + 1, now);
+                self.delegate(&batch, scope, rest, skipped + 1, now);
             }
             let is_repeated = timeouts < MAX_TIMEOUTS && batch.whole.len() <= MAX_RETRANSMITTED;
             if is_repeated && self.tree.ring.contains(to) && self.is_alive(to) {
@@ -115,8 +122,15 @@ impl<S: Signer> Swim<S> {
 
     /// Gives a range to its first member that is neither suspected nor silent. Those before it get the
     /// batch for themselves.
-    fn delegate(&mut self, batch: &Batch, mut range: Range, mut skipped: usize, now: Time) {
-        while let [to, rest @ ..] = self.tree.ring.within(range) {
+    pub(super) fn delegate(
+        &mut self,
+        batch: &Batch,
+        scope: Scope,
+        mut range: Range,
+        mut skipped: usize,
+        now: Time,
+    ) {
+        while let [to, rest @ ..] = self.tree.within(scope, range) {
             let to = *to;
             let is_last = rest.is_empty();
             let is_fit = self.is_alive(to) && !self.tree.forwards.is_silent(to);
@@ -125,14 +139,18 @@ impl<S: Signer> Swim<S> {
             let reach = if is_forwarder { range.reach } else { range.after };
             let mut token = 0;
             if !is_last || !is_fit || self.tree.forwards.is_lossy(now) {
-                let forward = Forward { to, batch: batch.clone(), reach, skipped };
+                let forward = Forward { to, batch: batch.clone(), scope, reach, skipped };
                 token = self.tree.forwards.track(forward, now).unwrap_or(0);
                 self.tree.counters.untracked += u64::from(token == 0);
             }
             self.tree.counters.forwarded += 1;
             let bound = self.tree.ring.bound(reach);
             let batch = batch.whole.clone();
-            self.send_tree(to, Via::Stream, &TreeMessage::Forward { token, bound, batch });
+            let forward = match scope {
+                Scope::All => TreeMessage::Forward { token, bound, batch },
+                Scope::Zone(_) => TreeMessage::ZoneForward { token, bound, batch },
+            };
+            self.send_tree(to, Via::Stream, &forward);
             if is_forwarder {
                 return;
             }
@@ -144,22 +162,56 @@ impl<S: Signer> Swim<S> {
         self.table.get(node).is_some_and(|member| member.standing == MemberStatus::Alive)
     }
 
-    /// Delivers a batch if it is new. Returns its id if it is kept, now or from before.
+    /// Whether a kept batch may leave this node. If its signature has to be verified, `peer` pays for that.
+    fn verify_kept(&mut self, id: BatchId, peer: NodeId, now: Time) -> bool {
+        let batch = self.tree.store.get(id).cloned();
+        batch.is_some_and(|batch| self.verify_for(&batch, peer, now))
+    }
+
+    /// Whether the signature of an accepted batch is valid, and `peer` could pay for verifying it.
+    pub(super) fn verify_for(&mut self, batch: &Batch, peer: NodeId, now: Time) -> bool {
+        if batch.proof == Proof::Signature {
+            return true;
+        }
+        if !self.may_serve_batches(peer, VERIFY_COST, now) {
+            return false;
+        }
+        self.tree.counters.batches_verified += 1;
+        let is_genuine = batch.is_genuine(&self.signer);
+        if is_genuine {
+            self.tree.store.set_verified(batch.id);
+        } else {
+            self.counters.forged += 1;
+        }
+        is_genuine
+    }
+
+    /// Delivers a batch if it is new. Returns its id if it is kept, now or from before. `least` is the
+    /// weakest proof that suffices.
     fn take_batch(
         &mut self,
         now: Time,
         from: NodeId,
         raw: &RawBatch<'_>,
+        least: Proof,
     ) -> Result<BatchId, RumorRejection> {
         let mut rejection = self.rejection_without_origin(raw.by);
         // There are several only if ids share a prefix; the signature then shows the right one.
-        for (origin, current_epoch) in self.origins(raw.by) {
+        let origins = self.origins(raw.by);
+        let is_from_origin = matches!(origins[..], [(origin, _)] if origin == from);
+        for (origin, current_epoch) in origins {
             let id = raw.id(origin);
+            let is_topics = id.sequence == Sequence::Topics;
+            // A member that got it from this node would take it for one of this node.
+            if is_topics && raw.by == short_id(self.node()) {
+                break;
+            }
+            let proof = if is_topics && is_from_origin { least } else { Proof::Signature };
             if self.tree.store.contains(id) {
                 self.counters.rumors_stale += 1;
                 return Ok(id);
             }
-            match self.check_batch(raw, origin, current_epoch, now) {
+            match self.check_batch(raw, origin, current_epoch, proof, now) {
                 Ok(batch) => {
                     self.accept_batch(batch, from, now);
                     return Ok(id);
@@ -173,16 +225,17 @@ impl<S: Signer> Swim<S> {
 
     /// Returns a batch if it is wanted and genuine. The cheapest checks come first.
     fn check_batch(
-        &self,
+        &mut self,
         raw: &RawBatch<'_>,
         origin: NodeId,
         current_epoch: u64,
+        proof: Proof,
         now: Time,
     ) -> Result<Batch, RumorRejection> {
         let id = raw.id(origin);
         let precheck = match id.sequence {
             Sequence::Rumors => self.rumors.precheck_batch(id, raw.last, current_epoch, now),
-            Sequence::Topics => self.tree.topics.precheck(id, raw.last, current_epoch, now),
+            Sequence::Topics => self.tree.topics.precheck(id, raw.last, current_epoch, proof, now),
         };
         match precheck {
             RumorPrecheck::Stale => Err(RumorRejection::Stale),
@@ -190,7 +243,11 @@ impl<S: Signer> Swim<S> {
             RumorPrecheck::Wanted if self.outputs.len() + 2 * MAX_ENTRIES > MAX_OUTPUTS => {
                 Err(RumorRejection::Unpolled)
             }
-            RumorPrecheck::Wanted => raw.verify(origin, &self.signer).ok_or(RumorRejection::Forged),
+            RumorPrecheck::Wanted if proof == Proof::Session => Ok(raw.to_batch(origin, proof)),
+            RumorPrecheck::Wanted => {
+                self.tree.counters.batches_verified += 1;
+                raw.verify(origin, &self.signer).ok_or(RumorRejection::Forged)
+            }
         }
     }
 

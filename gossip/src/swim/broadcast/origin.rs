@@ -1,9 +1,14 @@
 //! This node as an origin: signing its rumors and topic messages, and starting them on the tree.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::{
-    broadcast::topics::marker::Marker,
+    broadcast::{
+        topics::marker::Marker,
+        tree::{ring::Range, zones::Scope},
+    },
     signed::{
         batch::{Batch, BatchId, Entry, FORWARD_OVERHEAD, Sequence},
         record::RecordState,
@@ -15,16 +20,26 @@ use crate::{
 };
 
 impl<S: Signer> Swim<S> {
-    /// Publishes a message on a topic, whose name was checked.
-    pub(crate) fn publish(&mut self, now: Time, entry: Entry) -> Result<RumorId, BroadcastError> {
+    /// Publishes topic messages whose lengths and quota were checked. They share batches.
+    ///
+    /// # Errors
+    /// [`BroadcastError::Over`]; nothing was sent.
+    pub fn publish(
+        &mut self,
+        now: Time,
+        entries: impl IntoIterator<Item = Entry>,
+    ) -> Result<(), BroadcastError> {
         if self.is_over || self.own.state == RecordState::Leaving {
             return Err(BroadcastError::Over);
         }
         self.handle_pause(now);
-        let (epoch, number) = self.tree.topics.reserve_number(&entry, now)?;
-        self.tree.counters.topic_published += 1;
-        self.enqueue(Sequence::Topics, entry, (epoch, number), now);
-        Ok(RumorId { origin: self.node(), epoch, number })
+        for entry in entries {
+            let id = self.tree.topics.next_number();
+            self.tree.counters.topic_published += 1;
+            self.enqueue(Sequence::Topics, entry, id, now);
+        }
+        self.sign_if_due(Sequence::Topics, now);
+        Ok(())
     }
 
     /// Gives a rumor its number, and sends it now or with the next batch.
@@ -38,6 +53,7 @@ impl<S: Signer> Swim<S> {
         if self.is_tree_enough() {
             let entry = Entry { topic: Bytes::new(), payload };
             self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
+            self.sign_if_due(Sequence::Rumors, now);
         } else {
             self.sign_pending(Sequence::Rumors, now);
             self.send_singly(epoch, number, &payload, now);
@@ -67,7 +83,7 @@ impl<S: Signer> Swim<S> {
     pub(super) fn publish_marker(&mut self, marker: Marker, now: Time) {
         self.sign_pending(Sequence::Topics, now);
         let id = self.tree.topics.next_number();
-        self.tree.pending(Sequence::Topics).push(marker.entry(), id, now);
+        self.tree.pending(Sequence::Topics).push(marker.entry(), id, None, now);
         self.sign_pending(Sequence::Topics, now);
     }
 
@@ -99,8 +115,18 @@ impl<S: Signer> Swim<S> {
         if !self.tree.pending(sequence).has_room(&entry, max_bytes) {
             self.sign_pending(sequence, now);
         }
-        self.tree.pending(sequence).push(entry, id, now);
-        self.sign_if_due(sequence, now);
+        let is_first = self.tree.pending(sequence).due().is_none();
+        let direct_wait = (is_first && sequence == Sequence::Topics).then(|| self.direct_wait(now));
+        self.tree.pending(sequence).push(entry, id, direct_wait.flatten(), now);
+    }
+
+    /// How long the next batch of topic messages has to wait; `None` if members may have to verify it. Those
+    /// of 0.3 always do, and after a loss repair has to keep up with it.
+    fn direct_wait(&mut self, now: Time) -> Option<Duration> {
+        self.refresh_ring();
+        let tree = &self.tree;
+        let is_unverified = tree.ring.has_fan_out && !tree.forwards.is_lossy(now);
+        tree.direct.wait(tree.ring.members().len(), now).filter(|_| is_unverified)
     }
 
     fn sign_pending(&mut self, sequence: Sequence, now: Time) {
@@ -117,28 +143,43 @@ impl<S: Signer> Swim<S> {
             Sequence::Rumors => self.legacy.batched_at = Some(now),
             Sequence::Topics => self.tree.topics.accept_own(batch.clone(), now),
         }
-        self.keep_batch(batch, now);
-        self.start_on_tree(id, now);
+        self.keep_batch(batch.clone(), now);
+        self.send_own(&batch, now);
     }
 
     fn send_singly(&mut self, epoch: u64, number: u64, payload: &[u8], now: Time) {
         let rumor = Rumor::sign(epoch, number, payload, &self.signer);
         let batch = Batch::single(&rumor);
-        let id = batch.id;
         // The forward of a longer one may exceed the longest message of the endpoint.
         let fits = payload.len() + FORWARD_OVERHEAD <= self.config.rumors.longest.min(MAX_RUMOR);
         if fits && self.is_tree_enough() {
-            self.keep_batch(batch, now);
+            self.keep_batch(batch.clone(), now);
         } else {
             self.keep_rumor(rumor, now);
         }
         if fits && self.has_tree(self.node()) {
-            self.start_on_tree(id, now);
+            self.send_own(&batch, now);
         }
     }
 
-    fn start_on_tree(&mut self, id: BatchId, now: Time) {
+    /// Sends a batch of this node to all members: directly, over a tree for each zone, or over one tree.
+    fn send_own(&mut self, batch: &Batch, now: Time) {
         self.tree.counters.batches_signed += 1;
-        self.pass_on(id, u64::MAX, now);
+        self.refresh_ring();
+        let members = self.tree.ring.members().len();
+        let is_topics = batch.id.sequence == Sequence::Topics;
+        if is_topics && self.tree.direct.try_take(batch.whole.len(), members, now) {
+            for index in 0..members {
+                let reach = self.tree.ring.distance(self.tree.ring.members()[index]);
+                self.delegate(batch, Scope::All, Range { after: reach - 1, reach }, 0, now);
+            }
+            return;
+        }
+        let others = self.other_zones();
+        let scope = if others.is_empty() { Scope::All } else { Scope::Zone(self.zone()) };
+        for zone in others {
+            self.delegate(batch, Scope::Zone(zone), Range::ALL, 0, now);
+        }
+        self.pass_on(batch.id, scope, u64::MAX, now);
     }
 }

@@ -10,9 +10,10 @@ use rumormill_endpoint::Features;
 
 use super::*;
 use crate::{
-    broadcast::{topics::Delivery, tree::wire::is_tree_message},
+    broadcast::{topics::Delivery, tree::wire::required_feature},
     pack_features,
     signed::rumor::{Gap, Rumor},
+    unpack_features,
 };
 
 /// Processes, and the network between them.
@@ -401,8 +402,9 @@ impl World {
 
     fn is_lost(&mut self, to: usize, via: Via, bytes: &[u8]) -> bool {
         let receiver = &self.processes[to];
-        let loss = if is_tree_message(bytes) {
-            assert!(receiver.swim.has_tree(receiver.node()), "an older member got {bytes:?}");
+        let loss = if let Some(feature) = required_feature(bytes) {
+            let features = unpack_features(&receiver.swim.own().addresses);
+            assert!(features.contains(feature), "an older member got {bytes:?}");
             self.tree_loss
         } else if via == Via::Packet {
             self.packet_loss

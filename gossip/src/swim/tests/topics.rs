@@ -83,7 +83,7 @@ fn a_rolling_restart_of_more_members_than_neighbors_causes_no_gap() {
         world.handle(at, Input::Leave(5 * SECOND));
         while world.processes[at].is_running() {
             for origin in (0..6).filter(|origin| *origin != at) {
-                world.call(origin, |swim, now| swim.publish(now, tree::entry())).unwrap();
+                world.call(origin, |swim, now| swim.publish(now, [tree::entry()])).unwrap();
                 published += 1;
             }
             world.pass(SECOND);
@@ -226,7 +226,7 @@ fn an_origin_that_has_come_and_gone_unnoticed_is_a_gap() {
     world.join(3, 1, CURRENT);
     world.pass(SECOND);
     let entry = tree::entry();
-    world.call(3, |swim, now| swim.publish(now, entry)).unwrap();
+    world.call(3, |swim, now| swim.publish(now, [entry])).unwrap();
     world.leave(3);
     world.call(0, |swim, now| swim.forget(now, node(3))).unwrap();
     world.pass(10 * SECOND);

@@ -30,7 +30,7 @@ impl World {
 
     pub(super) fn publish(&mut self, count: usize) {
         for _ in 0..count {
-            self.call(0, |swim, now| swim.publish(now, entry())).unwrap();
+            self.call(0, |swim, now| swim.publish(now, [entry()])).unwrap();
         }
     }
 
@@ -57,7 +57,7 @@ impl World {
     }
 
     #[track_caller]
-    fn check_topics(&self, last: u64) {
+    pub(super) fn check_topics(&self, last: u64) {
         for (at, node) in self.processes.iter().enumerate() {
             let gap = node.topics.iter().find(|it| it.is_err());
             let is_whole = node.topics.iter().copied().eq((1..=last).map(Ok));
