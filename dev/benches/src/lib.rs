@@ -7,6 +7,7 @@ pub mod statistics;
 pub mod meter;
 pub mod usage;
 
+pub mod nats_server;
 pub mod process;
 pub mod temp_dir;
 

@@ -43,7 +43,7 @@ pub(crate) async fn start(recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {
         addresses.push(address);
         let (sender, messages) = mpsc::channel(16);
         tokio::spawn(drive(swarm, topic, messages, recorder));
-        publishers.push(Publisher::Gossipsub(sender));
+        publishers.push(Publisher::Channel(sender));
     }
     Ok(publishers)
 }

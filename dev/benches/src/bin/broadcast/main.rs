@@ -1,52 +1,92 @@
-//! Broadcast among whole nodes on the loopback, beside libp2p's gossipsub with signed messages.
+//! Broadcast among whole nodes on the loopback: topics beside a NATS server, and rumors beside libp2p's
+//! gossipsub with signed messages.
 //!
-//! All nodes of a run are in this process, on one runtime with a thread for each core, and use TCP with
-//! encryption. The bytes are those of the loopback interface, so run it in a network namespace of its own.
+//! All nodes or clients of a run are in this process, on one runtime with a thread for each core. Nodes use
+//! TCP with encryption. The bytes are those of the loopback interface, so run it in a network namespace of
+//! its own.
 #![expect(clippy::print_stdout, reason = "the figures are the output")]
 
+#[cfg(feature = "gossipsub")]
 mod gossipsub;
+mod nats;
 mod ours;
 mod run;
 
-use std::{env, time::Duration};
+use std::{process::ExitCode, time::Duration};
 
-use rumormill_benches::{Outcome, rounds::Rounds};
+use rumormill_benches::{
+    Outcome, nats_server, process::allow_descriptors, rounds::Rounds, run_program,
+};
 use run::{Figures, Load, System};
 
-const USAGE: &str =
-    "broadcast load NODES ORIGINS BYTES PER_SECOND | broadcast rate NODES ORIGINS BYTES";
-const SYSTEMS: [System; 2] = [System::Rumormill, System::Gossipsub];
+/// Ours, and its peer.
+type Pair = [System; 2];
+
+const USAGE: &str = "broadcast topics
+broadcast [topics] load NODES ORIGINS BYTES PER_SECOND
+broadcast [topics] rate NODES ORIGINS BYTES";
+const RUMORS: Pair = [System::Rumors, System::Gossipsub];
+const TOPICS: Pair = [System::Topics, System::Nats];
 const ROUNDS: usize = 3;
 /// The p99 up to which a rate counts as carried, in milliseconds.
 const MAX_P99: f64 = 100.0;
 
-fn main() -> Outcome {
-    let args: Vec<String> = env::args().skip(1).collect();
+fn main() -> ExitCode {
+    run_program(|args| {
+        allow_descriptors()?;
+        match args {
+            [first, rest @ ..] if first == nats_server::NATS => nats_server::become_nats(rest),
+            [only] if only == "topics" => compare_topics(),
+            [first, rest @ ..] if first == "topics" => run_command(TOPICS, rest),
+            _ => run_command(RUMORS, args),
+        }
+    })
+}
+
+/// Prints the figures of topics that docs/reference/performance.md has.
+fn compare_topics() -> Outcome {
+    compare(TOPICS, load(32, 32, 256, 200, 4)?)?;
+    compare(TOPICS, load(8, 8, 256, 2000, 4)?)?;
+    compare(TOPICS, load(32, 1, 256, 200, 4)?)?;
+    compare_rates(TOPICS, load(32, 32, 256, 4000, 2)?)
+}
+
+fn run_command(pair: Pair, args: &[String]) -> Outcome {
     let (command, numbers) = args.split_first().ok_or(USAGE)?;
     let numbers: Result<Vec<usize>, _> = numbers.iter().map(|number| number.parse()).collect();
-    let load = |nodes, origins, len, per_second, seconds| {
-        let is_valid = nodes > 1 && (1..=nodes).contains(&origins) && len >= 8 && per_second > 0;
-        let duration = Duration::from_secs(seconds);
-        is_valid.then_some(Load { nodes, origins, len, per_second, duration }).ok_or(USAGE)
-    };
     match (&**command, &*numbers.map_err(|_| USAGE)?) {
-        ("load", &[nodes, origins, len, rate]) => compare(load(nodes, origins, len, rate, 4)?),
-        ("rate", &[nodes, origins, len]) => compare_rates(load(nodes, origins, len, 250, 2)?),
+        ("load", &[nodes, origins, len, rate]) => {
+            compare(pair, load(nodes, origins, len, rate, 4)?)
+        }
+        ("rate", &[nodes, origins, len]) => compare_rates(pair, load(nodes, origins, len, 250, 2)?),
         _ => Err(USAGE.into()),
     }
 }
 
+fn load(
+    nodes: usize,
+    origins: usize,
+    len: usize,
+    per_second: usize,
+    seconds: u64,
+) -> Outcome<Load> {
+    let is_valid = nodes > 1 && (1..=nodes).contains(&origins) && len >= 8 && per_second > 0;
+    let duration = Duration::from_secs(seconds);
+    Ok(is_valid.then_some(Load { nodes, origins, len, per_second, duration }).ok_or(USAGE)?)
+}
+
 /// Prints the medians of some rounds, in which the systems take turns.
-fn compare(load: Load) -> Outcome {
+fn compare(pair: Pair, load: Load) -> Outcome {
     let mut rounds = Rounds::default();
     for _ in 0..ROUNDS {
-        for system in SYSTEMS {
+        for system in pair {
             rounds.add(system, run::measure(system, load)?);
         }
     }
-    println!("{load:?}\n{:<36}{:>11}{:>11}{:>8}", "", "rumormill", "gossipsub", "ratio");
+    let [ours, theirs] = pair.map(|system| format!("{system:?}"));
+    println!("{load:?}\n{:<36}{ours:>11}{theirs:>11}{:>8}", "", "ratio");
     let row = |name: &str, figure: fn(&Figures) -> f64| {
-        let [ours, theirs] = SYSTEMS.map(|system| rounds.median(system, figure));
+        let [ours, theirs] = pair.map(|system| rounds.median(system, figure));
         println!("{name:<36}{ours:>11.2}{theirs:>11.2}{:>8.3}", ours / theirs);
     };
     row("delivered, %", |figures| 100.0 * figures.delivered);
@@ -54,12 +94,15 @@ fn compare(load: Load) -> Outcome {
     row("p99, ms", |figures| figures.p99);
     row("CPU for each delivery, us", |figures| figures.cpu);
     row("bytes on the wire / bytes delivered", |figures| figures.wire);
+    row("packets for each delivery", |figures| figures.packets);
     Ok(())
 }
 
-fn compare_rates(load: Load) -> Outcome {
-    let (ours, theirs) = (highest_rate(SYSTEMS[0], load)?, highest_rate(SYSTEMS[1], load)?);
-    println!("rumormill {ours}, gossipsub {theirs}, ratio {:.1}", ours as f64 / theirs as f64);
+fn compare_rates([ours, theirs]: Pair, load: Load) -> Outcome {
+    let our_rate = highest_rate(ours, load)?;
+    let their_rate = highest_rate(theirs, load)?;
+    let ratio = our_rate as f64 / their_rate as f64;
+    println!("{ours:?} {our_rate}, {theirs:?} {their_rate}, ratio {ratio:.2}");
     Ok(())
 }
 

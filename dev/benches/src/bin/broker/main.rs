@@ -29,7 +29,7 @@ mod servers;
 
 use std::process::ExitCode;
 
-use rumormill_benches::{Outcome, report::print_line, run_program, temp_dir::TempDir};
+use rumormill_benches::{Outcome, nats_server, report::print_line, run_program, temp_dir::TempDir};
 use rumormill_transport_tcp as _;
 use rumormill_transport_unix as _;
 
@@ -46,7 +46,7 @@ fn start(args: &[String]) -> Outcome {
     match args {
         [first, rest @ ..] if first == process::SERVE => serve::run(rest),
         [first, rest @ ..] if first == process::BARE => bare::run(rest),
-        [first, rest @ ..] if first == process::NATS => process::become_nats(rest),
+        [first, rest @ ..] if first == nats_server::NATS => nats_server::become_nats(rest),
         [first, ..] if first == "--help" || first == "-h" => print_line(&USAGE),
         _ => measure(&Options::parse(args)?),
     }

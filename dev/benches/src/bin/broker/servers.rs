@@ -2,13 +2,13 @@
 
 use std::{fs, net::SocketAddr, path::Path};
 
-use rumormill_benches::{Outcome, usage::Usage};
+use rumormill_benches::{Outcome, nats_server::NatsServer, usage::Usage};
 use rumormill_broker::TopicName;
 use rumormill_transport_api::Addr;
 
 use crate::{
     bare::BareAddr,
-    process::{BareServer, NatsServer, RumormillServer},
+    process::{BareServer, RumormillServer},
     serve::{FANOUT, QUEUE},
     workload::{Rival, Subscribers, Workload},
 };

@@ -4,6 +4,7 @@ use std::{fs, path::Path, thread, time::Duration};
 
 use rumormill_benches::{
     Outcome,
+    nats_server::NatsServer,
     report::{grouped, print_line},
     statistics::median,
 };
@@ -12,7 +13,7 @@ use tokio::net::TcpSocket;
 use crate::{
     load,
     options::Options,
-    process::{NatsServer, RumormillServer},
+    process::RumormillServer,
     servers::ServerAddr,
     workload::{Subscribers, Workload},
 };
