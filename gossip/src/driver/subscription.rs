@@ -40,7 +40,7 @@ pub enum TopicEvent<T = Bytes> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicMessage<T = Bytes> {
-    /// The node that has published and signed it.
+    /// The node that has published it.
     pub origin: NodeId,
     /// What was published.
     pub value: T,
