@@ -36,14 +36,17 @@ use crate::{
         headroom::Origin,
         input_limiter::InputLimiter,
         limit::Permit,
-        link::Link,
+        link::{Link, OPEN, Scope},
         sent_frames::{AckTimeouts, Unacked},
         write_loop::WriteLoop,
     },
     endpoint::inner::EndpointInner,
     frame::Lane,
     handshake::Established,
-    peer::conns::{ConnRole, Declined},
+    peer::{
+        conns::{ConnRole, Declined},
+        watch::StreamEnd,
+    },
     stats::{
         Rejected,
         transport::{ConnFailure, Opened},
@@ -134,6 +137,9 @@ async fn run_established(
         context.on_broken(why);
     }
     peer.withdraw(link);
+    if reason == CloseReason::Broken(ConnFailure::Cut) {
+        context.on_cut();
+    }
     drop(requeue);
     endpoint.ended(peer);
 }
@@ -144,6 +150,9 @@ impl ConnContext<'_> {
         let Self { endpoint, peer, link, .. } = self;
         peer.on_features_stated(self.session.theirs.session, self.offer.features);
         let is_dialled = link.dialer() == endpoint.us.node;
+        if let Some(addr) = link.route() {
+            peer.with_routes(|routes| routes.set_answered(addr, true));
+        }
         match peer.offer(role, link) {
             Ok(before) => {
                 let replaced = before.as_ref().map(|before| before.remote());
@@ -203,6 +212,27 @@ impl ConnContext<'_> {
         }
     }
 
+    /// Reports that this conn was cut while it was in use, as by the end of the peer's process.
+    fn on_cut(&self) {
+        let Self { endpoint, peer, link, info, .. } = self;
+        if link.state() != OPEN {
+            return;
+        }
+        if self.is_lossy() {
+            peer.with_routes(|routes| routes.set_answered(&info.remote, true));
+        }
+        let is_settled = link.sent_frames().is_settled();
+        self.on_peer_ended(if is_settled { StreamEnd::Closed } else { StreamEnd::Reset });
+        endpoint.report_lost(peer);
+    }
+
+    fn on_peer_ended(&self, end: StreamEnd) {
+        let Self { endpoint, peer, link, .. } = self;
+        if !self.is_lossy() && link.state() == OPEN && link.scope() != Scope::Relayed {
+            endpoint.on_stream_ended(peer, end);
+        }
+    }
+
     /// Hands the unacked frames of `link` over to the next conn of the peer.
     fn requeue_unacked(&self, link: &Link) {
         let Self { peer, session, .. } = self;
@@ -239,6 +269,7 @@ impl ConnContext<'_> {
                 self.peer.withdraw(self.link);
                 self.requeue_unacked(self.link);
                 self.endpoint.dial_for_all(self.peer);
+                self.on_peer_ended(StreamEnd::Closed);
                 self.link.drain();
                 return write.await;
             }

@@ -1,5 +1,6 @@
 //! Dials the addresses of a peer, several at once if the first ones are slow.
 
+pub(crate) mod check;
 pub(crate) mod connector;
 pub(crate) mod policy;
 pub(crate) mod race;
@@ -168,6 +169,9 @@ impl EndpointInner {
         tracing::debug!(%addr, %problem, "a dial has failed");
         // A reached limit of conns says nothing about the route.
         if !matches!(error, Error::Busy { .. }) {
+            if peer.with_routes(|routes| routes.works(addr)) && self.is_refusal(addr, error) {
+                self.report_lost(peer);
+            }
             let stranger = Stranger::of(error);
             let peers = self.peer_count();
             let mut rng = self.rng();

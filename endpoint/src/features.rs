@@ -51,6 +51,8 @@ impl Features {
     pub const STATE: Self = Self(1 << 5);
     /// Origins of topic messages announce their last number, and members reply to inquiries about it.
     pub const TOPIC_ENDS: Self = Self(1 << 7);
+    /// The member keeps streams to others and passes alerts on, so that crashes are known at once.
+    pub const CRASHES: Self = Self(1 << 8);
     /// All features of this version.
     pub const SUPPORTED: Self = {
         let mut all = Self::NONE;
@@ -118,6 +120,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::RANGES, "ranges"),
     (Features::STATE, "state"),
     (Features::TOPIC_ENDS, "topic-ends"),
+    (Features::CRASHES, "crashes"),
 ];
 
 #[cfg(test)]

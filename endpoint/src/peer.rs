@@ -10,6 +10,7 @@ pub(crate) mod route;
 pub(crate) mod session;
 pub(crate) mod status;
 pub(crate) mod unsent;
+pub(crate) mod watch;
 
 use std::{
     collections::VecDeque,
@@ -46,6 +47,7 @@ use crate::{
         route::{Route, Routes},
         session::Session,
         status::PeerStatus,
+        watch::Watch,
     },
     seal::{Cluster, NodeSession},
     stats::EndpointCounters,
@@ -118,6 +120,7 @@ struct PeerState {
     ticket: Option<Bytes>,
     /// What gossip has reported; `None` if the peer is no member.
     membership: Option<Membership>,
+    watch: Watch,
     is_forgotten: bool,
 }
 

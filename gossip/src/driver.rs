@@ -1,6 +1,7 @@
 //! Runs the membership state machine with an endpoint and a clock.
 
 mod broadcast_request;
+mod crash_checks;
 #[cfg(feature = "stream")]
 mod event_stream;
 mod member_list;
@@ -18,7 +19,7 @@ use std::{
     future::{pending, ready},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -39,9 +40,10 @@ use tracing::{Instrument, debug_span};
 
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
-    Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time,
+    Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time, Via,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
+        crash_checks::CrashChecks,
         member_list::MemberList,
         peers::FormerMembers,
         reachability::Reachability,
@@ -77,6 +79,7 @@ pub struct Gossip {
     key_conflict: watch::Receiver<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
     relay: RelayHandle,
+    detects_crashes: Arc<AtomicBool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -151,6 +154,10 @@ impl Signer for EndpointSigner {
         self.0.live_session(node)
     }
 
+    fn silence(&self, node: NodeId) -> Option<Duration> {
+        self.0.peer_status(node)?.last_heard
+    }
+
     fn ticket(&self) -> Bytes {
         self.0.ticket()
     }
@@ -198,6 +205,7 @@ impl Gossip {
         let span = debug_span!(parent: None, "gossip", local = %endpoint.node());
         let relay = Relay::start(endpoint.clone(), members.clone(), span.clone());
         let relay_handle = relay.handle();
+        let detects_crashes = Arc::new(AtomicBool::new(true));
         let driver = Driver {
             endpoint: endpoint.clone(),
             clock_offset: clock_offset(&clock),
@@ -213,6 +221,7 @@ impl Gossip {
             key_conflict_sender,
             unsent: Arc::clone(&unsent),
             reachability: Reachability::default(),
+            crash_checks: CrashChecks::new(endpoint.clone(), detects_crashes.clone()),
             relay,
             leave_reply: None,
         };
@@ -234,6 +243,7 @@ impl Gossip {
             key_conflict,
             unsent,
             relay: relay_handle,
+            detects_crashes,
             task,
         })
     }
@@ -416,6 +426,14 @@ impl Gossip {
         self.relay.set_enabled(is_relaying);
     }
 
+    /// Sets whether a member that refuses dials is declared failed without the full suspicion. It is by
+    /// default. If not, this node waits for the full suspicion of others, and they do so for this one.
+    ///
+    /// A change takes effect within a probe interval.
+    pub fn set_crash_detection(&self, is_on: bool) {
+        self.detects_crashes.store(is_on, Relaxed);
+    }
+
     /// Returns what this member has relayed for others.
     pub fn relay_counters(&self) -> RelayCounters {
         self.relay.counters()
@@ -458,6 +476,7 @@ struct Driver {
     key_conflict_sender: watch::Sender<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
     reachability: Reachability,
+    crash_checks: CrashChecks,
     relay: Relay,
     leave_reply: Option<oneshot::Sender<LeaveReport>>,
 }
@@ -486,6 +505,10 @@ impl Driver {
                     Some(command) => self.handle_command(command),
                     None => return,
                 },
+                event = self.crash_checks.next() => {
+                    self.on_crash_event(event, &mut rng);
+                    None
+                }
                 node = self.former_members.next_reached() => Some(Input::Contact(node)),
                 message = control.recv() => match message {
                     Some(message) => {
@@ -502,6 +525,10 @@ impl Driver {
                 },
                 event = endpoint_events.recv() => match event {
                     Ok(EndpointEvent::Unreachable(node)) => Some(Input::Unreachable(node)),
+                    Ok(EndpointEvent::Connected(node)) if self.swim.has_alert(node) => {
+                        self.swim.inform_alerted(node, Via::Stream);
+                        None
+                    }
                     Err(broadcast::error::RecvError::Closed) => return,
                     // Other events are of no use here, and missed ones are only hints.
                     Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => continue,
@@ -516,6 +543,7 @@ impl Driver {
                 Some(input) => self.swim.handle(now, input, &mut rng),
                 None => self.swim.wake(now, &mut rng),
             }
+            self.check_crashes(now);
             self.handle_outputs();
             self.check_reachability();
         }

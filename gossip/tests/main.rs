@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program.
 
 mod cluster;
+mod crashes;
 mod key_conflicts;
 mod reachability;
 mod relay;

@@ -134,9 +134,19 @@ impl Cluster {
         Ok(self.transports.addrs(name).fold(builder, NodeBuilder::listen))
     }
 
-    /// Stops a node without informing the others, even if the test still has handles of it.
+    /// Stops a node as `kill -9` would, even if the test still has handles of it. Its host closes its
+    /// streams and refuses dials, so the others drop it within a second. Without streams, they notice only
+    /// its silence.
     pub async fn crash(&mut self, name: &str) {
         self.remove(name).crash().await;
+    }
+
+    /// Stops a node as a loss of power would. Its host is silent until the name is started again, so the
+    /// others drop it only after their suspicions have timed out.
+    pub async fn power_off(&mut self, name: &str) {
+        let node = self.remove(name);
+        self.partitions.lock().power_off(name);
+        node.crash().await;
     }
 
     /// Lets a node leave the cluster in order.

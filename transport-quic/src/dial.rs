@@ -7,7 +7,7 @@ use rumormill_transport_api::{
 };
 
 use crate::{
-    Inner, QuicConn,
+    Inner, QuicConn, closed_port,
     conn_cache::{Attempt, ConnKey},
     early_request::EarlyRequest,
     failure,
@@ -95,7 +95,13 @@ async fn connect(
     let socket = context.socket_for(remote)?;
     let expect = target.expect.clone();
     let key = ConnKey { remote, expect, server_name: server_name.into() };
-    let outcome = socket.conn_cache().get(&key, || begin(&context, &socket, &key)).await?;
+    let outcome = tokio::select! {
+        biased;
+        outcome = socket.conn_cache().get(&key, || begin(&context, &socket, &key)) => outcome?,
+        source = closed_port::refusal(remote) => {
+            return Err(Error::Unreachable { addr: target.addr.clone(), source });
+        }
+    };
     match outcome {
         Ok(connection) => Ok((connection, key.server_name)),
         Err(error) => Err(failure::of_dial(&target.addr, &error)),

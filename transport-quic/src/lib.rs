@@ -115,6 +115,7 @@ mod listener;
 mod settings;
 mod streams;
 
+mod closed_port;
 mod config;
 mod failure;
 mod full_mtu_hosts;

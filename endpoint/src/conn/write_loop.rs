@@ -264,9 +264,13 @@ impl<'a> WriteLoop<'a> {
     /// idle; `None` if the conn may be closed then.
     fn keep_alive_at(&self) -> Option<Instant> {
         let ConnContext { endpoint, peer, link, .. } = self.context;
-        let is_kept =
-            link.state() == OPEN && peer.depends_on(link) && !endpoint.conn_limiter.is_crowded();
-        is_kept.then(|| link.idle_at(self.keep_alive_interval()))
+        let interval = if peer.depends_on(link) {
+            self.keep_alive_interval()
+        } else {
+            peer.is_watched_over(link).then_some(endpoint.config.idle / 2)?
+        };
+        let is_kept = link.state() == OPEN && !endpoint.conn_limiter.is_crowded();
+        is_kept.then(|| link.idle_at(interval))
     }
 
     fn keep_alive_interval(&self) -> Duration {

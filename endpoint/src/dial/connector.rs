@@ -50,6 +50,7 @@ async fn handle_request(
         DialReason::UntriedRoutes => try_routes(endpoint, peer, role).await,
         DialReason::NewKey => renew_key(endpoint, peer, role).await,
         DialReason::Doubt => dial_again(endpoint, peer, role).await,
+        DialReason::Watch => dial_watched(endpoint, peer, role).await,
     }
 }
 
@@ -144,6 +145,20 @@ async fn dial_again(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRol
     let mut addrs = peer.with_routes(|routes| routes.to_try(role.delivery(), Instant::now()));
     addrs.sort_by_key(|addr| Some(addr) == current);
     replace_conn(&endpoint, &peer, role, &addrs).await;
+}
+
+/// Dials the stream that is kept to a watched peer.
+async fn dial_watched(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnRole) {
+    let addrs = peer.with_routes(|routes| routes.to_search(role.delivery(), Instant::now()));
+    let dialled = tokio::select! {
+        biased;
+        () = endpoint.closed() => None,
+        dialled = endpoint.dial_fastest(&addrs, &peer, role, None) => dialled,
+    };
+    peer.end_watch_dial();
+    if let Some((established, addr)) = dialled {
+        endpoint.run_dialled(established, addr, role).await;
+    }
 }
 
 /// Dials these addresses once. A new conn replaces the one of `role`.

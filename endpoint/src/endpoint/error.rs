@@ -85,6 +85,8 @@ pub enum Error {
 
 /// The [`NoPeer`](Error::NoPeer) problem of an address that leads to this node itself.
 pub(crate) const OWN_NODE: &str = "it is this very node";
+/// The [`NoPeer`](Error::NoPeer) problem of a port for datagrams that is closed.
+pub(crate) const NO_LISTENER: &str = "no node listens there";
 /// The [`NoPeer`](Error::NoPeer) problem of an address that leads to a cluster of another name.
 pub(crate) const OTHER_CLUSTER: &str =
     "it is of another cluster; compare the names of both clusters";

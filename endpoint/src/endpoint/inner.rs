@@ -91,6 +91,7 @@ pub(crate) struct EndpointInner {
     dial_requests: mpsc::Sender<DialRequest>,
     stuck_peers: OnceLock<mpsc::Sender<NodeId>>,
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
+    pub(crate) lost_peers: broadcast::Sender<NodeId>,
     pub(crate) retry_budget: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
 }
@@ -149,6 +150,7 @@ impl EndpointInner {
             dial_requests,
             stuck_peers: OnceLock::new(),
             stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
+            lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             retry_budget: Mutex::default(),
             rng: Mutex::new(rng),
         }
@@ -398,10 +400,13 @@ impl EndpointInner {
         if !self.is_closed() && self.dial_requests.try_send(request).is_err() {
             // Only requests for removed peers can have filled the queue. The next message asks again.
             peer.miss_dial();
+            if reason == DialReason::Watch {
+                peer.end_watch_dial();
+            }
             peer.with_conns(|conns| match reason {
                 DialReason::NoConn => conns.end_dialling(role),
                 DialReason::BetterRoute | DialReason::UntriedRoutes => conns.end_restoring(role),
-                DialReason::NewKey | DialReason::Doubt => (),
+                DialReason::NewKey | DialReason::Doubt | DialReason::Watch => (),
             });
         }
     }
@@ -488,6 +493,8 @@ pub(crate) enum DialReason {
     UntriedRoutes,
     /// The current conns may be dead, or lead to an earlier session of the peer.
     Doubt,
+    /// The peer is watched, and this node has dialled no stream to it.
+    Watch,
 }
 
 /// An event of a peer.
@@ -507,5 +514,5 @@ pub enum Event {
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 /// The capacity of the channel of events. A subscriber that is slower loses the oldest ones.
 const MAX_EVENTS: usize = 1024;
-/// The maximum number of unread reports of stuck peers, and of stalled ones.
+/// The maximum number of unread reports of stuck peers, of stalled ones, and of lost ones.
 const MAX_STUCK_PEERS: usize = 256;

@@ -24,7 +24,7 @@ use crate::{
     conn::limit::Permit,
     dial::race::begin_confirming,
     endpoint::{
-        error::{Error, OTHER_CLUSTER, OWN_NODE},
+        error::{Error, NO_LISTENER, OTHER_CLUSTER, OWN_NODE},
         inner::EndpointInner,
     },
     frame::{Frame, Lane},
@@ -71,7 +71,7 @@ pub(crate) async fn initiate(
     Err(match error {
         // Over datagrams, a peer cannot hang up, but the system tells that a port is closed.
         HandshakeError::Ended if conn.is_lossy() => {
-            Error::NoPeer { addr: addr.clone(), problem: "no node listens there" }
+            Error::NoPeer { addr: addr.clone(), problem: NO_LISTENER }
         }
         error => dial_error(addr, error, after),
     })

@@ -19,10 +19,14 @@ pub(crate) struct Route {
     caps: Option<Caps>,
     /// Whether the address was only advertised.
     is_advertised: bool,
+    /// Whether the peer advertises the address, which may be configured as well.
+    is_own: bool,
     /// Whether the last dial has led to the peer, and no conn has broken since.
     is_working: bool,
     /// Whether any dial has led to the peer.
     has_worked: bool,
+    /// Whether the peer has answered there, and no check was refused since.
+    has_answered: bool,
     failures: u32,
     down: Option<Instant>,
     /// Why it does not lead to the peer; `None` if it does, or was not tried.
@@ -64,8 +68,10 @@ impl Route {
             addr,
             caps,
             is_advertised: false,
+            is_own: false,
             is_working: false,
             has_worked: false,
+            has_answered: false,
             failures: 0,
             down: None,
             problem,
@@ -114,6 +120,7 @@ impl Routes {
                 route.taken = known.taken;
                 route.is_working = known.is_working;
                 route.has_worked = known.has_worked;
+                route.has_answered = known.has_answered;
                 if route.caps.is_some() && known.caps.is_some() {
                     route.caps = known.caps;
                     route.problem = known.problem.clone();
@@ -131,9 +138,12 @@ impl Routes {
     pub(crate) fn with_advertised(&self, advertised: Vec<Route>) -> Self {
         let mut routes: Vec<Route> =
             self.0.iter().filter(|route| !route.is_advertised).cloned().collect();
+        for route in &mut routes {
+            route.is_own = advertised.iter().any(|own| own.addr == route.addr);
+        }
         for route in advertised {
             if routes.iter().all(|known| known.addr != route.addr) {
-                routes.push(Route { is_advertised: true, ..route });
+                routes.push(Route { is_advertised: true, is_own: true, ..route });
             }
         }
         self.replaced_by(routes)
@@ -205,6 +215,34 @@ impl Routes {
     /// Whether any route with this delivery is known to lead to the peer.
     pub(crate) fn is_working(&self, delivery: Delivery) -> bool {
         self.of(delivery).any(|route| route.is_working)
+    }
+
+    /// Whether the route with this address is known to lead to the peer.
+    pub(crate) fn works(&self, addr: &Addr) -> bool {
+        self.0.iter().any(|route| route.addr == *addr && route.is_working)
+    }
+
+    /// Returns the addresses with this delivery, each with whether it speaks for the peer. A configured
+    /// address that the peer does not advertise may be that of a load balancer.
+    pub(crate) fn to_check(&self, delivery: Delivery) -> Vec<(Addr, bool)> {
+        let has_own = self.of(delivery).any(|route| route.is_own);
+        self.of(delivery).map(|route| (route.addr.clone(), route.is_own || !has_own)).collect()
+    }
+
+    /// Whether the peer has answered on any route with this delivery, since a check was last refused.
+    pub(crate) fn has_answered(&self, delivery: Delivery) -> bool {
+        self.of(delivery).any(|route| route.has_answered)
+    }
+
+    /// Whether the peer has answered at this address, since a check was last refused there.
+    pub(crate) fn has_answered_at(&self, addr: &Addr) -> bool {
+        self.0.iter().any(|route| route.addr == *addr && route.has_answered)
+    }
+
+    pub(crate) fn set_answered(&mut self, addr: &Addr, has_answered: bool) {
+        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+            route.has_answered = has_answered;
+        }
     }
 
     /// Whether any route is known to lead to the peer.

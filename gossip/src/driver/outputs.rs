@@ -14,6 +14,7 @@ use crate::{
         Driver, KeyConflict, RumorEvent,
         member_list::{unpack_all, update_own},
     },
+    swim::message::is_crash_alert,
 };
 
 impl Driver {
@@ -83,6 +84,11 @@ impl Driver {
         }
         // The member was rolled back, and its new record has not arrived yet.
         if is_tree_message(&bytes) && self.endpoint.require_features(to, Features::TREE).is_err() {
+            self.unsent.fetch_add(1, Relaxed);
+            return;
+        }
+        if is_crash_alert(&bytes) && self.endpoint.require_features(to, Features::CRASHES).is_err()
+        {
             self.unsent.fetch_add(1, Relaxed);
             return;
         }

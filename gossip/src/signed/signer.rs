@@ -1,6 +1,8 @@
 //! Signing and verifying, within one cluster.
 
 use blake3::Hasher;
+use std::time::Duration;
+
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN, SecretKey};
 use rumormill_transport_api::NodeId;
@@ -47,6 +49,11 @@ pub trait Signer {
     ///
     /// A record of that session is no replay, however old it seems by this node's clock.
     fn live_session(&self, _node: NodeId) -> Option<u64> {
+        None
+    }
+
+    /// How long nothing was received from `node`; `None` if nothing ever was, which is the default.
+    fn silence(&self, _node: NodeId) -> Option<Duration> {
         None
     }
 
@@ -106,6 +113,10 @@ impl<S: Signer + ?Sized> Signer for Box<S> {
 
     fn live_session(&self, node: NodeId) -> Option<u64> {
         (**self).live_session(node)
+    }
+
+    fn silence(&self, node: NodeId) -> Option<Duration> {
+        (**self).silence(node)
     }
 
     fn ticket(&self) -> Bytes {
@@ -186,6 +197,10 @@ impl<S: Signer> ClusterSigner<S> {
 
     pub(crate) fn live_session(&self, node: NodeId) -> Option<u64> {
         self.signer.live_session(node)
+    }
+
+    pub(crate) fn silence(&self, node: NodeId) -> Option<Duration> {
+        self.signer.silence(node)
     }
 
     pub(crate) fn ticket(&self) -> Bytes {

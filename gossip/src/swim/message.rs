@@ -45,6 +45,8 @@ pub(crate) enum Body {
     PingRequest { number: u32, target: NodeId },
     /// Reports that a requested ping has no ack yet.
     Nack { number: u32 },
+    /// Reports that `node` refuses dials, and whether its side has closed a stream of its own accord.
+    Refused { node: NodeId, is_closed: bool },
     /// Carries updates only.
     Gossip,
     /// Asks for a [`LeaveAck`](Self::LeaveAck) with the version of the sender's record, which is
@@ -111,6 +113,14 @@ const ACCUSATION_UPDATE: u8 = 2;
 
 /// The kind of the message of the feature `ranges`.
 const RANGE_SUMS: u8 = 30;
+/// The kinds of the feature `crashes`.
+const REFUSED: u8 = 31;
+const REFUSED_AND_CLOSED: u8 = 32;
+
+/// Whether only members with the feature `crashes` know this message.
+pub(crate) fn is_crash_alert(whole: &[u8]) -> bool {
+    matches!(whole, [FORMAT, REFUSED | REFUSED_AND_CLOSED, ..])
+}
 
 /// Encodes a message without updates, which can be appended.
 pub(crate) fn encode_body(body: &Body) -> BytesMut {
@@ -128,6 +138,10 @@ pub(crate) fn encode_body(body: &Body) -> BytesMut {
             buf.put_slice(&target.0);
         }
         Body::Nack { number } => put(&mut buf, 4, *number),
+        Body::Refused { node, is_closed } => {
+            buf.put_u8(if *is_closed { REFUSED_AND_CLOSED } else { REFUSED });
+            buf.put_slice(&node.0);
+        }
         Body::Gossip => buf.put_u8(5),
         Body::Leave => buf.put_u8(6),
         Body::LeaveAck { version } => {
@@ -263,6 +277,8 @@ impl Body {
                 fingerprints: read_fingerprints(rest)?,
             }),
             RANGE_SUMS => Self::RangeSums(RangeSums::read(rest)?),
+            REFUSED => Self::Refused { node: NodeId(array(rest)?), is_closed: false },
+            REFUSED_AND_CLOSED => Self::Refused { node: NodeId(array(rest)?), is_closed: true },
             9 => Self::State { wanted: read_fingerprints(rest)? },
             10 => Self::Ping { number: rest.try_get_u32()?, via: Via::Stream },
             11 => Self::MetadataRequest { about: NodeId(array(rest)?), hash: array(rest)? },
@@ -370,6 +386,10 @@ mod tests {
         check(Body::Ack { number: 7, digest: u64::MAX });
         check(Body::PingRequest { number: 7, target: last });
         check(Body::Nack { number: 7 });
+        check(Body::Refused { node: last, is_closed: false });
+        check(Body::Refused { node: last, is_closed: true });
+        let alert = encode_body(&Body::Refused { node: NodeId([4; 32]), is_closed: true });
+        assert_eq!(alert[..], [&[1, 0x20], &[4; 32][..]].concat());
         check(Body::Gossip);
         check(Body::Leave);
         check(Body::LeaveAck { version });

@@ -58,6 +58,7 @@ impl<S: Signer> Swim<S> {
             self.inform_other_session(from);
         }
         self.answer_forgotten(from);
+        self.review_alerts(now);
         if self.spares_handshakes(now) {
             self.contacts.add(from);
         }
@@ -74,6 +75,9 @@ impl<S: Signer> Swim<S> {
                 self.handle_ping_request(now, from, number, target)
             }
             Body::Nack { number } => self.prober.on_nack(from, number),
+            Body::Refused { node, is_closed } => {
+                self.handle_refused(from, node, is_closed, now, rng)
+            }
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
             Body::StateRequest(request) => self.handle_state_request(now, from, &request, rng),

@@ -31,14 +31,20 @@ impl<S: Signer> Swim<S> {
     /// Sends a ping. A suspected target gets the suspicion as the first update (Lifeguard's buddy
     /// system).
     pub(super) fn ping(&mut self, to: NodeId, via: Via, number: u32) {
-        let mut buf = encode_body(&Body::Ping { number, via });
-        let mut first = None;
+        let body = Body::Ping { number, via };
         if self.config.lifeguard.buddy && self.is_suspected(to) {
-            first = self.member_queue.accusation_against(to);
-            let accusation = match first {
-                Some(_) => None,
-                None => self.accusation(AccusationKind::Suspect, to),
-            };
+            self.send_with_suspicion(to, via, &body, to);
+        } else {
+            self.send(to, via, &body);
+        }
+    }
+
+    /// Sends a message whose first update is an accusation against a suspected member.
+    pub(super) fn send_with_suspicion(&mut self, to: NodeId, via: Via, body: &Body, of: NodeId) {
+        let mut buf = encode_body(body);
+        let first = self.member_queue.accusation_against(of);
+        if first.is_none() {
+            let accusation = self.accusation(AccusationKind::Suspect, of);
             buf.extend(accusation.iter().flat_map(encode_accusation));
         }
         self.send_with(to, via, buf, first);
@@ -128,7 +134,7 @@ impl<S: Signer> Swim<S> {
         self.emit(Output::Send { to, via, bytes });
     }
 
-    fn is_suspected(&self, node: NodeId) -> bool {
+    pub(super) fn is_suspected(&self, node: NodeId) -> bool {
         self.table.get(node).is_some_and(|member| member.suspicion.is_some())
     }
 

@@ -2,6 +2,7 @@
 
 mod network;
 
+mod crashes;
 mod forget;
 mod former_members;
 mod identity;

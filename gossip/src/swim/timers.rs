@@ -50,6 +50,7 @@ impl<S: Signer> Swim<S> {
         while let Some(node) = self.table.expired_suspicion(now) {
             self.declare_failed(node, now);
         }
+        self.on_alert_timer(now);
         self.on_gossip_timer(now, rng);
         self.on_exchange_timer(now, rng);
         self.on_metadata_timer(now, rng);
@@ -118,6 +119,7 @@ impl<S: Signer> Swim<S> {
         self.prober.late_acks.on_timeout(target, number, uses_stream);
         if uses_stream {
             self.ping(target, Via::Stream, number);
+            self.request_check(target);
         }
         self.prober.current.iter_mut().for_each(|probe| probe.escalate(helpers.clone()));
     }

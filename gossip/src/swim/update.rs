@@ -450,6 +450,7 @@ impl<S: Signer> Swim<S> {
         self.member_queue.put_accusation(node, by, encode_accusation(&accusation));
         self.table.fail(accusation, now);
         self.prober.remove(node);
+        self.crashes.forget(node);
         self.on_origin_failed(node, now);
         debug!(%node, %by, "a member has failed");
         self.event(Event::Failed { node, by });
@@ -460,6 +461,7 @@ impl<S: Signer> Swim<S> {
         for node in nodes {
             self.member_queue.forget(node);
             self.accusation_counts.remove(&node);
+            self.crashes.forget(node);
             self.metadata.forget(node);
             self.forget_rumors_of(node);
             self.review_origin(node, self.last_call);

@@ -54,6 +54,9 @@ pub struct Settings {
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
     pub relay: bool,
+    /// Whether a member whose machine refuses dials is declared failed without the full suspicion, by this
+    /// node and about it. The default is true.
+    pub crash_detection: bool,
     /// The origins of web pages that may use the admin API over TCP, with its token, as in
     /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
     pub admin_origins: Vec<Box<str>>,
@@ -132,6 +135,7 @@ impl Settings {
             tags: BTreeMap::new(),
             discover: Vec::new(),
             relay: true,
+            crash_detection: true,
             admin_origins: Vec::new(),
             admin_read_token: None,
             #[cfg(feature = "broker")]

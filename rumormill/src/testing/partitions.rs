@@ -10,18 +10,32 @@ pub(super) struct Partitions {
     network: Network,
     hosts: BTreeSet<String>,
     sides: BTreeSet<BTreeSet<String>>,
+    /// The hosts without power, which no traffic reaches or leaves.
+    off: BTreeSet<String>,
 }
 
 impl Partitions {
     pub(super) fn new(network: Network) -> Self {
-        Self { network, hosts: BTreeSet::new(), sides: BTreeSet::new() }
+        Self { network, hosts: BTreeSet::new(), sides: BTreeSet::new(), off: BTreeSet::new() }
     }
 
-    /// Adds a host. A new one is outside of each group that is cut off.
+    /// Adds a host, or gives it power again. A new one is outside of each group that is cut off.
     pub(super) fn add_host(&mut self, host: &str) {
         if self.hosts.insert(host.into()) {
-            self.sides.iter().flatten().for_each(|other| self.network.partition_both(host, other));
+            let cut_off = self.sides.iter().flatten().chain(&self.off);
+            cut_off.for_each(|other| self.network.partition_both(host, other));
         }
+        if self.off.remove(host) {
+            for other in self.hosts.difference(&self.off).filter(|it| !self.separates(host, it)) {
+                self.network.heal(host, other);
+                self.network.heal(other, host);
+            }
+        }
+    }
+
+    pub(super) fn power_off(&mut self, host: &str) {
+        self.hosts.iter().for_each(|other| self.network.partition_both(host, other));
+        self.off.insert(host.into());
     }
 
     pub(super) fn has_host(&self, host: &str) -> bool {
@@ -42,8 +56,8 @@ impl Partitions {
 
     pub(super) fn heal(&mut self) {
         self.sides.clear();
-        for from in &self.hosts {
-            self.hosts.iter().for_each(|to| self.network.heal(from, to));
+        for from in self.hosts.difference(&self.off) {
+            self.hosts.difference(&self.off).for_each(|to| self.network.heal(from, to));
         }
     }
 }

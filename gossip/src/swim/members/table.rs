@@ -116,7 +116,11 @@ impl MemberTable {
         self.members.values().map(Box::as_ref)
     }
 
-    pub(crate) fn range(&self, first: NodeId, last: NodeId) -> impl Iterator<Item = &Member> {
+    pub(crate) fn range(
+        &self,
+        first: NodeId,
+        last: NodeId,
+    ) -> impl DoubleEndedIterator<Item = &Member> {
         // A range that ends before it begins panics.
         let last = last.max(first);
         self.members.range(first..=last).map(|(_, member)| &**member)

@@ -107,6 +107,8 @@ pub(super) const GOSSIP: &[Key<Draft>] = keys! {
         "How often state is exchanged with a random failed member, to heal a partition.";
     "gossip.second_opinion", Restart Boolean, |c| c.gossip.second_opinion,
         "Whether this node reports a member failed only after its own suspicion has timed out.";
+    "gossip.crash_detection", Live Boolean, |c| c.settings.crash_detection,
+        "Whether a member whose machine refuses dials is reported failed after a short suspicion. If false, this node waits for the full suspicion of others, and they do so for this one.";
     "gossip.packet", Restart integer(960, 65_507), |c| c.gossip.packet,
         "The longest packet, signature included. 960 bytes hold a record of any length.";
     "gossip.members_max", Restart integer(1, 1 << 20), |c| c.gossip.members_max,

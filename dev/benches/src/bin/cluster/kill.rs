@@ -73,7 +73,11 @@ fn rows(
         value,
         required,
     };
-    let of_mean = Required::time(6.7, mean, "<= 6.7 s", options);
+    // These are 0.15 and 0.5 times the mean of serf.
+    let of_mean = match transports {
+        Transports::One("tcp" | "unix") => Required::time(0.9, mean, "<= 0.9 s", options),
+        _ => Required::time(3.0, mean, "<= 3 s", options),
+    };
     let of_longest = Required::time(10.0, longest, "<= 10 s", options);
     let none = Required::met("none", false_failures == 0);
     vec![

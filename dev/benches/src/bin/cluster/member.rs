@@ -7,8 +7,10 @@ use std::{
 };
 
 use rumormill_benches::{Outcome, process::end_with_parent, report::print_line};
-use rumormill_endpoint::{Admission, Config as EndpointConfig, DialPolicy, Endpoint, Inboxes};
-use rumormill_gossip::{Config, Gossip, Profile, pack};
+use rumormill_endpoint::{
+    Admission, Config as EndpointConfig, DialPolicy, Endpoint, Features, Inboxes,
+};
+use rumormill_gossip::{Config, Gossip, Profile, pack, pack_features};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use tokio::{
@@ -41,8 +43,8 @@ async fn run_node(config: EndpointConfig, addrs: &[String]) -> Outcome {
     }
     let endpoint = Arc::new(endpoint);
     let Inboxes { control, gossip, bulk: _bulk } = inboxes;
-    let profile =
-        Profile { addresses: bound.iter().filter_map(pack).collect(), ..Profile::default() };
+    let addresses = bound.iter().filter_map(pack).chain([pack_features(Features::SUPPORTED)]);
+    let profile = Profile { addresses: addresses.collect(), ..Profile::default() };
     let inboxes = [control, gossip];
     let gossip = Gossip::start(endpoint.clone(), inboxes, Config::lan(), profile, None)?;
     let (mut events, gossip) = (gossip.events(), Arc::new(gossip));

@@ -1,0 +1,232 @@
+//! Finds out whether the process of a peer has ended: no conn answers, and its machine refuses dials.
+
+use std::{io::ErrorKind, sync::Arc, time::Duration};
+
+use rumormill_registry::Error as RegistryError;
+use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, Target, Transport};
+use tokio::time::{Instant, sleep_until};
+
+use crate::{
+    conn::link::{Link, Scope},
+    dial::race::Race,
+    endpoint::{
+        Endpoint,
+        error::{Error, NO_LISTENER},
+        inner::{DialReason, EndpointInner},
+    },
+    frame::Lane,
+    peer::{Peer, conns::ConnRole, watch::StreamEnd},
+};
+
+/// The result of [`Endpoint::check_peer`].
+// Complete: a peer answers, refuses, or does neither.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Liveness {
+    /// The peer has answered on a conn of this kind.
+    Answers(Delivery),
+    /// No conn answers, and dials are refused.
+    Refuses(Evidence),
+    /// The peer is silent, or something accepts dials at its address.
+    Unknown,
+}
+
+/// What a refusal says about the process of a peer, the weakest first.
+// Complete: gossip has a rule for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Evidence {
+    /// Nothing: the address may never have led to the peer, or none of its streams has ended.
+    None,
+    /// An address that led to the peer refuses now. If it lives, it may not have noticed that.
+    Refused,
+    /// The peer's side has also closed a stream of its own accord.
+    Closed,
+}
+
+/// How a single address has reacted to a dial.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reaction {
+    Accepted,
+    /// The kernel keeps the conns of this transport, and closes them when their process ends.
+    RefusedStream,
+    /// The transport runs over datagrams, so its conns only fall silent.
+    RefusedDatagram,
+    Other,
+}
+
+impl Endpoint {
+    /// Probes the conns of a peer, and dials it if none answers within `timeout`. A dial of a stream
+    /// ends before the handshake. The whole check takes at most 25 times the timeout. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn check_peer(&self, node: NodeId, timeout: Duration) -> Liveness {
+        let Some(peer) = self.inner.peer(node) else { return Liveness::Unknown };
+        let liveness = self.inner.check_once(&peer, timeout).await;
+        if matches!(liveness, Liveness::Refuses(_)) || peer.recent_end().is_none() {
+            return liveness;
+        }
+        // The kernel closes the sockets of a process one by one, and its last frames may arrive late.
+        sleep_until(Instant::now() + timeout).await;
+        self.inner.check_once(&peer, timeout).await
+    }
+}
+
+impl EndpointInner {
+    async fn check_once(self: &Arc<Self>, peer: &Arc<Peer>, timeout: Duration) -> Liveness {
+        if let Some(delivery) = probe_conns(peer, timeout).await {
+            return Liveness::Answers(delivery);
+        }
+        let has_streams = peer.with_routes(|routes| routes.has(Delivery::Stream));
+        let has_packets = peer.with_conns(|conns| conns.link(ConnRole::Packets).is_some());
+        // A closed port ends a conn of datagrams, so one that is open was not refused.
+        if !self.conn_limiter.has_room() || (has_packets && !has_streams) {
+            return Liveness::Unknown;
+        }
+        let delivery = if has_streams { Delivery::Stream } else { Delivery::Datagram };
+        let refusals = self.refusals(peer, delivery, timeout).await;
+        let has_datagrams = refusals.iter().any(|(_, how)| *how == Reaction::RefusedDatagram);
+        let has_stream = links(peer)
+            .iter()
+            .any(|(role, link)| *role != ConnRole::Packets && link.scope() != Scope::Relayed);
+        if refusals.is_empty() || (has_stream && !has_datagrams) {
+            return Liveness::Unknown;
+        }
+        if has_streams && !has_packets && peer.with_routes(|it| it.has(Delivery::Datagram)) {
+            // Many networks do not report closed ports, so only an answer counts here.
+            self.request_dial(peer, ConnRole::Packets, DialReason::Doubt);
+        }
+        let has_answered = peer.with_routes(|routes| {
+            let has_answered = refusals.iter().any(|(addr, _)| routes.has_answered_at(addr));
+            // Only the first refusal is news.
+            refusals.iter().for_each(|(addr, _)| routes.set_answered(addr, false));
+            has_answered
+        });
+        Liveness::Refuses(match (has_answered, peer.recent_end(), has_datagrams) {
+            (true, Some(StreamEnd::Closed), false) => Evidence::Closed,
+            (true, Some(_), _) | (true, None, true) => Evidence::Refused,
+            (false, ..) | (true, None, false) => Evidence::None,
+        })
+    }
+
+    /// Dials all routes with this delivery at once, and returns those that refuse. Returns none if one
+    /// accepts, or if one that has led to the peer does not refuse. Others may be of a network that this
+    /// node does not reach, and get only `timeout` after the first refusal.
+    async fn refusals(
+        self: &Arc<Self>,
+        peer: &Arc<Peer>,
+        delivery: Delivery,
+        timeout: Duration,
+    ) -> Vec<(Addr, Reaction)> {
+        let routes = peer.with_routes(|routes| routes.to_check(delivery));
+        let mut race = Race::new();
+        // The dial of some addresses starts a program.
+        for route in routes.iter().filter(|(addr, _)| !self.reached_at(addr).is_empty()) {
+            race.start(route, self.try_addr(peer, &route.0, delivery));
+        }
+        let mut refusals = Vec::new();
+        let mut until = Instant::now() + timeout.saturating_mul(DIAL_TIMEOUTS);
+        while !race.is_empty()
+            && let Some(((addr, is_own), reaction)) = race.next_ended(Some(until)).await
+        {
+            match reaction {
+                Reaction::Accepted if *is_own => return Vec::new(),
+                Reaction::Accepted | Reaction::Other => (),
+                Reaction::RefusedStream | Reaction::RefusedDatagram => {
+                    refusals.push((addr.clone(), reaction));
+                    until = until.min(Instant::now() + timeout);
+                }
+            }
+        }
+        let is_refused = |addr: &Addr| refusals.iter().any(|(refused, _)| refused == addr);
+        let has_answered = |addr: &Addr| peer.with_routes(|routes| routes.has_answered_at(addr));
+        let is_open =
+            routes.iter().any(|(addr, is_own)| *is_own && has_answered(addr) && !is_refused(addr));
+        if is_open { Vec::new() } else { refusals }
+    }
+
+    async fn try_addr(
+        self: &Arc<Self>,
+        peer: &Arc<Peer>,
+        addr: &Addr,
+        delivery: Delivery,
+    ) -> Reaction {
+        if delivery == Delivery::Stream {
+            return self.try_stream(addr).await;
+        }
+        // A dial of datagrams sends nothing, so it takes the handshake.
+        match self.connect(addr, Some(peer), Lane::Urgent).await {
+            Ok(established) => {
+                peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
+                let endpoint = self.clone();
+                let addr = addr.clone();
+                self.spawn(async move {
+                    endpoint.run_dialled(established, addr, ConnRole::Packets).await;
+                });
+                Reaction::Accepted
+            }
+            Err(error) if self.is_refusal(addr, &error) => Reaction::RefusedDatagram,
+            Err(_) => Reaction::Other,
+        }
+    }
+
+    async fn try_stream(&self, addr: &Addr) -> Reaction {
+        let Ok(transport) = self.transport(addr) else { return Reaction::Other };
+        // Streams over datagrams share a connection, on which a dial succeeds without a packet. Only such a
+        // transport can dial from a listener's socket, and that has no connection to share.
+        let mut target =
+            Target { from: self.listener_of(addr.scheme()), ..Target::new(addr.clone()) };
+        let mut dialled = transport.dial(&target).await.map(drop);
+        if let Err(TransportError::Unsupported { .. } | TransportError::Address { .. }) = dialled
+            && target.from.take().is_some()
+        {
+            dialled = transport.dial(&target).await.map(drop);
+        }
+        match dialled.map_err(|error| self.is_refusal(addr, &error.into())) {
+            Ok(()) => Reaction::Accepted,
+            Err(true) if target.from.is_some() => Reaction::RefusedDatagram,
+            Err(true) => Reaction::RefusedStream,
+            Err(false) => Reaction::Other,
+        }
+    }
+
+    /// Whether a dial has failed because no process listens at `addr`.
+    pub(super) fn is_refusal(&self, addr: &Addr, error: &Error) -> bool {
+        let kind = match error {
+            Error::NoPeer { problem, .. } => return *problem == NO_LISTENER,
+            Error::Registry(RegistryError::Transport(
+                TransportError::Unreachable { source, .. }
+                | TransportError::Cut { source: Some(source) },
+            )) => source.kind(),
+            _ => return false,
+        };
+        // A file that is missing, but not a name that does not resolve.
+        let is_local = || self.transport(addr).is_ok_and(|it| it.caps().local_only);
+        kind == ErrorKind::ConnectionRefused || (kind == ErrorKind::NotFound && is_local())
+    }
+}
+
+/// Returns the kind of a conn on which the peer answers; `None` once all have ended, or after `timeout`.
+async fn probe_conns(peer: &Peer, timeout: Duration) -> Option<Delivery> {
+    let since = Instant::now();
+    links(peer).iter().for_each(|(_, link)| link.probe());
+    while !links(peer).is_empty() && since.elapsed() < timeout {
+        sleep_until(Instant::now() + timeout / POLLS).await;
+        // Streams first, since datagrams may pass in one direction only.
+        let answered = links(peer).into_iter().rev().find(|(_, link)| link.health().0 > since);
+        if let Some((role, _)) = answered {
+            return Some(role.delivery());
+        }
+    }
+    None
+}
+
+fn links(peer: &Peer) -> Vec<(ConnRole, Arc<Link>)> {
+    peer.with_conns(|conns| {
+        let link = |role| Some((role, conns.link(role)?.clone()));
+        ConnRole::ALL.into_iter().filter_map(link).collect()
+    })
+}
+
+/// How often the conns are looked at while their answers are awaited.
+const POLLS: u32 = 10;
+/// How many times the timeout of a probe the dials may take. Machines limit the rate at which they
+/// report closed ports, so a datagram may have to be repeated.
+const DIAL_TIMEOUTS: u32 = 10;

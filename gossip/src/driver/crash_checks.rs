@@ -1,0 +1,124 @@
+//! Has the endpoint watch a few members, and check those whose processes may have ended.
+
+use std::{
+    collections::BTreeSet,
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use rand::Rng;
+use rumormill_endpoint::{Endpoint, Liveness};
+use rumormill_transport_api::NodeId;
+use tokio::{sync::broadcast, task::JoinSet};
+use tracing::Instrument;
+
+use crate::{
+    Time, Version,
+    driver::{Driver, now},
+};
+
+/// The watched members, and the checks that are under way. Dropping it ends them.
+pub(super) struct CrashChecks {
+    endpoint: Arc<Endpoint>,
+    is_on: Arc<AtomicBool>,
+    lost_peers: broadcast::Receiver<NodeId>,
+    watched: Vec<NodeId>,
+    next_watch: Time,
+    running: BTreeSet<NodeId>,
+    checks: JoinSet<CrashEvent>,
+}
+
+/// What the endpoint has found out about a member.
+pub(super) enum CrashEvent {
+    Lost(NodeId),
+    Checked { node: NodeId, version: Version, liveness: Liveness },
+}
+
+/// Checks at a time. Further members wait for their turn.
+const MAX_CHECKS: usize = 32;
+/// The shortest time between two choices of the watched members, so that a wave of joins causes few dials.
+const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+impl CrashChecks {
+    pub(super) fn new(endpoint: Arc<Endpoint>, is_on: Arc<AtomicBool>) -> Self {
+        Self {
+            lost_peers: endpoint.lost_peers(),
+            endpoint,
+            is_on,
+            watched: Vec::new(),
+            next_watch: Time::default(),
+            running: BTreeSet::new(),
+            checks: JoinSet::new(),
+        }
+    }
+
+    /// Waits for the next event. Cancel-safe.
+    pub(super) async fn next(&mut self) -> CrashEvent {
+        loop {
+            tokio::select! {
+                biased;
+                // An error is a panic, or the end of the runtime.
+                Some(checked) = self.checks.join_next() => if let Ok(checked) = checked {
+                    return checked;
+                },
+                lost = self.lost_peers.recv() => match lost {
+                    Ok(node) => return CrashEvent::Lost(node),
+                    // A probe finds the members that were missed.
+                    Err(broadcast::error::RecvError::Lagged(_)) => (),
+                    Err(broadcast::error::RecvError::Closed) => return pending().await,
+                },
+            }
+        }
+    }
+
+    fn watch(&mut self, nodes: Vec<NodeId>) {
+        let former = self.watched.iter().filter(|node| !nodes.contains(node));
+        former.for_each(|node| self.endpoint.watch_peer(*node, false));
+        nodes.iter().for_each(|node| self.endpoint.watch_peer(*node, true));
+        self.watched = nodes;
+    }
+}
+
+impl Drop for CrashChecks {
+    fn drop(&mut self) {
+        self.watch(Vec::new());
+    }
+}
+
+impl Driver {
+    pub(super) fn on_crash_event(&mut self, event: CrashEvent, rng: &mut impl Rng) {
+        match event {
+            CrashEvent::Lost(node) => self.swim.request_check(node),
+            CrashEvent::Checked { node, version, liveness } => {
+                self.crash_checks.running.remove(&node);
+                self.swim.on_checked(node, version, liveness, now(&self.clock), rng);
+            }
+        }
+    }
+
+    /// Starts the checks that the state machine wants, and renews the watches if that is due.
+    pub(super) fn check_crashes(&mut self, now: Time) {
+        let Self { crash_checks: checks, swim, .. } = self;
+        swim.set_crash_detection(checks.is_on.load(Relaxed), now);
+        if now >= checks.next_watch {
+            checks.next_watch = now + MIN_WATCH_INTERVAL;
+            checks.watch(swim.watched());
+        }
+        while checks.running.len() < MAX_CHECKS
+            && let Some((node, version)) = swim.next_check(|node| checks.running.contains(&node))
+        {
+            let endpoint = checks.endpoint.clone();
+            let timeout = swim.check_timeout();
+            let check = async move {
+                let liveness = endpoint.check_peer(node, timeout).await;
+                CrashEvent::Checked { node, version, liveness }
+            };
+            checks.running.insert(node);
+            checks.checks.spawn(check.in_current_span());
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! Detects a process that has ended on a machine that runs on, without waiting for silence.
+//!
+//! A node whose dials are refused at an address that has worked suspects the member, and floods an
+//! *alert*. Each receiver dials for itself, and only its own refusal shortens its suspicion. A member that
+//! lives still has the streams that it has dialled to its successors in the ring of ids. It gets the
+//! suspicion there, and its refutation follows the paths of the alert.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rand::Rng;
+use rumormill_endpoint::{Evidence, Features, Liveness};
+use rumormill_transport_api::{Delivery, NodeId};
+use tracing::debug;
+
+use crate::{
+    encoding::{pack_features, unpack_features},
+    signed::{
+        record::{Profile, Record, RecordState, Version},
+        signer::Signer,
+    },
+    swim::{
+        Swim,
+        members::member::MemberStatus,
+        message::{Body, encode_body, encode_record},
+        output::Via,
+    },
+    time::Time,
+};
+
+/// The members that may have crashed. No map has more entries than there are members.
+#[derive(Debug, Default)]
+pub(super) struct Crashes {
+    is_off: bool,
+    /// The members to check, with the version of their record.
+    wanted: BTreeMap<NodeId, Version>,
+    alerts: BTreeMap<NodeId, Alert>,
+    /// The members that have refuted an alert: in which session, and when.
+    refuted: BTreeMap<NodeId, (u64, Time)>,
+    /// When a message arrived last. A node that gets none may be the one that is cut off.
+    last_received: Time,
+}
+
+/// The report that a suspected member refuses dials.
+#[derive(Debug)]
+struct Alert {
+    version: Version,
+    session: u64,
+    since: Time,
+    /// Whether the member's side has closed a stream of its own accord.
+    is_closed: bool,
+    /// When this node's own dials were refused.
+    refused_at: Option<Time>,
+    /// Until when the decision is put off.
+    postponed: Option<Time>,
+    /// The members with which this node has exchanged the alert, and which get the refutation.
+    informed: Vec<(NodeId, Via)>,
+}
+
+/// The members to which a node keeps a stream, and so those that keep one to it.
+const WATCHED: usize = 2;
+/// The random neighbors that get an alert, besides the successors.
+const ALERT_FANOUT: usize = 3;
+/// How long the alerts of others about a member are ignored after it has refuted one. A liar cannot have
+/// it dialled by all more often.
+const REFUTED_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl<S: Signer> Swim<S> {
+    /// Sets whether this node takes part. If not, its record lacks the feature, so that other members
+    /// do not shorten their suspicions of it either.
+    pub(crate) fn set_crash_detection(&mut self, is_on: bool, now: Time) {
+        if self.crashes.is_off == is_on && self.own.state == RecordState::Alive {
+            self.crashes = Crashes { is_off: !is_on, ..Crashes::default() };
+            self.reissue(RecordState::Alive, now);
+        }
+    }
+
+    /// Returns the members to which this node keeps a stream.
+    pub(crate) fn watched(&self) -> Vec<NodeId> {
+        if !detects_crashes(&self.own) {
+            return Vec::new();
+        }
+        self.ring_from(self.node()).take(WATCHED).collect()
+    }
+
+    /// Has a member checked whose process may have ended.
+    pub(crate) fn request_check(&mut self, node: NodeId) {
+        let is_refused = self.crashes.alerts.get(&node).is_some_and(|it| it.refused_at.is_some());
+        if let Some(record) = self.checkable(node).filter(|_| !is_refused) {
+            self.crashes.wanted.insert(node, record.version);
+        }
+    }
+
+    /// Returns a member to check, other than those that are being checked.
+    pub(crate) fn next_check(
+        &mut self,
+        is_running: impl Fn(NodeId) -> bool,
+    ) -> Option<(NodeId, Version)> {
+        let node = *self.crashes.wanted.keys().find(|node| !is_running(**node))?;
+        self.crashes.wanted.remove_entry(&node)
+    }
+
+    /// How long a conn has to answer in a check.
+    pub(crate) fn check_timeout(&self) -> Duration {
+        self.config.probe_timeout / 5
+    }
+
+    /// Handles the result of a check, which began when the member had this version.
+    pub(crate) fn on_checked(
+        &mut self,
+        node: NodeId,
+        version: Version,
+        liveness: Liveness,
+        now: Time,
+        rng: &mut impl Rng,
+    ) {
+        if self.checkable(node).is_none_or(|record| record.version != version) {
+            return;
+        }
+        match liveness {
+            Liveness::Answers(Delivery::Stream) => self.inform_alerted(node, Via::Stream),
+            Liveness::Answers(Delivery::Datagram) => self.inform_alerted(node, Via::Packet),
+            Liveness::Refuses(evidence) => self.on_refused(node, evidence, now, rng),
+            Liveness::Unknown => (),
+        }
+    }
+
+    pub(crate) fn has_alert(&self, node: NodeId) -> bool {
+        self.crashes.alerts.contains_key(&node)
+    }
+
+    /// Sends a member the suspicion if there is an alert about it, so that it refutes at once.
+    pub(crate) fn inform_alerted(&mut self, node: NodeId, via: Via) {
+        if self.has_alert(node) {
+            let number = self.prober.new_number();
+            self.send_with_suspicion(node, via, &Body::Ping { number, via }, node);
+        }
+    }
+
+    fn on_refused(&mut self, node: NodeId, evidence: Evidence, now: Time, rng: &mut impl Rng) {
+        debug!(%node, ?evidence, "a member refuses dials");
+        self.crashes.wanted.remove(&node);
+        if evidence != Evidence::None {
+            if !self.is_suspected(node) {
+                self.accuse(node, now);
+            }
+            self.raise_alert(node, evidence == Evidence::Closed, None, now, rng);
+        }
+        if let Some(alert) = self.crashes.alerts.get_mut(&node) {
+            alert.refused_at = Some(now);
+        } else if !self.is_suspected(node) && !self.watched().contains(&node) {
+            // Its watchers have dialled it before, and can tell what a refusal means.
+            let watchers: Vec<_> = self.ring_from(node).rev().take(WATCHED).collect();
+            let request = encode_body(&Body::Refused { node, is_closed: false }).freeze();
+            watchers.into_iter().for_each(|to| self.push(to, Via::Packet, request.clone()));
+        }
+    }
+
+    /// Handles the report of another member that `node` refuses dials.
+    pub(super) fn handle_refused(
+        &mut self,
+        from: NodeId,
+        node: NodeId,
+        is_closed: bool,
+        now: Time,
+        rng: &mut impl Rng,
+    ) {
+        let Some(record) = self.checkable(node).filter(|_| self.is_live(from)) else { return };
+        let has_refuted = self.crashes.refuted.get(&node).is_some_and(|(session, at)| {
+            *session == record.session && now.since(*at) < REFUTED_TIMEOUT
+        });
+        match (self.is_suspected(node), has_refuted) {
+            (true, false) => {
+                if self.raise_alert(node, is_closed, Some(from), now, rng) {
+                    self.request_check(node);
+                }
+            }
+            // The sender may drop the member soon, so it needs the refutation at once.
+            (true, true) => {
+                self.raise_alert(node, is_closed, Some(from), now, rng);
+                if self.signer.live_session(node).is_some() {
+                    self.inform_alerted(node, Via::Stream);
+                }
+            }
+            (false, true) => {
+                let record = encode_record(record);
+                self.send_record(from, Via::Packet, &Body::Gossip, &record);
+            }
+            (false, false) if self.watched().contains(&node) => self.request_check(node),
+            (false, false) => (),
+        }
+    }
+
+    /// Notes an alert about a suspected member, and passes it on if it is news. Returns whether it was.
+    fn raise_alert(
+        &mut self,
+        node: NodeId,
+        is_closed: bool,
+        from: Option<NodeId>,
+        now: Time,
+        rng: &mut impl Rng,
+    ) -> bool {
+        let known = self.crashes.alerts.get(&node);
+        let is_news = known.is_none_or(|known| is_closed && !known.is_closed);
+        let Some(record) = self.checkable(node).filter(|_| is_news) else { return false };
+        let Record { version, session, .. } = *record;
+        let targets = self.alert_targets(node, from, rng);
+        for (to, via) in &targets {
+            self.send_with_suspicion(*to, *via, &Body::Refused { node, is_closed }, node);
+        }
+        let alert = self.crashes.alerts.entry(node).or_insert(Alert {
+            version,
+            session,
+            since: now,
+            is_closed,
+            refused_at: None,
+            postponed: None,
+            informed: Vec::new(),
+        });
+        alert.is_closed = is_closed;
+        alert.informed.extend(targets.into_iter().chain(from.map(|from| (from, Via::Packet))));
+        true
+    }
+
+    /// Returns who gets an alert. The ring reaches every member, and the random neighbors make it fast. The
+    /// first node also alerts the successors of the member, to which that has streams if it lives.
+    fn alert_targets(
+        &self,
+        about: NodeId,
+        from: Option<NodeId>,
+        rng: &mut impl Rng,
+    ) -> BTreeMap<NodeId, Via> {
+        let successors = |node| {
+            let is_up = |other: &NodeId| *other != about && !self.is_suspected(*other);
+            self.ring_from(node).filter(is_up).take(WATCHED)
+        };
+        let of_member = successors(about).filter(|_| from.is_none());
+        let ring = successors(self.node()).chain(of_member).map(|to| (to, Via::Stream));
+        let random = self.prober.random_members(ALERT_FANOUT, about, rng).into_iter();
+        let random = random.filter(|to| self.checkable(*to).is_some() && Some(*to) != from);
+        random.map(|to| (to, Via::Packet)).chain(ring).collect()
+    }
+
+    /// Ends the alerts that a message has settled, and passes refutations on.
+    pub(super) fn review_alerts(&mut self, now: Time) {
+        self.crashes.last_received = now;
+        let alerts = std::mem::take(&mut self.crashes.alerts);
+        let is_settled = |(node, alert): &(NodeId, Alert)| {
+            self.table.get(*node).is_none_or(|member| {
+                member.status() != MemberStatus::Suspected || member.record.version != alert.version
+            })
+        };
+        let (settled, open) = alerts.into_iter().partition(is_settled);
+        self.crashes.alerts = open;
+        for (node, alert) in settled {
+            let member = self.table.get(node).filter(|it| it.record.version != alert.version);
+            let Some(record) = member.map(|member| encode_record(&member.record)) else { continue };
+            self.crashes.refuted.retain(|_, (_, at)| now.since(*at) < REFUTED_TIMEOUT);
+            self.crashes.refuted.insert(node, (alert.session, now));
+            for (to, via) in alert.informed {
+                self.send_record(to, via, &Body::Gossip, &record);
+            }
+        }
+    }
+
+    pub(super) fn next_alert_due(&self) -> Option<Time> {
+        self.crashes.alerts.values().filter_map(|alert| self.due(alert)).min()
+    }
+
+    /// Declares the members failed that have refused this node's dials, and had time to refute.
+    pub(super) fn on_alert_timer(&mut self, now: Time) {
+        let due = |(node, alert)| Some((node, self.due(alert).filter(|due| *due <= now)?));
+        let due: Vec<_> = self.crashes.alerts.iter().filter_map(due).collect();
+        let due: Vec<(NodeId, Time)> = due.into_iter().map(|(node, due)| (*node, due)).collect();
+        for (node, due) in due {
+            let Some(mut alert) = self.crashes.alerts.remove(&node) else { continue };
+            if !self.is_suspected(node) {
+                continue;
+            }
+            let refused_for = now.since(alert.refused_at.unwrap_or(now));
+            let has_witness = self.crashes.last_received >= alert.since || self.live() == 1;
+            // A node that wakes late may have the refutation in its queues.
+            let is_late = alert.postponed.is_none() && now.since(due) > self.check_timeout();
+            if self.signer.silence(node).is_some_and(|silence| silence < refused_for) {
+                alert.refused_at = None;
+                self.crashes.alerts.insert(node, alert);
+                self.request_check(node);
+            } else if is_late || !has_witness {
+                alert.postponed = Some(now + self.check_timeout().max(Duration::from_millis(1)));
+                self.crashes.alerts.insert(node, alert);
+            } else {
+                self.declare_failed(node, now);
+            }
+        }
+    }
+
+    /// Returns when the suspicion of an alert ends. A member whose stream was closed dials out at once.
+    /// Any other learns of the suspicion with its next probe.
+    fn due(&self, alert: &Alert) -> Option<Time> {
+        let floor = if alert.is_closed {
+            self.config.probe_timeout
+        } else {
+            self.config.probe_interval.saturating_add(self.check_timeout())
+        };
+        let due = (alert.since + self.awareness.stretch(floor)).max(alert.refused_at?);
+        Some(alert.postponed.map_or(due, |postponed| postponed.max(due)))
+    }
+
+    /// Returns the record of a live member, if both it and this node detect crashes.
+    fn checkable(&self, node: NodeId) -> Option<&Record> {
+        let member = self.table.get(node).filter(|member| member.status().is_live())?;
+        let is_on = !self.is_over && detects_crashes(&self.own) && detects_crashes(&member.record);
+        is_on.then_some(&member.record)
+    }
+
+    /// Returns the other live members that detect crashes, by id, beginning behind `node`.
+    fn ring_from(&self, node: NodeId) -> impl DoubleEndedIterator<Item = NodeId> {
+        let behind = self.table.range(node, NodeId([u8::MAX; 32]));
+        let ring = behind.chain(self.table.range(NodeId([0; 32]), node));
+        let ring = ring.filter(|it| it.status().is_live() && detects_crashes(&it.record));
+        ring.map(|member| member.record.node).filter(move |other| *other != node)
+    }
+}
+
+impl Crashes {
+    /// Returns the profile for a record, which lacks the feature if this node takes no part.
+    pub(super) fn advertised(&self, mut profile: Profile) -> Profile {
+        for entry in profile.addresses.iter_mut().filter(|_| self.is_off) {
+            let features = unpack_features(std::slice::from_ref(entry));
+            if features.contains(Features::CRASHES) {
+                *entry = pack_features(features.difference(Features::CRASHES));
+            }
+        }
+        profile
+    }
+
+    /// Removes what is kept of a member that has failed or is forgotten.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.wanted.remove(&node);
+        self.alerts.remove(&node);
+        self.refuted.remove(&node);
+    }
+}
+
+fn detects_crashes(record: &Record) -> bool {
+    record.state == RecordState::Alive
+        && unpack_features(&record.addresses).contains(Features::CRASHES)
+}
