@@ -53,6 +53,8 @@ impl Features {
     pub const FAN_OUT: Self = Self(1 << 6);
     /// Origins of topic messages announce their last number, and members reply to inquiries about it.
     pub const TOPIC_ENDS: Self = Self(1 << 7);
+    /// The member keeps streams to others and passes alerts on, so that crashes are known at once.
+    pub const CRASHES: Self = Self(1 << 8);
     /// Requests of named protocols carry metadata.
     pub const METADATA: Self = Self(1 << 10);
     /// Clients can follow the members through this one.
@@ -127,6 +129,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::STATE, "state"),
     (Features::FAN_OUT, "fan-out"),
     (Features::TOPIC_ENDS, "topic-ends"),
+    (Features::CRASHES, "crashes"),
     (Features::METADATA, "metadata"),
     (Features::CLIENTS, "clients"),
     (Features::LARGE_STATE, "large-state"),

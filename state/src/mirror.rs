@@ -76,7 +76,8 @@ impl Mirror {
             let MemberInfo { node, standing: status, version, .. } = *info;
             if status.is_live() {
                 let info = Arc::new(info.clone());
-                members.push(Member { info, state: summary.cloned(), kind: MemberKind::Remote });
+                let summary = summary.cloned();
+members.push(Member { info, state: summary.clone(), summary, kind: MemberKind::Remote });
             } else {
                 departed.push(Departed { node, epoch: version.epoch, status });
             }
@@ -127,8 +128,7 @@ impl Mirror {
 
     /// Returns the state of a member that has its latest tags and readiness.
     pub fn summary_of(member: &Member) -> Option<MemberState> {
-        let Member { info: _, state, kind: _ } = member;
-        state.clone()
+        member.summary.clone()
     }
 
     /// Encodes what a client gets of a state: the readiness behind its length, and the tags as a state.

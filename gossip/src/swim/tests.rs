@@ -2,6 +2,7 @@
 
 mod network;
 
+mod crashes;
 mod fan_out;
 mod forget;
 mod former_members;

@@ -58,6 +58,9 @@ pub struct Settings {
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
     pub relay: bool,
+    /// Whether a member whose machine refuses dials is declared failed without the full suspicion, by this
+    /// node and about it. The default is true.
+    pub crash_detection: bool,
     /// The origins of web pages that may use the admin API over TCP, with its token, as in
     /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
     pub admin_origins: Vec<Box<str>>,
@@ -138,6 +141,7 @@ impl Settings {
             max_all_states: rumormill_state::MAX_ALL_STATES,
             discover: Vec::new(),
             relay: true,
+            crash_detection: true,
             admin_origins: Vec::new(),
             admin_read_token: None,
             #[cfg(feature = "broker")]
