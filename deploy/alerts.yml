@@ -18,7 +18,7 @@ groups:
           description: "The process has ended or hangs, or its admin.tcp or token has changed. Its log has the reason."
 
       - alert: RumormillNotReady
-        expr: rumormill_ready == 0
+        expr: rumormill_ready == 0 unless rumormill_degraded == 1
         for: 5m
         labels:
           severity: critical
@@ -34,6 +34,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports {{ $value }} members as failed."
           description: "They have ended without leaving, or no address leads to them, and no other node has taken over their names. `rumormill members` lists them, and `rumormill forget` ends the search for one."
+
+      # The other members report it, since scrapes of the member itself may be lost.
+      - alert: RumormillMemberDegraded
+        expr: rumormill_members_degraded > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $value }} members as degraded."
+          description: "They lose most of their traffic, and take no work. `rumormill members` lists them; check their network."
 
       # Each restart drops some messages, so a live member has to stay out of reach.
       - alert: RumormillMemberUnreachable

@@ -51,6 +51,8 @@ impl Features {
     pub const STATE: Self = Self(1 << 5);
     /// Origins of topic messages announce their last number, and members reply to inquiries about it.
     pub const TOPIC_ENDS: Self = Self(1 << 7);
+    /// Checks, by which a member finds out whether it is degraded.
+    pub const CHECKS: Self = Self(1 << 9);
     /// All features of this version.
     pub const SUPPORTED: Self = {
         let mut all = Self::NONE;
@@ -118,6 +120,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::RANGES, "ranges"),
     (Features::STATE, "state"),
     (Features::TOPIC_ENDS, "topic-ends"),
+    (Features::CHECKS, "checks"),
 ];
 
 #[cfg(test)]

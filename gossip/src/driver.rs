@@ -1,6 +1,7 @@
 //! Runs the membership state machine with an endpoint and a clock.
 
 mod broadcast_request;
+mod degraded;
 #[cfg(feature = "stream")]
 mod event_stream;
 mod member_list;
@@ -76,6 +77,7 @@ pub struct Gossip {
     counters: watch::Receiver<Counters>,
     key_conflict: watch::Receiver<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
+    degraded: Arc<degraded::Degraded>,
     relay: RelayHandle,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -212,11 +214,13 @@ impl Gossip {
             counters_sender,
             key_conflict_sender,
             unsent: Arc::clone(&unsent),
+            degraded: Arc::default(),
             reachability: Reachability::default(),
             relay,
             leave_reply: None,
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
+        let degraded = Arc::clone(&driver.degraded);
         let run = driver.run(inboxes, command_receiver, endpoint_events, rng);
         let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
         let task = Mutex::new(Some(task));
@@ -233,6 +237,7 @@ impl Gossip {
             counters,
             key_conflict,
             unsent,
+            degraded,
             relay: relay_handle,
             task,
         })
@@ -457,6 +462,7 @@ struct Driver {
     counters_sender: watch::Sender<Counters>,
     key_conflict_sender: watch::Sender<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
+    degraded: Arc<degraded::Degraded>,
     reachability: Reachability,
     relay: Relay,
     leave_reply: Option<oneshot::Sender<LeaveReport>>,
@@ -512,6 +518,7 @@ impl Driver {
             }
             let now = now(&self.clock);
             self.check_clock(now);
+            self.apply_degradation_switch(now);
             match input {
                 Some(input) => self.swim.handle(now, input, &mut rng),
                 None => self.swim.wake(now, &mut rng),

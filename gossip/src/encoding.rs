@@ -146,7 +146,7 @@ const OF_BROKER: u8 = 0x80;
 
 /// The beginning of the entry with a member's features: an empty scheme, and a kind that older nodes
 /// ignore.
-const FEATURES: [u8; 2] = [0, 0x40];
+pub(crate) const FEATURES: [u8; 2] = [0, 0x40];
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -2,6 +2,7 @@
 
 pub(crate) mod accusation;
 pub(crate) mod batch;
+pub(crate) mod condition;
 pub(crate) mod record;
 pub(crate) mod rumor;
 

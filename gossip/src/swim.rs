@@ -12,6 +12,7 @@ mod receive;
 mod send;
 mod timers;
 
+mod degradation;
 mod exchange;
 mod forget;
 mod identity;
@@ -75,6 +76,7 @@ pub struct Swim<S> {
     prober: Prober,
     sweeper: Sweeper,
     awareness: Awareness,
+    degradation: degradation::Degradation,
     member_queue: BroadcastQueue<UpdateKey>,
     /// Members that were forgotten on request, for those that do not know it yet.
     forget_queue: BroadcastQueue<NodeId>,
@@ -165,6 +167,7 @@ impl<S: Signer> Swim<S> {
             prober: Prober::new(own.node),
             sweeper: Sweeper::default(),
             awareness: Awareness::default(),
+            degradation: degradation::Degradation::new(&config),
             rumors: RumorState::new(&config.rumors, own.node, start.epoch, config.members_max, now),
             tree: Tree::new(&config, own.node, start.epoch, now),
             legacy: Legacy::new(&config.rumors),
@@ -238,6 +241,7 @@ impl<S: Signer> Swim<S> {
             Some(self.timers.expire),
             self.prober.next_indirect_due(),
             self.table.next_due(),
+            self.degradation.next_due(),
             self.metadata.next_due(),
             self.rumors_due(),
             self.tree.next_due(),
@@ -378,7 +382,7 @@ impl<S: Signer> Swim<S> {
         let session = self.own.session;
         let issued = self.signer.unix_seconds(now);
         let header = RecordHeader { session, version, state, issued };
-        let profile = self.profile.clone();
+        let profile = self.degradation.condition().mark(&self.profile);
         self.own = Record::sign(header, profile, &self.signer);
         self.queue_own_record();
     }

@@ -5,6 +5,7 @@ mod admission;
 mod alerts;
 mod builder;
 mod cut_off;
+mod degraded;
 mod dependencies;
 mod event_loops;
 mod features;

@@ -89,6 +89,7 @@ struct Locked {
 struct Membership {
     own: watch::Receiver<MemberInfo>,
     others: watch::Receiver<Vec<MemberInfo>>,
+    degraded: watch::Receiver<Vec<NodeId>>,
 }
 
 type Calls = JoinSet<(Call, Result<Bytes, ErrorKind>)>;
@@ -110,7 +111,7 @@ impl Driver {
         };
         let replica = Replica::new(node, endpoint.cluster(), Box::new(sign), rng);
         let (own, others) = gossip.watch_records();
-        let membership = Membership { own, others };
+        let membership = Membership { own, others, degraded: gossip.watch_degraded() };
         let driver = Arc::new(Self {
             node,
             protocols: protocols.clone(),
@@ -272,6 +273,12 @@ impl Driver {
                 replica.set_members(now, &own, &others, |node| self.has_feature(node));
             }
         }
+        {
+            let degraded = membership.degraded.borrow_and_update();
+            if degraded.has_changed() {
+                replica.set_degraded(now, &degraded);
+            }
+        }
         let result = change(replica, now);
         if replica.take_view_change() {
             self.view_changes.fetch_add(1, SeqCst);
@@ -325,6 +332,7 @@ impl Driver {
                 changed = membership.own.changed() => if changed.is_err() { break },
                 Some(Ok((call, reply))) = calls.join_next() => self.on_reply(call, reply),
                 changed = membership.others.changed(), if is_active => if changed.is_err() { break },
+                Ok(()) = membership.degraded.changed() => self.with(|_, _| ()),
                 () = self.wake.notified() => (),
                 _ = has_joined.wait_for(|has_joined| *has_joined), if is_active && is_joining => {
                     is_joining = false;

@@ -32,6 +32,9 @@ pub enum Readiness {
     Ready,
     /// It takes no new work, and hands over what it has before it leaves.
     Draining,
+    /// It loses most of its traffic, and takes no work until that has ended. A ready node finds that out,
+    /// and recovers, by itself.
+    Degraded,
 }
 
 /// A key with its value, or with `None` if a delta removes it.
@@ -80,6 +83,7 @@ impl MemberState {
         match self.get(READINESS_KEY) {
             None => Readiness::Ready,
             Some(b"draining") => Readiness::Draining,
+            Some(b"degraded") => Readiness::Degraded,
             Some(_) => Readiness::Starting,
         }
     }
@@ -182,6 +186,7 @@ impl Readiness {
             Self::Starting => Some(b"starting"),
             Self::Ready => None,
             Self::Draining => Some(b"draining"),
+            Self::Degraded => Some(b"degraded"),
         }
     }
 }
@@ -192,6 +197,7 @@ impl fmt::Display for Readiness {
             Self::Starting => "starting",
             Self::Ready => "ready",
             Self::Draining => "draining",
+            Self::Degraded => "degraded",
         })
     }
 }

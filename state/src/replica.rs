@@ -5,6 +5,7 @@
 //! hash. A key that is missing from the state is deleted, so there are no tombstones. Repair compares
 //! sums of heads with a child, and pulls whole states.
 
+mod degraded;
 mod members;
 mod push;
 mod repair;
@@ -68,6 +69,7 @@ pub(crate) struct Replica {
     is_wanted: bool,
     view: View,
     has_view_changed: bool,
+    degraded: degraded::Degraded,
     ring: Ring,
     /// The live members whose state is missing, each with how often it was asked in vain.
     missing: BTreeMap<NodeId, u8>,
@@ -122,6 +124,7 @@ impl Replica {
             is_wanted: false,
             view: View::default(),
             has_view_changed: false,
+            degraded: degraded::Degraded::default(),
             ring: Ring::new(own, [].into_iter()),
             missing: BTreeMap::new(),
             store: Store::new(MAX_TOTAL),
@@ -200,7 +203,7 @@ impl Replica {
 
     /// Changes the state of this node. The next [`wake`](Self::wake) signs it.
     pub(crate) fn update(&mut self, edit: &Edit) -> Result<(), StateError> {
-        let state = edit.apply(&self.local)?;
+        let state = self.degraded.edit(self.own, &self.local, edit)?;
         if state != self.local {
             self.local = state.clone();
             self.has_unsigned = true;
@@ -300,6 +303,7 @@ impl Replica {
 
     /// Puts the state of a live member into the view.
     fn show(&mut self, node: NodeId, state: Option<MemberState>) {
+        let state = state.map(|state| self.degraded.shown(node, state));
         if let Some(index) =
             self.view.index(node).filter(|at| self.view.members[*at].state != state)
         {

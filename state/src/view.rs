@@ -144,7 +144,7 @@ impl Member {
         self.state()?.tag(name)
     }
 
-    /// Whether its state has arrived, and says that it is neither starting nor draining.
+    /// Whether its state has arrived, and says that it is not starting, draining or degraded.
     pub fn is_ready(&self) -> bool {
         self.state().is_some_and(|state| state.readiness() == Readiness::Ready)
     }

@@ -194,7 +194,9 @@ impl NodeLoop {
         self.has_changed = false;
         self.has_joined = self.node.operator().is_ready();
         let notifier = &mut self.supervisor.notifier;
-        if !self.has_joined {
+        if self.node.gossip().degraded_members().contains(&self.node.id()) {
+            notifier.status("degraded: it loses most of its traffic with other members");
+        } else if !self.has_joined {
             notifier.status("listening, and joining the cluster");
         } else if notifier.is_enabled() {
             let members = self.node.operator().metrics().members;

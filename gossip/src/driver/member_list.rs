@@ -87,7 +87,7 @@ fn info(swim: &Swim<impl Signer>, member: &Member) -> MemberInfo {
         node: record.node,
         name: record.name.clone(),
         addresses: unpack_all(&record.addresses),
-        standing: member.status(),
+        standing: swim.reported_status(member),
         metadata: swim.metadata(record.node),
         version: record.version,
     }

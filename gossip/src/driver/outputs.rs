@@ -55,6 +55,8 @@ impl Driver {
             }
         }
         self.deliver_topics();
+        // Before the members, so that one that returns degraded is never shown as ready.
+        self.publish_degraded(&changed);
         self.member_list.update(&self.swim, &changed);
         update_own(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {

@@ -10,7 +10,10 @@ use rumormill_transport_api::{NodeId, cursor::array};
 
 use crate::{
     encoding::{MAX_ADDRESS, Malformed, end, short_slice},
-    signed::signer::{ClusterSigner, Signer},
+    signed::{
+        condition::unmarked,
+        signer::{ClusterSigner, Signer},
+    },
 };
 
 /// What a member has published about itself, with its signature.
@@ -257,12 +260,12 @@ impl Record {
         })
     }
 
-    /// Whether both have the same content, apart from their versions and dates.
+    /// Whether both have the same content, apart from their versions, dates and conditions.
     pub(crate) fn has_same_content(&self, other: &Self) -> bool {
         let content = |of: &Self| (of.session, of.state, of.metadata);
         content(self) == content(other)
             && self.name == other.name
-            && self.addresses == other.addresses
+            && self.addresses.iter().map(unmarked).eq(other.addresses.iter().map(unmarked))
     }
 
     /// The encoded record, including the signature.

@@ -45,6 +45,10 @@ pub(crate) enum Body {
     PingRequest { number: u32, target: NodeId },
     /// Reports that a requested ping has no ack yet.
     Nack { number: u32 },
+    /// Asks for a [`CheckAck`](Self::CheckAck) with the same number.
+    Check { number: u32 },
+    /// Confirms a check, and says whether its sender has trouble with other members.
+    CheckAck { number: u32, has_trouble: bool },
     /// Carries updates only.
     Gossip,
     /// Asks for a [`LeaveAck`](Self::LeaveAck) with the version of the sender's record, which is
@@ -112,6 +116,11 @@ const ACCUSATION_UPDATE: u8 = 2;
 /// The kind of the message of the feature `ranges`.
 const RANGE_SUMS: u8 = 30;
 
+/// The kinds of the messages of the feature `checks`.
+const CHECK: u8 = 36;
+const CHECK_ACK: u8 = 37;
+const TROUBLED_CHECK_ACK: u8 = 38;
+
 /// Encodes a message without updates, which can be appended.
 pub(crate) fn encode_body(body: &Body) -> BytesMut {
     let mut buf = BytesMut::with_capacity(64);
@@ -128,6 +137,9 @@ pub(crate) fn encode_body(body: &Body) -> BytesMut {
             buf.put_slice(&target.0);
         }
         Body::Nack { number } => put(&mut buf, 4, *number),
+        Body::Check { number } => put(&mut buf, CHECK, *number),
+        Body::CheckAck { number, has_trouble: false } => put(&mut buf, CHECK_ACK, *number),
+        Body::CheckAck { number, has_trouble: true } => put(&mut buf, TROUBLED_CHECK_ACK, *number),
         Body::Gossip => buf.put_u8(5),
         Body::Leave => buf.put_u8(6),
         Body::LeaveAck { version } => {
@@ -277,6 +289,9 @@ impl Body {
                 Self::Watermarks { watermarks: read_all(rest)?, pages_left }
             }
             FORGET => Self::Forget,
+            CHECK => Self::Check { number: rest.try_get_u32()? },
+            CHECK_ACK => Self::CheckAck { number: rest.try_get_u32()?, has_trouble: false },
+            TROUBLED_CHECK_ACK => Self::CheckAck { number: rest.try_get_u32()?, has_trouble: true },
             _ => return Err(Malformed::Unknown),
         })
     }

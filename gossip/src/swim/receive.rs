@@ -74,6 +74,10 @@ impl<S: Signer> Swim<S> {
                 self.handle_ping_request(now, from, number, target)
             }
             Body::Nack { number } => self.prober.on_nack(from, number),
+            Body::Check { number } => self.answer_check(from, number, now),
+            Body::CheckAck { number, has_trouble } => {
+                self.on_check_ack(from, number, has_trouble, now)
+            }
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
             Body::StateRequest(request) => self.handle_state_request(now, from, &request, rng),
@@ -107,6 +111,7 @@ impl<S: Signer> Swim<S> {
         digest: u64,
         rng: &mut impl Rng,
     ) {
+        self.on_older_check_ack(from, number, now);
         self.prober.late_acks.on_ack(from, number, now);
         match self.prober.on_ack(from, number) {
             AckMatch::Own => self.sweeper.last_acked = Some(from),

@@ -22,6 +22,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 impl<S: Signer> Swim<S> {
     /// Applies the result of a probe whose period has ended.
     pub(super) fn finish_probe(&mut self, probe: &Probe, now: Time) {
+        self.assess_probe(probe, now);
         let (asked, silent) = probe.helper_counts();
         match (probe.is_acked, self.config.lifeguard.probe) {
             (true, true) => self.awareness.probe_acked(),

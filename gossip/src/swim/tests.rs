@@ -2,6 +2,7 @@
 
 mod network;
 
+mod degradation;
 mod forget;
 mod former_members;
 mod identity;

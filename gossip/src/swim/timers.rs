@@ -50,6 +50,7 @@ impl<S: Signer> Swim<S> {
         while let Some(node) = self.table.expired_suspicion(now) {
             self.declare_failed(node, now);
         }
+        self.on_check_timer(now, rng);
         self.on_gossip_timer(now, rng);
         self.on_exchange_timer(now, rng);
         self.on_metadata_timer(now, rng);
@@ -66,6 +67,7 @@ impl<S: Signer> Swim<S> {
         self.last_call = self.last_call.max(now);
         let Some(late) = late.filter(|late| self.config.probe_timeout < *late) else { return };
         debug!(?late, "this node was paused; its current probe is void");
+        self.degradation.on_pause(now);
         if self.config.lifeguard.pause {
             self.prober.current = None;
             self.sweeper.current = None;

@@ -33,6 +33,9 @@ const MAX_NEWS_AGE_SECONDS: u64 = 60;
 /// The rivals that are reported when the holder of a name claims it, at most, this node first. The
 /// bound keeps one member's record from causing events without end.
 const MAX_RIVALS: usize = 16;
+/// For how many of the shortest suspicions a node is new after its join. By then those have ended that
+/// were under way.
+const NEW_SUSPICIONS: u32 = 3;
 
 /// Which node sent an update, and how.
 #[derive(Clone, Copy, Debug)]
@@ -130,6 +133,7 @@ impl<S: Signer> Swim<S> {
         let known = self.table.get(record.node);
         let is_renamed = known.is_some_and(|known| known.record.name != record.name);
         let is_conflict = known.is_some_and(|known| reports_conflict(&known.record, &record));
+        let is_changed = known.is_some_and(|known| !known.record.has_same_content(&record));
         let node = record.node;
         let name = record.name.clone();
         let metadata = record.metadata;
@@ -168,7 +172,8 @@ impl<S: Signer> Swim<S> {
             self.emit(Output::Noted(node));
         }
         trace!(%node, from = %sender.node, source = ?sender.source, "took a record");
-        self.report(node, change);
+        let reported = self.damp(node, change, is_changed);
+        self.report(node, reported);
         let may_clash = match change {
             MemberChange::Joined | MemberChange::Returned | MemberChange::Updated => true,
             // A member may have changed its name together with the refutation.
@@ -365,6 +370,7 @@ impl<S: Signer> Swim<S> {
             debug!(%node, %by, "dropped a forged accusation");
             self.counters.forged += 1;
         } else {
+            self.assess_suspicion(node, by, now);
             if is_about_self {
                 debug!(%by, kind = ?accusation.kind, "this node refutes an accusation");
                 self.refute(now);
@@ -413,7 +419,21 @@ impl<S: Signer> Swim<S> {
             (AccusationKind::Failed, UpdateSource::Gossip) => self.fail(accusation, now),
             // The other node may just have lost its own connection to that member. Suspecting it
             // here lets it receive the accusation and refute it.
-            (AccusationKind::Failed, UpdateSource::State) => self.accuse(accusation.about, now),
+            (AccusationKind::Failed, UpdateSource::State) => {
+                self.accuse(accusation.about, now);
+                self.hasten_if_new(&accusation, now);
+            }
+        }
+    }
+
+    /// Gives a suspicion the shortest timeout if this node is new, and a state exchange has the member as
+    /// failed. Gossip about the failure has passed this node by, and no member confirms the suspicion of
+    /// one that has failed. An older node may have been cut off from the sender, and waits longer.
+    fn hasten_if_new(&mut self, failure: &Accusation, now: Time) {
+        let timing = Timing::new(&self.config, self.size());
+        let is_new = |since| now.since(since) < timing.shortest().saturating_mul(NEW_SUSPICIONS);
+        if self.process.member_since.is_some_and(is_new) && self.table.wants(failure) {
+            self.table.suspect(failure, now, timing);
         }
     }
 
@@ -431,10 +451,10 @@ impl<S: Signer> Swim<S> {
     pub(super) fn suspect(&mut self, accusation: &Accusation, now: Time) -> bool {
         let node = accusation.about;
         let by = accusation.by;
-        let timing = Timing::new(&self.config, self.size());
+        let timing = self.suspicion_timing(node);
         self.member_queue.put_accusation(node, by, encode_accusation(accusation));
         let is_first = self.table.suspect(accusation, now, timing);
-        if is_first {
+        if is_first && !self.degradation.is_held(node) {
             debug!(%node, %by, "a member is suspected");
             self.event(Event::Suspected { node, by });
         } else {
@@ -449,6 +469,7 @@ impl<S: Signer> Swim<S> {
         self.member_queue.forget(node);
         self.member_queue.put_accusation(node, by, encode_accusation(&accusation));
         self.table.fail(accusation, now);
+        self.degradation.release(node);
         self.prober.remove(node);
         self.on_origin_failed(node, now);
         debug!(%node, %by, "a member has failed");
@@ -461,6 +482,7 @@ impl<S: Signer> Swim<S> {
             self.member_queue.forget(node);
             self.accusation_counts.remove(&node);
             self.metadata.forget(node);
+            self.degradation.release(node);
             self.forget_rumors_of(node);
             self.review_origin(node, self.last_call);
             self.emit(Output::Forget(node));

@@ -36,6 +36,7 @@ export function problems(known) {
     ...uplinkProblems(known.process),
     ...sourceProblems(known.status),
     ...partition(known.views),
+    ...degradedMembers(known.views[0]),
     ...memberProblems(known.views),
     ...reloadProblems(known.process),
     ...topicProblems(known.topics),
@@ -117,6 +118,26 @@ function partition(views) {
 }
 
 /**
+ * @param {View | undefined} view
+ * @returns {Problem[]}
+ */
+function degradedMembers(view) {
+  const advice = "It takes no work until that has ended. Check its network.";
+  return [...(view?.members.values() ?? [])].filter(isDegraded).sort(byName).map((member) => {
+    const text = `${label(member.name, member.node)} is degraded: it loses most of its traffic.`;
+    return { level: "warn", text, advice, explains: ["RumormillMemberDegraded", "RumormillMemberUnreachable"] };
+  });
+}
+
+/**
+ * @param {Member} member
+ * @returns {boolean}
+ */
+function isDegraded(member) {
+  return isLive(member) && member.readiness === "degraded";
+}
+
+/**
  * @param {View[]} views
  * @returns {Problem[]}
  */
@@ -132,6 +153,7 @@ function memberProblems(views) {
     const reachedBy = reachers(views, member.node).map(nameOf).join(", ");
     const but = reachedBy === "" ? "" : ` But ${reachedBy} can reach it.`;
     if (member.standing === "failed") return [{ level: "bad", text: `${name} failed ${time} ago.${but}`, advice, explains: [...explains, "RumormillMembersFailed"] }];
+    if (isDegraded(member)) return [];
     if (member.standing === "suspected") return [{ level: "warn", text: `${name} has been suspected for ${time}.`, advice, explains }];
     if (!isLive(member)) return [];
     if (member.reachable === false) return [{ level: "bad", text: `${name} is alive, but cannot be reached.${but}`, advice, explains }];

@@ -89,6 +89,14 @@ test("dropped probes count only while a member is out of reach, which then expla
   assert.deepEqual(listed([member(0), member(1, { standing: "failed" })]), ["bad: member-1 failed 1 h ago."]);
 });
 
+test("a degraded member is listed once, by its name", () => {
+  const alerts = new Alerts(parseRules(FILE));
+  alerts.record("rumormill_members_degraded 1\n", TARGET, NOW);
+  const views = [view([member(0), member(1, { standing: "suspected", readiness: "degraded" })])];
+  const listed = problems({ views, status: null, process: null, topics: [], alerts });
+  assert.deepEqual(listed.map((problem) => problem.text), ["member-1 is degraded: it loses most of its traffic."]);
+});
+
 test("an expired ticket, a lost hub and a source of addresses are listed with their reasons", () => {
   const alerts = new Alerts(parseRules(FILE));
   alerts.record(`rumormill_ticket_expiry_timestamp_seconds ${NOW - 300}\nrumormill_uplink_configured 1\nrumormill_uplink_attached 0\n`, TARGET, NOW);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_endpoint::PeerStatus;
 use rumormill_gossip::{MemberInfo, MemberStatus};
-use rumormill_state::MemberState;
+use rumormill_state::{MemberState, Readiness};
 use rumormill_transport_api::{Addr, HostPort, NodeId};
 use tokio::sync::watch;
 
@@ -62,12 +62,16 @@ pub(super) fn members(
         advertised: Some(texts(&node.operator().advertised())),
         ..Member::default()
     };
+    let degraded = node.gossip().degraded_members();
     let with_state = |id, row| match node.state().known_state(id) {
         Some(state) => Member {
             tags: tags_of(Some(&state)),
             readiness: Some(state.readiness().to_string()),
             ..row
         },
+        None if degraded.contains(&id) => {
+            Member { readiness: Some(Readiness::Degraded.to_string()), ..row }
+        }
         None => row,
     };
     let successors = successors(node, others);

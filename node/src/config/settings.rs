@@ -54,6 +54,8 @@ pub struct Settings {
     /// Whether the node relays connections between members that cannot dial each other; the default
     /// is true.
     pub relay: bool,
+    /// Whether the node takes no work while it loses most of its traffic; the default is true.
+    pub degradation: bool,
     /// The origins of web pages that may use the admin API over TCP, with its token, as in
     /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
     pub admin_origins: Vec<Box<str>>,
@@ -132,6 +134,7 @@ impl Settings {
             tags: BTreeMap::new(),
             discover: Vec::new(),
             relay: true,
+            degradation: true,
             admin_origins: Vec::new(),
             admin_read_token: None,
             #[cfg(feature = "broker")]

@@ -31,7 +31,7 @@ pub struct Member {
     /// Its tags; none if it has left, or they have not arrived. A failed member has those that this node
     /// saw last.
     pub tags: BTreeMap<String, String>,
-    /// `starting`, `ready` or `draining`, if its state is known.
+    /// `starting`, `ready`, `draining` or `degraded`, if its state is known.
     pub readiness: Option<String>,
     /// When it started, in milliseconds since 1970 by its own clock.
     pub started_ms: Option<u64>,

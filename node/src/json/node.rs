@@ -24,7 +24,7 @@ pub struct NodeInfo {
     pub advertised: Option<Vec<String>>,
     /// The addresses at which it listens, as they are bound.
     pub listen: Vec<String>,
-    /// Whether it has joined or has nothing to join, is admitted, and is not cut off, starting or draining.
+    /// Whether it has joined or has nothing to join, is admitted, and is not cut off, starting, draining or degraded.
     pub ready: bool,
     /// Its version of rumormill.
     pub version: String,

@@ -11,6 +11,8 @@ use crate::{
 /// The members and sources of a node at one moment.
 #[derive(Debug)]
 pub(super) struct Health {
+    is_degraded: bool,
+    degraded: usize,
     replaced: usize,
     unreachable: usize,
     without_streams: usize,
@@ -19,6 +21,10 @@ pub(super) struct Health {
 }
 
 pub(super) const HEALTH: &[Family<Health>] = families! { |health|
+    /// 1 while this node loses most of its traffic and takes no work, otherwise 0.
+    Gauge "rumormill_degraded" => health.is_degraded;
+    /// Other live members that are degraded.
+    Gauge "rumormill_members_degraded" => health.degraded;
     /// Failed members whose name another node has taken over. They do not count as failed.
     Gauge "rumormill_members_replaced" => health.replaced;
     /// Live members to which no address leads (all), or only those for datagrams (streams).
@@ -30,10 +36,23 @@ pub(super) const HEALTH: &[Family<Health>] = families! { |health|
         Vec::from_iter(health.sources.iter().map(|(source, is_failing)| (source, *is_failing)));
 };
 
+impl Node {
+    pub(crate) fn is_degraded(&self) -> bool {
+        self.gossip().degraded_members().contains(&self.id())
+    }
+}
+
 impl Health {
     pub(super) fn of(node: &Node) -> Self {
         let members = node.gossip().members();
         let mut health = Self {
+            is_degraded: node.is_degraded(),
+            degraded: node
+                .gossip()
+                .degraded_members()
+                .iter()
+                .filter(|id| **id != node.id())
+                .count(),
             replaced: successors(node, &members).len(),
             unreachable: 0,
             without_streams: 0,

@@ -65,7 +65,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
-    /// configuration has addresses to join, and its [`Readiness`] is neither starting nor draining.
+    /// configuration has addresses to join, and its [`Readiness`] is not starting, draining or degraded.
     pub fn is_ready(self) -> bool {
         *self.inner().is_ready.borrow()
             && !self.inner().join_status.is_cut_off()

@@ -54,6 +54,7 @@ impl Node {
         // The node's record has the ticket, too.
         let is_record_changed = self.0.admitter.reload(loaded) || profile != current.profile;
         self.0.gossip.set_relaying(settings.relay);
+        self.0.gossip.set_degradation(settings.degradation);
         self.0.tokens.send_replace(loaded.admin_tokens());
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *self.0.settings() = settings.clone();

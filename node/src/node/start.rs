@@ -112,6 +112,7 @@ impl Node {
         let gossip = Gossip::start(endpoint.clone(), [control, gossip], of_gossip, profile, seed);
         let gossip = Arc::new(gossip?);
         gossip.set_relaying(settings.relay);
+        gossip.set_degradation(settings.degradation);
         let (join_addrs, join_addrs_receiver) = watch::channel(config.join.clone());
         let (ready_sender, is_ready, became_ready) = ready_channel();
         let layers = (&endpoint, &*gossip, &protocols);

@@ -333,6 +333,21 @@ async fn a_live_member_out_of_reach_raises_an_alert() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_degraded_member_raises_a_warning_at_the_others() {
+    let mut fleet = Fleet::of(&["a", "b", "c"]).await;
+    fleet.pass(10).await;
+    for _ in 0..6 {
+        fleet.cluster.partition(&["c"]);
+        fleet.pass(3).await;
+        fleet.cluster.heal();
+        fleet.pass(7).await;
+    }
+    fleet.recording.hold(10);
+    let alert = "RumormillMemberDegraded";
+    fleet.recording.assert_alerts(&[(alert, "a"), (alert, "b")]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn requests_that_a_slow_link_cannot_carry_raise_an_alert() {
     let mut fleet = Fleet::of(&["a", "b"]).await;
     fleet.pass(5).await;

@@ -6,9 +6,9 @@ use rumormill_state::Selector;
 /// Which members are listed. Each filter that is given has to match.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Filter {
-    /// Only members with one of these statuses: alive, suspected, failed, left
+    /// Only members with one of these statuses: alive, suspected, degraded, failed, left
     #[arg(long, value_name = "STATUS", value_delimiter = ',', hide_possible_values = true,
-        value_parser = ["alive", "suspected", "failed", "left"])]
+        value_parser = ["alive", "suspected", "degraded", "failed", "left"])]
     status: Vec<String>,
     /// Only members whose name matches; * stands for any text, and ? for any character
     #[arg(long, value_name = "PATTERN")]
@@ -53,7 +53,10 @@ impl Filter {
     }
 
     fn has_status(&self, member: &Member) -> bool {
-        self.status.is_empty() || self.status.contains(&member.status)
+        let is_degraded = member.readiness.as_deref() == Some("degraded");
+        let is_match =
+            |status: &String| *status == member.status || (is_degraded && status == "degraded");
+        self.status.is_empty() || self.status.iter().any(is_match)
     }
 
     fn has_name(&self, member: &Member) -> bool {

@@ -121,7 +121,13 @@ impl Row {
 }
 
 fn status_of(member: &Member) -> String {
-    if member.replaced_by.is_some() { "replaced".into() } else { escape(&member.status) }
+    if member.replaced_by.is_some() {
+        "replaced".into()
+    } else if member.readiness.as_deref() == Some("degraded") {
+        "degraded".into()
+    } else {
+        escape(&member.status)
+    }
 }
 
 /// Formats why addresses do not lead to a member.

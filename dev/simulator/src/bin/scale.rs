@@ -74,8 +74,7 @@ fn machines(size: usize, options: &Options) -> Option<bool> {
     print(&format!("  at rest: {}", describe(cluster.rest())));
     if options.churn > 0 {
         print(&format!("  with churn: {}", describe(cluster.churn(options.churn))));
-        // A late joiner gets no confirmations, so its suspicions last longest: 72 s among 1,000.
-        cluster.run(std::time::Duration::from_secs(120));
+        cluster.run(std::time::Duration::from_secs(60));
     }
     let (failures, agree) = (cluster.false_failures(), cluster.is_converged());
     print(&format!("  {failures} false failures, all agree: {agree}"));

@@ -58,6 +58,11 @@ impl Timing {
         }
     }
 
+    /// The timeout after all confirmations.
+    pub(crate) fn shortest(&self) -> Duration {
+        self.min
+    }
+
     /// The timeout after this many confirmations.
     fn after(&self, confirmations: usize) -> Duration {
         if self.confirmations <= confirmations {

@@ -157,3 +157,18 @@ fn a_member_that_is_no_neighbor_is_probed_once_peers_have_long_lacked_it() {
         assert!(pinged(&run(&mut local, 3, 0)).contains(&ghost));
     }
 }
+
+#[test]
+fn only_a_new_node_needs_no_confirmations_of_a_failure_that_an_exchange_shows() {
+    for (age, status) in [(5, MemberStatus::Failed), (40, MemberStatus::Suspected)] {
+        let mut local = TestNode::new(99, probes());
+        run(&mut local, age, 0);
+        let failure = accusation(AccusationKind::Failed, 7, FIRST, 2);
+        let state = Body::State { wanted: vec![] };
+        local.receive(1, &state, &[encode_record(&record(7, 1, 1)), failure]);
+        run(&mut local, 7, 0);
+        assert_eq!(local.standing(7), MemberStatus::Suspected);
+        run(&mut local, 2, 0);
+        assert_eq!(local.standing(7), status, "{age}");
+    }
+}

@@ -28,8 +28,13 @@ pub(super) fn health(request: &Request<'_>) -> Reply {
 }
 
 pub(super) fn ready(request: &Request<'_>) -> Reply {
-    if request.target()?.is_ready() {
+    let target = request.target()?;
+    if target.is_ready() {
         Ok(bytes_response(StatusCode::OK, TEXT, "ready\n"))
+    } else if target.node().is_some_and(|node| node.is_degraded()) {
+        let text =
+            "not ready: it is degraded, since it loses most of its traffic with other members\n";
+        Ok(bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, text))
     } else {
         let text = "not ready: it has not joined yet, is starting or draining, or has left\n";
         Ok(bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, text))

@@ -1,0 +1,63 @@
+//! The list of degraded members, and the switch for this node's part in it.
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use rumormill_transport_api::NodeId;
+use tokio::sync::watch;
+
+use crate::{
+    Time,
+    driver::{Driver, Gossip},
+};
+
+/// What the driver and its handle share.
+#[derive(Debug, Default)]
+pub(super) struct Degraded {
+    is_enabled: AtomicBool,
+    members: watch::Sender<Vec<NodeId>>,
+}
+
+impl Gossip {
+    /// The live members that lose most of their traffic and want no work, by id. This node may be one of
+    /// them.
+    pub fn degraded_members(&self) -> Vec<NodeId> {
+        self.degraded.members.borrow().clone()
+    }
+
+    /// Sets whether this node finds out that it is [degraded](Self::degraded_members), and tells the
+    /// members. It takes effect within a probe interval. A `rumormill::Node` switches it on by default.
+    pub fn set_degradation(&self, is_enabled: bool) {
+        self.degraded.is_enabled.store(is_enabled, Relaxed);
+    }
+
+    /// Returns a receiver of the [degraded members](Self::degraded_members).
+    #[doc(hidden)]
+    pub fn watch_degraded(&self) -> watch::Receiver<Vec<NodeId>> {
+        self.degraded.members.subscribe()
+    }
+}
+
+impl Driver {
+    pub(super) fn apply_degradation_switch(&mut self, now: Time) {
+        self.swim.set_degradation(self.degraded.is_enabled.load(Relaxed), now);
+    }
+
+    /// Publishes whether these members and this node are degraded.
+    pub(super) fn publish_degraded(&self, changed: &BTreeSet<NodeId>) {
+        self.degraded.members.send_if_modified(|members| {
+            let mut is_modified = false;
+            for node in changed.iter().copied().chain([self.swim.node()]) {
+                match (members.binary_search(&node), self.swim.is_degraded(node)) {
+                    (Err(index), true) => members.insert(index, node),
+                    (Ok(index), false) => _ = members.remove(index),
+                    _ => continue,
+                }
+                is_modified = true;
+            }
+            is_modified
+        });
+    }
+}

@@ -1,0 +1,218 @@
+//! A member that half works, among ten whole nodes with the preset `lan`, in virtual time.
+#![cfg(feature = "testing")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::time::Duration;
+
+use rumormill::{
+    MemberChange, Node, NodeBuilder, Owners, Placement, Preset, Readiness,
+    testing::{Cluster, Link, Transports},
+};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    None,
+    /// The first node loses 80 % of what it sends.
+    Sends,
+    /// The first node loses 80 % of what it gets.
+    Gets,
+    /// The first node is cut off for 3 s in every 10.
+    Cuts,
+    /// Each link loses this share.
+    Everywhere(f64),
+    /// Each link is cut for 3 s in every 10.
+    CutsEverywhere,
+    /// Each link delays by up to 3 s, and the nodes are paused in turns.
+    Starved,
+}
+
+struct Service {
+    cluster: Cluster,
+    nodes: Vec<(Node, Owners)>,
+}
+
+impl Service {
+    async fn start(seed: u64, transports: Transports) -> Self {
+        Self::start_with(seed, transports, |builder| builder).await
+    }
+
+    async fn start_with(
+        seed: u64,
+        transports: Transports,
+        configure: fn(NodeBuilder) -> NodeBuilder,
+    ) -> Self {
+        let mut cluster = Cluster::new(seed).with_transports(transports);
+        let mut nodes = Vec::new();
+        for name in NAMES {
+            let start = cluster.start_with(name, |builder| configure(builder.preset(Preset::Lan)));
+            let node = start.await.unwrap();
+            let owners = node.state().owners(Placement::new("work"));
+            nodes.push((node, owners));
+        }
+        let service = Self { cluster, nodes };
+        assert_eq!(service.run(Fault::None, 12).await.last(), Some(&ALL));
+        service
+    }
+
+    /// Lets seconds pass under a fault. Returns after each in how many tables of owners the first node is.
+    async fn run(&self, fault: Fault, seconds: usize) -> Vec<usize> {
+        let mut tables = Vec::new();
+        for second in 0..seconds {
+            self.apply(fault, second);
+            sleep_until(Instant::now() + SECOND).await;
+            let has_first =
+                |owners: &Owners| owners.current().members().any(|id| id == self.first().id());
+            tables.push(self.nodes.iter().filter(|(_, owners)| has_first(owners)).count());
+            let is_at_fault =
+                matches!(fault, Fault::None | Fault::Sends | Fault::Gets | Fault::Cuts);
+            for (node, _) in &self.nodes[usize::from(is_at_fault)..] {
+                let readiness = node.state().local().readiness();
+                assert_eq!(
+                    readiness,
+                    Readiness::Ready,
+                    "{} after {second} s of {fault:?}",
+                    node.name()
+                );
+            }
+        }
+        tables
+    }
+
+    fn apply(&self, fault: Fault, second: usize) {
+        let good = Link { latency: Duration::from_millis(1), ..Link::default() };
+        let is_cut = second % 10 < 3;
+        for (index, from) in NAMES.into_iter().enumerate() {
+            for to in NAMES {
+                let link = match fault {
+                    Fault::Sends if from == FIRST => Link { loss: 0.8, ..good },
+                    Fault::Gets if to == FIRST => Link { loss: 0.8, ..good },
+                    Fault::Cuts if is_cut && [from, to].contains(&FIRST) => {
+                        Link { loss: 1.0, ..good }
+                    }
+                    Fault::Everywhere(loss) => Link { loss, ..good },
+                    Fault::CutsEverywhere if is_cut => Link { loss: 1.0, ..good },
+                    Fault::Starved => Link { jitter: 3 * SECOND, ..good },
+                    _ => good,
+                };
+                self.cluster.network().set_link(from, to, link);
+            }
+            if matches!(fault, Fault::Starved) && (second + index).is_multiple_of(12) {
+                self.cluster.pause(from);
+            } else {
+                self.cluster.resume(from);
+            }
+        }
+    }
+
+    fn first(&self) -> &Node {
+        &self.nodes[0].0
+    }
+
+    /// Returns the most events, or changes of a view, that one observer has about the first node during `work`.
+    async fn count_events<T>(&self, work: impl Future<Output = T>) -> (usize, T) {
+        let id = self.first().id();
+        let end = tokio::sync::watch::Sender::new(false);
+        let mut observers = JoinSet::new();
+        for (node, _) in &self.nodes[1..] {
+            let mut events = node.gossip().events();
+            let (_, mut changes) = node.watch_members();
+            let mut end = end.subscribe();
+            observers.spawn(async move {
+                let (mut of_gossip, mut of_view) = (0, 0);
+                let is_about_first = |change: MemberChange| change.member().id() == id;
+                loop {
+                    tokio::select! {
+                        biased;
+                        event = events.recv() => of_gossip += usize::from(event.unwrap().member() == Some(id)),
+                        change = changes.next() => of_view += usize::from(change.is_some_and(is_about_first)),
+                        _ = end.changed() => return of_gossip.max(of_view),
+                    }
+                }
+            });
+        }
+        let result = work.await;
+        end.send_replace(true);
+        (observers.join_all().await.into_iter().max().unwrap(), result)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_loses_what_it_sends_owns_nothing_until_it_heals() {
+    assert_taken_out(Fault::Sends).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_loses_what_it_gets_owns_nothing_until_it_heals() {
+    assert_taken_out(Fault::Gets).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_cut_off_again_and_again_owns_nothing_until_it_heals() {
+    assert_taken_out(Fault::Cuts).await;
+}
+
+async fn assert_taken_out(fault: Fault) {
+    let service = Service::start(1, Transports::Both).await;
+    let (events, tables) = service.count_events(service.run(fault, 60)).await;
+    assert!(tables[19..].iter().all(|count| *count == 0), "{tables:?}");
+    assert!(events <= 4, "{events}");
+    let (first, observer) = (service.first(), &service.nodes[1].0);
+    assert!(!first.operator().is_ready());
+    assert_eq!(observer.gossip().degraded_members(), [first.id()]);
+    assert_eq!(observer.state().of(first.id()).unwrap().readiness(), Readiness::Degraded);
+    assert!(first.prometheus().contains("\nrumormill_degraded 1\n"));
+    assert!(observer.prometheus().contains("\nrumormill_members_degraded 1\n"));
+
+    let tables = service.run(Fault::None, 45).await;
+    assert_eq!((tables[15], tables[44]), (0, ALL), "{tables:?}");
+    assert!(first.operator().is_ready());
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_the_program_sets_outlasts_a_degradation() {
+    let service = Service::start(2, Transports::Both).await;
+    service.run(Fault::Cuts, 20).await;
+    let state = service.first().state();
+    let set = |readiness| {
+        state.set_readiness(readiness).unwrap();
+        state.local().readiness()
+    };
+    assert_eq!(set(Readiness::Starting), Readiness::Starting);
+    assert_eq!(set(Readiness::Ready), Readiness::Degraded);
+    assert_eq!(set(Readiness::Draining), Readiness::Draining);
+    service.run(Fault::None, 35).await;
+    assert_eq!(service.first().gossip().degraded_members(), []);
+    assert_eq!(state.local().readiness(), Readiness::Draining);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_turns_it_off() {
+    let off = |builder: NodeBuilder| builder.set("gossip.degradation", false);
+    let service = Service::start_with(1, Transports::Both, off).await;
+    assert_eq!(service.run(Fault::Cuts, 30).await.last(), Some(&ALL));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_member_is_degraded_if_all_have_the_same_trouble() {
+    let faults =
+        [Fault::Everywhere(0.1), Fault::Everywhere(0.6), Fault::CutsEverywhere, Fault::Starved];
+    for fault in faults {
+        Service::start(1, Transports::Both).await.run(fault, 35).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_outage_degrades_no_member() {
+    let service = Service::start(1, Transports::Both).await;
+    service.run(Fault::Cuts, 10).await;
+    assert_eq!(service.run(Fault::None, 25).await, [ALL; 25]);
+}
+
+const NAMES: [&str; ALL] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+const FIRST: &str = NAMES[0];
+const ALL: usize = 10;
+const SECOND: Duration = Duration::from_secs(1);
