@@ -6,9 +6,9 @@ use rumormill_state::Selector;
 /// Which members are listed. Each filter that is given has to match.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Filter {
-    /// Only members with one of these statuses: alive, suspected, degraded, failed, left
+    /// Only members with one of these statuses: alive, suspected, failed, left, degraded
     #[arg(long, value_name = "STATUS", value_delimiter = ',', hide_possible_values = true,
-        value_parser = ["alive", "suspected", "degraded", "failed", "left"])]
+        value_parser = ["alive", "suspected", "failed", "left", "degraded"])]
     status: Vec<String>,
     /// Only members whose name matches; * stands for any text, and ? for any character
     #[arg(long, value_name = "PATTERN")]
