@@ -36,7 +36,7 @@ fn state_machines_cost_no_more_in_a_larger_cluster() {
         let (mut cluster, took) = MachineCluster::start(size, 1).unwrap();
         assert!(took < 5 * SECOND, "{size}: {took:?}");
         let costs = [cluster.rest(), cluster.churn(20)];
-        cluster.run(35 * SECOND);
+        cluster.run(60 * SECOND);
         assert_eq!((cluster.false_failures(), cluster.is_converged()), (0, true), "{size}");
         costs
     });

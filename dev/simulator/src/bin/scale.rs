@@ -74,7 +74,7 @@ fn machines(size: usize, options: &Options) -> Option<bool> {
     print(&format!("  at rest: {}", describe(cluster.rest())));
     if options.churn > 0 {
         print(&format!("  with churn: {}", describe(cluster.churn(options.churn))));
-        cluster.run(std::time::Duration::from_secs(60));
+        cluster.run(std::time::Duration::from_secs(120));
     }
     let (failures, agree) = (cluster.false_failures(), cluster.is_converged());
     print(&format!("  {failures} false failures, all agree: {agree}"));
