@@ -55,6 +55,8 @@ impl Features {
     pub const TOPIC_ENDS: Self = Self(1 << 7);
     /// The member keeps streams to others and passes alerts on, so that crashes are known at once.
     pub const CRASHES: Self = Self(1 << 8);
+    /// Checks, by which a member finds out whether it is degraded.
+    pub const CHECKS: Self = Self(1 << 9);
     /// Requests of named protocols carry metadata.
     pub const METADATA: Self = Self(1 << 10);
     /// Clients can follow the members through this one.
@@ -130,6 +132,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::FAN_OUT, "fan-out"),
     (Features::TOPIC_ENDS, "topic-ends"),
     (Features::CRASHES, "crashes"),
+    (Features::CHECKS, "checks"),
     (Features::METADATA, "metadata"),
     (Features::CLIENTS, "clients"),
     (Features::LARGE_STATE, "large-state"),

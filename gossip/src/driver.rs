@@ -2,6 +2,7 @@
 
 mod broadcast_request;
 mod crash_checks;
+mod degraded;
 #[cfg(feature = "stream")]
 mod event_stream;
 mod member_list;
@@ -80,6 +81,7 @@ pub struct Gossip {
     counters: watch::Receiver<Counters>,
     key_conflict: watch::Receiver<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
+    degraded: Arc<degraded::Degraded>,
     relay: RelayHandle,
     detects_crashes: Arc<AtomicBool>,
     task: Mutex<Option<JoinHandle<()>>>,
@@ -223,12 +225,14 @@ impl Gossip {
             counters_sender,
             key_conflict_sender,
             unsent: Arc::clone(&unsent),
+            degraded: Arc::default(),
             reachability: Reachability::default(),
             crash_checks: CrashChecks::new(endpoint.clone(), detects_crashes.clone()),
             relay,
             leave_reply: None,
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
+        let degraded = Arc::clone(&driver.degraded);
         let run = driver.run(inboxes, command_receiver, endpoint_events, rng);
         let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
         let task = Mutex::new(Some(task));
@@ -245,6 +249,7 @@ impl Gossip {
             counters,
             key_conflict,
             unsent,
+            degraded,
             relay: relay_handle,
             detects_crashes,
             task,
@@ -479,6 +484,7 @@ struct Driver {
     counters_sender: watch::Sender<Counters>,
     key_conflict_sender: watch::Sender<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
+    degraded: Arc<degraded::Degraded>,
     reachability: Reachability,
     crash_checks: CrashChecks,
     relay: Relay,
@@ -549,6 +555,7 @@ impl Driver {
             }
             let now = now(&self.clock);
             self.check_clock(now);
+            self.apply_degradation_switch(now);
             match input {
                 Some(input) => self.swim.handle(now, input, &mut rng),
                 None => self.swim.wake(now, &mut rng),

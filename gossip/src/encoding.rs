@@ -178,9 +178,11 @@ const OF_BROKER: u8 = 0x80;
 
 /// The beginning of the entry with a member's features: an empty scheme, and a kind that older nodes
 /// ignore.
-const FEATURES: [u8; 2] = [0, 0x40];
-/// Where that entry has the zone.
-const ZONE_AT: usize = FEATURES.len() + 8;
+pub(crate) const FEATURES: [u8; 2] = [0, 0x40];
+/// Where that entry has the condition of its member, behind all 64 bits of the features.
+pub(crate) const CONDITION_AT: usize = FEATURES.len() + 8;
+/// Where it has the zone.
+const ZONE_AT: usize = CONDITION_AT + 1;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -13,6 +13,7 @@ mod send;
 mod timers;
 
 mod crash;
+mod degradation;
 mod exchange;
 mod forget;
 mod identity;
@@ -77,6 +78,7 @@ pub struct Swim<S> {
     sweeper: Sweeper,
     awareness: Awareness,
     crashes: crash::Crashes,
+    degradation: degradation::Degradation,
     member_queue: BroadcastQueue<UpdateKey>,
     /// Members that were forgotten on request, for those that do not know it yet.
     forget_queue: BroadcastQueue<NodeId>,
@@ -168,6 +170,7 @@ impl<S: Signer> Swim<S> {
             sweeper: Sweeper::default(),
             awareness: Awareness::default(),
             crashes: crash::Crashes::default(),
+            degradation: degradation::Degradation::new(&config),
             rumors: RumorState::new(&config.rumors, own.node, start.epoch, config.members_max, now),
             tree: Tree::new(&config, own.node, start.epoch, now),
             legacy: Legacy::new(&config.rumors),
@@ -242,6 +245,7 @@ impl<S: Signer> Swim<S> {
             self.prober.next_indirect_due(),
             self.table.next_due(),
             self.next_alert_due(),
+            self.degradation.next_due(),
             self.metadata.next_due(),
             self.rumors_due(),
             self.tree.next_due(),
@@ -382,7 +386,8 @@ impl<S: Signer> Swim<S> {
         let session = self.own.session;
         let issued = self.signer.unix_seconds(now);
         let header = RecordHeader { session, version, state, issued };
-        let profile = self.crashes.advertised(self.profile_with_zone());
+        let profile = self.with_zone(self.crashes.advertised(self.profile.clone()));
+        let profile = self.degradation.condition().mark(&profile);
         self.own = Record::sign(header, profile, &self.signer);
         self.queue_own_record();
     }

@@ -6,6 +6,7 @@ mod alerts;
 mod builder;
 mod clients;
 mod cut_off;
+mod degraded;
 mod dependencies;
 mod event_loops;
 mod features;

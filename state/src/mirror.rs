@@ -77,7 +77,12 @@ impl Mirror {
             if status.is_live() {
                 let info = Arc::new(info.clone());
                 let summary = summary.cloned();
-members.push(Member { info, state: summary.clone(), summary, kind: MemberKind::Remote });
+                members.push(Member {
+                    info,
+                    state: summary.clone(),
+                    summary,
+                    kind: MemberKind::Remote,
+                });
             } else {
                 departed.push(Departed { node, epoch: version.epoch, status });
             }

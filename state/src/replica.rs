@@ -6,6 +6,7 @@
 //! sums of heads with a child, and fetches whole states. Beyond 56 KiB all that applies to a summary of
 //! the state, and `pull.rs` brings the rest.
 
+mod degraded;
 mod members;
 mod pull;
 mod push;
@@ -78,6 +79,7 @@ pub(crate) struct Replica {
     is_wanted: bool,
     view: View,
     has_view_changed: bool,
+    degraded: degraded::Degraded,
     ring: Ring,
     /// The live members whose state is missing, each with how often it was asked in vain.
     missing: BTreeMap<NodeId, u8>,
@@ -140,6 +142,7 @@ impl Replica {
             is_wanted: false,
             view: View::default(),
             has_view_changed: false,
+            degraded: degraded::Degraded::default(),
             ring: Ring::new(own, [].into_iter()),
             missing: BTreeMap::new(),
             pulls: BTreeMap::new(),
@@ -232,7 +235,7 @@ impl Replica {
 
     /// Changes the state of this node. The next [`wake`](Self::wake) signs it.
     pub(crate) fn update(&mut self, edit: &Edit) -> Result<(), StateError> {
-        let state = self.edited(edit)?;
+        let state = self.degraded.edit(self.own, &self.local, edit, self.max_local)?;
         if state != self.local {
             self.local = state.clone();
             self.has_unsigned = true;
@@ -350,6 +353,8 @@ impl Replica {
     /// Puts the state and the summary of a live member into the view.
     fn show(&mut self, node: NodeId, state: Option<MemberState>, summary: Option<MemberState>) {
         let Some(index) = self.view.index(node) else { return };
+        let [state, summary] =
+            [state, summary].map(|state| Some(self.degraded.shown(node, state?)));
         let shown = &self.view.members[index];
         if shown.state != state || shown.summary != summary {
             let member = &mut Arc::make_mut(&mut self.view.members)[index];

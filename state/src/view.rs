@@ -167,7 +167,7 @@ impl Member {
         self.summary.as_ref().map(MemberState::readiness)
     }
 
-    /// Whether its readiness has arrived, and says that it is neither starting nor draining.
+    /// Whether its readiness has arrived, and says that it is not starting, draining or degraded.
     pub fn is_ready(&self) -> bool {
         self.readiness() == Some(Readiness::Ready)
     }

@@ -78,6 +78,10 @@ impl<S: Signer> Swim<S> {
             Body::Refused { node, is_closed } => {
                 self.handle_refused(from, node, is_closed, now, rng)
             }
+            Body::Check { number } => self.answer_check(from, number, now),
+            Body::CheckAck { number, has_trouble } => {
+                self.on_check_ack(from, number, has_trouble, now)
+            }
             Body::Leave => self.handle_leave(from),
             Body::LeaveAck { version } => self.handle_leave_ack(now, from, version),
             Body::StateRequest(request) => self.handle_state_request(now, from, &request, rng),
@@ -111,6 +115,7 @@ impl<S: Signer> Swim<S> {
         digest: u64,
         rng: &mut impl Rng,
     ) {
+        self.on_older_check_ack(from, number, now);
         self.prober.late_acks.on_ack(from, number, now);
         match self.prober.on_ack(from, number) {
             AckMatch::Own => self.sweeper.last_acked = Some(from),

@@ -3,6 +3,7 @@
 mod network;
 
 mod crashes;
+mod degradation;
 mod fan_out;
 mod forget;
 mod former_members;

@@ -61,6 +61,8 @@ pub struct Settings {
     /// Whether a member whose machine refuses dials is declared failed without the full suspicion, by this
     /// node and about it. The default is true.
     pub crash_detection: bool,
+    /// Whether the node takes no work while it loses most of its traffic; the default is true.
+    pub degradation: bool,
     /// The origins of web pages that may use the admin API over TCP, with its token, as in
     /// `https://ops.example.com`. The default is none: only the page that the API serves itself.
     pub admin_origins: Vec<Box<str>>,
@@ -142,6 +144,7 @@ impl Settings {
             discover: Vec::new(),
             relay: true,
             crash_detection: true,
+            degradation: true,
             admin_origins: Vec::new(),
             admin_read_token: None,
             #[cfg(feature = "broker")]

@@ -23,10 +23,10 @@ impl<S: Signer> Swim<S> {
     }
 
     /// The profile for the next record. It has no zone if the addresses leave no room for that.
-    pub(in crate::swim) fn profile_with_zone(&self) -> Profile {
-        let mut profile = self.profile.clone();
+    pub(in crate::swim) fn with_zone(&self, plain: Profile) -> Profile {
+        let mut profile = plain.clone();
         pack_zone(&mut profile.addresses, self.tree.zone);
-        if profile.check().is_ok() { profile } else { self.profile.clone() }
+        if profile.check().is_ok() { profile } else { plain }
     }
 
     /// The zone in which the members see this node.

@@ -65,7 +65,8 @@ pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRn
     tokio::spawn(async move {
         let protocols = client.as_ref().map_or(&workload.protocols, Client::protocols);
         if let [to] = targets[..] {
-            let had_no_conn = client.is_none() && timeout <= MAX_SHORT_TIMEOUT && workload.lacks_conn(to);
+            let had_no_conn =
+                client.is_none() && timeout <= MAX_SHORT_TIMEOUT && workload.lacks_conn(to);
             let mut call = protocols.call_bytes(run.id(to), NAME, &request).timeout(timeout);
             if let Some(number) = in_metadata(number) {
                 call = call.metadata(NUMBER, &number);
