@@ -222,7 +222,7 @@ pub(crate) mod tests {
         let mut addresses = [pack_features(Features::TREE)];
         assert_eq!(unpack_zone(&addresses), Zone::NONE);
         pack_zone(&mut addresses, Zone::named("a"));
-        assert_eq!(*addresses[0], [0, 0x40, 8, 0, 0, 0, 0, 0, 0, 0, 0x17, 0x76, 0x2f, 0xdd]);
+        assert_eq!(*addresses[0], [0, 0x40, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0x17, 0x76, 0x2f, 0xdd]);
         assert_eq!(unpack_zone(&addresses), Zone::named("a"));
         assert_eq!(unpack_features(&addresses), Features::TREE);
         for_each_corruption(&addresses[0], |bytes| _ = unpack_zone(&[bytes.to_vec().into()]));
