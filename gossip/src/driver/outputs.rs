@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
-use rumormill_endpoint::Class;
+use rumormill_endpoint::{Class, Features};
 use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
 
@@ -91,7 +91,7 @@ impl Driver {
             self.unsent.fetch_add(1, Relaxed);
             return;
         }
-        if is_crash_alert(&bytes) && self.endpoint.require_features(to, rumormill_endpoint::Features::CRASHES).is_err()
+        if is_crash_alert(&bytes) && self.endpoint.require_features(to, Features::CRASHES).is_err()
         {
             self.unsent.fetch_add(1, Relaxed);
             return;

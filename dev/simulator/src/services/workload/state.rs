@@ -162,7 +162,7 @@ fn change_bulk(edit: &mut Edit, state: &MemberState, rng: &mut StdRng) {
         if rng.random_bool(0.02) {
             let value = pattern(rng.random(), 1600);
             for number in 0..48 {
-                edit.set(&key(number), &value);
+                edit.set(&key(number), value);
             }
         }
         return;
