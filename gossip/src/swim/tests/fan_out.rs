@@ -24,6 +24,14 @@ impl World {
         Self::mixed(features, Dissemination::default())
     }
 
+    /// Returns a cluster that has run for long. Nodes with such low epochs take their joins for the end of
+    /// a partition, and for some time after that the first batch of an origin waits for an inquiry.
+    fn settled(size: usize) -> Self {
+        let mut world = Self::of(&vec![CURRENT; size]);
+        world.pass(Dissemination::default().kept);
+        world
+    }
+
     /// Puts the nodes into three zones in turn.
     fn in_zones(features: &[Features]) -> Self {
         let mut world = Self::of(features);
@@ -70,7 +78,7 @@ fn with_wrong_signature(batch: &[u8]) -> Bytes {
 
 #[test]
 fn in_a_small_cluster_each_message_takes_one_hop_and_is_not_verified() {
-    let mut world = World::of(&[CURRENT; 12]);
+    let mut world = World::settled(12);
     for number in 1..=500 {
         world.publish(1);
         world.pass(MILLI);
@@ -128,7 +136,7 @@ fn members_verify_what_they_give_out_for_an_origin_that_has_crashed() {
 
 #[test]
 fn only_its_origin_can_deliver_a_batch_with_a_wrong_signature_and_it_goes_no_further() {
-    let mut world = World::of(&[CURRENT; 4]);
+    let mut world = World::settled(4);
     let wrong = with_wrong_signature(&batch(1));
     world.forward(3, 1, wrong.clone());
     world.forward(0, 3, wrong.clone());
@@ -148,7 +156,7 @@ fn only_its_origin_can_deliver_a_batch_with_a_wrong_signature_and_it_goes_no_fur
 
 #[test]
 fn a_member_bounds_the_messages_and_signatures_of_an_origin_that_floods_it_directly() {
-    let mut world = World::of(&[CURRENT; 3]);
+    let mut world = World::settled(3);
     for first in 1..=12_000 {
         world.forward(0, 1, batch(first));
         // With a range, it has to be verified after all.
