@@ -69,7 +69,21 @@ mod tests {
     use rumormill_endpoint::Features;
 
     use super::*;
-    use crate::{pack_features, unpack_features};
+    use crate::{
+        encoding::{Zone, pack_zone, unpack_zone},
+        pack_features, unpack_features,
+    };
+
+    #[test]
+    fn the_condition_leaves_the_zone_as_it_is() {
+        let features = pack_features(Features::SUPPORTED);
+        let mut profile = Profile { addresses: vec![features.clone()], ..Profile::default() };
+        pack_zone(&mut profile.addresses, Zone::named("a"));
+        let marked = Condition::Degraded.mark(&profile).addresses;
+        assert_eq!(marked[0][CONDITION_AT..], [DEGRADED, 0x17, 0x76, 0x2f, 0xdd]);
+        assert_eq!(unpack_zone(&marked), Zone::named("a"));
+        assert_eq!(unmarked(&marked[0]), features);
+    }
 
     #[test]
     fn the_condition_follows_the_features_if_there_is_room() {
