@@ -48,7 +48,7 @@ fn compare_topics() -> Outcome {
     compare(TOPICS, load(32, 32, 256, 200, 4)?)?;
     compare(TOPICS, load(8, 8, 256, 2000, 4)?)?;
     compare(TOPICS, load(32, 1, 256, 200, 4)?)?;
-    compare_rates(TOPICS, load(32, 32, 256, 4000, 2)?)
+    compare_rates(TOPICS, load(32, 32, 256, 250, 2)?)
 }
 
 fn run_command(pair: Pair, args: &[String]) -> Outcome {
@@ -106,7 +106,7 @@ fn compare_rates([ours, theirs]: Pair, load: Load) -> Outcome {
     Ok(())
 }
 
-/// Returns the highest rate at which all is delivered in time, to a fifth.
+/// Returns the highest rate at which all is delivered in time: to a fifth, if the rate of `load` is carried.
 fn highest_rate(system: System, load: Load) -> Outcome<usize> {
     let carries = |per_second| -> Outcome<bool> {
         let Figures { delivered, p99, .. } = run::measure(system, Load { per_second, ..load })?;
