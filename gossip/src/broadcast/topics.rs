@@ -299,7 +299,7 @@ impl Topics {
         self.start(id.origin, id.epoch).is_none_or(|start| start.received == 0)
     }
 
-    /// Accepts a batch that is wanted and verified. The [first](Self::is_first) of a start comes with the
+    /// Accepts a batch that is wanted and whose origin is proved. The [first](Self::is_first) of a start comes with the
     /// standing of its origin. Returns whether the message before it is missing.
     pub(crate) fn accept(&mut self, batch: Batch, standing: Option<Standing>, now: Time) -> bool {
         let BatchId { origin: node, epoch, first, .. } = batch.id;

@@ -138,7 +138,7 @@ impl Start {
         Marker::read(&self.held.get(&1)?.1.whole)
     }
 
-    /// Holds a verified batch until it is delivered.
+    /// Holds an accepted batch until it is delivered.
     pub(super) fn hold(&mut self, batch: Batch, now: Time, sink: &mut Sink) {
         self.last_received = now;
         if batch.last > self.received {

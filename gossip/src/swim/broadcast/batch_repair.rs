@@ -204,7 +204,8 @@ impl<S: Signer> Swim<S> {
         found
     }
 
-    /// Adds a batch to a reply, unless it is forged or the peer has reached its limit. Returns whether it has.
+    /// Adds a batch to a reply, unless it is forged or the peer has reached its limit. Returns whether it
+    /// was added.
     fn give_out(&mut self, batch: Batch, peer: NodeId, now: Time, into: &mut Vec<Bytes>) -> bool {
         let is_given = self.may_serve_batches(peer, LOOKUP_COST + batch.whole.len(), now)
             && self.verify_for(&batch, peer, now);
