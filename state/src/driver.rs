@@ -330,8 +330,7 @@ impl Driver {
                     self.has_feature(node, Features::STATE)
                 });
             }
-        }
-        {
+            // While the members are borrowed, so that one that fails meanwhile is still degraded.
             let degraded = membership.degraded.borrow_and_update();
             if degraded.has_changed() {
                 replica.set_degraded(now, &degraded);

@@ -45,19 +45,26 @@ impl Driver {
         self.swim.set_degradation(self.degraded.is_enabled.load(Relaxed), now);
     }
 
-    /// Publishes whether these members and this node are degraded.
-    pub(super) fn publish_degraded(&self, changed: &BTreeSet<NodeId>) {
+    /// Publishes those of these members that are degraded, and this node if it is.
+    pub(super) fn add_degraded(&self, changed: &BTreeSet<NodeId>) {
         self.degraded.members.send_if_modified(|members| {
-            let mut is_modified = false;
-            for node in changed.iter().copied().chain([self.swim.node()]) {
-                match (members.binary_search(&node), self.swim.is_degraded(node)) {
-                    (Err(index), true) => members.insert(index, node),
-                    (Ok(index), false) => _ = members.remove(index),
-                    _ => continue,
+            let before = members.len();
+            let nodes = changed.iter().copied().chain([self.swim.node()]);
+            for node in nodes.filter(|node| self.swim.is_degraded(*node)) {
+                if let Err(index) = members.binary_search(&node) {
+                    members.insert(index, node);
                 }
-                is_modified = true;
             }
-            is_modified
+            members.len() != before
+        });
+    }
+
+    /// Removes the members that have recovered, or are no longer live.
+    pub(super) fn remove_degraded(&self) {
+        self.degraded.members.send_if_modified(|members| {
+            let before = members.len();
+            members.retain(|node| self.swim.is_degraded(*node));
+            members.len() != before
         });
     }
 }

@@ -14,7 +14,7 @@ use crate::{
         Driver, KeyConflict, RumorEvent,
         member_list::{unpack_all, update_own},
     },
-    swim::message::is_crash_alert,
+    swim::message::{is_check, is_crash_alert},
 };
 
 impl Driver {
@@ -56,9 +56,10 @@ impl Driver {
             }
         }
         self.deliver_topics();
-        // Before the members, so that one that returns degraded is never shown as ready.
-        self.publish_degraded(&changed);
+        // In this order, a degraded member that returns or fails is never shown as ready.
+        self.add_degraded(&changed);
         self.member_list.update(&self.swim, &changed);
+        self.remove_degraded();
         update_own(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {
             let addresses = unpack_all(&record.addresses);
@@ -85,7 +86,8 @@ impl Driver {
             return;
         }
         // The member was rolled back, and its new record has not arrived yet.
-        if let Some(feature) = required_feature(&bytes)
+        if let Some(feature) =
+            required_feature(&bytes).or(is_check(&bytes).then_some(Features::CHECKS))
             && self.endpoint.require_features(to, feature).is_err()
         {
             self.unsent.fetch_add(1, Relaxed);

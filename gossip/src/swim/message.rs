@@ -131,6 +131,11 @@ const CHECK: u8 = 36;
 const CHECK_ACK: u8 = 37;
 const TROUBLED_CHECK_ACK: u8 = 38;
 
+/// Whether only members with the feature `checks` know this message.
+pub(crate) fn is_check(whole: &[u8]) -> bool {
+    matches!(whole, [FORMAT, CHECK | CHECK_ACK | TROUBLED_CHECK_ACK, ..])
+}
+
 /// Encodes a message without updates, which can be appended.
 pub(crate) fn encode_body(body: &Body) -> BytesMut {
     let mut buf = BytesMut::with_capacity(64);
