@@ -6,6 +6,7 @@
 //! - Another member has suspected it. A node whose probes pass through helpers is not.
 //! - Its own checks fail. So a lying member cannot degrade it.
 //! - They fail again, or still, well after the node was first heard again. One outage is over when it ends.
+//!   Members that have replied all along do not count for that, since they may be cut off with this node.
 //! - Two thirds of the members that reply have no trouble themselves. Otherwise the network is at fault.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -53,7 +54,7 @@ struct Episode {
 enum Trouble {
     #[default]
     None,
-    /// Members did not reply, and none has since.
+    /// Members did not reply, and none of them has since.
     Unheard,
     /// A member was heard again at this time.
     Heard(Time),
@@ -170,7 +171,9 @@ impl Assessment {
     pub(super) fn on_reply(&mut self, from: NodeId, number: u32, has_trouble: bool, now: Time) {
         let Some(episode) = &mut self.episode else { return };
         if episode.rounds.on_reply(from, number, now, self.round) {
-            episode.on_heard(now);
+            if episode.rounds.has_missed(from) {
+                episode.on_heard(now);
+            }
             if episode.votes.len() < MAX_VOTES || episode.votes.contains_key(&from) {
                 episode.votes.insert(from, has_trouble);
             }

@@ -76,6 +76,12 @@ impl Rounds {
         false
     }
 
+    /// Whether a member has not replied in time to a check of a round that has ended.
+    pub(super) fn has_missed(&self, node: NodeId) -> bool {
+        let ended = self.0.iter().rev().skip(1);
+        ended.flat_map(|round| &round.checks).any(|check| check.to == node && !check.is_acked)
+    }
+
     /// Sums up the latest rounds; `None` if there are too few, or one of them had too few members.
     pub(super) fn sample(&self) -> Option<Sample> {
         let first = self.0.len().checked_sub(SAMPLE_ROUNDS)?;
