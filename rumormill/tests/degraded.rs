@@ -1,4 +1,4 @@
-//! A member that half works, among ten whole nodes with the preset `lan`, in virtual time.
+//! A member that half works, among whole nodes with the preset `lan`, in virtual time.
 #![cfg(feature = "testing")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -22,6 +22,8 @@ enum Fault {
     Gets,
     /// The first node is cut off for 3 s in every 10.
     Cuts,
+    /// The first two nodes reach only each other.
+    Partition,
     /// Each link loses this share.
     Everywhere(f64),
     /// Each link is cut for 3 s in every 10.
@@ -36,25 +38,21 @@ struct Service {
 }
 
 impl Service {
-    async fn start(seed: u64, transports: Transports) -> Self {
-        Self::start_with(seed, transports, |builder| builder).await
+    async fn start(size: usize) -> Self {
+        Self::start_with(size, |builder| builder).await
     }
 
-    async fn start_with(
-        seed: u64,
-        transports: Transports,
-        configure: fn(NodeBuilder) -> NodeBuilder,
-    ) -> Self {
-        let mut cluster = Cluster::new(seed).with_transports(transports);
+    async fn start_with(size: usize, configure: fn(NodeBuilder) -> NodeBuilder) -> Self {
+        let mut cluster = Cluster::new(1).with_transports(Transports::Both);
         let mut nodes = Vec::new();
-        for name in NAMES {
+        for name in &NAMES[..size] {
             let start = cluster.start_with(name, |builder| configure(builder.preset(Preset::Lan)));
             let node = start.await.unwrap();
             let owners = node.state().owners(Placement::new("work"));
             nodes.push((node, owners));
         }
         let service = Self { cluster, nodes };
-        assert_eq!(service.run(Fault::None, 12).await.last(), Some(&ALL));
+        assert_eq!(service.run(Fault::None, 12).await.last(), Some(&size));
         service
     }
 
@@ -85,12 +83,16 @@ impl Service {
     fn apply(&self, fault: Fault, second: usize) {
         let good = Link { latency: Duration::from_millis(1), ..Link::default() };
         let is_cut = second % 10 < 3;
-        for (index, from) in NAMES.into_iter().enumerate() {
-            for to in NAMES {
+        let names = || NAMES.into_iter().take(self.nodes.len());
+        for (index, from) in names().enumerate() {
+            for to in names() {
                 let link = match fault {
                     Fault::Sends if from == FIRST => Link { loss: 0.8, ..good },
                     Fault::Gets if to == FIRST => Link { loss: 0.8, ..good },
                     Fault::Cuts if is_cut && [from, to].contains(&FIRST) => {
+                        Link { loss: 1.0, ..good }
+                    }
+                    Fault::Partition if NAMES[..2].contains(&from) != NAMES[..2].contains(&to) => {
                         Link { loss: 1.0, ..good }
                     }
                     Fault::Everywhere(loss) => Link { loss, ..good },
@@ -156,7 +158,7 @@ async fn a_member_that_is_cut_off_again_and_again_owns_nothing_until_it_heals() 
 }
 
 async fn assert_taken_out(fault: Fault) {
-    let service = Service::start(1, Transports::Both).await;
+    let service = Service::start(ALL).await;
     let (events, tables) = service.count_events(service.run(fault, 60)).await;
     assert!(tables[19..].iter().all(|count| *count == 0), "{tables:?}");
     assert!(events <= 4, "{events}");
@@ -174,7 +176,7 @@ async fn assert_taken_out(fault: Fault) {
 
 #[tokio::test(start_paused = true)]
 async fn what_the_program_sets_outlasts_a_degradation() {
-    let service = Service::start(2, Transports::Both).await;
+    let service = Service::start(FEW).await;
     service.run(Fault::Cuts, 20).await;
     let state = service.first().state();
     let set = |readiness| {
@@ -190,10 +192,40 @@ async fn what_the_program_sets_outlasts_a_degradation() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_state_and_a_zone_outlast_a_degradation() {
+    let service = Service::start(FEW).await;
+    let state = service.first().state();
+    state.set_tag("zone", "west").unwrap();
+    state.set("large", vec![7; 100_000]).unwrap();
+    assert_eq!(service.run(Fault::Cuts, 20).await.last(), Some(&0));
+    state.set("changed", "meanwhile").unwrap();
+    for (seconds, readiness) in [(5, Readiness::Degraded), (30, Readiness::Ready)] {
+        service.run(Fault::None, seconds).await;
+        assert_eq!(state.local().readiness(), readiness);
+        for (node, _) in &service.nodes[1..] {
+            assert!(node.state().of(service.first().id()) == Some(state.local()), "{readiness}");
+            assert_eq!(node.state().stats().forged, 0);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_crash_of_a_degraded_member_is_known_at_once() {
+    let mut service = Service::start(FEW).await;
+    assert_eq!(service.run(Fault::Cuts, 20).await.last(), Some(&0));
+    service.cluster.crash(FIRST).await;
+    sleep_until(Instant::now() + 2 * SECOND).await;
+    for (node, _) in &service.nodes[1..] {
+        assert_eq!(node.gossip().live_members().len(), FEW - 2);
+        assert_eq!(node.gossip().degraded_members(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_key_turns_it_off() {
     let off = |builder: NodeBuilder| builder.set("gossip.degradation", false);
-    let service = Service::start_with(1, Transports::Both, off).await;
-    assert_eq!(service.run(Fault::Cuts, 30).await.last(), Some(&ALL));
+    let service = Service::start_with(FEW, off).await;
+    assert_eq!(service.run(Fault::Cuts, 30).await.last(), Some(&FEW));
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,18 +233,27 @@ async fn no_member_is_degraded_if_all_have_the_same_trouble() {
     let faults =
         [Fault::Everywhere(0.1), Fault::Everywhere(0.6), Fault::CutsEverywhere, Fault::Starved];
     for fault in faults {
-        Service::start(1, Transports::Both).await.run(fault, 35).await;
+        Service::start(FEW).await.run(fault, 35).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_outage_degrades_no_member() {
-    let service = Service::start(1, Transports::Both).await;
+    let service = Service::start(FEW).await;
     service.run(Fault::Cuts, 10).await;
-    assert_eq!(service.run(Fault::None, 25).await, [ALL; 25]);
+    assert_eq!(service.run(Fault::None, 25).await, [FEW; 25]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_partition_degrades_no_member_of_its_smaller_side() {
+    let service = Service::start(ALL).await;
+    service.run(Fault::Partition, 12).await;
+    assert_eq!(service.run(Fault::None, 15).await.last(), Some(&ALL));
 }
 
 const NAMES: [&str; ALL] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
 const FIRST: &str = NAMES[0];
 const ALL: usize = 10;
+/// Enough nodes for all checks and votes. The time of a test grows with the square of its nodes.
+const FEW: usize = 5;
 const SECOND: Duration = Duration::from_secs(1);
