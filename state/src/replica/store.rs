@@ -82,8 +82,9 @@ impl Store {
     /// Whether there is room for a version whose member is not known to be live in its epoch.
     pub(super) fn has_room_for_early(&self, head: &Head) -> bool {
         let hidden = self.entries.values().filter(|entry| entry.expiry.is_some());
-        let (count, bytes) =
-            hidden.fold((0, 0), |(count, bytes), entry| (count + 1, bytes + entry.len()));
+        // Large states do not count, or those of two failed members would keep out the tags of all joiners.
+        let lens = hidden.map(|entry| entry.len().min(entry.head.len.into()));
+        let (count, bytes) = lens.fold((0, 0), |(count, bytes), len| (count + 1, bytes + len));
         count < MAX_EARLY && bytes + usize::from(head.len) <= self.max_bytes / 8
     }
 

@@ -164,3 +164,17 @@ fn changes_that_the_member_has_not_signed_are_never_shown() {
     network.run(10 * SECOND);
     assert!(network.agrees());
 }
+
+#[test]
+fn the_large_state_of_a_failed_member_leaves_room_for_the_tags_of_a_joiner() {
+    let mut network = Network::new(1, 3);
+    network.nodes[0].store = Store::new(400_000);
+    network.update(1, &tasks(100));
+    network.run(SECOND);
+    network.sides[1] = 1;
+    network.detect_at(0, |other| other != 2);
+    network.update(2, Edit::default().set_tag("role", "db"));
+    network.run(2 * HOP);
+    network.detect();
+    assert_eq!(member(&network, 0, 2).tag("role"), Some("db"));
+}
