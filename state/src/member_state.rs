@@ -130,7 +130,8 @@ impl MemberState {
             action: value.map_or(Action::Remove, Action::Set),
             clears: false,
         });
-        Self(self.0.changed(changes, self.0.revision() + 1))
+        // The revision of another member's state is any number that the member has signed.
+        Self(self.0.changed(changes, self.0.revision().saturating_add(1)))
     }
 
     pub(crate) fn with_readiness(&self, readiness: Readiness) -> Self {
@@ -174,7 +175,9 @@ impl MemberState {
 
 impl PartialEq for MemberState {
     fn eq(&self, other: &Self) -> bool {
-        self.encoded_len() == other.encoded_len() && self.changes_to(other, "").next().is_none()
+        let has_same_keys = || self.changes_to(other, "").next().is_none();
+        self.0.is_clone_of(&other.0)
+            || (self.encoded_len() == other.encoded_len() && has_same_keys())
     }
 }
 
@@ -305,6 +308,12 @@ mod tests {
         assert_eq!(old.edited(&changes), new);
         assert_eq!((new.get("a"), new.text("b"), new.text("c/2")), (None, Some(""), Some("4")));
         assert_eq!(new.with_prefix("c/").count(), 2);
+    }
+
+    #[test]
+    fn a_state_of_any_revision_can_be_shown_as_degraded() {
+        let state = MemberState::of(Pages::default().changed(iter::empty(), u64::MAX));
+        assert_eq!(state.with_readiness(Readiness::Degraded).readiness(), Readiness::Degraded);
     }
 
     #[test]

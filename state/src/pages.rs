@@ -114,6 +114,11 @@ impl Pages {
         self.revision
     }
 
+    /// Whether both share all their pages, as most members do in two views.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        self.top.as_ref().map(Arc::as_ptr) == other.top.as_ref().map(Arc::as_ptr)
+    }
+
     /// The hash of all keys and values. Only pages that are new since the last call are hashed.
     pub(crate) fn hash(&self) -> [u8; 32] {
         self.top.as_ref().map_or([0; 32], |top| *top.hash())
