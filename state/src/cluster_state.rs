@@ -66,6 +66,8 @@ impl ClusterState {
     ///
     /// This node's own views have them at once, and the others within a few hops. Beyond ten updates a
     /// second, members get the latest state and not each step. Setting a key to its value sends nothing.
+    /// In a state beyond 56 KiB, [`Member::tags`](crate::Member::tags) and the readiness can show a change
+    /// before the other keys have arrived.
     ///
     /// ```
     /// # fn example(state: rumormill_state::ClusterState) -> Result<(), rumormill_state::StateError> {
@@ -157,7 +159,7 @@ impl ClusterState {
 
     /// Returns all live members with their state, including this node.
     pub fn view(&self) -> View {
-        self.driver.whole_view()
+        self.driver.view()
     }
 
     /// Returns the live members that match a selector. This node may be one of them.
@@ -198,6 +200,14 @@ impl ClusterState {
     pub async fn synced(&self) {
         let has_all = |replica: &Replica| replica.is_synced() && replica.has_large_states();
         if !(self.driver.synced().await && self.driver.until(has_all).await) {
+            pending().await
+        }
+    }
+
+    /// As [`synced`](Self::synced), but waits only for the tags and the readiness of large states.
+    #[doc(hidden)]
+    pub async fn tags_synced(&self) {
+        if !self.driver.synced().await {
             pending().await
         }
     }

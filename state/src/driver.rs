@@ -173,15 +173,8 @@ impl Driver {
         read(&self.locked.lock().replica)
     }
 
-    /// Returns the present view for readers of reserved keys. Each member has its summary as its state,
-    /// since that is never late or skipped.
-    #[cfg(feature = "typed")]
-    pub(crate) fn view(&self) -> View {
-        self.whole_view().summaries()
-    }
-
     /// Returns the present view, and asks members for their states from now on.
-    pub(crate) fn whole_view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.with(|replica, _| {
             replica.want();
             replica.view().clone()
@@ -236,7 +229,7 @@ impl Driver {
     /// Waits until the node has joined and has the summary of each live member. Returns false if it leaves
     /// first.
     pub(crate) async fn synced(&self) -> bool {
-        self.whole_view();
+        self.view();
         let has_joined = || {
             let cannot_join = self.has_joined.has_changed().is_err() || self.has_ended();
             let has_joined = *self.has_joined.borrow();
@@ -488,7 +481,7 @@ impl ViewReceiver {
         if self.is_passive {
             self.driver.peek(|replica| replica.view().clone())
         } else {
-            self.driver.whole_view()
+            self.driver.view()
         }
     }
 

@@ -29,8 +29,8 @@ pub enum StateError {
     /// The state would be larger than `state.max_size`, which is [`MAX_STATE`](crate::MAX_STATE) by default,
     /// or its tags would exceed 56 KiB.
     #[error(
-        "the state would take {len} bytes, but tags have 56 KiB and other keys state.max_size, by default \
-         4 MiB; serve large data by a call or a stream"
+        "the state would take {len} bytes, and the limits are 56 KiB for its tags and state.max_size (4 MiB \
+         by default) for its other keys; remove some, or serve large data by a call or a stream"
     )]
     TooLarge {
         /// The bytes of all keys and values, and three more for each key.

@@ -90,14 +90,6 @@ impl View {
         Self { members: Arc::new(members), departed: self.departed.clone() }
     }
 
-    /// Returns the view with the summary of each member in the place of its state.
-    #[cfg(feature = "typed")]
-    pub(crate) fn summaries(&self) -> Self {
-        let members =
-            self.iter().map(|member| Member { state: member.summary.clone(), ..member.clone() });
-        Self { members: Arc::new(members.collect()), departed: self.departed.clone() }
-    }
-
     pub(crate) fn index(&self, node: NodeId) -> Option<usize> {
         self.members.binary_search_by_key(&node, Member::id).ok()
     }

@@ -98,7 +98,9 @@ impl Directory {
     async fn publish(&self, gossip: &Gossip, state: &ClusterState) {
         self.wanted.notified().await;
         // A member that has just crashed sends no tags, and the clients must not wait for its failure.
-        while timeout(SYNC_TIMEOUT, state.synced()).await.is_err() && !*self.has_joined.borrow() {}
+        while timeout(SYNC_TIMEOUT, state.tags_synced()).await.is_err()
+            && !*self.has_joined.borrow()
+        {}
         loop {
             while self.state.lock().clear_if_unread() {
                 self.wanted.notified().await;

@@ -28,7 +28,7 @@ pub(super) struct Peer {
 impl Holders {
     pub(super) fn new(own: NodeId, view: View, key: &str) -> Self {
         let peer = |member: &Member| {
-            let has_journal = !member.state()?.get(key)?.is_empty();
+            let has_journal = !member.summary.as_ref()?.get(key)?.is_empty();
             Some(Peer { node: member.id(), epoch: member.epoch(), has_journal })
         };
         let peers: Vec<_> =
