@@ -215,7 +215,8 @@ async fn a_joiner_on_a_slow_link_gets_tags_first_and_then_a_state_that_keeps_cha
     assert!(member.tag("role") == Some("db") && member.state().is_none());
 
     WAIT.soon(joiner.synced()).await;
-    assert!(begin.elapsed() < Duration::from_secs(45), "one transfer takes 34 s");
+    // The bytes alone take 34 s, and a stream leaves a part of the link to the pushes beside it.
+    assert!(begin.elapsed() < Duration::from_secs(60), "two transfers would take 68 s");
     let state = joiner.state().of(writer.id()).unwrap();
     assert_eq!((state.len(), state.get("task/0000")), (4097, state.get("task/4095")));
     pause(Duration::from_secs(3)).await;
