@@ -16,6 +16,8 @@ use super::{
 pub(crate) fn check(programs: &Programs) -> Outcome {
     let folder = tempdir()?;
     let [released, current] = Node::pair(programs, folder.path())?;
+    let events = current.command(&["events"])?;
+    events.wait_for_line("node", |line| line.contains(&current.id).then_some(()))?;
     for (writer, reader) in [(&released, &current), (&current, &released)] {
         writer.ask(&["tags", "role=search", "zone=a"])?;
         wait_for_tags(reader, &writer.id, &json!({ "role": "search", "zone": "a" }))?;
@@ -23,6 +25,9 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
         wait_for_tags(reader, &writer.id, &json!({ "zone": "b" }))?;
         check_nothing_is_malformed(reader, "rumormill_")?;
     }
+    // The released command names an event that it does not know, and goes on.
+    current.ask(&["leave"])?;
+    assert!(events.finish()?.iter().any(|line| line.ends_with(" state")));
     Ok(())
 }
 
