@@ -77,6 +77,11 @@ impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
         let Self { to, call } = self;
         match to {
             Destination::Node(to) => Box::pin(call.run(to, deadline)),
+            // No member could take it, so it fails at once, and spends no retry.
+            Destination::Service(_) if call.request.is_err() => {
+                let local = call.dispatcher.node;
+                Box::pin(call.run(local, deadline))
+            }
             Destination::Service(selection) => Box::pin(async move {
                 selection.run(&call.name, deadline, |to| call.clone().run(to, deadline)).await
             }),

@@ -160,7 +160,7 @@ impl Error {
         self.kind
     }
 
-    /// The node that was called; this node if a service has had no member.
+    /// The node that was called; this node if a call to a service has reached no member.
     pub fn node(&self) -> NodeId {
         self.node
     }

@@ -58,6 +58,10 @@ impl PendingOpen {
         };
         match &self.to {
             Destination::Node(to) => open_at(*to).await,
+            // No member could take it, so it fails at once, and spends no retry.
+            Destination::Service(_) if self.metadata.is_err() => {
+                open_at(self.protocols.0.node).await
+            }
             Destination::Service(selection) => {
                 let attempt = |to| async move { Ok(open_at(to).await?) };
                 let opened = selection.run(&self.name, deadline, attempt).await;

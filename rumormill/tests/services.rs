@@ -1,8 +1,12 @@
 //! Calls to a service and to an owner, in virtual time: balance, retries, ejection and zones.
 #![cfg(all(feature = "testing", feature = "tower"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::print_stdout, reason = "`--nocapture` shows the measured figures")]
 
 use std::{
+    error::Error,
+    future::poll_fn,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering::Relaxed},
@@ -12,15 +16,17 @@ use std::{
 
 use futures_util::StreamExt;
 use rumormill::{
-    Call, ItemSender, Never, Node, Placement, Protocol, ServiceClient, StreamCall,
+    Call, ItemSender, Never, Node, NodeId, Placement, Protocol, Readiness, ServiceClient,
+    StreamCall,
     protocol::{ErrorKind, Items},
     testing::Cluster,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::JoinSet,
-    time::{Instant, interval, sleep_until},
+    time::{Instant, interval, sleep_until, timeout},
 };
+use tower::discover::{Change, Discover};
 
 /// The reply is the number of the server.
 #[derive(Serialize, Deserialize)]
@@ -120,18 +126,25 @@ async fn equal_servers_get_equal_shares() {
     let (cluster, clients) = start(10, 5, |number| work(number, 20)).await;
     assert_eq!(load::<false>(&clients, 400, 5).await.1, 0);
     let attempts = attempts(&cluster, 10);
-    assert!(attempts.iter().all(|count| *count <= 240), "the mean is 200: {attempts:?}");
+    assert_eq!(attempts.iter().sum::<u64>(), 2000);
+    let ratio = *attempts.iter().max().unwrap() as f64 / 200.0;
+    println!("the busiest server / the mean: {ratio}");
+    assert!(ratio <= 1.2, "{attempts:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_server_stays_out_of_the_99th_percentile() {
-    let (_cluster, clients) =
-        start(10, 5, |number| work(number, if number == 0 { 100 } else { 10 })).await;
-    let (latencies, failed) = load::<false>(&clients, 600, 5).await;
-    assert_eq!(failed, 0);
-    // No call is faster than the handler and a round trip, with or without the slow server.
-    let p99 = latencies[latencies.len() * 99 / 100];
-    assert!(p99 <= Duration::from_millis(2 * 12), "{p99:?}");
+    let p99 = async |first_ms| {
+        let (_cluster, clients) =
+            start(10, 5, |number| work(number, if number == 0 { first_ms } else { 10 })).await;
+        let (latencies, failed) = load::<false>(&clients, 600, 5).await;
+        assert_eq!(failed, 0);
+        latencies[latencies.len() * 99 / 100]
+    };
+    let usual = p99(10).await;
+    let with_slow = p99(100).await;
+    println!("p99: {usual:?}, and {with_slow:?} with a slow server");
+    assert!(with_slow <= usual * 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,7 +180,8 @@ async fn retries_add_little_to_an_overload() {
     let (_, failed) = load::<true>(&clients, 400, 5).await;
     assert!(failed > 1000, "{failed}");
     let attempts: u64 = attempts(&cluster, 10).iter().sum();
-    assert!((2001..=2400).contains(&attempts), "{attempts} for 2,000 calls");
+    println!("{attempts} attempts for 2,000 calls in an overload");
+    assert!((2001..=2400).contains(&attempts));
 }
 
 #[tokio::test(start_paused = true)]
@@ -207,6 +221,65 @@ async fn a_call_follows_its_key_to_the_next_owner() {
     cluster.crash(&name).await;
     let next = owners.call("key", Work::<true>).timeout(Duration::from_secs(60)).await;
     assert_ne!(next.unwrap(), first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_does_not_wait_for_an_owner_that_has_failed() {
+    let (mut cluster, clients) = start(3, 1, |number| work(number, 0)).await;
+    let owners =
+        cluster.node("c0").owners(Placement::new("keys").among("role=work".parse().unwrap()));
+    let first = owners.call("key", Work::<false>).await.unwrap();
+    let id = owners.current().owner("key").unwrap();
+    cluster.power_off(&format!("s{first}")).await;
+    while clients[0].members().contains(&id) {
+        pause(10).await;
+    }
+    assert_eq!(owners.current().owner("key"), Some(id), "the key has moved already");
+    let next = owners.call("key", Work::<false>).timeout(Duration::from_secs(2)).await;
+    assert_ne!(next.unwrap(), first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_cannot_be_sent_fails_at_once() {
+    let (cluster, _) = start(0, 1, |number| work(number, 0)).await;
+    let service = cluster.node("c0").service("role=work".parse().unwrap());
+    let began = Instant::now();
+    let error = service.call(Work::<true>).metadata("", "").await.unwrap_err();
+    assert_eq!(error.kind(), Some(ErrorKind::InvalidRequest));
+    let error = service.open("bytes/1").metadata("", "").await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidRequest);
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_discover_follows_the_ready_members_until_its_node_leaves() {
+    /// Returns the next change as tower's balancers read it: the key, and the service if it is inserted.
+    async fn next(
+        discover: &mut (impl Discover<Key = NodeId, Service = String, Error: Error> + Send + Unpin),
+    ) -> Option<(NodeId, Option<String>)> {
+        let change = poll_fn(|context| Pin::new(&mut *discover).poll_discover(context));
+        Some(match timeout(Duration::from_secs(10), change).await.unwrap()?.unwrap() {
+            Change::Insert(id, service) => (id, Some(service)),
+            Change::Remove(id) => (id, None),
+        })
+    }
+    let (mut cluster, clients) = start(1, 1, |number| work(number, 0)).await;
+    let mut discover = clients[0].discover(|id| id.to_string());
+    let first = cluster.node("s0").id();
+    assert_eq!(next(&mut discover).await, Some((first, Some(first.to_string()))));
+    let second = serve(&mut cluster, 1, work(1, 0)).await.id();
+    assert_eq!(next(&mut discover).await, Some((second, Some(second.to_string()))));
+    cluster.node("s0").state().set_readiness(Readiness::Draining).unwrap();
+    assert_eq!(next(&mut discover).await, Some((first, None)));
+
+    // The reader misses the time between the two starts, and still has to connect again.
+    cluster.crash("s1").await;
+    serve(&mut cluster, 1, work(1, 0)).await;
+    cluster.converged().await;
+    assert_eq!(next(&mut discover).await, Some((second, None)));
+    assert_eq!(next(&mut discover).await, Some((second, Some(second.to_string()))));
+    cluster.leave("c0").await;
+    assert_eq!(next(&mut discover).await, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -18,6 +18,7 @@ use crate::{
     placement::Placement,
     services::send_candidates,
     signal::Signal,
+    view::View,
 };
 
 /// Which members are responsible for a key. It follows the members until its last clone is dropped.
@@ -52,6 +53,8 @@ pub struct Owners {
 #[derive(Debug)]
 struct Latest {
     ownership: RwLock<Ownership>,
+    /// The live members. An owner that has failed is missing here before its keys have moved.
+    view: RwLock<View>,
     /// Whether the task has ended.
     is_final: AtomicBool,
     changed: Signal,
@@ -68,6 +71,7 @@ impl Owners {
         let reported = Ownership::among(Vec::new(), &placement, observer.node());
         let latest = Arc::new(Latest {
             ownership: RwLock::new(reported.clone()),
+            view: RwLock::new(View::default()),
             is_final: AtomicBool::new(false),
             changed: Signal::default(),
         });
@@ -98,7 +102,13 @@ impl Owners {
         let partition = self.reported.partition(key);
         // The clone keeps the owners current for as long as the call lasts.
         let owners = self.clone();
-        let order = move || owners.current().partition_owners(partition).to_vec();
+        let order = move || {
+            let mut order = owners.current().partition_owners(partition).to_vec();
+            // A call to a failed owner would wait for its dial, even after the key has moved.
+            let view = owners.latest.view.read();
+            order.retain(|owner| view.get(*owner).is_some());
+            order
+        };
         self.client.call_in_order(order, request)
     }
 
@@ -160,6 +170,7 @@ async fn follow(
     // When the candidates count as settled, and when they are taken in any case.
     let mut due = Some((Instant::now(), Instant::now()));
     loop {
+        *publisher.0.view.write() = view.clone();
         // After a change of the owners, this wakes the calls that wait for one.
         send_candidates(observer, &sender, &view, &placement.selector);
         tokio::select! {

@@ -68,7 +68,7 @@ enum Rank {
     Busy,
     Suspected,
     Ejected,
-    /// An owner that has failed or drains, and whose keys have not moved yet.
+    /// An owner that is no longer ready, and whose keys have not moved yet.
     NoCandidate,
 }
 
@@ -256,7 +256,7 @@ impl Choice {
             members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.candidate.id));
         let lowest = untried.clone().map(|(_, member)| member.rank(now)).min();
         for (index, member) in untried.filter(|(_, member)| Some(member.rank(now)) == lowest) {
-            // If all are busy, the own zone has no more room than the others.
+            // If all are busy, the caller's zone has no more room than the others.
             if member.is_in_own_zone && lowest == Some(Rank::Healthy) {
                 choice.own_zone.push(index);
             } else {
