@@ -1,42 +1,45 @@
 //! Brings each shard to its owners.
 //!
-//! One rule serves a join, a crash, a drain and the end of a partition: a node sends each shard that it has
-//! to each owner whose copy differs, and removes it once all owners have it and the node is none of them.
+//! One rule serves a join, a crash, a drain and the end of a partition: a node offers each shard that it has
+//! to each of its owners, and removes it once all owners have it and the node is none of them.
 //! Those owners may see other owners, and hand the same shard back at the same time. `LocalPartitions`
 //! makes sure that not both sides delete it.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rumormill::{Call, Never, Node, NodeId, Protocol, Stream};
+use rumormill::{CallError, ItemSender, Node, Protocol, StreamCall};
 use serde::{Deserialize, Serialize};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, copy, sink},
-    time::{MissedTickBehavior, interval, timeout},
-};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::{CALL_TIMEOUT, Error, Store, shards::Shard};
+use crate::{CALL_TIMEOUT, Error, Store, shards::Entry};
 
-/// The hashes of some shards. The reply has the numbers of those that differ.
+/// The hashes of some shards. The items are the shards that the owner has, once it has fetched those that
+/// differ. Unlike a reply, items have no deadline, so a slow link only delays them.
 #[derive(Serialize, Deserialize)]
-struct Compare(BTreeMap<u32, u64>);
+struct Offer(BTreeMap<u32, u64>);
 
-impl Call for Compare {
-    const NAME: &str = "kv/compare/1";
-    type Reply = Vec<u32>;
-    type Error = Never;
+/// The numbers of some shards. The items are their entries.
+#[derive(Serialize, Deserialize)]
+struct Fetch(Vec<u32>);
+
+impl StreamCall for Offer {
+    const NAME: &str = "kv/offer/1";
+    type Item = u32;
+    type Error = String;
 }
+
+impl StreamCall for Fetch {
+    const NAME: &str = "kv/fetch/1";
+    type Item = (String, Entry);
+    type Error = String;
+}
+
+type Served = Result<(), CallError<String>>;
 
 /// Serves the protocols, and starts a task that ends with the node.
 pub(crate) fn start(node: &Node, store: &Store) -> Result<(), Error> {
-    node.serve(Protocol::calls(store.clone(), async |store: Store, _, Compare(mut theirs)| {
-        theirs.retain(|shard, hash| !store.shards.accept_if_equal(*shard, *hash));
-        Ok(theirs.into_keys().collect())
-    }))?;
-    // A failed stream is reset, so its sender keeps the shards.
-    node.serve(Protocol::streams(SHARDS, store.clone(), async |store, stream| {
-        drop(receive(store, stream).await)
-    }))?;
-
+    node.serve(Protocol::stream_calls(store.clone(), take))?;
+    node.serve(Protocol::stream_calls(store.clone(), give))?;
     let mut store = store.clone();
     tokio::spawn(async move {
         // A round follows each change of the owners, and the timeout finds writes that a replica has missed.
@@ -68,53 +71,45 @@ async fn round(store: &Store) {
     for owner in ownership.members().filter(|owner| *owner != store.id) {
         let mut theirs = hashes.clone();
         theirs.retain(|shard, _| ownership.partition_owners(*shard).contains(&owner));
-        if !theirs.is_empty() && update(store, owner, theirs.clone()).await.is_ok() {
-            theirs.into_keys().for_each(|shard| hand_over.confirm(owner, shard));
+        if !theirs.is_empty()
+            && let offer = store.protocols.call_stream(owner, Offer(theirs))
+            && let Ok(mut taken) = offer.timeout(CALL_TIMEOUT).await
+        {
+            while let Some(Ok(shard)) = taken.next().await {
+                hand_over.confirm(owner, shard);
+            }
         }
     }
     store.shards.lock().finish_hand_over(hand_over, &store.ownership());
 }
 
-/// Sends an owner the shards whose hashes differ there, and waits until it has merged them.
-async fn update(store: &Store, owner: NodeId, hashes: BTreeMap<u32, u64>) -> Result<(), Error> {
-    let differing = store.protocols.call(owner, Compare(hashes)).timeout(CALL_TIMEOUT).await?;
-    if differing.is_empty() {
-        return Ok(());
+async fn take(store: Store, Offer(hashes): Offer, taken: ItemSender<u32>) -> Served {
+    let mut differing = hashes.clone();
+    differing.retain(|shard, hash| !store.shards.accept_if_equal(*shard, *hash));
+    if !differing.is_empty() {
+        let fetch = Fetch(differing.into_keys().collect());
+        let mut entries = store.protocols.call_stream(taken.peer(), fetch).await?;
+        while let Some((key, entry)) = entries.next().await.transpose()? {
+            let merged = store.shards.merge(store.shard(&key), key, entry);
+            merged.map_err(|_| CallError::Failed("the owner is drained".to_owned()))?;
+        }
     }
-    let mut stream = store.protocols.open(owner, SHARDS).timeout(CALL_TIMEOUT).await?;
-    for shard in differing {
-        // Another round may have removed it meanwhile, and then it is not confirmed.
-        let entries = store.shards.lock().get(shard).cloned().ok_or("the shard is gone")?;
-        let bytes = postcard::to_allocvec(&(shard, entries))?;
-        stream.write_u64(bytes.len() as u64).await?;
-        stream.write_all(&bytes).await?;
+    for shard in hashes.keys() {
+        taken.send(shard).await?;
     }
-    stream.write_u64(0).await?;
-    stream.shutdown().await?;
-    stream.read_u8().await?;
     Ok(())
 }
 
-/// Merges shards, each of which follows its length, and acks them all after the length 0.
-async fn receive(store: Store, mut stream: Stream) -> Result<(), Error> {
-    while let len @ 1.. = stream.read_u64().await? {
-        let mut bytes = Vec::new();
-        (&mut stream).take(len.min(MAX_SHARD)).read_to_end(&mut bytes).await?;
-        let (shard, entries): (u32, Shard) = postcard::from_bytes(&bytes)?;
-        // It would have no owners, so this node could never be drained.
-        if shard >= crate::SHARDS {
-            return Err("there is no such shard".into());
+async fn give(store: Store, Fetch(shards): Fetch, entries: ItemSender<(String, Entry)>) -> Served {
+    for shard in shards {
+        // Another round may have removed it meanwhile, and then it is not confirmed.
+        let shard = store.shards.lock().get(shard).cloned();
+        for entry in shard.ok_or_else(|| CallError::Failed("the shard is gone".to_owned()))? {
+            entries.send(&entry).await?;
         }
-        store.shards.merge(shard, entries).map_err(|_| "this node is drained")?;
     }
-    // Reads the end, so that dropping the stream does not reset it.
-    copy(&mut stream, &mut sink()).await?;
-    stream.write_u8(0).await?;
-    Ok(stream.shutdown().await?)
+    Ok(())
 }
 
-const SHARDS: &str = "kv/shards/1";
-/// A longer shard is refused, and stays where it is.
-const MAX_SHARD: u64 = 1 << 30;
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(500);

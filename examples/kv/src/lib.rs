@@ -79,7 +79,7 @@ impl Store {
             store.shards.get(store.shard(&key), &key)
         }))?;
         node.serve(Protocol::calls(store.clone(), async |store: Self, _, Write(key, entry)| {
-            store.shards.merge(store.shard(&key), [(key, entry)])
+            store.shards.merge(store.shard(&key), key, entry)
         }))?;
         hand_over::start(node, &store)?;
         node.state().set_readiness(Readiness::Ready)?;

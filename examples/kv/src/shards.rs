@@ -18,7 +18,7 @@ pub(crate) struct Entry {
     pub(crate) value: Option<Vec<u8>>,
 }
 
-pub(crate) type Shard = BTreeMap<String, Entry>;
+type Shard = BTreeMap<String, Entry>;
 
 /// The shards that have any data here, by number.
 #[derive(Debug, Default)]
@@ -37,17 +37,11 @@ impl Shards {
         Ok(shards.get(shard).and_then(|shard| shard.get(key)).cloned())
     }
 
-    pub(crate) fn merge(
-        &self,
-        shard: u32,
-        entries: impl IntoIterator<Item = (String, Entry)>,
-    ) -> Result<(), Drained> {
+    pub(crate) fn merge(&self, shard: u32, key: String, entry: Entry) -> Result<(), Drained> {
         let mut shards = self.lock();
         let shard = shards.accept(shard).ok_or(Drained)?;
-        for (key, entry) in entries {
-            if shard.get(&key).is_none_or(|known| *known < entry) {
-                shard.insert(key, entry);
-            }
+        if shard.get(&key).is_none_or(|known| *known < entry) {
+            shard.insert(key, entry);
         }
         Ok(())
     }
