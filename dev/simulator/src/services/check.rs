@@ -3,6 +3,7 @@
 
 mod calls;
 mod members;
+mod service_calls;
 mod state;
 mod store;
 mod streams;
@@ -76,6 +77,8 @@ const ALWAYS: &[Check] = &[
     ("calls to leavers are refused", calls::to_leavers_are_refused),
     ("calls are intact", calls::are_intact),
     ("calls succeed in calm", calls::succeed_in_calm),
+    ("retries are safe", service_calls::retries_are_safe),
+    ("service calls succeed in calm", service_calls::succeed_in_calm),
     ("opens run at most once", streams::open_at_most_once),
     ("streams are intact", streams::are_intact),
     ("only complete streams end", streams::only_complete_end),
@@ -100,6 +103,7 @@ const AFTER_FAULTS: &[Check] = &[
     ("clients agree", members::clients_agree),
     ("leaves end", members::leaves_end),
     ("calls end in time", calls::end_in_time),
+    ("service calls end in time", service_calls::end_in_time),
     ("streams end", streams::end),
     ("states agree", state::all_agree),
     ("changes add up", state::changes_add_up),

@@ -22,6 +22,7 @@ pub struct History {
     pub(super) processes: BTreeMap<ProcessId, Lifetime>,
     /// By the number of a call or query, and its target.
     pub(super) calls: BTreeMap<(u64, NodeIndex), Call>,
+    pub(super) service_calls: Vec<ServiceCall>,
     pub(super) opens: Vec<Open>,
     /// How often a handler of streams has run.
     pub(super) accepts: BTreeMap<Lane, usize>,
@@ -113,6 +114,19 @@ pub(super) struct Call {
     /// Whether the request or the reply had other bytes than were sent.
     pub(super) is_garbled: bool,
     pub(super) results: Vec<(Duration, Result<(), ErrorKind>)>,
+}
+
+/// A call to any member of a service, or to the owner of a key.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ServiceCall {
+    pub(super) from: ProcessId,
+    pub(super) deadline: Duration,
+    pub(super) is_idempotent: bool,
+    pub(super) must_succeed: bool,
+    /// The nodes at which the handler began.
+    pub(super) runs: Vec<NodeIndex>,
+    /// When it ended, and the node that has replied.
+    pub(super) result: Option<(Duration, Result<NodeIndex, ErrorKind>)>,
 }
 
 /// The opens that a handler cannot tell apart, since it runs before any byte has arrived.
@@ -223,6 +237,7 @@ impl History {
         for put in &self.puts {
             add(if put.is_acked == Some(true) { "writes" } else { "failed writes" }, 1);
         }
+        add("service calls", self.service_calls.len());
         for (process, lifetime) in &self.processes {
             add("restarts", usize::from(process.start > 0));
             add("crashes", usize::from(lifetime.ending == Some(Ending::Crashed)));

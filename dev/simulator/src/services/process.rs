@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rand::{RngExt, rngs::StdRng};
-use rumormill::{Client, MemberStatus, Node, NodeBuilder, Owners, Readiness, state::Ownership};
+use rumormill::{Client, MemberStatus, Node, NodeBuilder, Readiness, state::Ownership};
 use rumormill_kv::Store;
 use tokio::task::JoinSet;
 
@@ -13,7 +13,7 @@ use crate::{
         history::{Ending, Keys, Snapshot, TOPICS},
         random::fork,
         recorder::Recorder,
-        workload::{Workload, calls, items, state, store, streams, topics},
+        workload::{Workload, calls, items, service_calls, state, store, streams, topics},
     },
 };
 
@@ -21,7 +21,6 @@ use crate::{
 pub(super) struct Process {
     pub(super) node: Arc<Node>,
     pub(super) workload: Workload,
-    owners: Owners,
     /// The tasks that wait for the join, which would keep the node running.
     joining: JoinSet<()>,
 }
@@ -36,6 +35,7 @@ impl Process {
     ) -> Self {
         let builder = builder.readiness(Readiness::Starting).tag(state::SERVICE, "yes");
         let builder = calls::set_up(builder, &recorder).serve(items::protocol(&recorder));
+        let builder = builder.serve(service_calls::protocol(&recorder));
         let builder = streams::protocols(&recorder, rng.random()).fold(builder, NodeBuilder::serve);
         let node = Box::pin(builder.start()).await.expect("invariant: the addresses are free");
         let node = Arc::new(node);
@@ -49,20 +49,20 @@ impl Process {
             topics: TOPICS.map(|name| node.topic(name).expect("invariant: the name is valid")),
             shared: node.state().shared("items/1").expect("invariant: the name is valid"),
             store: Store::start(&node).expect("invariant: the node is new"),
+            owners: node.owners(state::placement()),
         };
-        let owners = node.owners(state::placement());
         topics::subscribe(&workload);
         state::watch_members(&workload, fork(&mut rng));
         state::watch_selected(&workload);
         state::watch_keys(&workload);
-        state::watch_owners(&workload, owners.clone());
+        state::watch_owners(&workload, workload.owners.clone());
         workload.start(&mut rng);
         let mut joining = JoinSet::new();
         joining.spawn(record_join(node.clone(), workload.clone()));
         if workload.recorder.process.node_index < NODES_WITH_CLIENTS {
             joining.spawn(start_client(client, node.clone(), workload.clone()));
         }
-        Self { node, workload, owners, joining }
+        Self { node, workload, joining }
     }
 
     pub(super) fn suspend(&self) {
@@ -112,7 +112,7 @@ impl Process {
             let own = state.with_prefix(state::PREFIX);
             keys.extend(own.map(|(key, value)| ((index, key.into()), state::digest(value))));
         }
-        let owners = self.owners.current();
+        let owners = self.workload.owners.current();
         let served = self.node.protocols().stats().served.into_iter();
         let busy = served.filter(|(name, stats)| {
             !name.starts_with("rumormill/")

@@ -2,6 +2,7 @@
 
 pub(super) mod calls;
 pub(super) mod items;
+pub(super) mod service_calls;
 pub(super) mod state;
 pub(super) mod store;
 pub(super) mod streams;
@@ -14,7 +15,7 @@ use std::{
 
 use rand::{RngExt, rngs::StdRng};
 use rumormill::{
-    Client, Member, MemberStatus, Node, Topic,
+    Client, Member, MemberStatus, Node, Owners, Topic,
     protocol::Protocols,
     state::{ClusterState, Shared},
 };
@@ -38,6 +39,7 @@ pub(super) struct Workload {
     /// A client beside the node, which makes some of the calls.
     pub(super) client: Arc<OnceLock<Client>>,
     pub(super) state: ClusterState,
+    pub(super) owners: Owners,
     pub(super) topics: [Topic; TOPICS.len()],
     pub(super) shared: Shared<state::Items>,
     pub(super) store: Store,
@@ -51,6 +53,7 @@ enum Operation {
     Update,
     Merge,
     Put,
+    ServiceCall,
 }
 
 impl Workload {
@@ -74,6 +77,7 @@ impl Workload {
         calls::call(self, targets, rng);
         streams::open(self, running[rng.random_range(0..running.len())], fork(rng));
         store::put(self);
+        service_calls::call(self, rng);
     }
 
     /// Whether an operation on a node has to succeed, if it begins now.
@@ -150,17 +154,19 @@ impl Workload {
             Operation::Update => burst.for_each(|_| state::update(self, rng)),
             Operation::Merge => state::merge(self),
             Operation::Put => store::put(self),
+            Operation::ServiceCall => burst.for_each(|_| service_calls::call(self, rng)),
         }
     }
 }
 
 /// How often a small and a large cluster make each operation in a second.
-const RATES: [(Operation, u64, u64); 6] = [
+const RATES: [(Operation, u64, u64); 7] = [
     (Operation::Call, 12, 12),
     (Operation::Stream, 5, 5),
     (Operation::Publish, 8, 3),
     (Operation::Update, 5, 3),
     (Operation::Merge, 3, 1),
     (Operation::Put, 3, 1),
+    (Operation::ServiceCall, 3, 3),
 ];
 const MAX_SMALL_CLUSTER: NodeIndex = 14;

@@ -66,4 +66,4 @@ fn all(history: &History, holds: impl Fn(&Call) -> bool) -> Verdict {
 }
 
 /// Timers round up to milliseconds.
-const TIMER_ERROR: Duration = Duration::from_millis(2);
+pub(super) const TIMER_ERROR: Duration = Duration::from_millis(2);

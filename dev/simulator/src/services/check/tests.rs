@@ -8,7 +8,7 @@ use super::{checks, violations};
 use crate::{
     nodes::{ProcessId, RestartAddr, Step},
     services::{
-        history::{Call, Change, Ending, History, Lifetime, Read, Received, Snapshot},
+        history::{Call, Change, Ending, History, Lifetime, Read, Received, ServiceCall, Snapshot},
         named_scenarios::base,
         run,
     },
@@ -55,6 +55,14 @@ const OF_PROTOCOLS: &[Defect] = &[
     ("calls succeed in calm", |history| call(history).results[0].1 = Err(ErrorKind::Timeout)),
     ("calls end in time", |history| call(history).results.clear()),
     ("calls end in time", |history| call(history).results[0].0 += Duration::from_secs(11)),
+    ("retries are safe", |history| {
+        service_call(history).is_idempotent = false;
+        service_call(history).runs.push(0);
+    }),
+    ("retries are safe", |history| service_call(history).runs.clear()),
+    ("retries are safe", |history| fail_service_call(history, ErrorKind::Busy)),
+    ("service calls succeed in calm", |history| fail_service_call(history, ErrorKind::Timeout)),
+    ("service calls end in time", |history| service_call(history).result = None),
     ("handlers end", |history| snapshot(history).busy.push("call/1".into())),
     ("opens run at most once", |history| history.accepts.values_mut().for_each(|runs| *runs += 1)),
     ("opens run at most once", |history| {
@@ -158,6 +166,14 @@ fn change(history: &mut History) -> &mut Change {
 
 fn call(history: &mut History) -> &mut Call {
     history.calls.values_mut().next_back().unwrap()
+}
+
+fn service_call(history: &mut History) -> &mut ServiceCall {
+    history.service_calls.last_mut().unwrap()
+}
+
+fn fail_service_call(history: &mut History, error: ErrorKind) {
+    service_call(history).result.as_mut().unwrap().1 = Err(error);
 }
 
 fn read(history: &mut History) -> &mut Read {

@@ -159,7 +159,7 @@ fn random_len(run: &Run, rng: &mut StdRng) -> usize {
 const NAME: &str = "call/1";
 const NODE: &str = "node";
 const NUMBER: &str = "number";
-const CALM_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CALM_TIMEOUT: Duration = Duration::from_secs(10);
 /// No conn that begins during so short a call can time out before the call ends.
 const MAX_SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A leave has to wait for such a handler.
