@@ -141,8 +141,14 @@ fn key(host: &str) -> SecretKey {
 #[tokio::test(start_paused = true)]
 async fn restarts_under_load_raise_no_alert() {
     let mut fleet = Fleet::of(&[]).await;
+    // The node c gets the full suspicion when it is killed, so messages to it are queued and dropped.
+    let configure = |host: &'static str| {
+        move |builder: NodeBuilder| {
+            builder.identity(key(host)).set("gossip.crash_detection", host != "c")
+        }
+    };
     for host in ["a", "b", "c"] {
-        fleet.start(host, |builder| builder.identity(key(host))).await;
+        fleet.start(host, configure(host)).await;
     }
     fleet.is_busy = true;
     fleet.pass(60).await;
@@ -158,7 +164,7 @@ async fn restarts_under_load_raise_no_alert() {
             node.send(id, "too late").unwrap_or_default();
         }
         fleet.pass(if host == "a" { 40 } else { 9 }).await;
-        fleet.start(host, |builder| builder.identity(key(host))).await;
+        fleet.start(host, configure(host)).await;
         fleet.pass(55).await;
     }
     let classes = fleet.node("b").operator().metrics().endpoint.classes;

@@ -335,6 +335,15 @@ impl GroundTruth {
         self.config.probe_interval.mul_f64(self.config.suspicion_mult)
     }
 
+    /// Returns the shortest time of a suspicion of this member. Its host refuses dials only after a
+    /// process with its key has ended.
+    #[must_use]
+    pub fn min_suspicion_of(&self, node: NodeId) -> Duration {
+        let has_ended =
+            self.processes().any(|(_, state)| state.node == node && state.ended.is_some());
+        if has_ended { self.config.probe_timeout } else { self.min_suspicion() }
+    }
+
     /// Returns the longest time of a suspicion, for as many members as there ever were.
     #[must_use]
     pub fn max_suspicion(&self) -> Duration {

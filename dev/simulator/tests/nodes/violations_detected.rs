@@ -104,13 +104,17 @@ fn a_failure_without_suspicion() {
     check_detects("suspected first", &CRASH, |log| {
         log.retain(|entry| !is_suspicion(&entry.event));
     });
-    check_detects("suspected first", &CRASH, |log| {
-        let failed = position(log, is_failed);
-        let at = log[failed].at - Duration::from_millis(2900);
-        log[..failed].iter_mut().filter(|entry| is_suspicion(&entry.event)).for_each(|entry| {
-            entry.at = at;
+    // A member that still runs gets the full suspicion, and one that has crashed a short one.
+    for (is_running, millis) in [(true, 2900), (false, 190)] {
+        check_detects("suspected first", &CRASH, |log| {
+            log.retain(|entry| !(is_running && matches!(entry.event, LogEvent::Ended { .. })));
+            let failed = position(log, is_failed);
+            let at = log[failed].at - Duration::from_millis(millis);
+            log[..failed].iter_mut().filter(|entry| is_suspicion(&entry.event)).for_each(|entry| {
+                entry.at = at;
+            });
         });
-    });
+    }
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl Check for SuspectedFirst {
                 let Some(since) = self.0.remove(&(*process, *node)) else {
                     return Err(format!("{process:?} tells {event:?} and never suspected it"));
                 };
-                let (elapsed, min) = (entry.at - since, truth.min_suspicion());
+                let (elapsed, min) = (entry.at - since, truth.min_suspicion_of(*node));
                 if elapsed + TIMER_RESOLUTION < min {
                     return Err(format!(
                         "{process:?} tells {event:?} after {elapsed:?}, not {min:?}"
