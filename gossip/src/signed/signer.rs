@@ -1,8 +1,8 @@
 //! Signing and verifying, within one cluster.
 
-use blake3::Hasher;
 use std::time::Duration;
 
+use blake3::Hasher;
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN, SecretKey};
 use rumormill_transport_api::NodeId;

@@ -34,7 +34,7 @@ pub(super) struct Crashes {
     /// The members to check, with the version of their record.
     wanted: BTreeMap<NodeId, Version>,
     alerts: BTreeMap<NodeId, Alert>,
-    /// The members that have refuted an alert: in which session, and when.
+    /// The members that have refuted an alert: in which session, and when it or the last refusal came.
     refuted: BTreeMap<NodeId, (u64, Time)>,
     /// When a message arrived last. A node that gets none may be the one that is cut off.
     last_received: Time,
@@ -60,8 +60,8 @@ struct Alert {
 const WATCHED: usize = 2;
 /// The random neighbors that get an alert, besides the successors.
 const ALERT_FANOUT: usize = 3;
-/// How long the alerts of others about a member are ignored after it has refuted one. A liar cannot have
-/// it dialled by all more often.
+/// How long a member that has refuted an alert gets the full suspicion. A liar cannot have it dialled by
+/// all more often.
 const REFUTED_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<S: Signer> Swim<S> {
@@ -87,6 +87,14 @@ impl<S: Signer> Swim<S> {
         let is_refused = self.crashes.alerts.get(&node).is_some_and(|it| it.refused_at.is_some());
         if let Some(record) = self.checkable(node).filter(|_| !is_refused) {
             self.crashes.wanted.insert(node, record.version);
+        }
+    }
+
+    /// Has a doubtful member checked if this node watches it. The node that has raised the doubt
+    /// may never have dialled it, and a stream over QUIC does not end with its process.
+    pub(super) fn check_if_watched(&mut self, node: NodeId) {
+        if self.checkable(node).is_some() && self.watched().contains(&node) {
+            self.request_check(node);
         }
     }
 
@@ -139,6 +147,11 @@ impl<S: Signer> Swim<S> {
     fn on_refused(&mut self, node: NodeId, evidence: Evidence, now: Time, rng: &mut impl Rng) {
         debug!(%node, ?evidence, "a member refuses dials");
         self.crashes.wanted.remove(&node);
+        if self.has_refuted(node, now) {
+            // The cause may last, as forged resets do, and each short suspicion would risk the member.
+            self.crashes.refuted.entry(node).and_modify(|(_, at)| *at = now);
+            return;
+        }
         if evidence != Evidence::None {
             if !self.is_suspected(node) {
                 self.accuse(node, now);
@@ -164,11 +177,17 @@ impl<S: Signer> Swim<S> {
         now: Time,
         rng: &mut impl Rng,
     ) {
-        let Some(record) = self.checkable(node).filter(|_| self.is_live(from)) else { return };
-        let has_refuted = self.crashes.refuted.get(&node).is_some_and(|(session, at)| {
-            *session == record.session && now.since(*at) < REFUTED_TIMEOUT
-        });
-        match (self.is_suspected(node), has_refuted) {
+        if !self.is_live(from) {
+            return;
+        }
+        // The sender may drop the member before gossip brings it a refutation or a leave.
+        if let Some(member) = self.table.get(node)
+            && matches!(member.status(), MemberStatus::Alive | MemberStatus::Left)
+        {
+            let record = encode_record(&member.record);
+            self.send_record(from, Via::Packet, &Body::Gossip, &record);
+        }
+        match (self.is_suspected(node), self.has_refuted(node, now)) {
             (true, false) => {
                 if self.raise_alert(node, is_closed, Some(from), now, rng) {
                     self.request_check(node);
@@ -181,13 +200,17 @@ impl<S: Signer> Swim<S> {
                     self.inform_alerted(node, Via::Stream);
                 }
             }
-            (false, true) => {
-                let record = encode_record(record);
-                self.send_record(from, Via::Packet, &Body::Gossip, &record);
-            }
-            (false, false) if self.watched().contains(&node) => self.request_check(node),
-            (false, false) => (),
+            (false, false) => self.check_if_watched(node),
+            (false, true) => (),
         }
+    }
+
+    /// Whether the member has lately proved that it lives although its dials are refused.
+    fn has_refuted(&self, node: NodeId, now: Time) -> bool {
+        let refuted = self.crashes.refuted.get(&node).zip(self.checkable(node));
+        refuted.is_some_and(|((session, at), record)| {
+            *session == record.session && now.since(*at) < REFUTED_TIMEOUT
+        })
     }
 
     /// Notes an alert about a suspected member, and passes it on if it is news. Returns whether it was.

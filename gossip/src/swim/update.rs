@@ -454,6 +454,9 @@ impl<S: Signer> Swim<S> {
         let timing = self.suspicion_timing(node);
         self.member_queue.put_accusation(node, by, encode_accusation(accusation));
         let is_first = self.table.suspect(accusation, now, timing);
+        if is_first {
+            self.check_if_watched(node);
+        }
         if is_first && !self.degradation.is_held(node) {
             debug!(%node, %by, "a member is suspected");
             self.event(Event::Suspected { node, by });

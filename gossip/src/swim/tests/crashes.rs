@@ -3,7 +3,10 @@
 use rumormill_endpoint::{Evidence, Features, Liveness};
 
 use super::*;
-use crate::pack_features;
+use crate::{
+    pack_features,
+    signed::record::{RecordHeader, RecordState},
+};
 
 const ALERT: Body = Body::Refused { node: NodeId([5; 32]), is_closed: true };
 const FLOOR: Duration = Duration::from_millis(500);
@@ -69,6 +72,40 @@ fn a_refutation_follows_the_alert_and_a_liar_causes_no_second_check() {
 }
 
 #[test]
+fn refusals_cause_no_suspicion_of_a_member_that_has_refuted_one_until_they_pause() {
+    let mut local = local();
+    end_check(&mut local, Liveness::Refuses(Evidence::Closed));
+    local.learn(6, &[record_of(5, 2)]);
+    for (seconds, status) in
+        [(50, MemberStatus::Alive), (50, MemberStatus::Alive), (60, MemberStatus::Suspected)]
+    {
+        local.pass(seconds * SECOND);
+        let refusal = Liveness::Refuses(Evidence::Closed);
+        local.swim.on_checked(
+            node(5),
+            Version { n: 2, ..FIRST },
+            refusal,
+            local.now,
+            &mut local.rng,
+        );
+        assert_eq!(local.standing(5), status);
+    }
+}
+
+#[test]
+fn an_outdated_alert_is_answered_with_the_refutation_or_the_leave() {
+    for state in [RecordState::Alive, RecordState::Leaving] {
+        let mut local = local();
+        let record = Record::sign(RecordHeader { state, ..header(1, 2) }, profile(), &signer(5));
+        local.learn(1, &[encode_record(&record)]);
+        local.outputs();
+        assert!(!alert(&mut local, 1));
+        let [(8, _, reply)] = &local.sent()[..] else { panic!("no reply about {state:?}") };
+        assert!(matches!(&reply.updates[..], [Update::Record(sent)] if sent.state == state));
+    }
+}
+
+#[test]
 fn a_node_that_hears_no_other_member_drops_none() {
     let mut local = local();
     local.pass(SECOND);
@@ -86,6 +123,16 @@ fn a_refusal_without_evidence_only_goes_to_the_watchers() {
     end_check(&mut local, Liveness::Refuses(Evidence::None));
     assert_eq!(local.sent().into_iter().map(|(to, ..)| to).collect::<Vec<_>>(), [4, 3]);
     assert_eq!(local.standing(5), MemberStatus::Alive);
+}
+
+#[test]
+fn a_suspected_member_is_checked_by_its_watchers_alone() {
+    let mut local = local();
+    for about in [2, 5] {
+        local.learn(8, &[accusation(AccusationKind::Suspect, about, FIRST, 8)]);
+    }
+    assert_eq!(local.swim.next_check(|_| false), Some((node(2), FIRST)));
+    assert_eq!(local.swim.next_check(|_| false), None);
 }
 
 #[test]
