@@ -2,6 +2,9 @@
 //!
 //! quinn ignores ICMP errors, which are not authenticated and must not end a connection. Here one can
 //! only end a dial. A connected socket gets them on all systems.
+//!
+//! After a burst, Linux sends a host one such error a second, for the first datagram that arrives. The
+//! retransmits of open connections use up the burst and compete for the rest, so the probes are dense.
 
 use std::{
     future::pending,
@@ -32,7 +35,7 @@ pub(crate) async fn refusal(remote: SocketAddr) -> io::Error {
     }
 }
 
-/// Sends a few datagrams that are too short for QUIC, so that a listener ignores them.
+/// Sends datagrams that are too short for QUIC, so that a listener ignores them.
 async fn probe(remote: SocketAddr) -> io::Result<()> {
     let local: SocketAddr = match remote {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
@@ -51,5 +54,25 @@ async fn probe(remote: SocketAddr) -> io::Result<()> {
 
 /// Handshakes within a data centre end before this, and cost no probe.
 const FIRST_DELAY: Duration = Duration::from_millis(50);
-const PROBE_INTERVAL: Duration = Duration::from_millis(300);
-const MAX_PROBES: usize = 3;
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// They last for two errors of a machine that limits its rate.
+const MAX_PROBES: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_is_refused_even_if_the_first_probes_get_no_error() {
+        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let remote = socket.local_addr().unwrap();
+        let swallow = async move {
+            for _ in 0..10 {
+                socket.recv(&mut [0]).await.unwrap();
+            }
+        };
+        let both = async { tokio::join!(refusal(remote), swallow).0 };
+        let error = timeout(Duration::from_secs(30), both).await.unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
+    }
+}

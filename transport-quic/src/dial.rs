@@ -98,7 +98,9 @@ async fn connect(
     let outcome = tokio::select! {
         biased;
         outcome = socket.conn_cache().get(&key, || begin(&context, &socket, &key)) => outcome?,
-        source = closed_port::refusal(remote) => {
+        // An endpoint checks a silent peer from its listener's socket. Other dials send no probes,
+        // which would take the few errors that the peer's machine sends.
+        source = closed_port::refusal(remote), if context.socket.is_some() => {
             return Err(Error::Unreachable { addr: target.addr.clone(), source });
         }
     };

@@ -55,7 +55,7 @@ enum Reaction {
 
 impl Endpoint {
     /// Probes the conns of a peer, and dials it if none answers within `timeout`. A dial of a stream
-    /// ends before the handshake. The whole check takes at most 25 times the timeout. Cancel-safe.
+    /// ends before the handshake. The whole check takes at most 50 times the timeout. Cancel-safe.
     #[doc(hidden)]
     pub async fn check_peer(&self, node: NodeId, timeout: Duration) -> Liveness {
         let Some(peer) = self.inner.peer(node) else { return Liveness::Unknown };
@@ -228,5 +228,5 @@ fn links(peer: &Peer) -> Vec<(ConnRole, Arc<Link>)> {
 /// How often the conns are looked at while their answers are awaited.
 const POLLS: u32 = 10;
 /// How many times the timeout of a probe the dials may take. Machines limit the rate at which they
-/// report closed ports, so a datagram may have to be repeated.
-const DIAL_TIMEOUTS: u32 = 10;
+/// report closed ports: with the preset `lan`, this lasts for two reports of Linux.
+const DIAL_TIMEOUTS: u32 = 22;
