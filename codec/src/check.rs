@@ -17,61 +17,101 @@ use crate::{
     probe::{Branch, visit_branches},
 };
 
+type Branches = BTreeSet<Branch>;
+
 #[inline]
 pub(crate) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(), CodecError> {
     let root = address(type_name::<T>());
-    let mut is_known = has_passed(root);
+    let mut untried = BTreeSet::new();
+    if !has_passed(root) {
+        untried.insert(root);
+    }
     // The elements of a long list take the same few branches.
     let mut recent = [0; 8];
     visit_branches(value, |branch| {
         let key = key(root, branch);
-        if std::mem::replace(&mut recent[(key >> 61) as usize], key) != key {
-            is_known &= has_passed(key);
+        if std::mem::replace(&mut recent[(key >> 61) as usize], key) != key && !has_passed(key) {
+            untried.insert(key);
         }
     })?;
-    if is_known { Ok(()) } else { try_out(value, root) }
+    if untried.is_empty() { Ok(()) } else { try_out(value, untried) }
 }
 
-/// Encodes and decodes a value, and notes its branches if it has arrived.
+/// Encodes and decodes a value, and notes the keys of its untried branches if it has arrived.
 #[cold]
-fn try_out<T: Serialize + DeserializeOwned>(value: &T, root: u64) -> Result<(), CodecError> {
-    let bytes = Codec::Postcard.encode_unchecked(value, Vec::new())?;
+fn try_out<T>(value: &T, untried: BTreeSet<u64>) -> Result<(), CodecError>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let sent = branches(value)?;
     // A decoder that panics says nothing about postcard, and is left to the receiver.
-    match catch_unwind(AssertUnwindSafe(|| postcard::take_from_bytes::<T>(&bytes))) {
-        Ok(Ok((arrived, []))) => compare_variants(&branches(value)?, &branches(&arrived)?)?,
-        Ok(Err(error @ postcard::Error::WontImplement)) => {
-            return Err(CodecError::of_postcard_decoder(&error));
-        }
-        Ok(_) => {
-            return Err(CodecError::new(
-                "its own type refuses its encoding; if serde skips fields or variants of it, choose \
-                 Codec::MessagePack",
-            ));
-        }
-        Err(_) => (),
+    let has_arrived = catch_unwind(AssertUnwindSafe(|| arrives(value, &sent))).unwrap_or(Ok(true));
+    if has_arrived? {
+        note_passed(untried);
     }
-    let mut keys = BTreeSet::from([root]);
-    visit_branches(value, |branch| _ = keys.insert(key(root, branch)))?;
-    note_passed(keys);
     Ok(())
 }
 
-fn branches(value: &impl Serialize) -> Result<BTreeSet<Branch>, CodecError> {
-    let mut branches = BTreeSet::new();
-    visit_branches(value, |branch| _ = branches.insert(branch))?;
-    Ok(branches)
+/// Returns whether a value arrives, or why postcard is the cause that it does not.
+///
+/// A type may also refuse or convert a value by rules of its own, and those may differ at the receiver. It then
+/// does the same with MessagePack.
+fn arrives<T: Serialize + DeserializeOwned>(
+    value: &T,
+    sent: &Branches,
+) -> Result<bool, CodecError> {
+    let bytes = Codec::Postcard.encode_unchecked(value, Vec::new())?;
+    let decoded = postcard::take_from_bytes::<T>(&bytes);
+    if let Err(error @ postcard::Error::WontImplement) = &decoded {
+        return Err(CodecError::of_postcard_decoder(error));
+    }
+    // Decoded fields that have moved up leave bytes over, or are encoded to other bytes.
+    let whole = decoded.as_ref().ok().filter(|(_, rest)| rest.is_empty()).map(|(value, _)| value);
+    let arrived = whole.map(branches).transpose()?;
+    for branch in sent {
+        if let Branch::Omitted { field } = branch
+            && (arrived.as_ref() != Some(sent)
+                || whole.map(|value| Codec::Postcard.encoded_len(value)) != Some(Ok(bytes.len())))
+        {
+            let form = format_args!("#[serde(skip_serializing_if)], which leaves out '{field}'");
+            return Err(CodecError::not_for_postcard(form));
+        }
+    }
+    match (arrived, decoded) {
+        (Some(arrived), _) => compare_variants(value, sent, &arrived).map(|()| true),
+        (None, Err(postcard::Error::SerdeDeCustom)) if through_names(value).is_none() => Ok(false),
+        (None, _) => Err(CodecError::not_for_postcard("a type that skips fields or variants")),
+    }
 }
 
 /// serde counts skipped variants when it encodes, and not when it decodes. So later ones move up.
-fn compare_variants(sent: &BTreeSet<Branch>, arrived: &BTreeSet<Branch>) -> Result<(), CodecError> {
+fn compare_variants<T: Serialize + DeserializeOwned>(
+    value: &T,
+    sent: &Branches,
+    arrived: &Branches,
+) -> Result<(), CodecError> {
     for branch in arrived.difference(sent) {
-        if let Branch::Variant { of, name } = branch {
+        if let Branch::Variant { of, name } = branch
+            && through_names(value).is_none_or(|converted| !converted.contains(branch))
+        {
             return Err(CodecError::not_for_postcard(format_args!(
                 "the variants behind a skipped one: one would arrive as {of}::{name}"
             )));
         }
     }
     Ok(())
+}
+
+/// Returns the branches with which a value arrives through MessagePack, if it does.
+fn through_names<T: Serialize + DeserializeOwned>(value: &T) -> Option<Branches> {
+    let bytes = Codec::MessagePack.encode_unchecked(value, Vec::new()).ok()?;
+    branches(&Codec::MessagePack.decode::<T>(&bytes).ok()?).ok()
+}
+
+fn branches(value: &impl Serialize) -> Result<Branches, CodecError> {
+    let mut branches = Branches::new();
+    visit_branches(value, |branch| _ = branches.insert(branch))?;
+    Ok(branches)
 }
 
 #[inline]
@@ -95,7 +135,8 @@ fn note_passed(keys: BTreeSet<u64>) {
 fn key(root: u64, branch: Branch) -> u64 {
     let parts = match branch {
         Branch::Elements { field } => [address(field), 0],
-        Branch::Some { field } => [address(field), 1],
+        Branch::Omitted { field } => [address(field), 1],
+        Branch::Some { field } => [address(field), 2],
         Branch::Variant { of, name } => [address(of), address(name)],
     };
     let mix =
@@ -103,7 +144,8 @@ fn key(root: u64, branch: Branch) -> u64 {
     parts.into_iter().fold(mix(0, root), mix)
 }
 
-/// Names are constants of the program, so their addresses stand for them.
+/// Names are constants of the program, so their addresses stand for them. The compiler may give each use of a
+/// name its own copy, so keys are only comparable if the same code has made them.
 #[inline]
 fn address(name: &'static str) -> u64 {
     name.as_ptr().addr() as u64

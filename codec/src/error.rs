@@ -42,6 +42,9 @@ impl CodecError {
                 "a type that inspects its input, such as serde_json::Value or an enum with \
                  #[serde(tag)] or #[serde(untagged)]",
             ),
+            postcard::Error::SerdeDeCustom => Self::new(
+                "its type refuses it, or lacks its variant; with postcard, a changed type needs a new name",
+            ),
             _ => Self::other_type(),
         }
     }

@@ -29,7 +29,8 @@ pub enum Codec {
     /// detect every change: fields or variants that have swapped places arrive as each other.
     ///
     /// It cannot carry `flatten`, `skip_serializing_if`, a variant behind a skipped one, enums with `tag` or
-    /// `untagged`, or `serde_json::Value`. Encoding such a value is an error that names the cause.
+    /// `untagged`, or `serde_json::Value`. Encoding such a value is an error that names the cause. To find
+    /// that out, the sender visits each value twice, and decodes the first one of each shape.
     #[default]
     Postcard,
 }

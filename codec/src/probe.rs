@@ -13,6 +13,10 @@ pub(crate) enum Branch {
     Elements {
         field: &'static str,
     },
+    /// This field is left out, which postcard cannot mark.
+    Omitted {
+        field: &'static str,
+    },
     Some {
         field: &'static str,
     },
@@ -22,7 +26,7 @@ pub(crate) enum Branch {
     },
 }
 
-/// Calls `visit` for each branch of a value. Fails for a field that is left out, which postcard cannot mark.
+/// Calls `visit` for each branch of a value. Fails for a collection of unknown length.
 #[inline]
 pub(crate) fn visit_branches(value: &impl Serialize, visit: impl FnMut(Branch)) -> Probed {
     value.serialize(&mut Probe { field: "", visit })
@@ -195,8 +199,8 @@ macro_rules! named_fields {
             }
 
             fn skip_field(&mut self, name: &'static str) -> Probed {
-                let form = format!("#[serde(skip_serializing_if)], which leaves out '{name}'");
-                Err(CodecError::not_for_postcard(form))
+                (self.visit)(Branch::Omitted { field: name });
+                Ok(())
             }
 
             fn end(self) -> Probed {

@@ -88,6 +88,59 @@ fn a_branch_is_checked_even_if_other_values_of_its_type_have_passed() {
 }
 
 #[test]
+fn postcard_carries_what_a_type_refuses_converts_or_omits_by_its_own_rules() {
+    /// Only the receiver knows the tenants.
+    #[derive(Serialize, Deserialize)]
+    #[serde(try_from = "u32")]
+    struct Tenant(u32);
+
+    impl TryFrom<u32> for Tenant {
+        type Error = &'static str;
+
+        fn try_from(_: u32) -> Result<Self, Self::Error> {
+            Err("there is no such tenant")
+        }
+    }
+
+    #[derive(Serialize, Deserialize)]
+    enum Level {
+        Info,
+        Verbose,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Line(#[serde(deserialize_with = "as_info")] Level);
+
+    fn as_info<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
+        Level::deserialize(deserializer).map(|_| Level::Info)
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Draft {
+        #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+        id: Option<u32>,
+        len: u8,
+    }
+
+    assert_eq!(Postcard.encode(&Tenant(7), Vec::new()), Ok(vec![7]));
+    assert_eq!(Postcard.encode(&Line(Level::Verbose), Vec::new()), Ok(vec![1]));
+    assert_eq!(Postcard.encode(&Draft { id: None, len: 3 }, Vec::new()), Ok(vec![3]));
+
+    // A refusal by the type does not count as a trial of the other branches.
+    Postcard.encode(&(Order::Flush, Some(Tenant(7))), Vec::new()).unwrap();
+    Postcard.encode(&(Order::Flush, None::<Tenant>), Vec::new()).unwrap_err();
+}
+
+#[test]
+fn postcard_refuses_an_omitted_field_even_if_the_rest_happens_to_decode() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Shifted(Page, u8, Vec<u8>);
+
+    needs_names(Shifted(Page::default(), 0, vec![0]), "leaves out 'limit'");
+    needs_names(Shifted(Page::default(), 1, vec![0, 0]), "leaves out 'limit'");
+}
+
+#[test]
 fn only_the_first_value_with_a_branch_is_decoded_on_trial() {
     thread_local!(static DECODED: Cell<u32> = const { Cell::new(0) });
 
