@@ -103,9 +103,23 @@ async fn a_change_that_postcard_cannot_carry_is_refused_with_the_cause() {
         }
     }
 
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Sparse {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        limit: Option<u32>,
+    }
+    impl Merge for Sparse {
+        fn merge(&mut self, _: Self) -> bool {
+            unreachable!("the change is refused before")
+        }
+    }
+
     let mut cluster = Cluster::new(1);
-    let value = cluster.start("a").await.unwrap().state().shared::<Flat>("flat").unwrap();
-    let error = value.merge(Flat::default()).unwrap_err();
+    let node = cluster.start("a").await.unwrap();
+    let error = node.state().shared::<Sparse>("sparse").unwrap().merge(Sparse::default());
+    assert!(error.unwrap_err().to_string().contains("leaves out 'limit'"));
+    let error = node.state().shared::<Flat>("flat").unwrap().merge(Flat::default()).unwrap_err();
+    assert!(matches!(error, SharedError::Unencodable), "programs of 0.3 match this: {error}");
     assert!(error.to_string().contains("#[serde(flatten)]"), "{error}");
 }
 

@@ -79,12 +79,6 @@ pub enum SharedError {
         /// The name.
         name: Box<str>,
     },
-    /// The codec cannot carry the change.
-    #[error("the change cannot be encoded: {reason}")]
-    Encode {
-        /// What the codec reported.
-        reason: CodecError,
-    },
     /// The value of another holder cannot be used: it has another type, has outgrown its limit, or makes
     /// [`Merge::merge`] panic. This node goes on with what it has.
     #[error(
@@ -121,8 +115,17 @@ pub enum SharedError {
         /// The length that its encoding would have.
         len: usize,
     },
-    /// The change is longer than [`MAX_SHARED`].
-    #[error("the change cannot be encoded in {MAX_SHARED} bytes")]
+    /// The change has an encoding, but the other holders would not decode it as it is.
+    #[error("the change would not arrive: {reason}")]
+    Undecodable {
+        /// What the codec reported.
+        reason: CodecError,
+    },
+    /// The change is longer than [`MAX_SHARED`], or the codec cannot encode it.
+    #[error(
+        "the change is longer than {MAX_SHARED} bytes, or has no encoding; #[serde(flatten)] and \
+         collections of unknown length need Codec::MessagePack"
+    )]
     Unencodable,
 }
 
@@ -151,7 +154,7 @@ impl<T: Merge> Shared<T> {
     /// is new. Never waits: changes that cannot be sent at once are merged with each other.
     ///
     /// # Errors
-    /// [`SharedError::Closed`], [`SharedError::Encode`], [`SharedError::TooLarge`] and
+    /// [`SharedError::Closed`], [`SharedError::TooLarge`], [`SharedError::Undecodable`] and
     /// [`SharedError::Unencodable`]. A full value still takes the changes that do not make it longer.
     pub fn merge(&self, change: T) -> Result<(), SharedError> {
         self.0.holder.merge_local(change)

@@ -74,11 +74,9 @@ impl<T: Merge> Value<T> {
 
     /// Merges a change of this node. A panic of the program's code reaches the caller.
     pub(super) fn merge_local(&mut self, now: Duration, change: T) -> Result<(), SharedError> {
-        let len = T::CODEC.check(&change).and_then(|()| T::CODEC.encoded_len(&change));
-        let len = len.map_err(|reason| SharedError::Encode { reason })?;
-        if len > MAX_SHARED {
-            return Err(SharedError::Unencodable);
-        }
+        let len = encoded_len(&change).filter(|len| *len <= MAX_SHARED);
+        let len = len.ok_or(SharedError::Unencodable)?;
+        T::CODEC.check(&change).map_err(|reason| SharedError::Undecodable { reason })?;
         if self.merge(now, change.clone(), len, MAX_SHARED)? {
             match &mut self.unsent {
                 Some(unsent) => _ = unsent.merge(change),
