@@ -93,9 +93,10 @@ async fn handle(recorder: Recorder, caller: Caller, mut request: Bytes) -> Resul
     let duration = Duration::from_millis(request.get_u64());
     let reply_len = request.get_u64() as usize;
     let metadata = caller.metadata();
-    let from = recorder.run.index(caller.node());
+    // A client is none of the nodes, and has no propagator.
+    let from = recorder.run.ids.iter().position(|id| *id == caller.node());
     let has_metadata = metadata.get(NUMBER) == in_metadata(number).as_deref()
-        && metadata.get(NODE) == in_metadata(from.into()).as_deref();
+        && metadata.get(NODE) == from.and_then(|from| in_metadata(from as u64)).as_deref();
     change(&recorder.run, number, own, |call| {
         call.runs.push(recorder.run.now());
         call.is_garbled |= !has_metadata || request != pattern(number, request.len());
