@@ -16,7 +16,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use rumormill_endpoint::Endpoint;
 #[cfg(feature = "typed")]
-use rumormill_protocol::Call;
+use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{PendingCall, PendingOpen, Protocols, ServiceClient};
 use rumormill_state::{MemberChanges, Mirror, Owners, Placement, Selector, View};
 use rumormill_transport_api::{NodeId, sync::Mutex};
@@ -95,6 +95,16 @@ impl Client {
     #[cfg(feature = "typed")]
     pub fn call<C: Call>(&self, to: NodeId, request: C) -> PendingCall<C::Reply, C::Error> {
         self.protocols().call(to, request)
+    }
+
+    /// Calls a member for a stream of items.
+    #[cfg(feature = "typed")]
+    pub fn call_stream<C: StreamCall>(
+        &self,
+        to: NodeId,
+        request: C,
+    ) -> PendingItems<C::Item, C::Error> {
+        self.protocols().call_stream(to, request)
     }
 
     /// Calls the protocol `name` of a member with bytes.
@@ -183,6 +193,7 @@ impl Client {
         };
         let mut follower = Follower::new(search, seeds, mirror.clone(), status);
         let feed = follower.connect(None).await?;
+        let renewing = admitter.clone().keep_client_ticket(protocols, mirror, feed.member());
 
         let span = debug_span!(parent: None, "client", local = %endpoint.node());
         let following = parts.clone();
@@ -194,8 +205,8 @@ impl Client {
         let mut tasks = inner.tasks.lock();
         tasks.spawn(following.instrument(span.clone()));
         tasks.spawn(redial::keep_connected(endpoint).instrument(span.clone()));
-        tasks.spawn(parts.clone().keep_revocations(admitter.clone()).instrument(span.clone()));
-        tasks.spawn(admitter.keep_client_ticket(protocols, mirror).instrument(span));
+        tasks.spawn(parts.clone().keep_revocations(admitter).instrument(span.clone()));
+        tasks.spawn(renewing.instrument(span));
         drop(tasks);
         Ok(Self(Arc::new(inner)))
     }

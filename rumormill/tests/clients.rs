@@ -169,6 +169,36 @@ async fn no_call_fails_while_each_member_is_replaced() {
     assert!(!load.is_finished());
 }
 
+#[cfg(feature = "typed")]
+#[tokio::test(start_paused = true)]
+async fn a_client_gets_items_and_its_propagator_fills_the_metadata() {
+    use rumormill::{ItemSender, Never, StreamCall, protocol::Metadata};
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Tenants;
+
+    impl StreamCall for Tenants {
+        const NAME: &str = "tenants/1";
+        type Item = Option<String>;
+        type Error = Never;
+    }
+
+    let tenants =
+        Protocol::stream_calls((), async |(), _: Tenants, items: ItemSender<Option<String>>| {
+            Ok(items.send(&items.metadata().get("tenant").map(str::to_owned)).await?)
+        });
+    let mut cluster = Cluster::new(16);
+    let a = cluster.start_with("a", |node| server(node).serve(tenants)).await.unwrap();
+    let propagator = |metadata: &mut Metadata| metadata.insert("tenant", "acme").unwrap();
+    let client = cluster.client_with("client", |it| it.propagator(propagator)).await.unwrap();
+    let service = client.service(servers());
+    for call in [client.call_stream(a.id(), Tenants), service.call_stream(Tenants)] {
+        let mut items = call.await.unwrap();
+        assert_eq!(items.next().await, Some(Ok(Some("acme".into()))));
+        assert_eq!(items.next().await, None);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_client_has_the_owners_of_the_members() {
     let mut cluster = Cluster::new(4);

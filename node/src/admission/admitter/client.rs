@@ -12,10 +12,23 @@ use super::{
     renewal::{Members, Renewer},
 };
 
+/// The members as a client knows them.
+struct Known {
+    mirror: Mirror,
+    /// The member that it has followed first. An invitation has the addresses of its issuer.
+    contact: NodeId,
+}
+
 impl Admitter {
     /// Renews the ticket of a client whenever it is due. Returns at once if the cluster has no tickets.
-    pub(crate) async fn keep_client_ticket(self: Arc<Self>, protocols: Protocols, members: Mirror) {
+    pub(crate) async fn keep_client_ticket(
+        self: Arc<Self>,
+        protocols: Protocols,
+        mirror: Mirror,
+        contact: NodeId,
+    ) {
         if self.policy().has_ticket() {
+            let members = Known { mirror, contact };
             Renewer { admitter: &self, protocols: &protocols, members: &members }
                 .keep_renewed()
                 .await;
@@ -40,14 +53,14 @@ impl Admitter {
     }
 }
 
-impl Members for Mirror {
+impl Members for Known {
     fn live(&self) -> Vec<NodeId> {
-        self.view().ids().collect()
+        self.mirror.view().ids().collect()
     }
 
     /// A client is started with a view.
     async fn contacts(&self) -> Vec<NodeId> {
-        Vec::new()
+        vec![self.contact]
     }
 
     /// Members see it in the next handshake, to which the end of the former ticket leads at the latest.
