@@ -87,7 +87,7 @@ impl Driver {
         }
         // The member was rolled back, and its new record has not arrived yet.
         if let Some(feature) =
-            required_feature(&bytes).or(is_check(&bytes).then_some(Features::CHECKS))
+            required_feature(&bytes).or_else(|| is_check(&bytes).then_some(Features::CHECKS))
             && self.endpoint.require_features(to, feature).is_err()
         {
             self.unsent.fetch_add(1, Relaxed);
