@@ -141,10 +141,10 @@ fn key(host: &str) -> SecretKey {
 #[tokio::test(start_paused = true)]
 async fn restarts_under_load_raise_no_alert() {
     let mut fleet = Fleet::of(&[]).await;
-    // The node c gets the full suspicion when it is killed, so messages to it are queued and dropped.
+    // The node a gets the full suspicion when it is killed, so messages to it are queued and dropped.
     let configure = |host: &'static str| {
         move |builder: NodeBuilder| {
-            builder.identity(key(host)).set("gossip.crash_detection", host != "c")
+            builder.identity(key(host)).set("gossip.crash_detection", host != "a")
         }
     };
     for host in ["a", "b", "c"] {

@@ -59,7 +59,7 @@ pub(crate) fn check_large(programs: &Programs) -> Outcome {
         let has_it = |view: &View| view.get(writer.id()).and_then(|it| it.state()) == Some(&local);
         runtime.block_on(async { timeout(DEADLINE, reader.state().wait_for(has_it)).await })?;
     }
-    assert!(member.ask(&["members"])?.contains("draining"));
+    assert!(member.ask(&["members", "--show-tags"])?.contains("draining"));
     check_nothing_is_malformed(&member, "rumormill_")
 }
 
