@@ -133,7 +133,7 @@ async fn members_with_different_transports_talk_through_one_that_has_both() {
     assert_eq!(by_udp.asks(&by_tcp, vec![7; 60_000]).await, Ok(()));
 }
 
-/// Makes a message to a relay, as docs/internals/relay.md describes it.
+/// Makes a message to a relay, as docs/reference/wire.md describes it.
 fn to_relay(node: NodeId, conn: u64, body: &[u8]) -> Bytes {
     [b"R\x01", &node.0[..], &conn.to_be_bytes(), body].concat().into()
 }

@@ -130,7 +130,7 @@ const NATS_SESSION: &str = "CONNECT {}\r\nSUB a.* q 1\r\nPUB a.b r 2\r\nhi\r\n\
 const UPGRADE: &[u8] = b"GET / HTTP/1.1\r\nHost: a\r\nOrigin: http://127.0.0.1\r\nConnection: Upgrade\r\n\
     Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
     Sec-WebSocket-Protocol: rumormill\r\n\r\n";
-/// A body of each kind, by docs/internals/relay.md.
+/// A body of each kind, by docs/reference/wire.md.
 const RELAYED: &[(&str, &[u8])] = &[
     ("open", b"\x01"),
     ("accept", b"\x02"),
