@@ -35,6 +35,9 @@ type Epochs = BTreeMap<NodeId, u64>;
 impl ServiceClient {
     /// Returns the members as tower's `Discover`, for its balancers. `connect` returns the `tower::Service` of
     /// a member, such as a lazy channel of tonic. Balancing and retries are then up to tower.
+    ///
+    /// tower's balancer reads the changes only when it has a request, and has no deadline while there is no
+    /// member. An idle connection stays open until then, so a server closes its own when it drains.
     pub fn discover<S, F: FnMut(NodeId) -> S>(&self, connect: F) -> ServiceDiscover<F> {
         ServiceDiscover {
             client: self.clone(),
