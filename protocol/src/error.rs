@@ -43,7 +43,7 @@ pub enum ErrorKind {
     #[error("it is busy; try again later, or try another node")]
     Busy,
     /// This node has left. The handler may have run.
-    #[error("this node has left")]
+    #[error("this node has left, or its last Node or Client was dropped")]
     Closed,
     /// The protocol does not allow this node. The handler has not run.
     #[error("it does not allow this node")]
@@ -312,7 +312,12 @@ impl fmt::Display for Cause {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "'{}' at {}: {}", excerpt(&self.protocol), self.node, self.reason())
+        let protocol = excerpt(&self.protocol);
+        if self.kind == ErrorKind::NoMember {
+            write!(f, "'{protocol}': {}", self.reason())
+        } else {
+            write!(f, "'{protocol}' at {}: {}", self.node, self.reason())
+        }
     }
 }
 

@@ -9,6 +9,7 @@ mod candidates;
 mod discover;
 mod health;
 mod load;
+mod refusals;
 
 use std::{fmt, sync::Arc};
 

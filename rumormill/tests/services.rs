@@ -200,6 +200,49 @@ async fn a_call_that_may_have_run_is_not_repeated_and_its_server_is_left_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn members_that_lack_a_protocol_are_avoided_only_for_that_one() {
+    let (cluster, clients) = start(4, 1, |number| work(number, 0)).await;
+    let server = |number| cluster.node(&format!("s{number}"));
+    let new = || Protocol::bytes("new/1", (), async |(), _, request| Ok(request));
+    server(0).serve(new()).unwrap();
+    let call_both = async || {
+        for _ in 0..100 {
+            clients[0].call_bytes("new/1", "").await.unwrap();
+            clients[0].call(Work::<false>).await.unwrap();
+        }
+    };
+    call_both().await;
+    assert!(attempts(&cluster, 4).iter().all(|calls| *calls > 10), "{:?}", attempts(&cluster, 4));
+    assert_eq!([1, 2, 3].map(|number| server(number).protocols().stats().unknown), [1; 3]);
+
+    server(1).serve(new()).unwrap();
+    pause(5000).await;
+    call_both().await;
+    assert!(server(1).protocols().stats().served["new/1"].ok > 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_is_that_of_a_member_that_serves_the_protocol() {
+    let (cluster, clients) = start(3, 1, |number| work(number, 0)).await;
+    cluster.node("s0").protocols().stop_serving("work/1");
+    cluster.node("s1").protocols().stop_serving("work/1");
+    for _ in 0..4 {
+        let error = clients[0].call_bytes("work/1", "no request").await.unwrap_err();
+        assert_eq!(error.kind(), Some(ErrorKind::InvalidRequest));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_without_any_time_left_leave_no_member_out() {
+    let (cluster, clients) = start(2, 1, |number| work(number, 0)).await;
+    for _ in 0..20 {
+        clients[0].call(Work::<false>).timeout(Duration::ZERO).await.unwrap_err();
+    }
+    load::<false>(&clients, 30, 10).await;
+    assert!(attempts(&cluster, 2).iter().all(|calls| *calls > 5), "{:?}", attempts(&cluster, 2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_own_zone_gets_the_calls_while_it_has_room() {
     let (cluster, clients) = start(2, 1, |number| work(number, 10).concurrency(1)).await;
     cluster.node("c0").state().set_tag("zone", "1").unwrap();
@@ -299,5 +342,8 @@ async fn the_error_of_a_service_without_members_names_its_selector() {
     let service = cluster.node("c0").service("role=wrok".parse().unwrap());
     let error = service.call(Work::<false>).await.unwrap_err();
     assert_eq!((error.kind(), error.may_have_run()), (Some(ErrorKind::NoMember), false));
-    assert!(error.to_string().contains("'role=wrok'"), "{error}");
+    assert!(
+        error.to_string().starts_with("'work/1': no ready member matches 'role=wrok'"),
+        "{error}"
+    );
 }

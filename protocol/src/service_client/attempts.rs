@@ -60,7 +60,7 @@ struct Attempts<'a, F> {
     tried: Vec<NodeId>,
     /// The failed attempts that may have run.
     runs: usize,
-    /// The last error, or the last one that may have run.
+    /// The last of the errors that have the highest [`weight`].
     error: Option<Error>,
     /// How long the call next waits before it tries the same members again.
     back_off: Duration,
@@ -69,6 +69,7 @@ struct Attempts<'a, F> {
 /// An attempt in flight. Dropping it reports its outcome.
 struct Running<'a, F> {
     client: &'a Inner,
+    protocol: &'a str,
     attempt: Attempt,
     outcome: Outcome,
     future: Pin<Box<F>>,
@@ -156,8 +157,8 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             *cause = Cause::Gone;
         }
         let picked = match &order {
-            Some(order) => balancer.pick_in_order(order, &self.tried, now),
-            None => balancer.pick(&self.tried, now),
+            Some(order) => balancer.pick_in_order(self.protocol, order, &self.tried, now),
+            None => balancer.pick(self.protocol, &self.tried, now),
         };
         let Some(to) = picked else { return };
         match cause {
@@ -168,7 +169,13 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
         let begun = balancer.begin(to, now);
         drop(balancer);
         let future = Box::pin(attempt(to));
-        self.running.push(Running { client, attempt: begun, outcome: Outcome::Abandoned, future });
+        self.running.push(Running {
+            client,
+            protocol: self.protocol,
+            attempt: begun,
+            outcome: Outcome::Abandoned,
+            future,
+        });
     }
 
     /// Waits until an attempt ends. For an idempotent call, the error is the member that is late.
@@ -182,7 +189,11 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
         let ending = poll_fn(|context| {
             for index in 0..self.running.len() {
                 if let Poll::Ready(result) = self.running[index].future.as_mut().poll(context) {
-                    self.running.remove(index).outcome = outcome(&result, work);
+                    let mut ended = self.running.remove(index);
+                    // A call that had no time left says nothing about its member.
+                    if ended.attempt.start < self.deadline {
+                        ended.outcome = outcome(&result, work);
+                    }
                     return Poll::Ready(result);
                 }
             }
@@ -206,7 +217,7 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
         let member = error.node();
         self.note_tried(member);
         self.runs += usize::from(kind.may_have_run());
-        if kind.may_have_run() || self.runs == 0 {
+        if self.error.as_ref().is_none_or(|last| weight(last.kind()) <= weight(kind)) {
             self.error = Some(error);
         }
         if kind.may_have_run() && !self.selection.work.is_idempotent {
@@ -218,9 +229,7 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             | ErrorKind::PeerGone
             | ErrorKind::PeerRestarted
             | ErrorKind::Unreachable => Some(Cause::Gone),
-            ErrorKind::Denied | ErrorKind::UnknownProtocol | ErrorKind::Unsupported => {
-                Some(Cause::Refused)
-            }
+            kind if is_refusal(kind) => Some(Cause::Refused),
             ErrorKind::Busy | ErrorKind::InvalidRequest | ErrorKind::Panicked => {
                 Some(Cause::Trouble(member))
             }
@@ -271,7 +280,8 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
 impl<F> Drop for Running<'_, F> {
     fn drop(&mut self) {
         let now = Instant::now();
-        let ejection = self.client.balancer.lock().end(self.attempt, self.outcome, now);
+        let ejection =
+            self.client.balancer.lock().end(self.protocol, self.attempt, self.outcome, now);
         if let Some(time) = ejection {
             let service = &*self.client.description;
             warn!(member = %self.attempt.to, service, ?time, "a member fails calls, and is left out");
@@ -293,7 +303,23 @@ fn outcome<T, E>(result: &Result<T, CallError<E>>, work: Work) -> Outcome {
         Err(Some(ErrorKind::Closed | ErrorKind::InvalidRequest | ErrorKind::TooLarge)) => {
             Outcome::Abandoned
         }
+        Err(Some(kind)) if is_refusal(kind) => Outcome::Refused,
         Err(Some(_)) => Outcome::Failed,
+    }
+}
+
+fn is_refusal(kind: ErrorKind) -> bool {
+    matches!(kind, ErrorKind::Denied | ErrorKind::UnknownProtocol | ErrorKind::Unsupported)
+}
+
+/// How much an error says about a call that has failed at several members.
+fn weight(kind: ErrorKind) -> u8 {
+    match kind {
+        // Other members may serve the protocol, and the last attempt may only have had little time.
+        kind if is_refusal(kind) => 0,
+        ErrorKind::NotSent => 1,
+        kind if !kind.may_have_run() => 2,
+        _ => 3,
     }
 }
 

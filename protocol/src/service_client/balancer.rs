@@ -11,6 +11,7 @@ use super::{
     candidates::Candidate,
     health::Health,
     load::{Load, Pick},
+    refusals::Refusals,
 };
 
 /// The members of a service, with what one caller has learned of them.
@@ -46,6 +47,8 @@ pub(super) enum Outcome {
     Abandoned,
     Busy,
     Failed,
+    /// The member does not serve this protocol, or not for this caller.
+    Refused,
     Replied,
     /// A reply whose time is not that of a call: the error of a handler, or an opened stream.
     RepliedUntimed,
@@ -59,6 +62,7 @@ struct Member {
     is_in_own_zone: bool,
     health: Health,
     load: Load,
+    refusals: Refusals,
 }
 
 /// A member gets calls only if none has a lower rank.
@@ -70,6 +74,8 @@ enum Rank {
     Ejected,
     /// An owner that is no longer ready, and whose keys have not moved yet.
     NoCandidate,
+    /// It has refused the protocol of this call.
+    Refusing,
 }
 
 /// The indices of the members with the lowest rank.
@@ -79,6 +85,8 @@ struct Choice {
     others: Vec<usize>,
     /// When the rank of a member changes by itself.
     expiry: Option<Instant>,
+    /// The only protocol for which it holds, while a member is avoided for some protocol.
+    protocol: Option<Box<str>>,
 }
 
 impl Balancer {
@@ -108,29 +116,35 @@ impl Balancer {
             while old.next_if(|member| member.candidate.id < candidate.id).is_some() {}
             let is_in_own_zone = own_zone.is_some() && candidate.zone.as_deref() == own_zone;
             let same = old.next_if(|member| member.candidate.id == candidate.id);
-            let (serial, health, load) = match same {
+            let (serial, health, load, refusals) = match same {
                 Some(old) if old.candidate.epoch == candidate.epoch => {
-                    (old.serial, old.health, old.load)
+                    (old.serial, old.health, old.load, old.refusals)
                 }
                 _ => {
                     self.next_serial += 1;
-                    (self.next_serial, Health::default(), Load::default())
+                    (self.next_serial, Health::default(), Load::default(), Refusals::default())
                 }
             };
-            self.members.push(Member { candidate, serial, is_in_own_zone, health, load });
+            self.members.push(Member { candidate, serial, is_in_own_zone, health, load, refusals });
         }
         self.choice = None;
     }
 
     /// Returns the better of two random members that are not among `tried`.
-    pub(super) fn pick(&mut self, tried: &[NodeId], now: Instant) -> Option<NodeId> {
+    pub(super) fn pick(
+        &mut self,
+        protocol: &str,
+        tried: &[NodeId],
+        now: Instant,
+    ) -> Option<NodeId> {
         let for_retry;
         let pick = self.next_pick(now);
         let choice = if tried.is_empty() {
-            self.choice.take_if(|choice| choice.expiry.is_some_and(|expiry| expiry <= now));
-            self.choice.get_or_insert_with(|| Choice::among(&mut self.members, tried, now))
+            self.choice.take_if(|choice| !choice.holds(protocol, now));
+            self.choice
+                .get_or_insert_with(|| Choice::among(&mut self.members, protocol, tried, now))
         } else {
-            for_retry = Choice::among(&mut self.members, tried, now);
+            for_retry = Choice::among(&mut self.members, protocol, tried, now);
             &for_retry
         };
         let mut better = |indices| better_of_two(&self.members, indices, pick, &mut self.rng);
@@ -148,11 +162,14 @@ impl Balancer {
     /// Returns the first member of `order` with the lowest rank that is not among `tried`.
     pub(super) fn pick_in_order(
         &self,
+        protocol: &str,
         order: &[NodeId],
         tried: &[NodeId],
         now: Instant,
     ) -> Option<NodeId> {
-        let rank = |id: &NodeId| self.get(*id).map_or(Rank::NoCandidate, |member| member.rank(now));
+        let rank = |id: &NodeId| {
+            self.get(*id).map_or(Rank::NoCandidate, |member| member.rank_for(protocol, tried, now))
+        };
         order.iter().copied().filter(|id| !tried.contains(id)).min_by_key(rank)
     }
 
@@ -171,12 +188,13 @@ impl Balancer {
     /// Counts the end of an attempt. If that ejects the member, returns for how long.
     pub(super) fn end(
         &mut self,
+        protocol: &str,
         attempt: Attempt,
         outcome: Outcome,
         now: Instant,
     ) -> Option<Duration> {
         let index = self.index(attempt.to)?;
-        let Member { serial, health, load, .. } = &mut self.members[index];
+        let Member { serial, health, load, refusals, .. } = &mut self.members[index];
         if attempt.serial != Some(*serial) {
             return None;
         }
@@ -185,10 +203,17 @@ impl Balancer {
             Outcome::Replied => load.record(now - attempt.start),
             // A member must not attract calls by failing them quickly.
             Outcome::Abandoned | Outcome::Failed => load.record_at_least(now - attempt.start),
-            Outcome::Busy | Outcome::RepliedUntimed => (),
+            Outcome::Busy | Outcome::Refused | Outcome::RepliedUntimed => (),
         }
         let changes_rank = match outcome {
-            Outcome::Replied | Outcome::RepliedUntimed => health.on_reply(),
+            Outcome::Replied | Outcome::RepliedUntimed => {
+                let had_refused = refusals.remove(protocol);
+                health.on_reply() || had_refused
+            }
+            Outcome::Refused => {
+                refusals.add(protocol, now);
+                true
+            }
             Outcome::Busy => health.on_busy(now),
             Outcome::Failed if health.on_failure(now) => return self.eject(index, now),
             Outcome::Abandoned | Outcome::Failed => false,
@@ -228,6 +253,16 @@ impl Balancer {
 }
 
 impl Member {
+    /// Only a first attempt finds out whether a refusal still holds, so a call meets few of them.
+    fn rank_for(&self, protocol: &str, tried: &[NodeId], now: Instant) -> Rank {
+        let end = self.refusals.end_of(protocol);
+        if end.is_some_and(|end| end > now || !tried.is_empty()) {
+            Rank::Refusing
+        } else {
+            self.rank(now)
+        }
+    }
+
     fn rank(&self, now: Instant) -> Rank {
         if self.health.ejected_until(now).is_some() {
             Rank::Ejected
@@ -242,7 +277,7 @@ impl Member {
 }
 
 impl Choice {
-    fn among(members: &mut [Member], tried: &[NodeId], now: Instant) -> Self {
+    fn among(members: &mut [Member], protocol: &str, tried: &[NodeId], now: Instant) -> Self {
         // Healthy members may have gone since the others were ejected.
         let max_ejected = members.len() / 2;
         let ejected = members.iter_mut().filter(|member| member.rank(now) == Rank::Ejected);
@@ -251,11 +286,17 @@ impl Choice {
         let ends = members
             .iter()
             .flat_map(|member| [member.health.busy_until(now), member.health.ejected_until(now)]);
-        let mut choice = Self { expiry: ends.flatten().min(), ..Self::default() };
+        let refusal_end = members.iter().filter_map(|member| member.refusals.next_end(now)).min();
+        let mut choice = Self {
+            expiry: ends.flatten().chain(refusal_end).min(),
+            protocol: refusal_end.map(|_| protocol.into()),
+            ..Self::default()
+        };
+        let rank = |member: &Member| member.rank_for(protocol, tried, now);
         let untried =
             members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.candidate.id));
-        let lowest = untried.clone().map(|(_, member)| member.rank(now)).min();
-        for (index, member) in untried.filter(|(_, member)| Some(member.rank(now)) == lowest) {
+        let lowest = untried.clone().map(|(_, member)| rank(member)).min();
+        for (index, member) in untried.filter(|(_, member)| Some(rank(member)) == lowest) {
             // If all are busy, the caller's zone has no more room than the others.
             if member.is_in_own_zone && lowest == Some(Rank::Healthy) {
                 choice.own_zone.push(index);
@@ -264,6 +305,11 @@ impl Choice {
             }
         }
         choice
+    }
+
+    fn holds(&self, protocol: &str, now: Instant) -> bool {
+        self.expiry.is_none_or(|expiry| expiry > now)
+            && self.protocol.as_deref().is_none_or(|only| only == protocol)
     }
 }
 
