@@ -59,12 +59,16 @@ impl Features {
     pub const CHECKS: Self = Self(1 << 9);
     /// Requests of named protocols carry metadata.
     pub const METADATA: Self = Self(1 << 10);
+    /// The peer is a client, which only calls the members. This is a role, so it is not among
+    /// [`SUPPORTED`](Self::SUPPORTED).
+    pub const IS_CLIENT: Self = Self(1 << 12);
     /// Clients can follow the members through this one.
     pub const CLIENTS: Self = Self(1 << 13);
     /// States beyond 56 KiB: their changes are pushed with a signed summary, or pulled.
     pub const LARGE_STATE: Self = Self(1 << 14);
     /// All features of this version.
-    pub const SUPPORTED: Self = {
+    pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT);
+    const KNOWN: Self = {
         let mut all = Self::NONE;
         let mut index = 0;
         while index < NAMES.len() {
@@ -102,7 +106,7 @@ impl Features {
     pub fn from_bytes(bytes: &[u8]) -> Self {
         let mut bits = [0; 8];
         bits.iter_mut().zip(bytes).for_each(|(into, byte)| *into = *byte);
-        Self(u64::from_le_bytes(bits) & Self::SUPPORTED.0)
+        Self(u64::from_le_bytes(bits) & Self::KNOWN.0)
     }
 }
 
@@ -134,6 +138,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::CRASHES, "crashes"),
     (Features::CHECKS, "checks"),
     (Features::METADATA, "metadata"),
+    (Features::IS_CLIENT, "is-client"),
     (Features::CLIENTS, "clients"),
     (Features::LARGE_STATE, "large-state"),
 ];
@@ -149,11 +154,11 @@ mod tests {
         assert_eq!(Features(1 << 8).to_bytes(), [0, 1]);
         assert_eq!(Features::from_bytes(&[]), Features::NONE);
         assert_eq!(Features::from_bytes(&[1, 0, 0, 0x80, 0xff]), Features::PIECES);
-        assert_eq!(Features::from_bytes(&[0xff; 100]), Features::SUPPORTED);
+        assert_eq!(Features::from_bytes(&[0xff; 100]), Features::KNOWN);
     }
 
     #[test]
     fn each_feature_has_its_own_bit() {
-        assert_eq!(Features::SUPPORTED.0.count_ones() as usize, NAMES.len());
+        assert_eq!(Features::KNOWN.0.count_ones() as usize, NAMES.len());
     }
 }

@@ -206,7 +206,11 @@ impl HandshakeConn<'_> {
     }
 
     fn offer(&self) -> Offer {
-        Offer { features: Features::SUPPORTED, max_message: self.endpoint.config.max_message }
+        let role = self.endpoint.role.get().copied().unwrap_or_default();
+        Offer {
+            features: Features::SUPPORTED.union(role),
+            max_message: self.endpoint.config.max_message,
+        }
     }
 
     /// Returns the frame that signs the nonce of the peer, and the offer of this node. Older nodes

@@ -7,6 +7,7 @@ mod directory;
 mod error;
 mod feed;
 mod follower;
+mod followers;
 mod list;
 mod redial;
 mod search;
@@ -36,6 +37,7 @@ use crate::{
 
 pub(crate) use directory::Directory;
 pub use error::FollowError;
+pub(crate) use followers::{CLIENTS, Followers};
 pub use wire::recode_client_frame;
 
 /// Calls the members of a cluster and follows their changes, without being a member.

@@ -55,6 +55,7 @@ use crate::broker::hosted::HostedBroker;
 use crate::{
     addresses::OwnProfile,
     admission::{Admission, Admitter},
+    client::Followers,
     config::{AdminTokens, Settings},
     join::{Discovery, JoinStatus},
     tickets::StateLock,
@@ -138,6 +139,7 @@ struct Inner {
     protocols: Protocols,
     admitter: Arc<Admitter>,
     state: ClusterState,
+    clients: Arc<Followers>,
     #[cfg(feature = "broker")]
     broker: Option<HostedBroker>,
     addresses: Vec<Addr>,

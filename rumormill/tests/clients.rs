@@ -367,12 +367,30 @@ async fn a_full_member_passes_clients_on_and_dead_ones_make_room() {
     let b = cluster.start_with("b", server).await.unwrap();
     WAIT.until(|| third.followed() == Ok(b.id())).await;
     WAIT.until(|| followers(&a) == 2).await;
+    assert!(a.prometheus().contains("\nrumormill_clients 2\n"));
+    let none_turned_away = "\nrumormill_clients_turned_away_total 0\n";
+    assert_eq!([&a, &b].map(|node| node.prometheus().contains(none_turned_away)), [false, true]);
 
     cluster.partition(&["one", "two"]);
     pause(16 * SECOND).await;
     let fourth = connect(&cluster, "four").await;
     pause(5 * SECOND).await;
     assert_eq!((fourth.followed(), followers(&a)), (Ok(a.id()), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_forgets_a_client_and_keeps_another_peer_without_addresses() {
+    let mut cluster = Cluster::new(17);
+    let a = cluster.start("a").await.unwrap();
+    let client = cluster.client("client").await.unwrap();
+    // It connects, and ends before it has joined.
+    let other = cluster.builder("other", Admission::Open).unwrap().start().await.unwrap();
+    other.endpoint().connect(&a.addresses()[0]).await.unwrap();
+    WAIT.until(|| a.endpoint().peers().len() == 2).await;
+    other.crash().await;
+    client.close().await;
+    pause(20 * SECOND).await;
+    assert!(a.endpoint().peers().iter().map(|peer| peer.node).eq([other.id()]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,6 +11,12 @@ use crate::{
 };
 
 impl Endpoint {
+    /// States [`Features::IS_CLIENT`] in all later handshakes.
+    #[doc(hidden)]
+    pub fn declare_client(&self) {
+        self.inner.role.get_or_init(|| Features::IS_CLIENT);
+    }
+
     /// Notes the features that a peer advertises for one of its sessions, as a member does in its
     /// record. Does nothing if the peer is not known.
     ///

@@ -18,18 +18,20 @@ use rumormill_state::{ClusterState, MemberState, Mirror, View};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
-    sync::{Notify, Semaphore, broadcast::error::RecvError, watch},
+    sync::{Notify, broadcast::error::RecvError, watch},
     time::{Instant, sleep_until, timeout},
 };
 
-use super::wire::{Entry, Frame, PROTOCOL};
+use super::{
+    followers::Followers,
+    wire::{Entry, Frame, PROTOCOL},
+};
 
 /// What the task of a member shares with the handlers of its clients.
 pub(crate) struct Directory {
     endpoint: Arc<Endpoint>,
     has_joined: watch::Receiver<bool>,
-    /// A permit for each client that gets changes.
-    followers: Semaphore,
+    followers: Arc<Followers>,
     state: Mutex<State>,
     /// Wakes the task when it has a first reader.
     wanted: Notify,
@@ -57,7 +59,7 @@ struct Reader<'a>(&'a Directory);
 struct EndOnDrop(Arc<Directory>);
 
 impl Directory {
-    /// Serves the protocol, and returns the task.
+    /// Serves the protocol, and returns the places for followers and the task.
     ///
     /// A quarter of `max_conns` clients get changes. Further ones get the list once, and so find other members.
     pub(crate) fn start(
@@ -65,11 +67,12 @@ impl Directory {
         state: &ClusterState,
         has_joined: watch::Receiver<bool>,
         max_conns: usize,
-    ) -> impl Future<Output = ()> + use<> {
+    ) -> (Arc<Followers>, impl Future<Output = ()> + use<>) {
+        let followers = Arc::new(Followers::new(max_conns));
         let directory = Arc::new(Self {
             endpoint: endpoint.clone(),
             has_joined,
-            followers: Semaphore::new(max_conns.div_ceil(4).min(Semaphore::MAX_PERMITS)),
+            followers: followers.clone(),
             state: Mutex::default(),
             wanted: Notify::new(),
             changed: Notify::new(),
@@ -88,10 +91,11 @@ impl Directory {
         let task = EndOnDrop(directory);
         let gossip = gossip.clone();
         let state = state.clone();
-        async move {
+        let running = async move {
             let task = task;
             tokio::join!(biased; task.0.publish(&gossip, &state), task.0.forget_gone_clients());
-        }
+        };
+        (followers, running)
     }
 
     /// Keeps the frames current while they have readers.
@@ -149,7 +153,7 @@ impl Directory {
         Frame::Member(Entry { info, session, features, ticket, summary }.into()).encode()
     }
 
-    /// Removes the peers that are no members and have not come back, which ends their calls and streams.
+    /// Removes the clients that have not come back, which ends their calls and streams.
     async fn forget_gone_clients(&self) {
         let endpoint = &self.endpoint;
         let mut events = endpoint.events();
@@ -168,7 +172,7 @@ impl Directory {
                     Ok(Event::Disconnected(node)) => {
                         self.disconnected.notify_waiters();
                         // The endpoint itself drops further ones when it needs room.
-                        if !endpoint.has_addrs(node) && gone.len() < MAX_GONE {
+                        if self.is_client(node) && gone.len() < MAX_GONE {
                             gone.push_back((Instant::now() + CLIENT_TIMEOUT, node));
                         }
                     }
@@ -180,13 +184,18 @@ impl Directory {
         }
     }
 
-    /// Whether a peer that may be a client has had no conn for long. Older versions have no clients.
+    /// Whether a peer has stated that it is a client, and no member is known to have its key.
+    fn is_client(&self, node: NodeId) -> bool {
+        let features = self.endpoint.peer_features(node).unwrap_or_default();
+        features.contains(Features::IS_CLIENT) && !self.endpoint.has_addrs(node)
+    }
+
+    /// Whether a peer is a client that has had no conn for long.
     fn is_gone_client(&self, node: NodeId) -> bool {
         let endpoint = &self.endpoint;
         let heard = endpoint.peer_status(node).and_then(|status| status.last_heard);
-        !endpoint.has_addrs(node)
+        self.is_client(node)
             && endpoint.live_session(node).is_none()
-            && endpoint.peer_features(node).is_some_and(|has| has.contains(Features::CLIENTS))
             && heard.is_none_or(|silence| silence >= CLIENT_TIMEOUT)
     }
 
@@ -215,7 +224,7 @@ impl Directory {
     }
 
     async fn write_list(&self, mut writer: WriteHalf<Stream>, pinged: &Notify) -> io::Result<()> {
-        let permit = self.followers.try_acquire();
+        let permit = self.followers.admit();
         let mut sent = Arc::<Frames>::default();
         let last = loop {
             let changed = self.changed.notified();
@@ -223,7 +232,7 @@ impl Directory {
             if let Some(frames) = frames.filter(|frames| !Arc::ptr_eq(frames, &sent)) {
                 write_difference(&mut writer, &sent, &frames).await?;
                 sent = frames;
-                if permit.is_err() {
+                if permit.is_none() {
                     break Frame::Full;
                 }
             }
@@ -308,5 +317,5 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_PUBLISH_INTERVAL: Duration = Duration::from_millis(20);
 const PAUSE_PER_MEMBER: Duration = Duration::from_micros(100);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// The peers without a conn that wait for their removal.
+/// The clients without a conn that wait for their removal.
 const MAX_GONE: usize = 16_384;

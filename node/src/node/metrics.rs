@@ -4,8 +4,12 @@ use super::{
     Node,
     health::{HEALTH, Health},
 };
-use crate::metrics::{
-    ADMISSION, AdmissionMetrics, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page, reference_rows,
+use crate::{
+    client::CLIENTS,
+    metrics::{
+        ADMISSION, AdmissionMetrics, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page,
+        reference_rows,
+    },
 };
 
 /// Returns the reference of all metrics in Markdown, which is docs/reference/metrics.md.
@@ -16,6 +20,7 @@ pub fn metrics_reference() -> String {
         &reference_rows(HEALTH),
         &reference_rows(BROADCAST),
         &reference_rows(PROTOCOLS),
+        &reference_rows(CLIENTS),
         &reference_rows(STATE),
         &reference_rows(ADMISSION),
         PROCESS_HEAD,
@@ -45,6 +50,7 @@ pub(super) fn node_page(node: &Node) -> String {
         + &page(HEALTH, &Health::of(node))
         + &page(BROADCAST, &node.0.gossip.broadcast_counters())
         + &page(PROTOCOLS, &node.0.protocols.stats())
+        + &page(CLIENTS, &node.0.clients)
         + &page(STATE, &node.0.state.stats())
         + &admission.page()
 }

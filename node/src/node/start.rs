@@ -113,7 +113,8 @@ impl Node {
         let layers = (&endpoint, &*gossip, &protocols);
         let state = state::start(layers, is_ready.clone(), &settings, (first_state, seed))?;
         let layers = (&endpoint, &gossip, &protocols);
-        let clients = Directory::start(layers, &state, is_ready.clone(), config.endpoint.max_conns);
+        let (clients, serving_clients) =
+            Directory::start(layers, &state, is_ready.clone(), config.endpoint.max_conns);
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),
@@ -128,6 +129,7 @@ impl Node {
             protocols,
             admitter,
             state,
+            clients,
             #[cfg(feature = "broker")]
             broker,
             addresses,
@@ -156,7 +158,7 @@ impl Node {
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
         node.keep_admitted();
-        node.0.address_tasks.lock().spawn(clients);
+        node.0.address_tasks.lock().spawn(serving_clients);
         Ok((node, bulk))
     }
 }
@@ -170,6 +172,7 @@ pub(super) fn start_client(
     Box::pin(async move {
         // Without its inboxes, the endpoint drops direct messages and gossip.
         let (endpoint, _, registry) = start_endpoint(registry, loaded, &options)?;
+        endpoint.declare_client();
         let sources = std::mem::take(&mut options.sources);
         let seeds = Seed::all(endpoint.node(), registry, &loaded.to_settings(), sources);
         let (protocols, _) = options.apply(&endpoint)?;
