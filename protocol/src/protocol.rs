@@ -20,6 +20,9 @@ use crate::{
 /// The name has up to 64 ASCII characters and should end with a version, as in `orders/1`. Each handler
 /// gets a clone of a state, as in axum, and handlers run concurrently. One that panics fails only its own
 /// call.
+///
+/// If the handlers take less than 50 µs on average, calls that arrive together begin in one task, and each
+/// that has to wait gets its own.
 #[must_use = "a protocol does nothing until a node serves it"]
 pub struct Protocol {
     name: Box<str>,

@@ -31,7 +31,9 @@ use crate::{
 /// A stream of bytes in both directions between two nodes, like a TCP connection.
 ///
 /// It works over every transport and through relays, and goes on when the route changes. The writer
-/// waits while the reader is a window behind: 256 KiB at first, and up to 8 MiB.
+/// waits while the reader is a window behind: 256 KiB at first, and up to 8 MiB. All windows together grow by
+/// at most 64 MiB for one member, and 256 MiB for the node. Streams keep only so much in flight that a call to
+/// the same member waits for about one more round trip. While nothing else is sent, they may queue 2 ms.
 ///
 /// `shutdown` ends the writing direction, and returns once the other node has all bytes. A stream that
 /// is dropped before is reset, so a reader gets the end of the stream only if it is complete. Errors
