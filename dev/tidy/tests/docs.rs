@@ -41,6 +41,18 @@ fn both_readmes_show_the_same_program() {
     assert_eq!(code_of("README.md"), code_of("rumormill/README.md"));
 }
 
+#[test]
+fn the_figures_of_the_readme_are_those_that_were_measured() {
+    let (readme, page) = (tree::text("README.md"), tree::text("docs/reference/performance.md"));
+    let section = readme.split("\n## ").find(|section| section.starts_with("Figures"));
+    let lines = section.expect("the README has figures").lines();
+    let rows: Vec<_> = lines.filter(|line| line.starts_with("| ")).collect();
+    assert!(!rows.is_empty(), "the README has no table of figures");
+    for row in rows {
+        assert!(page.lines().any(|line| line == row), "performance.md lacks the row {row}");
+    }
+}
+
 fn code_of(page: &str) -> String {
     let blocks = markdown::rust_blocks(&tree::text(page));
     assert!(!blocks.is_empty(), "{page} has no block of Rust");
