@@ -21,7 +21,8 @@ pub enum Codec {
     ///
     /// A receiver ignores unknown fields, and fills a missing one that is an `Option` or has
     /// `#[serde(default)]`. It carries what JSON carries, and like JSON it delivers `Some(None)` and `Some(())`
-    /// as `None`, and shifts the fields of a tuple struct behind one that is left out. Values nest at most 128 levels deep. `Vec<u8>` is a list of numbers; `Bytes` is shorter.
+    /// as `None`, and shifts the fields of a tuple struct behind one that is left out. Values nest at most 128
+    /// levels deep. `Vec<u8>` is a list of numbers; `Bytes` is shorter.
     MessagePack,
     /// postcard, which is shorter and faster, but has no names.
     ///
