@@ -5,6 +5,10 @@
 //! and epoch. So an answer to a record of this process shows that a rival is alive. Records of a
 //! process that has ended can be replayed, but answer no session of a later start.
 //!
+//! The first record that a process replaces may be dated after its clock, which was then set back. It
+//! continues above that record at an epoch of its own, and answers nothing. An answer would have the same
+//! epoch for each start that finds this record, and members would mix up their states and messages.
+//!
 //! Of many processes that start together, most answers are replaced before they reach their
 //! addressee. So a rival counts as alive, too, if it reports a conflict after another of its records
 //! was replaced here, and dates that later than the start of this process.
@@ -68,6 +72,8 @@ const CONFLICT: u32 = 1 << 12;
 /// The epoch of an answer ends with 10 more bits of the hash, and so is up to a second ahead.
 const EPOCH_BITS: u32 = 10;
 const EPOCH_MASK: u64 = (1 << EPOCH_BITS) - 1;
+/// The system time is read in whole seconds.
+const CLOCK_STEP_MILLIS: u64 = 1000;
 
 /// The former records and the rivals that are remembered.
 const MAX_REMEMBERED: usize = 16;
@@ -147,10 +153,15 @@ impl Resolution {
         if is_conflict && other.version.n & CONFLICT != 0 && ours.yields_to(theirs) {
             return Self::Yield;
         }
+        let earliest = other.version.epoch.saturating_add(1).max(unix_millis);
+        let is_clock_behind = other.version.epoch.saturating_sub(unix_millis) >= CLOCK_STEP_MILLIS;
+        if is_clock_behind && !is_conflict && process.former.is_empty() {
+            let epoch = next_ending_with(earliest, u64::from(hash(own)) & EPOCH_MASK);
+            return Self::Replace { version: Version { epoch, n: 1 }, is_conflict };
+        }
         let conflict = if is_conflict { CONFLICT } else { 0 };
         let hash = hash(other);
         let n = hash >> EPOCH_BITS << HASH_SHIFT | ours.bits() | conflict | 1;
-        let earliest = other.version.epoch.saturating_add(1).max(unix_millis);
         let epoch = next_ending_with(earliest, u64::from(hash) & EPOCH_MASK);
         Self::Replace { version: Version { epoch, n }, is_conflict }
     }

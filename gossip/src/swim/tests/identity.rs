@@ -25,6 +25,20 @@ fn a_node_whose_clock_was_set_back_is_a_member_again_after_a_restart() {
 }
 
 #[test]
+fn starts_that_find_the_same_former_record_continue_in_different_epochs() {
+    let mut world = World::new(2, Config::lan(), 1);
+    let former = [world.processes[1].swim.own().clone()];
+    let mut at = 1;
+    let epochs = [(); 2].map(|()| {
+        at = world.restart(at, -2 * HOUR);
+        world.replay(at, node(0), &former);
+        world.processes[at].swim.own().version.epoch
+    });
+    assert!(epochs.iter().all(|epoch| *epoch > former[0].version.epoch));
+    assert_ne!(epochs[0], epochs[1]);
+}
+
+#[test]
 fn a_node_whose_clock_was_set_back_returns_after_it_was_declared_failed() {
     let mut world = World::new(4, Config::lan(), 1);
     world.stop(3, ProcessState::Ended);
