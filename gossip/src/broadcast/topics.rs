@@ -390,7 +390,7 @@ impl Topics {
                 let mut start = topics.new_start(node, standing.epoch, standing, now);
                 if standing.presence != Presence::Live {
                     // It has failed before this node joined.
-                    start.phase = Phase::Reported;
+                    start.phase = Phase::Reported { after: 0 };
                 }
                 origin.insert(start, now, &mut topics.sink);
             }

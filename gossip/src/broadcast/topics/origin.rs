@@ -188,7 +188,7 @@ impl Origin {
             self.advance(now, sink);
         }
         for start in &mut self.starts {
-            if matches!(start.phase, Phase::Silent { due } if due <= now) {
+            if start.silence_due(timeouts.gap).is_some_and(|due| due <= now) {
                 start.report_silence(sink);
             }
         }
@@ -202,10 +202,7 @@ impl Origin {
     }
 
     pub(super) fn next_due(&self, timeouts: Timeouts) -> Option<Time> {
-        let silences = self.starts.iter().filter_map(|start| match start.phase {
-            Phase::Silent { due } => Some(due),
-            _ => None,
-        });
+        let silences = self.starts.iter().filter_map(|start| start.silence_due(timeouts.gap));
         let wait = self.waiting().and_then(|start| start.wait_ends(timeouts.gap));
         let inquiry = self.inquiry.as_ref().map(|inquiry| inquiry.deadline);
         silences.chain(wait).chain(inquiry).chain(self.overtaken.map(|(_, due)| due)).min()

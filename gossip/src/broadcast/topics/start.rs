@@ -60,8 +60,10 @@ pub(super) enum Phase {
     Silent {
         due: Time,
     },
-    /// That gap was reported.
-    Reported,
+    /// That gap was reported, behind the number `after`. If later messages arrive, another one follows them.
+    Reported {
+        after: u64,
+    },
     /// The origin has left or started again. Members may still have messages.
     Ending,
     /// All messages up to the end marker are delivered or in a gap.
@@ -220,9 +222,18 @@ impl Start {
         }
     }
 
+    /// When [`report_silence`](Self::report_silence) is due. Repair has `timeout` to bring further messages.
+    pub(super) fn silence_due(&self, timeout: Duration) -> Option<Time> {
+        match self.phase {
+            Phase::Silent { due } => Some(due),
+            Phase::Reported { after } if self.settled > after => Some(self.last_progress + timeout),
+            _ => None,
+        }
+    }
+
     /// Reports that the origin may have published more than has arrived.
     pub(super) fn report_silence(&mut self, sink: &mut Sink) {
-        self.phase = Phase::Reported;
+        self.phase = Phase::Reported { after: self.settled };
         if self.announces_end {
             sink.emit(Delivery::Uncertain(Some(self.origin)));
         }

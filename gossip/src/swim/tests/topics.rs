@@ -177,6 +177,25 @@ fn an_origin_that_stays_failed_is_one_gap_and_a_member_that_never_published_is_n
 }
 
 #[test]
+fn a_gap_follows_late_messages_of_an_origin_that_had_failed_before_the_join() {
+    let mut world = World::current(4);
+    world.spread(1);
+    (1..3).for_each(|at| world.processes[at].is_deaf = true);
+    world.spread(1);
+    world.processes[3].is_cut_off = true;
+    world.stop(0, ProcessState::Ended);
+    world.pass(40 * SECOND);
+    (1..3).for_each(|at| world.processes[at].is_deaf = false);
+    world.start_at(4, 1, CURRENT);
+    world.contact(4, 1);
+    world.pass(5 * SECOND);
+    assert_eq!(world.got(4), []);
+    world.processes[3].is_cut_off = false;
+    world.pass(200 * SECOND);
+    assert_eq!(world.got(4), [Ok(2), UNCERTAIN]);
+}
+
+#[test]
 fn without_a_witness_even_the_first_message_of_a_start_is_not_lost_unseen() {
     for away in [1, 60] {
         let mut world = World::current(2);
