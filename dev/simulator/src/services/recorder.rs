@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::{
     nodes::{NodeIndex, ProcessId, node::key},
-    services::history::{History, Lifetime},
+    services::history::{History, Lane, Lifetime},
 };
 
 /// What all tasks of a run share.
@@ -89,5 +89,11 @@ impl Recorder {
     /// Reads or changes what is recorded of this process.
     pub(super) fn with<T>(&self, change: impl FnOnce(&mut Lifetime) -> T) -> T {
         change(self.run.history().processes.entry(self.process).or_default())
+    }
+
+    /// Counts a run of a handler of streams.
+    pub(super) fn count_accept(&self, from: NodeId, protocol: u8) {
+        let lane = Lane { from: self.run.index(from), to: self.process.node_index, protocol };
+        *self.run.history().accepts.entry(lane).or_default() += 1;
     }
 }

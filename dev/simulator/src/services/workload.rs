@@ -24,7 +24,7 @@ use rumormill_kv::Store;
 use crate::{
     nodes::NodeIndex,
     services::{
-        history::TOPICS,
+        history::{Lane, Open, TOPICS},
         random::{fork, pause},
         recorder::Recorder,
     },
@@ -86,6 +86,23 @@ impl Workload {
         let has_agreed = run.history().calm_at.is_some();
         let is_ready = || self.state.view().get(run.id(to)).is_some_and(Member::is_ready);
         has_agreed || (run.is_calm() && is_ready())
+    }
+
+    /// Records that a stream is opened now. Returns its number.
+    fn record_open(&self, to: NodeIndex, protocol: u8) -> usize {
+        let Recorder { run, process } = &self.recorder;
+        let open = Open {
+            from: *process,
+            lane: Lane { from: process.node_index, to, protocol },
+            begun_at: run.now(),
+            must_succeed: self.must_succeed(to),
+            error: None,
+            is_complete: false,
+            ended_at: None,
+        };
+        let mut history = run.history();
+        history.opens.push(open);
+        history.opens.len() - 1
     }
 
     /// Whether this node lists the newest process of another one as left. `forget` ends that.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     nodes::NodeIndex,
     services::{
-        history::{Flow, Lane, Open, Read},
+        history::{Flow, Read},
         random::{millis, pause, scaled},
         recorder::Recorder,
         workload::Workload,
@@ -49,17 +49,7 @@ pub(crate) fn protocol(recorder: &Recorder) -> Protocol {
 
 pub(super) fn call(workload: &Workload, to: NodeIndex, mut rng: StdRng) {
     let recorder = workload.recorder.clone();
-    let open = Open {
-        from: recorder.process,
-        lane: Lane { from: recorder.process.node_index, to, protocol: LANE },
-        begun_at: recorder.run.now(),
-        must_succeed: workload.must_succeed(to),
-        error: None,
-        is_complete: false,
-        ended_at: None,
-    };
-    let number = recorder.run.history().opens.len();
-    recorder.run.history().opens.push(open);
+    let number = workload.record_open(to, LANE);
     let protocols = workload.protocols.clone();
     tokio::spawn(async move {
         let run = &recorder.run;
@@ -92,9 +82,7 @@ async fn handle(
     items: ItemSender<Item>,
 ) -> Result<(), CallError<usize>> {
     let run = &recorder.run;
-    let lane =
-        Lane { from: run.index(items.peer()), to: recorder.process.node_index, protocol: LANE };
-    *run.history().accepts.entry(lane).or_default() += 1;
+    recorder.count_accept(items.peer(), LANE);
     // Wrong metadata garble the items.
     let flow = items.metadata().get(FLOW).and_then(|flow| flow.parse().ok()).unwrap_or(usize::MAX);
     for number in 0..list.count {

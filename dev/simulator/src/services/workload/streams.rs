@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 use crate::{
     nodes::NodeIndex,
     services::{
-        history::{Flow, Lane, Open, Read},
+        history::{Flow, Read},
         random::{fork, millis, pattern, pause, scaled},
         recorder::{Recorder, Run},
         workload::Workload,
@@ -23,9 +23,7 @@ use crate::{
 pub(crate) fn protocols(recorder: &Recorder, seed: u64) -> impl Iterator<Item = Protocol> {
     (0..PROTOCOLS).map(move |protocol| {
         Protocol::streams(&name(protocol), recorder.clone(), move |recorder: Recorder, stream| {
-            let from = recorder.run.index(stream.peer());
-            let lane = Lane { from, to: recorder.process.node_index, protocol };
-            *recorder.run.history().accepts.entry(lane).or_default() += 1;
+            recorder.count_accept(stream.peer(), protocol);
             let rng = StdRng::seed_from_u64(seed ^ recorder.run.next_number());
             async move { _ = exchange(&recorder, stream, rng).await }
         })
@@ -35,17 +33,7 @@ pub(crate) fn protocols(recorder: &Recorder, seed: u64) -> impl Iterator<Item = 
 pub(super) fn open(workload: &Workload, to: NodeIndex, mut rng: StdRng) {
     let recorder = workload.recorder.clone();
     let protocol = rng.random_range(0..PROTOCOLS);
-    let open = Open {
-        from: recorder.process,
-        lane: Lane { from: recorder.process.node_index, to, protocol },
-        begun_at: recorder.run.now(),
-        must_succeed: workload.must_succeed(to),
-        error: None,
-        is_complete: false,
-        ended_at: None,
-    };
-    let number = recorder.run.history().opens.len();
-    recorder.run.history().opens.push(open);
+    let number = workload.record_open(to, protocol);
     let protocols = workload.protocols.clone();
     tokio::spawn(async move {
         let run = &recorder.run;
