@@ -15,6 +15,7 @@ pub const SCENARIOS: &[(&str, &str)] = &[
     ("drained-joiners", "three nodes join, and are drained while they get their shards"),
     ("fresh-key", "a node crashes, and starts again with its name and another key"),
     ("rolling-restart", "each node in turn leaves and starts again"),
+    ("suspended-among-60", "nodes leave, and are forgotten, while another one is suspended"),
     ("unseen-restart", "nodes crash, leave and restart while another one is cut off"),
 ];
 
@@ -33,6 +34,7 @@ pub fn named_scenario(name: &str) -> Option<Scenario> {
             .then(3_100, Step::Replace(1))
             .then(8_000, Step::Idle),
         "rolling-restart" => rolling_restart(),
+        "suspended-among-60" => suspended_among_60(),
         "unseen-restart" => base(4)
             .then(3_000, Step::Partition(vec![3]))
             .then(12_000, Step::Crash(1, CrashKind::Machine))
@@ -75,4 +77,24 @@ fn rolling_restart() -> Scenario {
         scenario.then(at_ms, leave).then(at_ms, Step::Restart(index, RestartAddr::Same))
     };
     (0..3).fold(base(3), restart).then(9_000, Step::Idle)
+}
+
+/// The suspended node probes only 32 members, and the others remember only as many that have left as were
+/// live at once. The nodes make no operations but the last ones.
+fn suspended_among_60() -> Scenario {
+    const SUSPENDED: NodeIndex = 59;
+    let mut scenario = base(SUSPENDED + 1)
+        .then(0, Step::Idle)
+        .then(5_000, Step::Suspend(SUSPENDED))
+        .then(5_000, Step::Pause(SUSPENDED));
+    scenario =
+        (51..SUSPENDED).fold(scenario, |scenario, it| scenario.then(20_000, Step::Leave(it)));
+    for round in 0..8 {
+        let at_ms = 22_000 + 2_000 * u64::from(round);
+        let joiners = (1..=8).map(|number| SUSPENDED + 8 * round + number);
+        scenario = joiners.clone().fold(scenario, |scenario, _| scenario.then(at_ms, Step::Join));
+        scenario =
+            joiners.fold(scenario, |scenario, it| scenario.then(at_ms + 500, Step::Leave(it)));
+    }
+    scenario.then(50_000, Step::Resume(SUSPENDED))
 }
