@@ -23,6 +23,7 @@ mod panics;
 mod process;
 mod random;
 mod recorder;
+mod spans;
 mod workload;
 
 pub use check::violations;

@@ -57,6 +57,11 @@ fn no_task_panics(history: &History) -> Verdict {
     ensure(history.panics == 0, history.observed_at, || "see the standard error".into())
 }
 
+fn spans_form_no_chain(history: &History) -> Verdict {
+    let Some(name) = history.nested_span else { return Ok(()) };
+    Err((history.observed_at, format!("a span '{name}' nests too deeply")))
+}
+
 fn tasks_end(history: &History) -> Verdict {
     ensure(history.tasks_left == 0, history.observed_at, || {
         format!("{} tasks run long after all nodes have ended", history.tasks_left)
@@ -70,6 +75,7 @@ fn agreement_lasts(history: &History) -> Verdict {
 
 const ALWAYS: &[Check] = &[
     ("no task panics", no_task_panics),
+    ("spans form no chain", spans_form_no_chain),
     ("tasks end with their nodes", tasks_end),
     ("calls run at most once", calls::run_at_most_once),
     ("refused calls do not run", calls::refused_do_not_run),

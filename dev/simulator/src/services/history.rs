@@ -38,6 +38,8 @@ pub struct History {
     pub(super) observed_at: Duration,
     pub(super) tasks_left: usize,
     pub(super) panics: usize,
+    /// The name of a span that had too many ancestors.
+    pub(super) nested_span: Option<&'static str>,
 }
 
 /// What one process did and saw.

@@ -34,6 +34,7 @@ use crate::{
         process::Process,
         random::{fork, pause},
         recorder::{Recorder, Run},
+        spans,
         workload::store,
     },
 };
@@ -47,14 +48,16 @@ use crate::{
 pub fn run(scenario: &Scenario) -> History {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
     let panics_before = panics::count();
-    let history = runtime.expect("a runtime needs nothing but memory").block_on(async {
+    let runtime = runtime.expect("a runtime needs nothing but memory");
+    let all_steps = async {
         let mut runner = Runner::new(scenario);
         runner.run_steps().await;
         runner.end_faults().await;
         runner.settle().await;
         runner.finish().await
-    });
-    History { panics: panics::count() - panics_before, ..history }
+    };
+    let (history, nested_span) = spans::watch(move || runtime.block_on(all_steps));
+    History { panics: panics::count() - panics_before, nested_span, ..history }
 }
 
 struct Runner<'a> {

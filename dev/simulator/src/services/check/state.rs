@@ -22,17 +22,22 @@ pub(super) fn is_genuine(history: &History) -> Verdict {
     })
 }
 
-/// A view never shows an older state after a newer one, even if the member was forgotten between them.
+/// A view never shows an older state after a newer one, even if the member was forgotten between them. Only
+/// their clocks order two starts, so one whose clock was ahead may be reported as a restart of its successor.
 pub(super) fn never_goes_back(history: &History) -> Verdict {
     let mut newest = BTreeMap::new();
+    let mut newest_by_start = BTreeMap::new();
     all_changes(history, |process, change| {
         let Some(shown) = change.new.filter(|shown| shown.digest.is_some()) else { return true };
         let key = (process, change.node);
         // Epochs give no order: a node that was forgotten may start again with a lower one.
         match shown.version {
             Some(version) => {
+                let start = history.set_back.contains(&change.node).then_some(version.0);
+                let in_start = newest_by_start.insert((key, start), version);
                 let before = newest.insert(key, (shown.epoch, version));
-                before.is_none_or(|(_, before)| before <= version)
+                in_start.is_none_or(|before| before <= version)
+                    && before.is_none_or(|(epoch, before)| before <= version || epoch < shown.epoch)
             }
             None => newest.get(&key).is_none_or(|(epoch, _)| *epoch != shown.epoch),
         }

@@ -4,11 +4,13 @@ use std::{collections::BTreeSet, io, time::Duration};
 
 use rumormill::{protocol::ErrorKind, state::Removal};
 
-use super::{checks, violations};
+use super::{checks, topics, violations};
 use crate::{
     nodes::{ProcessId, RestartAddr, Step},
     services::{
-        history::{Call, Change, Ending, History, Lifetime, Read, Received, ServiceCall, Snapshot},
+        history::{
+            Call, Change, Ending, History, Lifetime, Read, Received, ServiceCall, Shown, Snapshot,
+        },
         named_scenarios::base,
         run,
     },
@@ -36,6 +38,15 @@ fn each_check_finds_its_planted_defects() {
     replace_by_gap(&mut history, 1);
     history.is_orderly = false;
     assert_eq!(violations(&history), [], "a gap is enough after a fault");
+
+    let mut history = real;
+    lose_last_message_after_gap(&mut history);
+    assert!(topics::each_message_or_a_gap(&history).is_err(), "its origin is still a member");
+    for lifetime in history.processes.values_mut() {
+        let first = lifetime.selected_changes[0];
+        lifetime.selected_changes.push(Change { at: Duration::ZERO, node: 1, new: None, ..first });
+    }
+    assert_eq!(topics::each_message_or_a_gap(&history), Ok(()), "no member hears of it again");
 }
 
 type Defect = (&'static str, fn(&mut History));
@@ -106,6 +117,15 @@ const OF_TOPICS: &[Defect] = &[
 const OF_STATE: &[Defect] = &[
     ("states are genuine", |history| lifetime(history).states.fill([0; 8])),
     ("states never go back", |history| lifetime(history).changes.reverse()),
+    ("states never go back", |history| {
+        history.set_back.extend(0..3);
+        lifetime(history).changes.reverse();
+    }),
+    ("states never go back", |history| show_leaver_again(history, u64::MAX)),
+    ("states never go back", |history| {
+        history.set_back.insert(LEAVER.node_index);
+        show_leaver_again(history, 0);
+    }),
     ("changes follow each other", |history| change(history).old = None),
     ("changes follow each other", |history| change(history).is_restart ^= true),
     ("changes follow each other", |history| {
@@ -131,6 +151,7 @@ const OF_STATE: &[Defect] = &[
 
 const OF_THE_REST: &[Defect] = &[
     ("no task panics", |history| history.panics = 1),
+    ("spans form no chain", |history| history.nested_span = Some("handle")),
     ("tasks end with their nodes", |history| history.tasks_left = 1),
     ("the agreement lasts", |history| history.calm_at = None),
     ("members agree", |history| _ = snapshot(history).live.insert(9, false)),
@@ -164,6 +185,15 @@ fn change(history: &mut History) -> &mut Change {
     lifetime(history).changes.iter_mut().rfind(|change| change.old.is_some()).unwrap()
 }
 
+/// Shows the last state of the process that has left after those of its successor.
+fn show_leaver_again(history: &mut History, epoch: u64) {
+    let changes = &mut lifetime(history).changes;
+    let is_of_leaver = |shown: &Shown| shown.version.is_some_and(|(writer, _)| writer == LEAVER);
+    let last = changes.iter().filter_map(|change| change.new).rfind(is_of_leaver).unwrap();
+    let new = Some(Shown { epoch, ..last });
+    changes.push(Change { node: LEAVER.node_index, new, ..changes[0] });
+}
+
 fn call(history: &mut History) -> &mut Call {
     history.calls.values_mut().next_back().unwrap()
 }
@@ -193,4 +223,15 @@ fn replace_by_gap(history: &mut History, count: usize) {
     let position = last_of_leaver(history);
     let origin = Some(LEAVER.node_index);
     received(history)[position].1 = Received::Gap { origin, count: Some(count) };
+}
+
+/// Has node 1 publish a message that reaches no process, after all have got a gap of unknown size.
+fn lose_last_message_after_gap(history: &mut History) {
+    history.is_orderly = false;
+    for (process, lifetime) in &mut history.processes {
+        lifetime.received[0].push((Duration::ZERO, Received::Gap { origin: Some(1), count: None }));
+        if process.node_index == 1 {
+            lifetime.published[0].push(history.observed_at);
+        }
+    }
 }

@@ -131,6 +131,10 @@ impl Subscriber<'_> {
         at: Duration,
     ) -> Verdict {
         let last_origin = before.last().map(|((origin, _), _)| *origin);
+        let is_known = |origin: ProcessId| {
+            self.known.contains(&origin)
+                && (next_origin.is_some() || !self.has_given_up(origin.node_index, gaps))
+        };
         let is_owed = |(id, published_at): &&(MessageId, Duration)| {
             let is_promised = last_origin == Some(id.0)
                 || self.lifetime.ready_at.is_some_and(|ready_at| *published_at > ready_at);
@@ -138,7 +142,7 @@ impl Subscriber<'_> {
             // members have kept can tell of it.
             let is_recent = self.history.joined_at.is_some_and(|at| *published_at + MIN_KEPT > at);
             let is_kept = self.kept.contains(id) && (next_origin.is_some() || is_recent);
-            is_promised && (self.history.is_orderly || self.known.contains(&id.0) || is_kept)
+            is_promised && (self.history.is_orderly || is_known(id.0) || is_kept)
         };
         let mut owed: VecDeque<_> = missed.iter().filter(is_owed).collect();
         for (gap_at, count) in gaps.iter().filter(|_| !self.history.is_orderly) {
@@ -157,6 +161,15 @@ impl Subscriber<'_> {
                 self.topic,
                 self.known.contains(origin),
             )
+        })
+    }
+
+    /// Whether it has lost a node for good, and got a gap of unknown size after that. It cannot learn what
+    /// that node has published since, unless a member has kept it.
+    fn has_given_up(&self, node: NodeIndex, gaps: &[(Duration, usize)]) -> bool {
+        let last = self.lifetime.selected_changes.iter().rfind(|change| change.node == node);
+        last.filter(|change| change.new.is_none()).is_some_and(|removal| {
+            gaps.iter().any(|(at, count)| *at >= removal.at && *count == usize::MAX)
         })
     }
 }
