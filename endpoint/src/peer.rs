@@ -103,6 +103,8 @@ struct PeerState {
     last_heard: Option<Instant>,
     /// When a conn was closed last because it had stalled.
     last_stall: Option<Instant>,
+    /// When a conn was closed last because it had no usable key.
+    key_lost_at: Option<Instant>,
     /// The session in which the peer was authenticated.
     session: Option<Arc<Session>>,
     /// The session that a node at the peer's address claims. Frames are sealed for it until it is
@@ -272,6 +274,14 @@ impl Peer {
 
     pub(crate) fn set_last_stall(&self, now: Instant) {
         self.lock().last_stall = Some(now);
+    }
+
+    pub(crate) fn key_lost_at(&self) -> Option<Instant> {
+        self.lock().key_lost_at
+    }
+
+    pub(crate) fn set_key_lost_at(&self, now: Instant) {
+        self.lock().key_lost_at = Some(now);
     }
 
     /// Notes that the conn of `link` has ended.

@@ -109,6 +109,7 @@ impl<'a> WriteLoop<'a> {
             }
             if !self.choose_key(now) {
                 tracing::debug!("a new session key has to be agreed on");
+                peer.set_key_lost_at(now);
                 return CloseReason::LocallyClosed;
             }
             self.gather(next, now);

@@ -76,6 +76,7 @@ async fn connect_peer(endpoint: Arc<EndpointInner>, peer: Arc<Peer>, role: ConnR
     if peer.waits_for(role) {
         endpoint.wait_for_cool_down(&peer).await;
     }
+    endpoint.wait_for_redial(&peer, role).await;
     let mut queued = peer.outbox.positions();
     while peer.waits_for(role) {
         let Some(delay) = endpoint.next_delay(&peer, attempt) else {
@@ -319,6 +320,19 @@ impl EndpointInner {
     async fn wait_for_cool_down(&self, peer: &Peer) {
         let delay = peer.cool_down(&self.config.retry, &mut *self.rng());
         wait(delay).await;
+    }
+
+    /// Gives a peer that cannot be dialled the time of a dial to return, after its conn has lost its key.
+    /// Without a key no close is sent, so over datagrams the peer learns of it only when it retransmits.
+    async fn wait_for_redial(&self, peer: &Peer, role: ConnRole) {
+        let Some(lost_at) = peer.key_lost_at() else { return };
+        while lost_at.elapsed() < self.config.timeouts.dial
+            && peer.routes().is_empty()
+            && peer.waits_for(role)
+            && !self.is_closed()
+        {
+            wait(DIAL_CHECK_INTERVAL).await;
+        }
     }
 
     /// Returns the delay before this attempt, or `None` if there must be no further one.

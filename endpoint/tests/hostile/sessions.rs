@@ -27,7 +27,7 @@ use rumormill_identity::{PublicKey, SecretKey, Side};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{AnyConn, Batch, Conn, Listener, Reader, Target, Transport, Writer};
 use rumormill_transport_mem::Network;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use crate::hostile::{
     DATAGRAM, STREAM, Victim, addr, config, key,
@@ -226,6 +226,8 @@ async fn a_machine_restored_from_a_snapshot_agrees_on_a_new_key() {
     while let Some((_, payloads)) = peer.recv().await {
         assert!(payloads.iter().all(|payload| *payload.bytes != *b"after"), "{payloads:?}");
     }
+    // The peer has no address, and returns later than the attempts of a dial would last.
+    sleep_until(Instant::now() + Duration::from_secs(1)).await;
     let mut conn = RawConn::dial(&victim.registry, STREAM, 3, 1).await;
     let (_, answer) = exchange_hellos(&mut conn).await.expect("an answer");
     assert_eq!(answer.known, [0; 8], "the old key is over");
