@@ -12,7 +12,7 @@ use crate::time::Time;
 /// What this node has sent to all members directly.
 #[derive(Debug, Default)]
 pub(crate) struct Direct {
-    copies: RateUsage<Time>,
+    batches: RateUsage<Time>,
     bytes: RateUsage<Time>,
     /// Whether the last batch had to take the tree.
     was_refused: bool,
@@ -20,8 +20,10 @@ pub(crate) struct Direct {
 
 /// The other members that an origin sends to directly, at most.
 const MAX_MEMBERS: usize = 47;
-/// Beyond this many copies, messages wait for a common batch.
-const COPIES: Rate = Rate::per_second(32_768, 2048);
+/// Beyond this many batches, messages wait for a common one. Repair has to outrun them: a member gets about
+/// 900 batches of an origin a second from other members. Each one also takes a place in the queues of the
+/// endpoint, and room in the stores.
+const BATCHES: Rate = Rate::per_second(500, 256);
 /// Beyond this many bytes of all copies, batches take the tree. The rate is a quarter of 1 Gbit/s.
 const BYTES: Rate = Rate::per_second(32 << 20, 256 << 10);
 
@@ -29,7 +31,7 @@ impl Direct {
     /// How long the next batch for so many members has to wait; `None` if it is likely to take the tree.
     pub(crate) fn wait(&self, members: usize, now: Time) -> Option<Duration> {
         let is_likely = members <= MAX_MEMBERS && !self.was_refused;
-        is_likely.then(|| self.copies.wait(members as u64, COPIES, now))
+        is_likely.then(|| self.batches.wait(1, BATCHES, now))
     }
 
     /// Whether a batch of `len` bytes goes to so many members directly. If so, it is counted.
@@ -38,7 +40,7 @@ impl Direct {
             members <= MAX_MEMBERS && self.bytes.try_take((len * members) as u64, BYTES, now);
         if passes {
             // A full batch may exceed the rate, and must not delay the next one.
-            self.copies.try_take(members as u64, COPIES, now);
+            self.batches.try_take(1, BATCHES, now);
         }
         self.was_refused = !passes;
         passes

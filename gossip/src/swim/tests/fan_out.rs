@@ -57,6 +57,14 @@ impl World {
         crossings
     }
 
+    /// Publishes 5,000 messages a second, which is the default quota.
+    fn publish_for(&mut self, seconds: u64) {
+        for _ in 0..1000 * seconds {
+            self.publish(5);
+            self.pass(MILLI);
+        }
+    }
+
     /// Passes a forward to node 1, for the members up to the position of `last`.
     fn forward(&mut self, from: u8, last: u8, batch: Bytes) {
         let bound = u64::from_be_bytes(short_id(node(last)));
@@ -102,7 +110,7 @@ fn an_origin_signs_as_seldom_as_before_while_a_member_of_0_3_lives() {
 }
 
 #[test]
-fn an_origin_bounds_its_copies_and_gives_long_messages_to_the_tree() {
+fn an_origin_bounds_its_batches_and_gives_long_messages_to_the_tree() {
     let mut world = World::of(&[CURRENT; 17]);
     world.publish(1000);
     world.pass(20 * MILLI);
@@ -120,6 +128,35 @@ fn an_origin_bounds_its_copies_and_gives_long_messages_to_the_tree() {
 }
 
 #[test]
+fn after_a_long_message_and_a_pause_short_ones_leave_at_once() {
+    let mut world = World::settled(17);
+    world.publish(100);
+    let long = Entry { payload: vec![7; 100_000].into(), ..entry() };
+    world.call(0, |swim, now| swim.publish(now, [long])).unwrap();
+    world.pass(20 * MILLI);
+    // They are more than the burst of an origin whose batches take the tree.
+    for number in 102..150 {
+        world.publish(1);
+        world.pass(MILLI);
+        world.check_topics(number);
+    }
+}
+
+#[test]
+fn an_outage_is_repaired_while_the_origin_uses_its_whole_quota() {
+    let mut world = World::settled(4);
+    world.publish_for(1);
+    world.processes[3].is_deaf = true;
+    world.publish_for(4);
+    world.processes[3].is_deaf = false;
+    world.publish_for(5);
+    world.pass(5 * SECOND);
+    world.check_topics(50_000);
+    let signed = world.sum(|it| it.batches_signed);
+    assert!(signed < 10 * 900, "repair cannot keep up with {signed} batches in 10 s");
+}
+
+#[test]
 fn members_verify_what_they_give_out_for_an_origin_that_has_crashed() {
     let mut world = World::of(&[CURRENT; 3]);
     world.processes[2].is_deaf = true;
@@ -127,11 +164,13 @@ fn members_verify_what_they_give_out_for_an_origin_that_has_crashed() {
         world.publish(1);
         world.pass(MILLI);
     }
+    world.pass(5 * MILLI);
     world.stop(0, ProcessState::Ended);
     world.processes[2].is_deaf = false;
     world.pass(20 * SECOND);
     world.check_topics(3000);
-    assert_eq!(world.processes[1].swim.broadcast_counters().batches_verified, 3000);
+    let verified = world.processes[1].swim.broadcast_counters().batches_verified;
+    assert_eq!(verified, world.sum(|it| it.batches_signed));
 }
 
 #[test]
