@@ -11,13 +11,14 @@ mod gossipsub;
 mod nats;
 mod ours;
 mod run;
+mod topics;
 
 use std::{process::ExitCode, time::Duration};
 
 use rumormill_benches::{
     Outcome, nats_server, process::allow_descriptors, rounds::Rounds, run_program,
 };
-use run::{Figures, Load, System};
+use run::{Cluster, Figures, Load, System};
 
 /// Ours, and its peer.
 type Pair = [System; 2];
@@ -28,27 +29,17 @@ broadcast [topics] rate NODES ORIGINS BYTES";
 const RUMORS: Pair = [System::Rumors, System::Gossipsub];
 const TOPICS: Pair = [System::Topics, System::Nats];
 const ROUNDS: usize = 3;
-/// The p99 up to which a rate counts as carried, in milliseconds.
-const MAX_P99: f64 = 100.0;
 
 fn main() -> ExitCode {
     run_program(|args| {
         allow_descriptors()?;
         match args {
             [first, rest @ ..] if first == nats_server::NATS => nats_server::become_nats(rest),
-            [only] if only == "topics" => compare_topics(),
+            [only] if only == "topics" => topics::print_table(),
             [first, rest @ ..] if first == "topics" => run_command(TOPICS, rest),
             _ => run_command(RUMORS, args),
         }
     })
-}
-
-/// Prints the figures of topics that docs/reference/performance.md has.
-fn compare_topics() -> Outcome {
-    compare(TOPICS, load(32, 32, 256, 200, 4)?)?;
-    compare(TOPICS, load(8, 8, 256, 2000, 4)?)?;
-    compare(TOPICS, load(32, 1, 256, 200, 4)?)?;
-    compare_rates(TOPICS, load(32, 32, 256, 250, 2)?)
 }
 
 fn run_command(pair: Pair, args: &[String]) -> Outcome {
@@ -80,7 +71,7 @@ fn compare(pair: Pair, load: Load) -> Outcome {
     let mut rounds = Rounds::default();
     for _ in 0..ROUNDS {
         for system in pair {
-            rounds.add(system, run::measure(system, load)?);
+            rounds.add(system, Cluster::start(system, load)?.measure(load)?);
         }
     }
     let [ours, theirs] = pair.map(|system| format!("{system:?}"));
@@ -108,21 +99,28 @@ fn compare_rates([ours, theirs]: Pair, load: Load) -> Outcome {
 
 /// Returns the highest rate at which all is delivered in time: to a fifth, if the rate of `load` is carried.
 fn highest_rate(system: System, load: Load) -> Outcome<usize> {
-    let carries = |per_second| -> Outcome<bool> {
-        let Figures { delivered, p99, .. } = run::measure(system, Load { per_second, ..load })?;
-        println!(
-            "{system:?} at {per_second}: {:.1} % delivered, p99 {p99:.1} ms",
-            100.0 * delivered
-        );
-        Ok(delivered >= 1.0 && p99 < MAX_P99)
-    };
+    let is_carried =
+        |per_second| carries(&Cluster::start(system, load)?, system, Load { per_second, ..load });
     let (mut low, mut high) = (0, load.per_second);
-    while carries(high)? {
+    while is_carried(high)? {
         (low, high) = (high, 4 * high);
     }
     for _ in 0..3 {
         let middle = (low.max(1) * high).isqrt();
-        if carries(middle)? { low = middle } else { high = middle }
+        if is_carried(middle)? { low = middle } else { high = middle }
     }
     Ok(low)
+}
+
+/// Whether a cluster delivers all of a load in time.
+fn carries(cluster: &Cluster, system: System, load: Load) -> Outcome<bool> {
+    let figures = cluster.measure(load)?;
+    eprintln!(
+        "{system:?} at {}: {:.1} % delivered, p50 {:.1} ms, p99 {:.1} ms",
+        load.per_second,
+        100.0 * figures.delivered,
+        figures.p50,
+        figures.p99
+    );
+    Ok(figures.is_carried())
 }

@@ -1,4 +1,4 @@
-//! One run: a new cluster, messages at a fixed rate, and what their delivery has cost.
+//! A cluster, messages at a fixed rate, and what their delivery has cost.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -16,6 +16,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::{
     runtime::Runtime,
     sync::mpsc,
+    task::JoinSet,
     time::{Instant, sleep_until},
 };
 
@@ -62,47 +63,91 @@ pub(crate) enum Publisher {
     Channel(mpsc::Sender<Vec<u8>>),
 }
 
-/// The latencies of the deliveries at one node, in microseconds.
+/// Notes the deliveries at one node.
 #[derive(Clone)]
 pub(crate) struct Recorder {
     start: Instant,
-    latencies: Arc<Mutex<Vec<u64>>>,
+    latencies: Arc<Mutex<Latencies>>,
 }
 
-/// How long a new cluster rests. gossipsub builds its mesh with a heartbeat each second.
-const SETTLE: Duration = Duration::from_millis(2500);
-/// How long deliveries are waited for after the last message was due.
+/// The latencies of one load.
+#[derive(Default)]
+struct Latencies {
+    /// When the load began. Earlier messages do not count.
+    since: u64,
+    micros: Vec<u64>,
+}
+
+/// The nodes or clients of one system, which carry one load after the other.
+pub(crate) struct Cluster {
+    start: Instant,
+    publishers: Vec<Publisher>,
+    recorders: Vec<Recorder>,
+    runtime: Runtime,
+    server: Option<NatsServer>,
+    _temp_dir: TempDir,
+}
+
+/// How long deliveries are waited for after the last message was due, at most.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How late a timer may be. The latency of a message that is published later counts from then on.
 const MAX_TIMER_DELAY: Duration = Duration::from_millis(2);
 
-pub(crate) fn measure(system: System, load: Load) -> Outcome<Figures> {
-    let temp_dir = TempDir::create()?;
-    let server = if system == System::Nats { NatsServer::start(temp_dir.path())? } else { None };
-    Runtime::new()?.block_on(async {
+impl Cluster {
+    /// Starts the nodes of a load. Each origin sends once, so that conns that open on demand are open.
+    pub(crate) fn start(system: System, load: Load) -> Outcome<Self> {
+        let temp_dir = TempDir::create()?;
+        let server =
+            if system == System::Nats { NatsServer::start(temp_dir.path())? } else { None };
+        let runtime = Runtime::new()?;
         let start = Instant::now();
         let recorder = |_| Recorder { start, latencies: Arc::default() };
         let recorders: Vec<Recorder> = (0..load.nodes).map(recorder).collect();
-        let publishers = match system {
-            System::Rumors => ours::with_rumors(&recorders).await?,
-            #[cfg(feature = "gossipsub")]
-            System::Gossipsub => crate::gossipsub::start(&recorders).await?,
-            #[cfg(not(feature = "gossipsub"))]
-            System::Gossipsub => return Err("this needs --features gossipsub".into()),
-            System::Topics => ours::with_topic(&recorders).await?,
-            System::Nats => {
-                let server = server.as_ref().ok_or("nats-server is not in the PATH")?;
-                nats::start(server.addr, &recorders).await?
+        let publishers = runtime.block_on(async {
+            let publishers = system.start(&recorders, server.as_ref()).await?;
+            sleep_until(Instant::now() + system.settle_time()).await;
+            for publisher in &publishers[..load.origins] {
+                publisher.publish(vec![0; load.len]).await;
             }
-        };
-        // Each origin sends once before the run, so that conns that open on demand are open.
-        sleep_until(Instant::now() + SETTLE).await;
-        for publisher in &publishers[..load.origins] {
-            publisher.publish(vec![0; load.len]).await;
+            sleep_until(Instant::now() + system.settle_time().min(Duration::from_secs(1))).await;
+            Outcome::Ok(publishers)
+        })?;
+        Ok(Self { start, publishers, recorders, runtime, server, _temp_dir: temp_dir })
+    }
+
+    pub(crate) fn measure(&self, load: Load) -> Outcome<Figures> {
+        let Self { start, publishers, recorders, server, .. } = self;
+        self.runtime.block_on(run(load, *start, publishers, recorders, server.as_ref()))
+    }
+}
+
+impl System {
+    async fn start(
+        self,
+        recorders: &[Recorder],
+        server: Option<&NatsServer>,
+    ) -> Outcome<Vec<Publisher>> {
+        match self {
+            Self::Rumors => ours::with_rumors(recorders).await,
+            #[cfg(feature = "gossipsub")]
+            Self::Gossipsub => crate::gossipsub::start(recorders).await,
+            #[cfg(not(feature = "gossipsub"))]
+            Self::Gossipsub => Err("this needs --features gossipsub".into()),
+            Self::Topics => ours::with_topic(recorders).await,
+            Self::Nats => {
+                nats::start(server.ok_or("nats-server is not in the PATH")?.addr, recorders).await
+            }
         }
-        sleep_until(Instant::now() + Duration::from_secs(1)).await;
-        run(load, start, &publishers, &recorders, server.as_ref()).await
-    })
+    }
+
+    /// How long a new cluster rests. gossipsub builds its mesh with a heartbeat each second.
+    fn settle_time(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::Rumors | Self::Gossipsub => 2500,
+            Self::Topics => 1500,
+            Self::Nats => 250,
+        })
+    }
 }
 
 async fn run(
@@ -112,12 +157,18 @@ async fn run(
     recorders: &[Recorder],
     server: Option<&NatsServer>,
 ) -> Outcome<Figures> {
-    let count = load.per_second * load.duration.as_secs() as usize;
+    let count = load.per_second * load.duration.as_millis() as usize / 1000;
     let cpu_before = cpu_time(server)?;
     let (bytes_before, packets_before) = loopback_traffic()?;
     let begin = Instant::now();
+    let since = (begin - start).as_micros() as u64;
+    recorders
+        .iter()
+        .for_each(|recorder| *recorder.latencies() = Latencies { since, micros: Vec::new() });
+    // Dropping the set ends the origins that have fallen behind.
+    let mut origins = JoinSet::new();
     for (index, publisher) in publishers.iter().take(load.origins).cloned().enumerate() {
-        tokio::spawn(async move {
+        origins.spawn(async move {
             for number in (index..count).step_by(load.origins) {
                 let due = begin + load.duration.mul_f64(number as f64 / count as f64);
                 if due > Instant::now() {
@@ -132,13 +183,15 @@ async fn run(
     }
     let (expected, end) = (count * (load.nodes - 1), begin + load.duration);
     sleep_until(end).await;
-    let delivered = || recorders.iter().map(|recorder| recorder.latencies().len()).sum::<usize>();
-    while delivered() < expected && Instant::now() < end + DRAIN_TIMEOUT {
+    let delivered =
+        || recorders.iter().map(|recorder| recorder.latencies().micros.len()).sum::<usize>();
+    while delivered() < expected && Instant::now() < end + DRAIN_TIMEOUT.min(load.duration) {
         sleep_until(Instant::now() + Duration::from_millis(10)).await;
     }
     let cpu = cpu_time(server)?.saturating_sub(cpu_before);
     let (bytes, packets) = loopback_traffic()?;
-    let mut latencies: Vec<u64> = recorders.iter().flat_map(|it| it.latencies().clone()).collect();
+    let mut latencies: Vec<u64> =
+        recorders.iter().flat_map(|it| it.latencies().micros.clone()).collect();
     latencies.sort_unstable();
     let deliveries = latencies.len() as f64;
     let percentile = |percent: usize| {
@@ -155,6 +208,13 @@ async fn run(
     })
 }
 
+impl Figures {
+    /// Whether all was delivered, and 99 of 100 messages within 100 ms.
+    pub(crate) fn is_carried(&self) -> bool {
+        self.delivered >= 1.0 && self.p99 < 100.0
+    }
+}
+
 impl Publisher {
     /// A message that is refused counts as not delivered.
     async fn publish(&self, message: Vec<u8>) {
@@ -167,15 +227,16 @@ impl Publisher {
 }
 
 impl Recorder {
-    /// Notes the delivery of a message, which begins with the time at which it was sent; 0 before the run.
+    /// Notes the delivery of a message, which begins with the time at which it was sent; 0 before any load.
     pub(crate) fn record(&self, message: &[u8]) {
         let sent = message.first_chunk().map_or(0, |sent| u64::from_be_bytes(*sent));
-        if sent > 0 {
-            self.latencies().push((self.start.elapsed().as_micros() as u64).saturating_sub(sent));
+        let mut latencies = self.latencies();
+        if sent >= latencies.since {
+            latencies.micros.push((self.start.elapsed().as_micros() as u64).saturating_sub(sent));
         }
     }
 
-    fn latencies(&self) -> MutexGuard<'_, Vec<u64>> {
+    fn latencies(&self) -> MutexGuard<'_, Latencies> {
         self.latencies.lock().expect("invariant: no holder of the lock panics")
     }
 }

@@ -53,7 +53,8 @@ pub(crate) async fn tls_stream(to: &str, time: Duration) -> Outcome<f64> {
     write_all(connector.connect(name.try_into()?, connect(to).await?).await?, time).await
 }
 
-async fn serve<F: Future<Output = Outcome> + Send + 'static>(
+/// Listens on the loopback, and handles each connection in a task.
+pub(crate) async fn serve<F: Future<Output = Outcome> + Send + 'static>(
     handle: impl Fn(TcpStream) -> F + Send + 'static,
 ) -> Outcome<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -68,7 +69,7 @@ async fn serve<F: Future<Output = Outcome> + Send + 'static>(
     Ok(addr)
 }
 
-async fn connect(to: &str) -> Outcome<TcpStream> {
+pub(crate) async fn connect(to: &str) -> Outcome<TcpStream> {
     let stream = TcpStream::connect(to).await?;
     stream.set_nodelay(true)?;
     Ok(stream)

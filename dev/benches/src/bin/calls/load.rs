@@ -10,20 +10,21 @@ use tokio::{
     time::Instant,
 };
 
-/// Returns the calls a second of 64 tasks, each of which makes one call after the other.
+/// Returns the calls a second of so many tasks, each of which makes one call after the other.
 pub(crate) async fn rate<
     C: Clone + Send + 'static,
     F: Future<Output = Outcome<Bytes>> + Send + 'static,
 >(
     time: Duration,
+    callers: usize,
     client: &C,
     body: &Bytes,
     call: fn(C, Bytes) -> F,
 ) -> Outcome<f64> {
-    let (start, mut callers) = (Instant::now(), JoinSet::<Outcome<u32>>::new());
-    for _ in 0..64 {
+    let (start, mut tasks) = (Instant::now(), JoinSet::<Outcome<u32>>::new());
+    for _ in 0..callers {
         let (client, body) = (client.clone(), body.clone());
-        callers.spawn(async move {
+        tasks.spawn(async move {
             let mut count = 0;
             while count == 0 || start.elapsed() < time {
                 let reply = call(client.clone(), body.clone()).await?;
@@ -33,7 +34,7 @@ pub(crate) async fn rate<
             Ok(count)
         });
     }
-    let count: Outcome<u32> = callers.join_all().await.into_iter().sum();
+    let count: Outcome<u32> = tasks.join_all().await.into_iter().sum();
     Ok(f64::from(count?) / start.elapsed().as_secs_f64())
 }
 

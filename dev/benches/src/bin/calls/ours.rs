@@ -7,6 +7,7 @@ use rumormill::{
     Admission, Batch, Call, Inbox, Message, Never, Node, NodeId, Protocol, ServiceClient,
 };
 use rumormill_benches::Outcome;
+use rumormill_transport_quic as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
@@ -28,9 +29,9 @@ impl Call for Echo {
     type Error = Never;
 }
 
-pub(crate) async fn serve() -> Outcome<Node> {
+pub(crate) async fn serve(listen: &str) -> Outcome<Node> {
     let (node, inbox) = Node::builder("bench", Admission::Open)
-        .listen("tcp://127.0.0.1:0")
+        .listen(listen)
         .tag("role", "echo")
         .serve(Protocol::calls((), async |(), _, Echo(body)| Ok(body)))
         .serve(Protocol::streams(SINK, (), async |(), stream| drop(sink(stream).await)))

@@ -1,0 +1,47 @@
+//! The rivals of one row, and the rounds in which they take turns.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use rumormill_benches::{Outcome, rounds::Rounds};
+
+/// A name, and what measures one round of it.
+pub(crate) type Rival<'a> =
+    (&'static str, Box<dyn Fn() -> BoxFuture<'a, Outcome<f64>> + Send + Sync + 'a>);
+
+/// What is measured, and for how long.
+pub(crate) struct Options {
+    /// A part of the names of the rows that run.
+    pub(crate) row: String,
+    /// The only rival that runs, for a profile.
+    pub(crate) rival: Option<String>,
+    pub(crate) rounds: usize,
+    pub(crate) time: Duration,
+}
+
+pub(crate) fn rival<'a, F: Future<Output = Outcome<f64>> + Send + 'a>(
+    name: &'static str,
+    round: impl Fn() -> F + Send + Sync + 'a,
+) -> Rival<'a> {
+    (name, Box::new(move || Box::pin(round())))
+}
+
+/// Runs the rivals of a row in turns. Returns `None` if the options leave that row out.
+pub(crate) async fn measure(
+    options: &Options,
+    row: &str,
+    rivals: &[Rival<'_>],
+) -> Outcome<Option<Rounds<&'static str, f64>>> {
+    if !row.contains(&options.row) {
+        return Ok(None);
+    }
+    let mut rounds = Rounds::default();
+    for _ in 0..options.rounds {
+        for (name, round) in rivals {
+            if options.rival.as_ref().is_none_or(|only| only == name) {
+                rounds.add(*name, round().await?);
+            }
+        }
+    }
+    Ok(Some(rounds))
+}
