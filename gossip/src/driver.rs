@@ -5,6 +5,7 @@ mod crash_checks;
 mod degraded;
 #[cfg(feature = "stream")]
 mod event_stream;
+mod hold;
 mod member_list;
 mod outputs;
 mod peers;
@@ -36,7 +37,7 @@ use rumormill_identity::{Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{Addr, NodeId, sync::Mutex};
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
-    task::{JoinHandle, coop::consume_budget, yield_now},
+    task::{JoinHandle, yield_now},
     time::{Instant, sleep_until, timeout},
 };
 use tracing::{Instrument, debug_span};
@@ -502,9 +503,7 @@ impl Driver {
         self.deliver_topics();
         let hub = Arc::clone(&self.broadcasts.hub);
         while !self.swim.is_over() {
-            if self.take_from_hub() {
-                consume_budget().await;
-            }
+            let held_until = self.send_topics().await;
             self.yield_to_subscribers().await;
             let due = self.next_wake();
             let input = tokio::select! {
@@ -549,6 +548,7 @@ impl Driver {
                 },
                 // Last, since each turn takes what is there.
                 () = hub.queue.wake.notified() => continue,
+                () = sleep_until(held_until.unwrap_or(due)), if held_until.is_some() => continue,
             };
             if input.is_none() {
                 self.take_arrived(&mut control, &mut rng).await;

@@ -8,7 +8,10 @@ use rumormill::{
     gossip::{GapCause, Subscription, TopicError, TopicGap},
     testing::{Cluster, Link},
 };
-use tokio::time::{Instant, timeout};
+use tokio::{
+    task::yield_now,
+    time::{Instant, advance, sleep_until, timeout},
+};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -239,4 +242,36 @@ async fn a_node_that_was_ready_before_it_found_the_cluster_gets_a_gap() {
     late.gossip().join(&origin.addresses()[0]).await.unwrap();
     let TopicEvent::Gap(gap) = next(&mut subscription).await else { panic!("no gap") };
     assert_eq!((gap.cause, gap.origin), (GapCause::Uncertain, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_saturated_runtime_makes_batches_larger_and_an_idle_one_holds_nothing() {
+    let (_cluster, [alice, bob]) = start(["alice", "bob"]).await;
+    let topic = |node: &Node| node.topic("numbers").unwrap().typed::<u32>();
+    let numbers = topic(&alice);
+    let mut subscription = topic(&bob).subscribe();
+    let signed = || alice.gossip().broadcast_counters().batches_signed;
+    // Each round of the scheduler takes 4 ms.
+    let load = tokio::spawn(async {
+        loop {
+            advance(Duration::from_millis(4)).await;
+        }
+    });
+    for number in 0..200 {
+        numbers.publish(&number).await.unwrap();
+        yield_now().await;
+    }
+    load.abort();
+    for number in 0..200 {
+        assert_eq!(value(&mut subscription).await, number);
+    }
+    let before = signed();
+    assert!(before < 100, "{before} batches for 200 messages");
+
+    sleep_until(Instant::now() + Duration::from_secs(1)).await;
+    for number in 0..50 {
+        numbers.publish(&number).await.unwrap();
+        sleep_until(Instant::now() + Duration::from_millis(1)).await;
+    }
+    assert_eq!(signed() - before, 50);
 }

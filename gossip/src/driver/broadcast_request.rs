@@ -4,13 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill_endpoint::Clock;
-use tokio::{sync::oneshot, task::yield_now};
+use tokio::{
+    sync::oneshot,
+    task::{coop::consume_budget, yield_now},
+    time::Instant,
+};
 
 use crate::{
     BroadcastCounters, BroadcastError, Dissemination, Gossip, RumorId,
     driver::{
-        Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
-        topic_hub::TopicHub,
+        Command, Driver, hold::Hold, now, publish_queue::PublishQueue,
+        rumor_channel::RumorReceiver, topic_hub::TopicHub,
     },
 };
 
@@ -25,6 +29,7 @@ pub(super) struct BroadcastRequest {
 #[derive(Debug)]
 pub(super) struct Broadcasts {
     pub(super) hub: Arc<TopicHub>,
+    hold: Hold,
     requests: u64,
     /// How many messages were delivered when the task last yielded to the subscribers.
     yielded_at: u64,
@@ -75,6 +80,26 @@ impl Driver {
         reply.send(result).ok();
     }
 
+    /// Sends the topic messages of the program, unless they are held. Returns until when they are.
+    pub(super) async fn send_topics(&mut self) -> Option<Instant> {
+        if self.broadcasts.hub.queue.may_be_held() {
+            let time_left = self.broadcasts.hold.time_left(now(&self.clock));
+            if !time_left.is_zero() {
+                return Some(Instant::now() + time_left);
+            }
+        }
+        if self.take_from_hub() {
+            let sent = now(&self.clock);
+            if self.broadcasts.hold.on_sent(sent) {
+                yield_now().await;
+                self.broadcasts.hold.on_yielded(sent, now(&self.clock));
+            } else {
+                consume_budget().await;
+            }
+        }
+        None
+    }
+
     /// Takes the zone and the topic messages that the program has left in the hub, and sends them. Returns
     /// whether there were any.
     pub(super) fn take_from_hub(&mut self) -> bool {
@@ -115,7 +140,7 @@ impl Driver {
 impl Broadcasts {
     pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
         let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock)));
-        Self { hub, requests: 0, yielded_at: 0 }
+        Self { hub, hold: Hold::default(), requests: 0, yielded_at: 0 }
     }
 
     /// Counts a request. Returns whether the driver may go on without its other work.
