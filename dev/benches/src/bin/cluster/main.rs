@@ -1,15 +1,12 @@
 //! Measures clusters of real processes on this machine against their requirements.
 //!
-//! `cargo run --release --manifest-path dev/benches/Cargo.toml --bin cluster -- kill --only udp,tcp`
+//! `cargo run --release --manifest-path dev/benches/Cargo.toml --bin cluster -- join --only udp,tcp`
 //!
-//! Each node is a child process of this program. The traffic of an idle cluster is read from the
-//! loopback device of a network namespace, if the system lets users create one.
+//! Each node is a child process of this program. `hosts.py` measures crashes and idle nodes.
 
 mod options;
 
 mod join;
-mod kill;
-mod rest;
 mod start;
 mod stop;
 
@@ -44,7 +41,6 @@ fn run(args: &[String]) -> Outcome {
         [first, rest @ ..] if first == member::NAME => member::run(rest),
         [first, rest @ ..] if first == busy_loops::NAME => busy_loops::run(rest),
         [first, rest @ ..] if first == serf::NAME => serf::run(rest),
-        [first, rest @ ..] if first == rest::INSIDE => rest::run_in_namespace(rest),
         [first, ..] if first == "--help" || first == "-h" => print_line(USAGE),
         _ => measure(&Options::parse(args)?),
     }
@@ -67,12 +63,10 @@ fn measure(options: &Options) -> Outcome {
 fn rows(part: Part, options: &Options, temp_dir: &Path) -> Outcome<Vec<Row>> {
     let measure = |transports: Transports| match part {
         Part::Join => join::measure(transports, options, temp_dir),
-        Part::Kill => kill::measure(transports, options, temp_dir),
-        Part::Rest => rest::measure(transports, options),
         Part::Start => start::measure(transports, options, temp_dir),
         Part::Stop => stop::measure(transports, options, temp_dir),
     };
-    if !part.is_side_by_side(options) {
+    if !part.is_side_by_side() {
         let rows: Outcome<Vec<_>> =
             options.transports.iter().map(|transports| measure(*transports)).collect();
         return Ok(rows?.concat());

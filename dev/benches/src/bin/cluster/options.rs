@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use rumormill_benches::{Outcome, options::Args};
 
@@ -9,10 +9,8 @@ pub(crate) struct Options {
     pub(crate) parts: Vec<Part>,
     pub(crate) transports: Vec<Transports>,
     pub(crate) is_quick: bool,
-    /// The sizes of the clusters in [`Part::Rest`] and [`Part::Start`], if they are given.
+    /// The sizes of the clusters in [`Part::Start`], if they are given.
     sizes: Option<Vec<usize>>,
-    /// How long [`Part::Rest`] measures.
-    pub(crate) span: Duration,
     /// The busy loops beside [`Part::Start`].
     pub(crate) busy: usize,
     /// How often [`Part::Start`] is measured.
@@ -24,10 +22,6 @@ pub(crate) struct Options {
 pub(crate) enum Part {
     /// How soon all nodes know each other.
     Join,
-    /// How soon all nodes report a killed one.
-    Kill,
-    /// The traffic, CPU time and memory of an idle cluster.
-    Rest,
     /// How soon nodes that start at once on a busy machine know each other.
     Start,
     /// Whether nodes that are stopped for a while are reported as failed, or report others.
@@ -50,11 +44,9 @@ impl Options {
             transports: Transports::ALL.into(),
             is_quick: false,
             sizes: None,
-            span: Duration::ZERO,
             busy: 6,
             rounds: 0,
         };
-        let mut span = None;
         let mut rounds = None;
         let mut args = Args::new(args, USAGE);
         while let Some(option) = args.option() {
@@ -64,20 +56,13 @@ impl Options {
                 "--busy" => options.busy = args.value()?,
                 "--rounds" => rounds = Some(args.value()?),
                 "--nodes" => options.sizes = Some(args.values(|text| text.parse().ok())?),
-                "--seconds" => span = Some(Duration::from_secs(args.value()?)),
                 part => options.parts.push(Part::named(part).ok_or_else(|| args.unknown(part))?),
             }
         }
         if options.parts.is_empty() {
             options.parts = Part::ALL.into();
         }
-        let (usual_span, usual_rounds) = if options.is_quick {
-            (Duration::from_secs(5), 1)
-        } else {
-            (Duration::from_secs(30), 5)
-        };
-        options.span = span.unwrap_or(usual_span);
-        options.rounds = rounds.unwrap_or(usual_rounds);
+        options.rounds = rounds.unwrap_or(if options.is_quick { 1 } else { 5 });
         Ok(options)
     }
 
@@ -88,13 +73,11 @@ impl Options {
 }
 
 impl Part {
-    pub(crate) const ALL: [Self; 5] = [Self::Join, Self::Kill, Self::Rest, Self::Start, Self::Stop];
+    pub(crate) const ALL: [Self; 3] = [Self::Join, Self::Start, Self::Stop];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Join => "join",
-            Self::Kill => "kill",
-            Self::Rest => "rest",
             Self::Start => "start",
             Self::Stop => "stop",
         }
@@ -105,12 +88,11 @@ impl Part {
     }
 
     /// Whether the transports are measured in parallel. That is not the case where a busy machine
-    /// would distort the results, except in a quick run.
-    pub(crate) fn is_side_by_side(self, options: &Options) -> bool {
+    /// would distort the results.
+    pub(crate) fn is_side_by_side(self) -> bool {
         match self {
             Self::Join | Self::Start => false,
-            Self::Kill | Self::Stop => true,
-            Self::Rest => options.is_quick,
+            Self::Stop => true,
         }
     }
 }
@@ -148,18 +130,14 @@ impl Transports {
 }
 
 pub(crate) const USAGE: &str = "\
-usage: cluster [join] [kill] [rest] [start] [stop] [--only NAME,..] [--nodes N,..]
-               [--seconds N] [--busy N] [--rounds N] [--quick]
+usage: cluster [join] [start] [stop] [--only NAME,..] [--nodes N,..] [--busy N] [--rounds N] [--quick]
 
   join       10 nodes join: how long until all see all
-  kill       nodes are killed: how long until all others know, and whether other nodes are reported failed
-  rest       bytes on the wire, processor time and memory of a node while nothing happens
   start      50 nodes start at once on a busy machine: how long until all see all, and the processor
              time of that, beside serf
   stop       nodes that are stopped for a while, and what they say of those that run
   --only     transports: tcp, udp, quic, unix, mixed
-  --nodes    sizes of the clusters of `rest` (16,64) and `start` (50)
-  --seconds  how long `rest` measures (30)
+  --nodes    sizes of the clusters of `start` (50)
   --busy     busy loops beside `start` (6)
   --rounds   how often `start` is measured (5)
   --quick    a few seconds for each, to see that everything works";

@@ -18,20 +18,9 @@ pub(crate) struct Row {
 #[derive(Clone)]
 pub(crate) enum Required {
     /// A requirement, and whether it is met.
-    Met { label: &'static str, verdict: Verdict },
+    Met { label: &'static str, is_met: bool },
     /// No requirement.
     Nothing,
-}
-
-/// Whether a requirement is met.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// It is met.
-    Ok,
-    /// It is missed, by no more than is known and explained.
-    Known,
-    /// It is missed.
-    Missed,
 }
 
 impl Row {
@@ -40,43 +29,19 @@ impl Row {
     }
 
     pub(crate) fn is_met(&self) -> bool {
-        !matches!(self.required, Required::Met { verdict: Verdict::Missed, .. })
+        !matches!(self.required, Required::Met { is_met: false, .. })
     }
 }
 
 impl Required {
-    pub(crate) fn at_most(limit: f64, value: f64, label: &'static str) -> Self {
-        Self::met(label, value <= limit)
-    }
-
     /// Requires a time, except in a quick run, which only tests that everything works, also on a
     /// busy machine.
     pub(crate) fn time(limit: f64, value: f64, label: &'static str, options: &Options) -> Self {
-        if options.is_quick { Self::Nothing } else { Self::at_most(limit, value, label) }
+        if options.is_quick { Self::Nothing } else { Self::met(label, value <= limit) }
     }
 
     pub(crate) fn met(label: &'static str, is_met: bool) -> Self {
-        Self::Met { label, verdict: if is_met { Verdict::Ok } else { Verdict::Missed } }
-    }
-
-    /// Marks a missed requirement as known if `value` is at most `known`.
-    pub(crate) fn or_known(self, value: f64, known: f64) -> Self {
-        match self {
-            Self::Met { label, verdict: Verdict::Missed } if value <= known => {
-                Self::Met { label, verdict: Verdict::Known }
-            }
-            other => other,
-        }
-    }
-}
-
-impl Verdict {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Known => "MISSED, as known",
-            Self::Missed => "MISSED",
-        }
+        Self::Met { label, is_met }
     }
 }
 
@@ -85,7 +50,8 @@ impl fmt::Display for Row {
         let (part, transports) = (self.part.name(), self.transports.name());
         write!(f, "{part:<6}{transports:<7}{:<44}{:>14}", self.label, self.value)?;
         match self.required {
-            Required::Met { label, verdict } => write!(f, "  {label:<12}{}", verdict.name()),
+            Required::Met { label, is_met: true } => write!(f, "  {label:<12}ok"),
+            Required::Met { label, is_met: false } => write!(f, "  {label:<12}MISSED"),
             Required::Nothing => Ok(()),
         }
     }

@@ -66,7 +66,7 @@ fn stop_repeatedly(cluster: &mut TestCluster<'_>, count: usize, span: Duration) 
     cluster.listen_for(SETTLE_TIME)?;
     let healthy: BTreeSet<NodeId> =
         cluster.nodes[count..].iter().filter_map(NodeProcess::node).collect();
-    Ok(cluster.failed.iter().filter(|(node, ..)| healthy.contains(node)).count())
+    Ok(cluster.failed.iter().filter(|node| healthy.contains(node)).count())
 }
 
 fn signal_all(nodes: &[NodeProcess], signal: Signal) -> Outcome {

@@ -12,7 +12,6 @@ use std::{
 
 use rumormill_benches::{Outcome, usage::cpu_time};
 use rumormill_transport_api::NodeId;
-use rustix::process::Signal;
 
 use crate::{
     child_event::{ChildEvent, EventKind, now},
@@ -29,13 +28,11 @@ pub(crate) struct TestCluster<'a> {
     events: Receiver<ChildEvent>,
     /// The live members that each node knows, and since when.
     views: BTreeMap<usize, BTreeMap<NodeId, u64>>,
-    /// The failures that were reported: the member, the time, and the number of the node that
-    /// reported it.
-    pub(crate) failed: Vec<(NodeId, u64, usize)>,
+    /// The member of each failure that was reported.
+    pub(crate) failed: Vec<NodeId>,
     /// The suspicions that were reported: the accuser, and the number of the node that reported it.
     suspected: Vec<(NodeId, usize)>,
     joined: BTreeSet<usize>,
-    killed: BTreeSet<usize>,
 }
 
 impl<'a> TestCluster<'a> {
@@ -52,7 +49,6 @@ impl<'a> TestCluster<'a> {
             failed: Vec::new(),
             suspected: Vec::new(),
             joined: BTreeSet::new(),
-            killed: BTreeSet::new(),
         };
         for _ in 0..count {
             cluster.add()?;
@@ -75,15 +71,6 @@ impl<'a> TestCluster<'a> {
         }
         cluster.wait("nodes did not join", CLUSTER_TIMEOUT, Self::is_converged)?;
         Ok(cluster)
-    }
-
-    /// Starts another node and returns its index.
-    pub(crate) fn add_one(&mut self) -> Outcome<usize> {
-        self.add()?;
-        self.wait("a node did not start", CLUSTER_TIMEOUT, |cluster| {
-            cluster.nodes.iter().all(|node| node.identity_and_addrs.is_some())
-        })?;
-        Ok(self.nodes.len() - 1)
     }
 
     /// Starts another node, and does not wait for it.
@@ -114,16 +101,6 @@ impl<'a> TestCluster<'a> {
         self.wait("two nodes did not meet", CLUSTER_TIMEOUT, |cluster| {
             cluster.joined.contains(&number)
         })
-    }
-
-    /// Kills a node; returns its id and the time.
-    pub(crate) fn kill(&mut self, node: usize) -> Outcome<(NodeId, u64)> {
-        let node = self.nodes.remove(node);
-        self.views.remove(&node.number);
-        self.killed.insert(node.number);
-        let at = now();
-        node.process.signal(Signal::KILL)?;
-        Ok((node.node().ok_or("it has not said who it is")?, at))
     }
 
     /// Whether all nodes know each other, and no other member.
@@ -194,11 +171,10 @@ impl<'a> TestCluster<'a> {
             EventKind::Here(node) => self.view(by, |view| _ = view.insert(node, at)),
             EventKind::Suspected(_, accuser) => self.suspected.push((accuser, by)),
             EventKind::Failed(node) => {
-                self.failed.push((node, at, by));
+                self.failed.push(node);
                 self.view(by, |view| _ = view.remove(&node));
             }
             EventKind::Left(node) => self.view(by, |view| _ = view.remove(&node)),
-            EventKind::Ended if self.killed.remove(&by) => (),
             EventKind::Ended => return Err("a node has ended".into()),
         }
         Ok(true)
