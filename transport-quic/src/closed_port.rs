@@ -4,7 +4,7 @@
 //! only end a dial. A connected socket gets them on all systems.
 //!
 //! After a burst, Linux sends a host one such error a second, for the first datagram that arrives. The
-//! retransmits of open connections use up the burst and compete for the rest, so the probes are dense.
+//! retransmits of an open connection use up the burst within 200 ms, so the first probe is early.
 
 use std::{
     future::pending,
@@ -53,10 +53,11 @@ async fn probe(remote: SocketAddr) -> io::Result<()> {
 }
 
 /// Handshakes within a data centre end before this, and cost no probe.
-const FIRST_DELAY: Duration = Duration::from_millis(50);
-const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+const FIRST_DELAY: Duration = Duration::from_millis(5);
+/// Another datagram takes an error if it arrives between the turn of the second and the next probe.
+const PROBE_INTERVAL: Duration = Duration::from_millis(40);
 /// They last for two errors of a machine that limits its rate.
-const MAX_PROBES: usize = 200;
+const MAX_PROBES: usize = 52;
 
 #[cfg(test)]
 mod tests {
@@ -67,7 +68,7 @@ mod tests {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let remote = socket.local_addr().unwrap();
         let swallow = async move {
-            for _ in 0..10 {
+            for _ in 0..3 {
                 socket.recv(&mut [0]).await.unwrap();
             }
         };

@@ -1,6 +1,6 @@
 //! Finds out whether the process of a peer has ended: no conn answers, and its machine refuses dials.
 
-use std::{io::ErrorKind, sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, io::ErrorKind, sync::Arc, time::Duration};
 
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, Target, Transport};
@@ -67,11 +67,31 @@ impl Endpoint {
         sleep_until(Instant::now() + timeout).await;
         self.inner.check_once(&peer, timeout).await
     }
+
+    /// Whether a port for streams over datagrams, such as that of QUIC, is reported closed within `timeout`.
+    /// Other transports send nothing for this. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn has_closed_port(&self, node: NodeId, timeout: Duration) -> bool {
+        let Some(peer) = self.inner.peer(node) else { return false };
+        self.inner.find_closed_ports(&peer, timeout).await
+    }
 }
 
 impl EndpointInner {
     async fn check_once(self: &Arc<Self>, peer: &Arc<Peer>, timeout: Duration) -> Liveness {
-        if let Some(delivery) = probe_conns(peer, timeout).await {
+        // A machine reports only a few closed ports in a row, and the retransmits of the probes would
+        // take these reports before the dials begin.
+        let early_dials = async {
+            sleep_until(Instant::now() + timeout / POLLS).await;
+            self.find_closed_ports(peer, timeout).await;
+            pending::<Infallible>().await
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = probe_conns(peer, timeout) => answer,
+            never = early_dials => match never {},
+        };
+        if let Some(delivery) = answer {
             return Liveness::Answers(delivery);
         }
         let has_streams = peer.with_routes(|routes| routes.has(Delivery::Stream));
@@ -119,7 +139,7 @@ impl EndpointInner {
         let mut race = Race::new();
         // The dial of some addresses starts a program.
         for route in routes.iter().filter(|(addr, _)| !self.reached_at(addr).is_empty()) {
-            race.start(route, self.try_addr(peer, &route.0, delivery));
+            race.start(route, self.try_addr(peer, &route.0, delivery, timeout));
         }
         let mut refusals = Vec::new();
         let mut until = Instant::now() + timeout.saturating_mul(DIAL_TIMEOUTS);
@@ -147,9 +167,13 @@ impl EndpointInner {
         peer: &Arc<Peer>,
         addr: &Addr,
         delivery: Delivery,
+        timeout: Duration,
     ) -> Reaction {
         if delivery == Delivery::Stream {
-            return self.try_stream(addr).await;
+            return match self.try_port(peer, addr, timeout).await {
+                Some(reaction) => reaction,
+                None => self.try_stream(addr).await,
+            };
         }
         // A dial of datagrams sends nothing, so it takes the handshake.
         match self.connect(addr, Some(peer), Lane::Urgent).await {
@@ -167,21 +191,54 @@ impl EndpointInner {
         }
     }
 
+    /// Dials the routes for streams over datagrams, and returns whether one of their ports is closed.
+    async fn find_closed_ports(&self, peer: &Peer, timeout: Duration) -> bool {
+        let routes = peer.with_routes(|routes| routes.to_check(Delivery::Stream));
+        let mut race = Race::new();
+        for (addr, _) in routes.iter().filter(|(addr, _)| !self.reached_at(addr).is_empty()) {
+            race.start((), self.try_port(peer, addr, timeout));
+        }
+        let until = Instant::now() + timeout;
+        let mut is_closed = false;
+        while !race.is_empty()
+            && let Some(((), reaction)) = race.next_ended(Some(until)).await
+        {
+            is_closed |= reaction == Some(Reaction::RefusedDatagram);
+        }
+        is_closed
+    }
+
+    /// Dials a stream over datagrams, unless its port was just reported closed. Returns `None` for another
+    /// kind of transport.
+    ///
+    /// Such streams share a connection, on which a dial succeeds without a packet. Only their transports can
+    /// dial from a listener's socket, and that has no connection to share.
+    async fn try_port(&self, peer: &Peer, addr: &Addr, timeout: Duration) -> Option<Reaction> {
+        let is_recent = |at: Instant| at.elapsed() < timeout.saturating_mul(CLOSED_PORT_TIMEOUTS);
+        if peer.with_routes(|routes| routes.closed_at(addr)).is_some_and(is_recent) {
+            return Some(Reaction::RefusedDatagram);
+        }
+        let from = Some(self.listener_of(addr.scheme())?);
+        let target = Target { from, ..Target::new(addr.clone()) };
+        let error = match self.transport(addr).ok()?.dial(&target).await {
+            Ok(_) => return Some(Reaction::Accepted),
+            Err(TransportError::Unsupported { .. } | TransportError::Address { .. }) => {
+                return None;
+            }
+            Err(error) => error.into(),
+        };
+        if !self.is_refusal(addr, &error) {
+            return Some(Reaction::Other);
+        }
+        peer.with_routes(|routes| routes.on_closed_port(addr, Instant::now()));
+        Some(Reaction::RefusedDatagram)
+    }
+
     async fn try_stream(&self, addr: &Addr) -> Reaction {
         let Ok(transport) = self.transport(addr) else { return Reaction::Other };
-        // Streams over datagrams share a connection, on which a dial succeeds without a packet. Only such a
-        // transport can dial from a listener's socket, and that has no connection to share.
-        let mut target =
-            Target { from: self.listener_of(addr.scheme()), ..Target::new(addr.clone()) };
-        let mut dialled = transport.dial(&target).await.map(drop);
-        if let Err(TransportError::Unsupported { .. } | TransportError::Address { .. }) = dialled
-            && target.from.take().is_some()
-        {
-            dialled = transport.dial(&target).await.map(drop);
-        }
+        let dialled = transport.dial(&Target::new(addr.clone())).await;
         match dialled.map_err(|error| self.is_refusal(addr, &error.into())) {
-            Ok(()) => Reaction::Accepted,
-            Err(true) if target.from.is_some() => Reaction::RefusedDatagram,
+            Ok(_) => Reaction::Accepted,
             Err(true) => Reaction::RefusedStream,
             Err(false) => Reaction::Other,
         }
@@ -230,3 +287,5 @@ const POLLS: u32 = 10;
 /// How many times the timeout of a probe the dials may take. Machines limit the rate at which they
 /// report closed ports: with the preset `lan`, this lasts for two reports of Linux.
 const DIAL_TIMEOUTS: u32 = 22;
+/// For how many times the timeout of a probe the report of a closed port holds. The next one may take a second.
+const CLOSED_PORT_TIMEOUTS: u32 = 5;

@@ -27,6 +27,8 @@ pub(crate) struct Route {
     has_worked: bool,
     /// Whether the peer has answered there, and no check was refused since.
     has_answered: bool,
+    /// When a check last found its port closed.
+    closed_at: Option<Instant>,
     failures: u32,
     down: Option<Instant>,
     /// Why it does not lead to the peer; `None` if it does, or was not tried.
@@ -72,6 +74,7 @@ impl Route {
             is_working: false,
             has_worked: false,
             has_answered: false,
+            closed_at: None,
             failures: 0,
             down: None,
             problem,
@@ -242,6 +245,17 @@ impl Routes {
     pub(crate) fn set_answered(&mut self, addr: &Addr, has_answered: bool) {
         if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
             route.has_answered = has_answered;
+        }
+    }
+
+    /// When a check last found the port of this address closed.
+    pub(crate) fn closed_at(&self, addr: &Addr) -> Option<Instant> {
+        self.0.iter().find(|route| route.addr == *addr)?.closed_at
+    }
+
+    pub(crate) fn on_closed_port(&mut self, addr: &Addr, now: Instant) {
+        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+            route.closed_at = Some(now);
         }
     }
 

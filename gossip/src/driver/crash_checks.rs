@@ -13,7 +13,11 @@ use std::{
 use rand::Rng;
 use rumormill_endpoint::{Endpoint, Liveness};
 use rumormill_transport_api::NodeId;
-use tokio::{sync::broadcast, task::JoinSet};
+use tokio::{
+    sync::broadcast,
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
 use tracing::Instrument;
 
 use crate::{
@@ -30,6 +34,23 @@ pub(super) struct CrashChecks {
     next_watch: Time,
     running: BTreeSet<NodeId>,
     checks: JoinSet<CrashEvent>,
+    ports: PortChecks,
+}
+
+/// Looks for a closed port as soon as the ack of a probe is overdue.
+///
+/// A stream over QUIC does not end with its process. By the timeout of the probe, its retransmits have taken
+/// the few reports of a closed port that a machine sends, and the next one takes a second.
+struct PortChecks {
+    /// The number of the latest probe.
+    probe: Option<u32>,
+    /// Its target and when to check it, with which timeout; `None` once it is acked or checked.
+    due: Option<(NodeId, Instant, Duration)>,
+    not_before: Instant,
+    /// When the latest check began.
+    began: Instant,
+    /// At most one check, which returns the member and whether its port is closed.
+    running: JoinSet<(NodeId, bool)>,
 }
 
 /// What the endpoint has found out about a member.
@@ -42,6 +63,8 @@ pub(super) enum CrashEvent {
 const MAX_CHECKS: usize = 32;
 /// The shortest time between two choices of the watched members, so that a wave of joins causes few dials.
 const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause after a member has answered during the check of its port, since each check costs a handshake.
+const PORT_CHECK_PAUSE: Duration = Duration::from_secs(10);
 
 impl CrashChecks {
     pub(super) fn new(endpoint: Arc<Endpoint>, is_on: Arc<AtomicBool>) -> Self {
@@ -53,6 +76,13 @@ impl CrashChecks {
             next_watch: Time::default(),
             running: BTreeSet::new(),
             checks: JoinSet::new(),
+            ports: PortChecks {
+                probe: None,
+                due: None,
+                not_before: Instant::now(),
+                began: Instant::now(),
+                running: JoinSet::new(),
+            },
         }
     }
 
@@ -71,6 +101,7 @@ impl CrashChecks {
                     Err(broadcast::error::RecvError::Lagged(_)) => (),
                     Err(broadcast::error::RecvError::Closed) => return pending().await,
                 },
+                node = self.ports.next_closed(&self.endpoint) => return CrashEvent::Lost(node),
             }
         }
     }
@@ -80,6 +111,47 @@ impl CrashChecks {
         former.for_each(|node| self.endpoint.watch_peer(*node, false));
         nodes.iter().for_each(|node| self.endpoint.watch_peer(*node, true));
         self.watched = nodes;
+    }
+}
+
+impl PortChecks {
+    /// Notes the probe that awaits its ack, if there is one.
+    fn follow(&mut self, unacked: Option<(NodeId, u32)>, timeout: Duration) {
+        match unacked {
+            Some((node, number)) if self.probe != Some(number) => {
+                self.probe = Some(number);
+                self.due = Some((node, Instant::now() + timeout / 2, timeout));
+            }
+            Some(_) => (),
+            None => self.due = None,
+        }
+    }
+
+    /// Waits for a member whose port is closed. Cancel-safe.
+    async fn next_closed(&mut self, endpoint: &Arc<Endpoint>) -> NodeId {
+        loop {
+            // An error is a panic, or the end of the runtime.
+            if let Some(Ok((node, is_closed))) = self.running.join_next().await {
+                if is_closed {
+                    return node;
+                }
+                let last_heard = endpoint.peer_status(node).and_then(|status| status.last_heard);
+                if last_heard.is_some_and(|ago| ago <= self.began.elapsed()) {
+                    self.not_before = Instant::now() + PORT_CHECK_PAUSE;
+                }
+            }
+            let Some((node, due, timeout)) = self.due else { return pending().await };
+            sleep_until(due).await;
+            self.due = None;
+            // The ack of a distant member is not overdue yet, and its retransmits are slower.
+            let round_trip = endpoint.peer_status(node).and_then(|status| status.round_trip);
+            if due >= self.not_before && round_trip.is_none_or(|it| it < timeout / 4) {
+                self.began = due;
+                let endpoint = endpoint.clone();
+                let check = async move { (node, endpoint.has_closed_port(node, timeout).await) };
+                self.running.spawn(check.in_current_span());
+            }
+        }
     }
 }
 
@@ -108,6 +180,7 @@ impl Driver {
             checks.next_watch = now + MIN_WATCH_INTERVAL;
             checks.watch(swim.watched());
         }
+        checks.ports.follow(swim.unacked_probe(), swim.check_timeout());
         while checks.running.len() < MAX_CHECKS
             && let Some((node, version)) = swim.next_check(|node| checks.running.contains(&node))
         {

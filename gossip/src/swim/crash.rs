@@ -107,6 +107,12 @@ impl<S: Signer> Swim<S> {
         self.crashes.wanted.remove_entry(&node)
     }
 
+    /// Returns the target and the number of the current probe, while it has no ack and a refusal would count.
+    pub(crate) fn unacked_probe(&self) -> Option<(NodeId, u32)> {
+        let probe = self.prober.current.as_ref().filter(|probe| !probe.is_acked)?;
+        self.checkable(probe.target).map(|_| (probe.target, probe.number))
+    }
+
     /// How long a conn has to answer in a check.
     pub(crate) fn check_timeout(&self) -> Duration {
         self.config.probe_timeout / 5
