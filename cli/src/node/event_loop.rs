@@ -133,22 +133,23 @@ impl NodeLoop {
 
     /// Handles all queued events at once, so that members are looked up once.
     fn on_events(&mut self, first: std::result::Result<Event, RecvError>) -> Option<StopReason> {
-        let members = self.node.gossip().members();
-        let mut next = match first {
-            Ok(event) => Ok(event),
-            Err(RecvError::Lagged(count)) => Err(TryRecvError::Lagged(count)),
-            Err(RecvError::Closed) => return Some(StopReason::Left),
-        };
+        let mut batch = vec![first];
         // Bounded, so that other work gets its turn.
-        for _ in 0..MAX_EVENT_BATCH {
-            match next {
+        while batch.len() < MAX_EVENT_BATCH {
+            batch.push(match self.events.try_recv() {
+                Ok(event) => Ok(event),
+                Err(TryRecvError::Lagged(count)) => Err(RecvError::Lagged(count)),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            });
+        }
+        // After the events were taken, or a member that joins meanwhile would be printed without a name.
+        let members = self.node.gossip().members();
+        for event in batch {
+            match event {
                 Ok(event) => self.on_event(&event, &members),
-                Err(TryRecvError::Lagged(count)) => {
-                    self.printer.print(&PrintedEvent::Missed(count))
-                }
-                Err(TryRecvError::Empty | TryRecvError::Closed) => return None,
+                Err(RecvError::Lagged(count)) => self.printer.print(&PrintedEvent::Missed(count)),
+                Err(RecvError::Closed) => return Some(StopReason::Left),
             }
-            next = self.events.try_recv();
         }
         None
     }
