@@ -39,7 +39,7 @@ pub(super) struct Degradation {
     is_enabled: bool,
     assessment: Assessment,
     /// The members that other nodes have suspected, the oldest first. An older node does not say whether it
-    /// has trouble, so this stands in. Beyond [`MAX_SUSPECTED`], the oldest is dropped.
+    /// has trouble, so a recent suspicion of it counts as trouble. Beyond [`MAX_SUSPECTED`], the oldest is dropped.
     suspected: VecDeque<(NodeId, Time)>,
     /// The members that are reported as suspected until they are steady, whatever they refute meanwhile.
     held: BTreeSet<NodeId>,
@@ -84,7 +84,8 @@ impl Degradation {
 
 impl<S: Signer> Swim<S> {
     /// Sets whether this node finds out that it is degraded. At first it does not.
-    pub(crate) fn set_degradation(&mut self, is_enabled: bool, now: Time) {
+    #[doc(hidden)]
+    pub fn set_degradation(&mut self, is_enabled: bool, now: Time) {
         self.degradation.is_enabled = is_enabled;
         if !is_enabled {
             self.assess(now, Assessment::end_episode);

@@ -78,7 +78,7 @@ const MANY_MEMBERS: usize = 8;
 /// fill all packets for three minutes.
 const MAX_GOSSIPED_JOINS: usize = 64;
 
-/// The partners at a time. Beyond it, one of them stands in for any other member.
+/// The partners at a time. Beyond it, one of them is chosen instead of any other member.
 const MAX_PARTNERS: usize = 4;
 
 /// How long a member stays a partner.

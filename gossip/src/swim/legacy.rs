@@ -6,6 +6,9 @@
 //! Two kinds of rumors take this path even if all members have the tree, and need another one before this
 //! module can go: those of a node that has no members yet, and those so long that their forward would
 //! exceed the longest message.
+//!
+//! If a packet has no room for both, member updates or rumors go first, whichever got fewer bytes so far. If an older
+//! member appears while batches are kept, their origin signs the rumors that it requests singly.
 
 mod pulls;
 mod store;

@@ -159,7 +159,7 @@ async fn ancestors(
     }
 }
 
-/// Stands in for the exporter of a real program, such as that of `opentelemetry-otlp`.
+/// Sends spans to a channel. A real program uses an exporter such as that of `opentelemetry-otlp`.
 #[derive(Debug)]
 struct Collector(mpsc::Sender<SpanData>);
 

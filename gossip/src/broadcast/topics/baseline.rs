@@ -4,6 +4,10 @@
 //! all that is published after the reply lies above it. Watermarks are not signed, and one that is too high
 //! would hide a loss. So each needs the word of its origin, or of two members. One that has neither is not
 //! passed on, and an uncertain gap precedes the first message of its start.
+//!
+//! The joiner asks the member that it has joined. For the other origins it asks the two oldest members as well, waits
+//! for a probe interval, and takes the second highest watermark. If no member replies at all, all messages are owed.
+//! A node that was ready before it found the cluster gets an uncertain gap for what the watermarks skip.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,10 @@
 //! This node as a forwarder: accepting batches, passing them on, and replacing forwarders that do not ack.
+//!
+//! | fault | what happens |
+//! |---|---|
+//! | a forwarder has crashed, or is slow | Its ack is overdue after three round trips, and at least a fifth of the probe timeout. The next member of its range takes over. The forwarder gets no range until it has acked again, nor does a suspected member |
+//! | a forward is lost | A short one is sent again. Members with an empty range are asked for acks only while the network counts as lossy |
+//! | a forwarder acks and withholds, or a view lacks a member | A later batch or a digest shows what is missing. The node waits for one ack timeout, and requests the ranges of numbers from that peer |
 
 use rumormill_transport_api::NodeId;
 use tracing::debug;

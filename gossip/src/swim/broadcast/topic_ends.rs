@@ -3,6 +3,22 @@
 //! An *inquiry* is a digest with an entry whose epoch and numbers are 0. Its receiver names all starts that
 //! it knows of that origin, and returns the entry. A member of 0.3 takes it for a digest of a node that
 //! lacks all messages of the origin.
+//!
+//! | the origin | what happens |
+//! |---|---|
+//! | leaves | It signs an end marker, and waits until the members that confirm its leave have all messages before it |
+//! | starts again | Before the first message of the new start, a node makes inquiries for up to `pull_timeout`, and fetches what members have kept. A start without an end marker ends with an uncertain gap |
+//! | stays failed for `kept`, or is removed | An uncertain gap. If it returns, its numbers continue |
+//! | continues in another epoch | It ends the former epoch with a marker, and begins the new one with a marker that names it. A member that has refused the former one reports a gap |
+//! | was forgotten, and returns with a lower epoch | Batches of the former start look like those of a later one, so none is requested before its record is known. If one arrives, and no record follows within five times `pull_timeout`, the start of the live record goes on, after an uncertain gap |
+//! | is named by digests and stays unknown | It has come and gone while this node was away: an uncertain gap |
+//!
+//! The end of a start that no member has heard publish causes no gap, unless the node has no other live member,
+//! an earlier start has published, or a later one does.
+//!
+//! For long partitions, a node keeps the last batch of each start beyond `kept`, up to `kept_bytes` of them. When a
+//! member returns, the digests for it name the starts that have published since it failed, for the time `kept`. The
+//! last batch then proves to the member how many messages it has missed.
 
 use std::time::Duration;
 
