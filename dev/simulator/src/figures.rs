@@ -31,6 +31,8 @@ enum Table {
     Loss,
     /// The effect of paused members on healthy ones
     Lifeguard,
+    /// The same among 1,000 members
+    Pauses,
     /// How soon all members know a new one, and what that costs
     Convergence,
     /// How soon a cluster merges again after a partition
@@ -55,6 +57,7 @@ impl Table {
             Self::Swim => swim::table(options),
             Self::Loss => loss::table(options),
             Self::Lifeguard => lifeguard::table(options),
+            Self::Pauses => lifeguard::large_table(options),
             Self::Convergence => convergence::table(options),
             Self::Heal => heal::table(options),
             Self::Leave => leave::table(options),

@@ -3,6 +3,7 @@
 use std::{
     io::{self, Write},
     process::ExitCode,
+    time::Duration,
 };
 
 use clap::Parser;
@@ -74,7 +75,8 @@ fn machines(size: usize, options: &Options) -> Option<bool> {
     print(&format!("  at rest: {}", describe(cluster.rest())));
     if options.churn > 0 {
         print(&format!("  with churn: {}", describe(cluster.churn(options.churn))));
-        cluster.run(std::time::Duration::from_secs(120));
+        let took = cluster.converge(Duration::from_secs(120))?;
+        print(&format!("  all have dropped the crashed members {took:?} after the last join"));
     }
     let (failures, agree) = (cluster.false_failures(), cluster.is_converged());
     print(&format!("  {failures} false failures, all agree: {agree}"));

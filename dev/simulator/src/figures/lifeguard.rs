@@ -11,6 +11,7 @@ use crate::{
 };
 
 const SIZE: usize = 100;
+const LARGE_SIZE: usize = 1000;
 /// How long members pause and run in turn.
 const SPAN: Duration = Duration::from_secs(150);
 const PART: Duration = Duration::from_secs(20);
@@ -19,6 +20,8 @@ const PART: Duration = Duration::from_secs(20);
 struct Row {
     name: &'static str,
     config: Config,
+    /// Whether members find out that they are degraded.
+    has_degradation: bool,
     /// The paper's false positives, those at healthy members, messages and bytes, in percent of its
     /// SWIM.
     paper: Option<[f64; 4]>,
@@ -49,7 +52,8 @@ fn rows() -> Vec<Row> {
         let config = Config { lifeguard, second_opinion: false, ..Config::lan() };
         Config { stream_probe: false, suspicion_mult: 5.0, suspicion_max_mult: 6.0, ..config }
     };
-    let row = |name, config, paper| Row { name, config, paper: Some(paper) };
+    let row =
+        |name, config, paper| Row { name, config, has_degradation: false, paper: Some(paper) };
     let all = published(true, true, true);
     let ours = Config { lifeguard: Lifeguard::ON, second_opinion: true, ..all.clone() };
     vec![
@@ -58,7 +62,13 @@ fn rows() -> Vec<Row> {
         row("LHA-Suspicion", published(false, true, false), [3.00, 6.71, 111.31, 106.52]),
         row("Buddy System", published(false, false, true), [94.08, 44.57, 100.07, 99.01]),
         row("Lifeguard", all, [1.53, 1.89, 110.59, 97.97]),
-        Row { name: "as by default", config: ours, paper: None },
+        Row {
+            name: "without degradation",
+            config: ours.clone(),
+            has_degradation: false,
+            paper: None,
+        },
+        Row { name: "as by default", config: ours, has_degradation: true, paper: None },
     ]
 }
 
@@ -67,12 +77,12 @@ pub(super) fn table(options: &Options) -> TableReport {
     let mut report = TableReport::new("lifeguard", title);
     let (rows, anomalies) = (rows(), anomalies(options));
     report.add_text("");
-    report.add_text(&format!("{} runs of {} s for each row: 1 to 32 members pause at once for 12 or 33 s and run for 1 or 4 ms in between, again and again (the grid is ours; the paper varies the same three). What arrives meanwhile waits in a socket of 2048, and timers fire before it is read. Streams do not stand in for packets. The first five rows are the paper's: a second opinion and the pause rule, which are ours, are off there. Shorter pauses, or 64 ms and more in between, bring hardly any false positive even to plain SWIM: news go out at once here where there were none before, and not with the next tick, so a refutation is back within some 20 ms.", anomalies.len(), SPAN.as_secs()));
+    report.add_text(&format!("{} runs of {} s for each row: 1 to 32 members pause at once for 12 or 33 s and run for 1 or 4 ms in between, again and again (the grid is ours; the paper varies the same three). What arrives meanwhile waits in a socket of 2048, and timers fire before it is read. No probe is repeated over a stream. A paused process refuses no dial, so crash detection has no effect. The first five rows are the paper's: a second opinion and the pause rule, which are ours, are off there. Shorter pauses, or 64 ms and more in between, bring hardly any false positive even to plain SWIM: news go out at once here where there were none before, and not with the next tick, so a refutation is back within some 20 ms.", anomalies.len(), SPAN.as_secs()));
     let all: Vec<RunTotals> = rows
         .iter()
         .map(|row| {
             let mut totals = RunTotals::default();
-            anomalies.iter().for_each(|anomaly| totals += run(&row.config, *anomaly));
+            anomalies.iter().for_each(|anomaly| totals += run(row, SIZE, *anomaly));
             totals
         })
         .collect();
@@ -80,6 +90,31 @@ pub(super) fn table(options: &Options) -> TableReport {
     expectations(&mut report, options.pick(1000, 100), &all);
     latencies(&mut report, &rows, options);
     report
+}
+
+/// Compares SWIM and the default among many members, in one run each.
+pub(super) fn large_table(options: &Options) -> TableReport {
+    let size = options.pick(LARGE_SIZE, 200);
+    let title = format!("{size} members, a tenth of which pause again and again (alpha 5, beta 6)");
+    let mut report = TableReport::new("pauses", &title);
+    let duration = Duration::from_millis(32_768);
+    let anomaly = Anomaly { members: size / 10, duration, interval: Duration::from_millis(1) };
+    let mut rows = rows();
+    rows.drain(1..5);
+    let all: Vec<RunTotals> = rows.iter().map(|row| run(row, size, anomaly)).collect();
+    shares(&mut report, &rows, &all);
+    report.begin("", "expected | is |");
+    check_default(&mut report, &all);
+    report
+}
+
+/// Checks the last two totals: those without degradation, and with it.
+fn check_default(report: &mut TableReport, all: &[RunTotals]) {
+    if let [.., without, with] = all {
+        let count = with.false_positives;
+        let cells = format!("as by default: no more FP than without degradation | {count}");
+        report.check(&cells, count <= without.false_positives);
+    }
 }
 
 /// Returns all combinations that are measured.
@@ -97,9 +132,9 @@ fn anomalies(options: &Options) -> Vec<Anomaly> {
     all
 }
 
-fn run(config: &Config, anomaly: Anomaly) -> RunTotals {
+fn run(row: &Row, size: usize, anomaly: Anomaly) -> RunTotals {
     let seed = anomaly.members as u64 + anomaly.duration.as_secs() * 100;
-    let mut net = Net::settled(seed, SIZE, config.clone());
+    let mut net = row.settled(seed, size);
     net.run(PART);
     net.log.clear();
     let (before, end) = (net.traffic, net.now + SPAN);
@@ -154,11 +189,12 @@ fn expectations(report: &mut TableReport, min: u64, all: &[RunTotals]) {
     report.begin("", "expected | is |");
     let count = all[0].false_positives;
     report.check(&format!("SWIM: at least {min} FP | {count}"), min <= count);
-    for (name, index) in [("Lifeguard", 4), ("as by default", 5)] {
+    for (name, index) in [("Lifeguard", 4), ("as by default", 6)] {
         let share = 100.0 * all[index].false_positives as f64 / count as f64;
         let cells = format!("{name}: FP at most 2 % of SWIM's | {share:.2} %");
         report.check(&cells, share <= 2.0);
     }
+    check_default(report, all);
 }
 
 fn latencies(report: &mut TableReport, rows: &[Row], options: &Options) {
@@ -169,8 +205,8 @@ fn latencies(report: &mut TableReport, rows: &[Row], options: &Options) {
     );
     report.begin(&text, " | first | all | of SWIM's |");
     let mut plain = f64::NAN;
-    for (index, row) in rows.iter().enumerate().filter(|(index, _)| [0, 4, 5].contains(index)) {
-        let (first, all) = detection(&row.config, seeds);
+    for (index, row) in rows.iter().enumerate().filter(|(index, _)| [0, 4, 6].contains(index)) {
+        let (first, all) = detection(row, seeds);
         let (first, all) = (first.median(), all.median());
         plain = if index == 0 { all } else { plain };
         let share = all / plain;
@@ -182,10 +218,10 @@ fn latencies(report: &mut TableReport, rows: &[Row], options: &Options) {
 /// The number of crashes in each network, one after another.
 const CRASHES: u64 = 5;
 
-fn detection(config: &Config, seeds: u64) -> (Sample, Sample) {
+fn detection(row: &Row, seeds: u64) -> (Sample, Sample) {
     let (mut first, mut all) = (Sample::default(), Sample::default());
     for seed in 0..seeds {
-        let mut net = Net::settled(seed, SIZE, config.clone());
+        let mut net = row.settled(seed, SIZE);
         for victim in 0..CRASHES as usize {
             let offset = net.rng.random_range(5000..6000);
             net.run(Duration::from_millis(offset));
@@ -201,6 +237,16 @@ fn detection(config: &Config, seeds: u64) -> (Sample, Sample) {
         }
     }
     (first, all)
+}
+
+impl Row {
+    fn settled(&self, seed: u64, size: usize) -> Net {
+        let mut net = Net::settled(seed, size, self.config.clone());
+        if self.has_degradation {
+            net.enable_degradation();
+        }
+        net
+    }
 }
 
 impl RunTotals {

@@ -48,7 +48,7 @@ mod tests {
             let options = Options::try_parse_from(line.split_whitespace());
             options.map(|options| options.tables()).ok()
         };
-        assert_eq!(tables("figures --quick").map(|tables| tables.len()), Some(10));
+        assert_eq!(tables("figures --quick").map(|tables| tables.len()), Some(11));
         let named = tables("figures heal --quick swim --seeds 7");
         assert_eq!(named, Some(vec![Table::Heal, Table::Swim]));
         assert_eq!((tables("figures hael"), tables("figures --seeds 0")), (None, None));

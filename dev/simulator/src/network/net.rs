@@ -270,6 +270,15 @@ impl Net {
         self.drain(at);
     }
 
+    /// Lets all present hosts find out whether they are degraded, as whole nodes do.
+    pub fn enable_degradation(&mut self) {
+        for at in 0..self.hosts.len() {
+            let time = self.call_time(at);
+            self.hosts[at].swim.set_degradation(true, time);
+            self.drain(at);
+        }
+    }
+
     /// Puts a host into a zone.
     pub fn set_zone(&mut self, at: usize, zone: &str) {
         let time = self.call_time(at);

@@ -88,6 +88,18 @@ impl MachineCluster {
         Meter::read(self.bytes).cost_since(before, self.size, SECOND * seconds)
     }
 
+    /// Runs until all machines agree, and returns how long that took, to a second; `None` after `timeout`.
+    pub fn converge(&mut self, timeout: Duration) -> Option<Duration> {
+        let began = self.now;
+        while !self.is_converged() {
+            if self.now.since(began) >= timeout {
+                return None;
+            }
+            self.run(SECOND);
+        }
+        Some(self.now.since(began))
+    }
+
     /// Whether each running machine has as many live members as others run.
     pub fn is_converged(&self) -> bool {
         self.machines.iter().flatten().all(|(swim, _)| swim.live() + 1 == self.size)
@@ -127,7 +139,9 @@ impl MachineCluster {
         let (session, epoch) = (self.rng.random(), self.now.0.as_millis() as u64);
         let start = Start { cluster: "scale".into(), session, epoch, profile };
         let swim = Swim::new(Config::lan(), TestSigner(id(at)), start, self.now, &mut self.rng);
-        self.machines.push(Some((swim.expect("invariant: the profile is short"), self.now)));
+        let mut swim = swim.expect("invariant: the profile is short");
+        swim.set_degradation(true, self.now);
+        self.machines.push(Some((swim, self.now)));
         self.indexes.insert(id(at), at);
         self.call(at, None);
         at
