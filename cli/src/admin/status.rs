@@ -114,10 +114,8 @@ impl Page {
         self.push("name", if info.name.is_empty() { "-" } else { &info.name });
         self.push("cluster", &info.cluster);
         self.push("version", &info.version);
-        self.push(
-            "ready",
-            if info.ready { "yes" } else { "no, it has not joined its cluster, or is refused" },
-        );
+        let not_ready = "no, it has not joined, is refused, or is starting, draining or degraded";
+        self.push("ready", if info.ready { "yes" } else { not_ready });
         // Nodes of version 0.1 report only where they listen.
         let addresses = info.advertised.as_ref().unwrap_or(&info.addresses);
         self.push_all("addresses", addresses);
