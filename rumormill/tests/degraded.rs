@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rumormill::{
     MemberChange, Node, NodeBuilder, Owners, Placement, Preset, Readiness,
+    gossip::Event,
     testing::{Cluster, Link, Transports},
 };
 use tokio::{
@@ -230,10 +231,24 @@ async fn a_key_turns_it_off() {
 
 #[tokio::test(start_paused = true)]
 async fn no_member_is_degraded_if_all_have_the_same_trouble() {
-    let faults =
-        [Fault::Everywhere(0.1), Fault::Everywhere(0.6), Fault::CutsEverywhere, Fault::Starved];
-    for fault in faults {
+    for fault in [Fault::Everywhere(0.6), Fault::CutsEverywhere] {
         Service::start(FEW).await.run(fault, 35).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_member_is_dropped_or_degraded_if_all_lose_a_tenth_or_are_starved() {
+    for fault in [Fault::Everywhere(0.1), Fault::Starved] {
+        let service = Service::start(FEW).await;
+        let events = service.nodes.iter().map(|(node, _)| node.gossip().events());
+        let events: Vec<_> = events.collect();
+        service.run(fault, 35).await;
+        for mut events in events {
+            while !events.is_empty() {
+                let event = events.try_recv().unwrap();
+                assert!(!matches!(event, Event::Failed { .. }), "{event:?} with {fault:?}");
+            }
+        }
     }
 }
 
