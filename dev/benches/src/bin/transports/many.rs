@@ -166,5 +166,5 @@ const IN_FLIGHT: usize = 256;
 const MESSAGES: usize = 30_000;
 /// Descriptors of a process that are no conns.
 const OTHER_DESCRIPTORS: usize = 100;
-/// Linux chooses ports from 28,232.
-const MAX_PORTS: usize = 25_000;
+/// Linux chooses ports from 28,232, and searches long for each one beyond half of them.
+const MAX_PORTS: usize = 14_000;
