@@ -10,6 +10,7 @@ import os
 import platform
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -24,14 +25,13 @@ PAGE = ROOT / "docs/reference/performance.md"
 README = ROOT / "README.md"
 COMMAND = re.compile(r"`\$ (.+)`")
 SIMULATIONS = ["figures", "scale", "soak"]
+TOOLS = ["cargo", "ip", "nats-server", "nft", "serf"]
 PEER_CRATES = ["tarpc", "tokio", "tokio-rustls", "quinn"]
 
 
 def output(*command: str | Path) -> str:
     """Runs a command in the root of the repository, and returns what it prints."""
-    # Debian installs nats-server in /usr/sbin.
-    env = os.environ | {"PATH": os.environ["PATH"] + ":/usr/sbin"}
-    return subprocess.run(command, cwd=ROOT, env=env, check=True, stdout=subprocess.PIPE, text=True).stdout
+    return subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
 @cache
@@ -45,7 +45,7 @@ def build(*arguments: str) -> Path:
 def program(name: str) -> list[str | Path]:
     """Builds what a command of the page needs, and returns the words that start it."""
     if name == "hosts.py":
-        return [sys.executable, "dev/benches/hosts.py", build() / "rumormill"]
+        return [sys.executable, "dev/benches/hosts.py", build("-p", "rumormill") / "rumormill"]
     if name in SIMULATIONS:
         return [build("-p", "rumormill-simulator", *(f"--bin={it}" for it in SIMULATIONS)) / name]
     return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", "tarpc") / name]
@@ -117,9 +117,13 @@ def copy_rows(readme: str, page: str) -> str:
 
 def main(words: list[str]) -> None:
     commands = [match[1] for line in PAGE.read_text().splitlines() if (match := COMMAND.fullmatch(line))]
+    if unknown := [word for word in words if not any(word in command for command in commands)]:
+        sys.exit(f"no command of {PAGE.name} contains '{unknown[0]}'\n\n{__doc__}")
+    # Debian installs nats-server and nft there.
+    os.environ["PATH"] += ":/usr/sbin"
+    if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
+        sys.exit(f"the benchmarks need {', '.join(missing)}: install what is missing, or add its folder to PATH")
     commands = [command for command in commands if not words or any(word in command for word in words)]
-    if not commands:
-        sys.exit(f"no command of {PAGE.name} contains one of these words\n\n{__doc__}")
     for command in commands:
         paragraphs = measure(command)
         PAGE.write_text(replace_output(PAGE.read_text(), command, paragraphs))
