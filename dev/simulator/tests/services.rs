@@ -19,6 +19,8 @@ const REGRESSION_SEEDS: &[u64] = &[
     117,
     // Over datagrams, a node restarts at another address while a caller has an idle conn to it.
     20_171,
+    // A member has left and is forgotten, and a node that was suspended brings it back with an older state.
+    41_040,
 ];
 
 #[test]

@@ -96,7 +96,7 @@ impl Replica {
             Some(Relation::Current) => self.store.set_expiry(node, None),
             Some(Relation::Early) => self.store.set_expiry(node, Some(now + EARLY_TIMEOUT)),
             Some(Relation::Failed) => self.store.set_expiry(node, Some(now + FAILED_TIMEOUT)),
-            Some(Relation::Obsolete) => self.store.remove(node),
+            Some(Relation::Obsolete) => self.store.forget(now, node),
             None => (),
         }
         let entry = self.store.get(node).filter(|entry| entry.is_current);

@@ -15,8 +15,8 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Store {
     entries: BTreeMap<NodeId, Box<Entry>>,
-    /// The last version of each member that is no longer listed, and since when. It may return in the same
-    /// start, while other members still have an older version.
+    /// The last version of each removed entry, and since when. A member that is no longer listed may return
+    /// in the same start, even after it has left, while other members still have an older version.
     forgotten: BTreeMap<NodeId, (Version, Duration)>,
     bytes: usize,
     max_bytes: usize,
@@ -134,15 +134,11 @@ impl Store {
         }
     }
 
-    pub(super) fn remove(&mut self, node: NodeId) {
-        self.bytes -= self.entries.remove(&node).map_or(0, |entry| entry.len());
-    }
-
-    /// Removes the entry of a member that is no longer listed, and keeps its version.
+    /// Removes the entry of a member that has left, has restarted or is no longer listed, and keeps its version.
     pub(super) fn forget(&mut self, now: Duration, node: NodeId) {
-        let Some(version) = self.get(node).map(|entry| entry.head.version) else { return };
-        self.remove(node);
-        self.forgotten.insert(node, (version, now));
+        let Some(entry) = self.entries.remove(&node) else { return };
+        self.bytes -= entry.len();
+        self.forgotten.insert(node, (entry.head.version, now));
         if self.forgotten.len() > MAX_FORGOTTEN
             && let Some((&oldest, _)) = self.forgotten.iter().min_by_key(|(_, (_, since))| *since)
         {

@@ -76,8 +76,9 @@ impl Network {
         (0..self.nodes.len()).for_each(|at| self.detect_at(at, |_| true));
     }
 
-    fn detect_at(&mut self, at: usize, is_listed: impl Fn(usize) -> bool) {
-        let info = |index: usize| MemberInfo {
+    /// Returns what the node `at` knows of a member.
+    fn info(&self, at: usize, index: usize) -> MemberInfo {
+        MemberInfo {
             node: self.id(index),
             name: "".into(),
             addresses: Vec::new(),
@@ -88,7 +89,11 @@ impl Network {
             },
             metadata: None,
             version: rumormill_gossip::Version { epoch: self.epochs[index], n: 1 },
-        };
+        }
+    }
+
+    fn detect_at(&mut self, at: usize, is_listed: impl Fn(usize) -> bool) {
+        let info = |index| self.info(at, index);
         let others = (0..self.nodes.len()).filter(|other| *other != at && is_listed(*other));
         let (own, mut others) = (info(at), others.map(info).collect::<Vec<_>>());
         others.sort_by_key(|info| info.node);
@@ -352,6 +357,24 @@ fn a_deleted_key_does_not_return_with_a_forgotten_member() {
     assert_eq!(network.state(2, 0), None);
     network.run(10 * SECOND);
     assert!(network.agrees());
+}
+
+#[test]
+fn a_deleted_key_does_not_return_with_a_member_that_has_left_and_was_forgotten() {
+    let mut network = Network::new(1, 3);
+    network.set(0, "deleted", "1");
+    network.run(SECOND);
+    let replay = network.push_of(0);
+    network.update(0, Edit::default().remove("deleted").set("kept", "1"));
+    network.run(SECOND);
+
+    let own = network.info(2, 2);
+    let left = MemberInfo { standing: MemberStatus::Left, ..network.info(2, 0) };
+    network.nodes[2].set_members(network.now, &own, &[left], |_| true);
+    network.detect_at(2, |other| other != 0);
+    network.detect();
+    network.request(2, 1, replay);
+    assert_eq!(network.state(2, 0), None);
 }
 
 #[test]
