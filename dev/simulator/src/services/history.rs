@@ -109,7 +109,7 @@ pub(super) struct Call {
     pub(super) must_succeed: bool,
     /// Whether the caller knew that the newest process of the target had left.
     pub(super) is_to_leaver: bool,
-    /// Whether it was a short call, and the caller had no conn to the target before and after it.
+    /// Whether it was a short call, and the caller had no conn to the target during it.
     pub(super) is_unconnected: bool,
     /// When the handler began.
     pub(super) runs: Vec<Duration>,

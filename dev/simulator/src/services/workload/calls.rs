@@ -3,7 +3,7 @@
 //! A request has the number of the call, how long the handler takes, the length of the reply, and padding.
 //! Each third call repeats its number in the metadata, and each third node adds its index with a propagator.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes};
 use rand::{RngExt, rngs::StdRng};
@@ -65,14 +65,26 @@ pub(super) fn call(workload: &Workload, targets: Vec<NodeIndex>, rng: &mut StdRn
     tokio::spawn(async move {
         let protocols = client.as_ref().map_or(&workload.protocols, Client::protocols);
         if let [to] = targets[..] {
-            let had_no_conn =
-                client.is_none() && timeout <= MAX_SHORT_TIMEOUT && workload.lacks_conn(to);
+            let mut is_unconnected =
+                client.is_none() && timeout <= MAX_WATCHED_TIMEOUT && workload.lacks_conn(to);
             let mut call = protocols.call_bytes(run.id(to), NAME, &request).timeout(timeout);
             if let Some(number) = in_metadata(number) {
                 call = call.metadata(NUMBER, &number);
             }
-            let result = call.await;
-            let is_unconnected = had_no_conn && workload.lacks_conn(to);
+            // A conn may begin, carry the request and end again during the call.
+            let watch = async {
+                while is_unconnected {
+                    pause(Duration::from_millis(1)).await;
+                    is_unconnected = workload.lacks_conn(to);
+                }
+                pending().await
+            };
+            let result = tokio::select! {
+                biased;
+                result = call => result,
+                never = watch => never,
+            };
+            is_unconnected &= workload.lacks_conn(to);
             change(&run, number, to, |call| call.is_unconnected = is_unconnected);
             return record_result(&run, number, to, reply_len, result);
         }
@@ -161,7 +173,7 @@ const NAME: &str = "call/1";
 const NODE: &str = "node";
 const NUMBER: &str = "number";
 pub(super) const CALM_TIMEOUT: Duration = Duration::from_secs(10);
-/// No conn that begins during so short a call can time out before the call ends.
-const MAX_SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest call during which each millisecond is checked for a conn.
+const MAX_WATCHED_TIMEOUT: Duration = Duration::from_secs(1);
 /// A leave has to wait for such a handler.
 const SLOW_HANDLER_MS: u64 = 2000;
