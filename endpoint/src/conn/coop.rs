@@ -21,6 +21,8 @@ pub(crate) struct CoopBudget {
     done: usize,
     urgent: u64,
     last_urgent: Option<Instant>,
+    /// How often in a row new urgent messages were noticed soon after the last ones.
+    urgent_streak: u8,
 }
 
 /// What a piece of work costs beyond its length.
@@ -45,19 +47,21 @@ enum PollState {
 
 impl CoopBudget {
     /// Notes the number of urgent messages that were sent to the peer so far. Turns and frames are
-    /// shorter for a while after each, since the next one would have to wait for them.
+    /// shorter while those are frequent, since the next one would have to wait for them.
     pub(crate) fn observe(&mut self, urgent: u64, now: Instant) {
+        if self.last_urgent.take_if(|since| now - *since >= MAX_URGENT_INTERVAL).is_some() {
+            self.urgent_streak = 0;
+        }
         if self.urgent != urgent {
             self.urgent = urgent;
             self.last_urgent = Some(now);
-        } else if self.last_urgent.is_some_and(|since| MAX_URGENT_INTERVAL <= now - since) {
-            self.last_urgent = None;
+            self.urgent_streak = self.urgent_streak.saturating_add(1);
         }
     }
 
     /// Returns the maximum length of the next frame of a stream.
     pub(crate) fn max_frame(&self) -> usize {
-        if self.last_urgent.is_some() { MIN_FRAME_BYTES } else { MAX_FRAME_BYTES }
+        if self.expects_urgent() { MIN_FRAME_BYTES } else { MAX_FRAME_BYTES }
     }
 
     /// Counts a frame of `len` bytes that was sealed or opened, and yields if the turn is over.
@@ -74,11 +78,15 @@ impl CoopBudget {
     /// Cancel-safe.
     pub(crate) async fn consume(&mut self, bytes: usize) {
         self.done += bytes;
-        let max = if self.last_urgent.is_some() { MIN_BYTES_PER_TURN } else { MAX_BYTES_PER_TURN };
+        let max = if self.expects_urgent() { MIN_BYTES_PER_TURN } else { MAX_BYTES_PER_TURN };
         if max <= self.done {
             self.done = 0;
             yield_now().await;
         }
+    }
+
+    fn expects_urgent(&self) -> bool {
+        self.urgent_streak >= MIN_URGENT_STREAK
     }
 }
 
@@ -135,6 +143,9 @@ const MIN_FRAME_BYTES: usize = 32 << 10;
 /// How long after an urgent message another one is expected. It is shorter than the interval
 /// between two probes, for which a delay of a millisecond does no harm.
 const MAX_URGENT_INTERVAL: Duration = Duration::from_millis(100);
+/// A shorter streak may be what was sent during a pause, a probe, and the ack of the peer's probe. Short frames
+/// carry long messages at a third of the speed.
+const MIN_URGENT_STREAK: u8 = 4;
 
 /// The polls in a row after which other tasks run.
 const MAX_POLLS: usize = 4;
@@ -170,18 +181,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn turns_and_frames_are_shorter_beside_urgent_messages() {
+    async fn turns_and_frames_are_shorter_only_beside_frequent_urgent_messages() {
         let (start, mut budget) = (Instant::now(), CoopBudget::default());
         let mut observe = |urgent, after| {
             budget.observe(urgent, start + after);
             (budget.max_frame(), turns(&mut budget, MIN_BYTES_PER_TURN, FrameCost::Symmetric))
         };
         let (short, long) = ((MIN_FRAME_BYTES, 1000), (MAX_FRAME_BYTES, 125));
-        assert_eq!(observe(0, Duration::ZERO), long);
-        assert_eq!(observe(1, Duration::ZERO), short);
-        assert_eq!(observe(1, MAX_URGENT_INTERVAL / 2), short);
-        assert_eq!(observe(1, MAX_URGENT_INTERVAL), long);
-        assert_eq!(observe(2, MAX_URGENT_INTERVAL), short);
+        // Probes, once a second or several after a pause.
+        for (second, urgent) in [(1, 1), (2, 2), (3, 3), (4, 4), (20, 20)] {
+            assert_eq!(observe(urgent, Duration::from_secs(second)), long);
+        }
+        let at = |step| Duration::from_secs(30) + MAX_URGENT_INTERVAL / 2 * step;
+        let frequent = [1, 2, 3, 4, 5].map(|step| observe(20 + u64::from(step), at(step)));
+        assert_eq!(frequent, [long, long, long, short, short]);
+        assert_eq!(observe(25, at(6)), short);
+        assert_eq!(observe(25, at(7)), long);
+        assert_eq!(observe(26, at(8)), long);
     }
 
     #[derive(Default)]
