@@ -31,7 +31,7 @@ pub enum Codec {
     ///
     /// It cannot carry `flatten`, `skip_serializing_if`, a variant behind a skipped one, enums with `tag` or
     /// `untagged`, or `serde_json::Value`. Encoding such a value is an error that names the cause. To find
-    /// that out, the sender visits each value twice, and decodes the first one of each shape.
+    /// that out, the sender visits each value before it encodes it, and decodes the first one of each shape.
     #[default]
     Postcard,
 }

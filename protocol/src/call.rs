@@ -7,7 +7,7 @@ use rumormill_endpoint::{
     RequestFailure, SendError,
     named::{NamedKind, NamedSender, OpenRequest},
 };
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, long_buffers};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -205,7 +205,7 @@ async fn exchange(
                 Box::pin(sent.wait_for_room(request.len())).await?;
             }
             Request::stamp(&mut request, sent.open.id(), time_left(deadline)?);
-            let encoded = Bytes::from(request);
+            let encoded = long_buffers::keep_after_use(request.into());
             match sender.try_send(NamedKind::Request, encoded.clone()) {
                 Err(SendError::Full) => request = encoded.into(),
                 Err(error) => return Err(ErrorKind::of_send(error)),

@@ -3,8 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use rumormill_codec::Codec;
-use rumormill_transport_api::NodeId;
+use rumormill_codec::{Codec, CodecError};
+use rumormill_transport_api::{NodeId, long_buffers};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
 use crate::{
@@ -90,10 +90,10 @@ impl Protocol {
                     }
                 };
                 let encoded = match reply {
-                    Ok(reply) => C::CODEC.encode(&reply, reply_head(Status::Ok)),
-                    Err(error) => C::CODEC.encode(&error, reply_head(Status::Failed)),
+                    Ok(reply) => encode_reply(C::CODEC, Status::Ok, &reply),
+                    Err(error) => encode_reply(C::CODEC, Status::Failed, &error),
                 };
-                encoded.map(Bytes::from).unwrap_or_else(|error| {
+                encoded.unwrap_or_else(|error| {
                     Status::InvalidReply.with_body(Cause::of_unencodable_reply(error).as_bytes())
                 })
             }
@@ -117,7 +117,8 @@ impl Protocols {
     }
 
     pub(crate) fn encode<C: Call>(&self, request: &C) -> EncodedCall<C::Reply, C::Error> {
-        let head = Request::head(RequestKind::Call, C::NAME.as_bytes(), USUAL_BODY);
+        let head =
+            Request::head(RequestKind::Call, C::NAME.as_bytes(), expected_len(C::CODEC, request));
         EncodedCall::new(
             Arc::clone(&self.0),
             C::NAME.into(),
@@ -150,10 +151,20 @@ impl<'de> Deserialize<'de> for Never {
     }
 }
 
-fn reply_head(status: Status) -> Vec<u8> {
-    let mut head = Vec::with_capacity(USUAL_BODY);
-    head.push(status as u8);
-    head
+fn encode_reply<T>(codec: Codec, status: Status, value: &T) -> Result<Bytes, CodecError>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let reply = codec.encode(value, status.head(expected_len(codec, value)))?;
+    Ok(long_buffers::keep_after_use(reply.into()))
+}
+
+/// Returns the room for the encoding of a value. With MessagePack, counting costs as much as encoding.
+fn expected_len(codec: Codec, value: &impl Serialize) -> usize {
+    match codec {
+        Codec::Postcard => codec.encoded_len(value).unwrap_or(0),
+        _ => USUAL_BODY,
+    }
 }
 
 /// The room that is allocated for a body before its length is known.

@@ -7,6 +7,7 @@ pub(crate) mod item;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use rumormill_transport_api::long_buffers;
 
 use crate::metadata::Metadata;
 
@@ -105,7 +106,7 @@ pub const REVOCATIONS_PROTOCOL: &str = "rumormill/revocations/1";
 impl Request {
     /// Returns the head of a request, to which the body is appended. [`stamp`](Self::stamp) completes it.
     pub(crate) fn head(kind: RequestKind, name: &[u8], body_len: usize) -> Vec<u8> {
-        let mut head = Vec::with_capacity(REQUEST_HEAD + name.len() + body_len);
+        let mut head = long_buffers::take(REQUEST_HEAD + name.len() + body_len);
         head.put_u64(0);
         head.put_u8(kind as u8);
         head.put_u32(0);
@@ -166,7 +167,16 @@ impl Status {
     }
 
     pub(crate) fn with_body(self, body: &[u8]) -> Bytes {
-        [&[self as u8], body].concat().into()
+        let mut reply = self.head(body.len());
+        reply.extend_from_slice(body);
+        long_buffers::keep_after_use(reply.into())
+    }
+
+    /// Returns the head of a reply, to which the body is appended.
+    pub(crate) fn head(self, body_len: usize) -> Vec<u8> {
+        let mut head = long_buffers::take(1 + body_len);
+        head.push(self as u8);
+        head
     }
 
     /// Splits a reply into its status and its body.

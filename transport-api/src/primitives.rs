@@ -14,4 +14,6 @@ pub mod atomic_file;
 pub mod buffer_pool;
 pub(crate) mod histogram;
 #[doc(hidden)]
+pub mod long_buffers;
+#[doc(hidden)]
 pub mod sync;

@@ -4,6 +4,10 @@ use std::{
     io,
     num::NonZeroUsize,
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     task::{Context, Poll},
 };
 
@@ -105,6 +109,45 @@ async fn a_header_beyond_the_limit_is_refused_at_once() {
         let Error::TooLarge { len, max } = end else { panic!("{announced} gave {end:?}") };
         assert_eq!((len, max), (announced as usize, 5));
     }
+}
+
+#[tokio::test]
+async fn a_header_gets_room_only_for_a_length_that_has_arrived_before() {
+    const LEN: usize = 1 << 20;
+    let long = Bytes::from_iter((0..LEN).map(|index| (index % 251) as u8));
+    let first = write([long.clone()]).await;
+    let lie = [&(8 * LEN as u32).to_be_bytes()[..], &[0; 8192]].concat();
+    let buffer = Framing::default().buffer.get();
+
+    let (_, room) = largest_room(&[&lie]).await;
+    assert!(room <= 2 * buffer, "{room}");
+    let (_, room) = largest_room(&[&first, &lie]).await;
+    assert!(room <= LEN / 2 + buffer, "{room}");
+    let (messages, room) = largest_room(&[&first, &first]).await;
+    assert!(room >= LEN - buffer, "{room}");
+    assert!(messages == [long.clone(), long]);
+}
+
+/// Returns the messages of a stream, and the most bytes that their reader has asked for at once.
+async fn largest_room(parts: &[&[u8]]) -> (Vec<Bytes>, usize) {
+    struct Watched(Bytes, Arc<AtomicUsize>);
+
+    impl AsyncRead for Watched {
+        fn poll_read(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+            into: &mut ReadBuf<'_>,
+        ) -> Poll<io::Result<()>> {
+            self.1.fetch_max(into.remaining(), Relaxed);
+            let len = into.remaining().min(self.0.len());
+            into.put_slice(&self.0.split_to(len));
+            Poll::Ready(Ok(()))
+        }
+    }
+
+    let room = Arc::default();
+    let (messages, _) = read(Watched(parts.concat().into(), Arc::clone(&room)), 8 << 20).await;
+    (messages, room.load(Relaxed))
 }
 
 #[tokio::test]

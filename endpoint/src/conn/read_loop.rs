@@ -12,7 +12,9 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use rumormill_transport_api::{AnyReader, Error as TransportError, Reader, sync::Mutex};
+use rumormill_transport_api::{
+    AnyReader, Error as TransportError, Reader, long_buffers, sync::Mutex,
+};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
@@ -179,7 +181,8 @@ impl ConnContext<'_> {
         if exchange::is_message(&whole) {
             return Err(Rejected::Unexpected);
         }
-        let frame = Frame::parse(whole).map_err(|_| Rejected::Malformed)?;
+        let frame =
+            Frame::parse(long_buffers::keep_after_use(whole)).map_err(|_| Rejected::Malformed)?;
         let require = self.unencrypted().ok_or(Rejected::Unsigned)?;
         let opened = input_limiter.open(&self.session.opener, &frame, require);
         self.on_opened((frame.lane, frame.counter), frame.whole().len(), opened).await
@@ -205,7 +208,7 @@ impl ConnContext<'_> {
         let payloads = match whole.try_into_mut() {
             Ok(mut own) => {
                 key.open_in_place(head, position, &mut own)?;
-                own.freeze()
+                long_buffers::keep_after_use(own.freeze())
             }
             Err(shared) => {
                 memory.clear();

@@ -7,7 +7,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
-use rumormill_transport_api::{Delivery, Timeouts};
+use rumormill_transport_api::{Delivery, Timeouts, long_buffers};
 use tokio::time::{Duration, Instant};
 
 use crate::{
@@ -44,7 +44,6 @@ pub(crate) struct SentFrames {
     highest: [u64; 3],
     last_activity: Instant,
     pacer: Pacer,
-    pub(crate) spare: SpareBuffers,
 }
 
 /// A sent frame, which may have to be sent again over another conn. Its receiver opens it only
@@ -124,13 +123,6 @@ pub(crate) enum NextAction {
     /// Close the conn: its peer has acked nothing for too long.
     Silent,
 }
-
-/// Empty buffers, and their capacity in all. Beyond [`MAX_SPARE_BYTES`], further ones are freed.
-///
-/// An ack frees many long frames at once. Allocators then return their memory to the system, and the
-/// page faults of the next frames cost more than their encryption.
-#[derive(Debug, Default)]
-pub(crate) struct SpareBuffers(Vec<Vec<u8>>, usize);
 
 impl AckTimeouts {
     /// Returns after what time a frame without an ack is taken for lost.
@@ -268,7 +260,6 @@ impl SentFrames {
             highest: [0; 3],
             last_activity: now,
             pacer: Pacer::new(now),
-            spare: SpareBuffers::default(),
         }
     }
 
@@ -370,7 +361,7 @@ impl SentFrames {
                 if !frame.is_carried {
                     add(&mut carried, &frame);
                 }
-                frame.bytes.into_iter().for_each(|bytes| self.spare.keep(bytes));
+                frame.bytes.into_iter().for_each(long_buffers::keep);
             } else if is_lossy && is_far_back(&frame) {
                 self.on_removed(&frame);
                 lost.push(frame);
@@ -594,38 +585,6 @@ impl SentFrame {
     }
 }
 
-impl SpareBuffers {
-    /// Keeps the buffer of a frame, if it is long and nothing else refers to it.
-    pub(crate) fn keep(&mut self, frame: Bytes) {
-        if frame.len() < MIN_SPARE_LEN {
-            return;
-        }
-        let Ok(mut frame) = frame.try_into_mut() else { return };
-        frame.clear();
-        let buffer = Vec::from(frame);
-        if self.1 + buffer.capacity() <= MAX_SPARE_BYTES {
-            self.1 += buffer.capacity();
-            self.0.push(buffer);
-        }
-    }
-
-    /// Returns an empty buffer for a frame of about `len` bytes, perhaps without capacity. A short frame
-    /// gets no long buffer, since only its length counts for the limit of unacked frames.
-    pub(crate) fn take(&mut self, len: usize) -> Vec<u8> {
-        let fits = |buffer: &Vec<u8>| (len..=2 * len).contains(&buffer.capacity());
-        let Some(index) = self.0.iter().rposition(fits) else {
-            // The lengths have changed, so the oldest buffer makes room.
-            if len >= MIN_SPARE_LEN && self.1 > MAX_SPARE_BYTES / 2 {
-                self.1 -= self.0.remove(0).capacity();
-            }
-            return Vec::new();
-        };
-        let buffer = self.0.remove(index);
-        self.1 -= buffer.capacity();
-        buffer
-    }
-}
-
 fn add(messages: &mut [u32; 3], frame: &SentFrame) {
     messages.iter_mut().zip(frame.messages).for_each(|(sum, more)| *sum += more);
 }
@@ -644,9 +603,6 @@ const MAX_ROUND_TRIP_AGE: Duration = Duration::from_secs(60);
 const MAX_RETRANSMITS: usize = 64;
 /// The speed at which a burst of datagrams is expected to leave.
 const MIN_DATAGRAM_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
-
-const MIN_SPARE_LEN: usize = 32 << 10;
-const MAX_SPARE_BYTES: usize = 2 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -827,17 +783,5 @@ mod tests {
             .map(|frame| frame.is_unopened)
             .collect();
         assert_eq!(unopened, [false, true, false], "the last may have been opened before");
-    }
-
-    #[test]
-    fn only_a_bounded_number_of_long_buffers_is_used_again() {
-        let (mut spare, len) = (SpareBuffers::default(), MAX_SPARE_BYTES / 4);
-        let shared = Bytes::from(vec![1; len]);
-        spare.keep(shared.clone());
-        assert_eq!(spare.take(len).capacity(), 0);
-        (0..9).for_each(|_| spare.keep(vec![1; len].into()));
-        assert_eq!(spare.take(64).capacity(), 0);
-        let taken = [(); 5].map(|()| spare.take(len)).map(|it| (it.len(), it.capacity() / len));
-        assert_eq!(taken, [(0, 1), (0, 1), (0, 1), (0, 1), (0, 0)]);
     }
 }

@@ -8,7 +8,7 @@ mod fill;
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use rumormill_identity::SIGNATURE_LEN;
-use rumormill_transport_api::{AnyWriter, Batch, Delivery, Writer};
+use rumormill_transport_api::{AnyWriter, Batch, Delivery, Writer, long_buffers};
 use tokio::{
     task::yield_now,
     time::{Instant, Sleep, sleep_until, timeout, timeout_at},
@@ -19,7 +19,7 @@ use crate::{
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
         link::{ABORTED, DRAINING, OPEN, Scope},
-        sent_frames::{NextAction, SentFrame, SpareBuffers},
+        sent_frames::{NextAction, SentFrame},
     },
     frame::{
         Class, HEAD, Kind, Lane, MAX_ACK_BYTES, encoded_payloads::EncodedPayloads,
@@ -255,7 +255,7 @@ impl<'a> WriteLoop<'a> {
             () = changed => true,
             () = &mut self.timer => {
                 self.is_timer_over = true;
-                link.sent_frames().spare = SpareBuffers::default();
+                long_buffers::expire(Instant::now());
                 Instant::now() < link.idle_at(endpoint.config.idle)
             }
         }

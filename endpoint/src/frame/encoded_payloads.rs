@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes, BytesMut};
 use rumormill_identity::SIGNATURE_LEN;
+use rumormill_transport_api::long_buffers;
 
 use crate::frame::{
     Class, HEAD, Kind, MAX_ACK_BYTES, MESSAGE_HEAD, NAMED_REQUEST, PAYLOAD_HEAD, Payload,
@@ -38,9 +39,9 @@ impl EncodedPayloads {
         encoded
     }
 
-    /// Like [`with_capacity`](Self::with_capacity), in the empty buffer that `take` returns for a length.
-    pub(crate) fn in_buffer(bytes: usize, take: impl FnOnce(usize) -> Vec<u8>) -> Self {
-        let buffer = take(HEAD + bytes + MAX_ACK_BYTES + SIGNATURE_LEN);
+    /// Like [`with_capacity`](Self::with_capacity), in the buffer of an earlier frame if that is long.
+    pub(crate) fn in_long_buffer(bytes: usize) -> Self {
+        let buffer = long_buffers::take(HEAD + bytes + MAX_ACK_BYTES + SIGNATURE_LEN);
         let mut encoded = Self { buffer, ..Self::default() };
         encoded.reserve(bytes);
         encoded

@@ -161,8 +161,7 @@ impl WriteLoop<'_> {
             if !self.payloads.is_empty() {
                 self.payloads.reserve(rest);
             } else if matches!(queued, Queued::Single(_)) {
-                let take = |len| self.context.link.sent_frames().spare.take(len);
-                self.payloads = EncodedPayloads::in_buffer(rest, take);
+                self.payloads = EncodedPayloads::in_long_buffer(rest);
             }
             rest -= queued.len();
             match queued {

@@ -2,7 +2,8 @@
 //!
 //! An idle connection holds no buffer: the first read after a pause goes to the stack, and only a
 //! connection that fills this gets one. A long message is read up to its end and the next header,
-//! so nothing has to be moved afterwards. The buffer grows to at most twice what has arrived.
+//! so nothing has to be moved afterwards. The buffer grows to at most twice what has arrived of this
+//! message, or of an earlier one.
 
 use std::{
     future::{Future, poll_fn},
@@ -20,7 +21,8 @@ use tokio::{
 
 use super::{FrameLimits, Framing, HEADER_LEN};
 use crate::{
-    Error, EventLoop, MAX_RECV, Reader, ReceivedBatch, Result, buffer_pool, received::Run,
+    Error, EventLoop, MAX_RECV, Reader, ReceivedBatch, Result, buffer_pool, long_buffers,
+    received::Run,
 };
 
 /// The [`Reader`] of a framed byte stream.
@@ -35,6 +37,8 @@ pub struct FrameReader<R> {
     /// Whether the last read returned many small messages, so that the next one gets a whole buffer
     /// at once.
     is_busy: bool,
+    /// The length of the longest message that has arrived.
+    longest: usize,
     finished: bool,
     event_loop: Option<EventLoop>,
 }
@@ -47,6 +51,7 @@ impl<R> FrameReader<R> {
             limits: framing.into(),
             buffer: BytesMut::new(),
             is_busy: false,
+            longest: 0,
             finished: false,
             event_loop: None,
         }
@@ -80,6 +85,7 @@ impl<R> FrameReader<R> {
 
     /// Removes the next message, which is complete, from the buffer.
     fn split_message(&mut self, len: usize) -> Bytes {
+        self.longest = self.longest.max(len);
         let behind = self.buffer.len() - len;
         if len < LONG_MESSAGE || MIN_SPARE_CAPACITY < behind {
             return self.split_to(len);
@@ -150,8 +156,8 @@ impl<R> FrameReader<R> {
 
     /// Reserves room for the next read, unless there is enough.
     ///
-    /// The buffer grows as bytes arrive, at most to twice its content, and never because of a
-    /// header alone.
+    /// The buffer grows as bytes arrive, at most to twice its content. A header alone is believed only
+    /// up to the length of a message that has arrived before.
     fn make_room(&mut self, missing: usize) {
         let len = self.buffer.len();
         let capacity = self.limits.buffer();
@@ -161,7 +167,15 @@ impl<R> FrameReader<R> {
             return;
         }
         let room = self.buffer.capacity() - len;
-        if room < MIN_SPARE_CAPACITY || (room < missing && len < MIN_SPARE_CAPACITY) {
+        if room < missing
+            && (capacity..=self.longest + MIN_SPARE_CAPACITY).contains(&(len + missing))
+        {
+            let mut long = long_buffers::take(len + missing + HEADER_LEN + MIN_SPARE_CAPACITY);
+            long.extend_from_slice(&self.buffer);
+            let mut short = mem::replace(&mut self.buffer, Bytes::from(long).into());
+            short.clear();
+            buffer_pool::keep_read(short, capacity);
+        } else if room < MIN_SPARE_CAPACITY || (room < missing && len < MIN_SPARE_CAPACITY) {
             let needed = (len + missing + HEADER_LEN).clamp(capacity, 2 * len.max(capacity));
             self.buffer.reserve(needed - len);
         }
@@ -231,6 +245,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let arrived = scratch.filled();
         self.is_busy = arrived.len() == SCRATCH_LEN;
         if self.is_busy {
+            self.buffer = buffer_pool::take_read();
             self.buffer.reserve(self.limits.buffer().max(SCRATCH_LEN));
         }
         self.buffer.extend_from_slice(arrived);

@@ -1,0 +1,150 @@
+//! Unused long buffers, which all threads share.
+//!
+//! Long messages free many buffers at once. Allocators then return that memory to the system, and the page
+//! faults of the next messages cost more than their encryption.
+
+use std::{collections::VecDeque, mem, time::Duration};
+
+use bytes::{Bytes, BytesMut};
+use tokio::time::Instant;
+
+use super::sync::Mutex;
+
+/// Returns an empty buffer with room for `len` bytes. It has less than twice that, since limits count only
+/// the length of a message.
+pub fn take(len: usize) -> Vec<u8> {
+    let unused = if len < MIN_LEN { None } else { UNUSED.lock().take(len) };
+    unused.unwrap_or_else(|| Vec::with_capacity(len))
+}
+
+/// Keeps the buffer of `bytes`, if they are long and nothing else refers to it.
+pub fn keep(bytes: Bytes) {
+    if bytes.len() >= MIN_LEN
+        && let Ok(buffer) = bytes.try_into_mut()
+    {
+        drop(KeepOnDrop(buffer));
+    }
+}
+
+/// Returns the same bytes. If [`keep`] would keep their buffer now, it does so when they are no longer used.
+pub fn keep_after_use(bytes: Bytes) -> Bytes {
+    if bytes.len() < MIN_LEN {
+        return bytes;
+    }
+    match bytes.try_into_mut() {
+        Ok(buffer) => Bytes::from_owner(KeepOnDrop(buffer)),
+        Err(shared) => shared,
+    }
+}
+
+/// Frees the buffers that have been unused for a while.
+pub fn expire(now: Instant) {
+    UNUSED.lock().expire(now);
+}
+
+/// Empty buffers with the time since which they are unused, the oldest first.
+struct Unused {
+    buffers: VecDeque<(Vec<u8>, Instant)>,
+    capacity: usize,
+}
+
+struct KeepOnDrop(BytesMut);
+
+impl Unused {
+    const fn new() -> Self {
+        Self { buffers: VecDeque::new(), capacity: 0 }
+    }
+
+    fn take(&mut self, len: usize) -> Option<Vec<u8>> {
+        let fits = |buffer: &Vec<u8>| (len..len.saturating_mul(2)).contains(&buffer.capacity());
+        let index = self.buffers.iter().rposition(|(buffer, _)| fits(buffer))?;
+        self.remove(index)
+    }
+
+    fn add(&mut self, buffer: Vec<u8>, now: Instant) {
+        if buffer.capacity() > MAX_CAPACITY {
+            return;
+        }
+        self.capacity += buffer.capacity();
+        self.buffers.push_back((buffer, now));
+        while self.capacity > MAX_CAPACITY {
+            self.remove(0);
+        }
+    }
+
+    fn expire(&mut self, now: Instant) {
+        while self.buffers.front().is_some_and(|(_, since)| now - *since >= IDLE_TIMEOUT) {
+            self.remove(0);
+        }
+    }
+
+    fn remove(&mut self, index: usize) -> Option<Vec<u8>> {
+        let (buffer, _) = self.buffers.remove(index)?;
+        self.capacity -= buffer.capacity();
+        Some(buffer)
+    }
+}
+
+impl AsRef<[u8]> for KeepOnDrop {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Drop for KeepOnDrop {
+    fn drop(&mut self) {
+        self.0.clear();
+        let buffer = mem::take(&mut self.0).into();
+        UNUSED.lock().add(buffer, Instant::now());
+    }
+}
+
+static UNUSED: Mutex<Unused> = Mutex::new(Unused::new());
+
+/// Allocators are quick enough with shorter buffers.
+const MIN_LEN: usize = 32 << 10;
+/// The capacity of all unused buffers of a process. Beyond it, the oldest are freed.
+const MAX_CAPACITY: usize = 8 << 20;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_is_used_again_only_for_a_similar_length() {
+        let mut unused = Unused::new();
+        unused.add(Vec::with_capacity(4 * MIN_LEN), Instant::now());
+        assert_eq!(unused.take(2 * MIN_LEN), None);
+        assert_eq!(unused.take(4 * MIN_LEN + 1), None);
+        assert_eq!(unused.take(3 * MIN_LEN).unwrap().capacity(), 4 * MIN_LEN);
+        assert_eq!(unused.take(3 * MIN_LEN), None);
+    }
+
+    #[test]
+    fn the_oldest_buffers_are_freed_beyond_the_limit_and_after_the_timeout() {
+        let mut unused = Unused::new();
+        let start = Instant::now();
+        for step in 0..6 {
+            unused.add(Vec::with_capacity(MAX_CAPACITY / 4), start + IDLE_TIMEOUT * step);
+        }
+        unused.add(Vec::with_capacity(MAX_CAPACITY + 1), start);
+        assert_eq!((unused.buffers.len(), unused.capacity), (4, MAX_CAPACITY));
+        unused.expire(start + IDLE_TIMEOUT * 5);
+        assert_eq!((unused.buffers.len(), unused.capacity), (1, MAX_CAPACITY / 4));
+    }
+
+    #[test]
+    fn a_buffer_is_kept_empty_after_its_last_part_is_dropped() {
+        // No other test has buffers of about this length.
+        let len = MAX_CAPACITY / 2;
+        let bytes = keep_after_use(vec![7; len].into());
+        let part = bytes.slice(..1);
+        drop(bytes);
+        assert_eq!(UNUSED.lock().take(len), None);
+        let address = part.as_ptr();
+        drop(part);
+        let buffer = UNUSED.lock().take(len).unwrap();
+        assert_eq!((buffer.as_ptr(), buffer.len()), (address, 0));
+    }
+}
