@@ -1,6 +1,6 @@
 //! How often and how soon calls work again, after their server was killed and has started again.
 //!
-//! The server has its former key and address, and nobody to join. So the caller has to find it.
+//! The server has its former key and address, and no address to join. So the caller has to find it.
 
 use std::{future::pending, path::Path, thread, time::Duration};
 
