@@ -113,7 +113,7 @@ async fn a_header_beyond_the_limit_is_refused_at_once() {
 
 #[tokio::test]
 async fn a_header_gets_room_only_for_a_length_that_has_arrived_before() {
-    const LEN: usize = 1 << 20;
+    const LEN: usize = 1_000_000;
     let long = Bytes::from_iter((0..LEN).map(|index| (index % 251) as u8));
     let first = write([long.clone()]).await;
     let lie = [&(8 * LEN as u32).to_be_bytes()[..], &[0; 8192]].concat();
