@@ -18,6 +18,7 @@ use crate::{
         detector::suspicion::Timing,
         members::{
             key_conflict::reports_conflict,
+            member::{Member, MemberStatus},
             names::{ClaimBasis, NameClaim},
             table::{Freshness, MemberChange, RecordRejection},
         },
@@ -98,7 +99,8 @@ impl<S: Signer> Swim<S> {
             match (update, updates.peek()) {
                 (Update::Record(record), Some(Update::Accusation(accusation)))
                     if accusation.about == short_id(record.node)
-                        && self.is_unknown(record.node) =>
+                        && (self.is_unknown(record.node)
+                            || self.has_failed_again(&record, accusation)) =>
                 {
                     self.add_failed(record, &accusation.clone(), now);
                     updates.next();
@@ -120,6 +122,18 @@ impl<S: Signer> Swim<S> {
 
     fn is_unknown(&self, node: NodeId) -> bool {
         node != self.node() && self.table.get(node).is_none()
+    }
+
+    /// Whether a member that has failed here has also failed at the sender, with a record of the same start.
+    /// That record may be newer than ours, but is no sign of life.
+    fn has_failed_again(&self, record: &Record, accusation: &RawAccusation) -> bool {
+        let is_failed = |known: &Member| {
+            known.standing == MemberStatus::Failed
+                && known.record.version.epoch == record.version.epoch
+        };
+        accusation.kind == AccusationKind::Failed
+            && accusation.version == record.version
+            && self.table.get(record.node).is_some_and(is_failed)
     }
 
     fn take_record(&mut self, record: Record, sender: ReceivedFrom, now: Time, rng: &mut impl Rng) {
@@ -279,7 +293,7 @@ impl<S: Signer> Swim<S> {
         NameClaim { basis, epoch: version.epoch, node: *node }
     }
 
-    /// Adds an unknown member that other nodes consider failed.
+    /// Adds an unknown member that other nodes consider failed, or a newer record of a failed one.
     fn add_failed(&mut self, record: Record, raw: &RawAccusation, now: Time) {
         let accusers = self.accusers(raw);
         let is_known = !accusers.is_empty();

@@ -256,8 +256,8 @@ impl MemberTable {
         (change, evicted)
     }
 
-    /// Adds a verified record of an unknown member that has already failed. Returns the member that
-    /// was evicted for it.
+    /// Adds a verified record of a member that has already failed, and is unknown or has failed here, too.
+    /// Returns the member that was evicted for it.
     pub(crate) fn admit_failed(
         &mut self,
         record: Record,
@@ -270,6 +270,11 @@ impl MemberTable {
         member.set_status(MemberStatus::Failed, now);
         member.failure = Some(Box::new(failure));
         member.is_announced = false;
+        if let Some(previous) = self.take(member.record.node) {
+            member.succeed(&previous);
+            member.is_announced = previous.is_announced;
+            member.since = previous.since;
+        }
         self.put(member);
         evicted
     }

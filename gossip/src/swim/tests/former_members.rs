@@ -55,3 +55,20 @@ fn joiners_get_no_watermarks_of_forgotten_members() {
     };
     assert_eq!(watermarks.iter().map(|watermark| watermark.by).collect::<Vec<_>>(), [[1; 8]]);
 }
+
+#[test]
+fn a_newer_record_that_has_failed_elsewhere_does_not_revive_a_member() {
+    let mut local = TestNode::new(3, healing());
+    local.learn(1, &[accusation(AccusationKind::Failed, 2, FIRST, 1)]);
+    local.outputs();
+    let state = Body::State { wanted: vec![] };
+    let accused = |kind, n| {
+        [encode_record(&record(2, 1, n)), accusation(kind, 2, Version { epoch: 1, n }, 3)]
+    };
+    local.receive(1, &state, &accused(AccusationKind::Failed, 2));
+    assert_eq!((local.events(), local.standing(2)), (vec![], MemberStatus::Failed));
+    local.learn(1, &[encode_record(&record(2, 1, 2))]);
+    assert_eq!(local.standing(2), MemberStatus::Failed);
+    local.receive(1, &state, &accused(AccusationKind::Suspect, 3));
+    assert_eq!(local.events()[0], Event::Returned(node(2)));
+}
