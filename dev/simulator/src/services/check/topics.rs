@@ -55,7 +55,8 @@ pub(super) fn succeed_in_calm(history: &History) -> Verdict {
     Ok(())
 }
 
-/// A subscriber gets each message that it is owed, or a gap before the next message of that node.
+/// A subscriber gets each message that it is owed, or a gap before the next message of that node. For a process
+/// that it has never known, the gap may come later: the members that have kept its messages may still be cut off.
 pub(super) fn each_message_or_a_gap(history: &History) -> Verdict {
     let nodes: BTreeSet<_> = history.processes.keys().map(|process| process.node_index).collect();
     for topic in 0..TOPICS.len() {
@@ -142,7 +143,8 @@ impl Subscriber<'_> {
             // members have kept can tell of it.
             let is_recent = self.history.joined_at.is_some_and(|at| *published_at + MIN_KEPT > at);
             let is_kept = self.kept.contains(id) && (next_origin.is_some() || is_recent);
-            is_promised && (self.history.is_orderly || is_known(id.0) || is_kept)
+            let is_unreported = is_kept && !self.has_uncertain_gap_since(id.0.node_index, at);
+            is_promised && (self.history.is_orderly || is_known(id.0) || is_unreported)
         };
         let mut owed: VecDeque<_> = missed.iter().filter(is_owed).collect();
         for (gap_at, count) in gaps.iter().filter(|_| !self.history.is_orderly) {
@@ -162,6 +164,11 @@ impl Subscriber<'_> {
                 self.known.contains(origin),
             )
         })
+    }
+
+    fn has_uncertain_gap_since(&self, node: NodeIndex, since: Duration) -> bool {
+        let gap = Received::Gap { origin: Some(node), count: None };
+        self.lifetime.received[self.topic].iter().any(|(at, event)| *at >= since && *event == gap)
     }
 
     /// Whether it has lost a node for good, and got a gap of unknown size after that. It cannot learn what
