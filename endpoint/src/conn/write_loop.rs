@@ -255,7 +255,7 @@ impl<'a> WriteLoop<'a> {
             () = changed => true,
             () = &mut self.timer => {
                 self.is_timer_over = true;
-                long_buffers::expire(Instant::now());
+                long_buffers::expire();
                 Instant::now() < link.idle_at(endpoint.config.idle)
             }
         }

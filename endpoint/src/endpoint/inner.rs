@@ -19,7 +19,7 @@ use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AnyTransport, Info, NodeId, Transport,
+    Addr, AnyTransport, Info, NodeId, Transport, long_buffers,
     sync::{Mutex, MutexGuard, RwLock},
 };
 use tokio::{
@@ -255,6 +255,7 @@ impl EndpointInner {
         drop(tasks);
         self.inboxes.iter().for_each(|inbox| inbox.close());
         self.peers().iter().for_each(|peer| peer.requests.end_all(RequestFailure::Closed));
+        long_buffers::clear();
     }
 
     /// Waits until the endpoint is closed. Waiting tasks are woken in order, unlike those of a

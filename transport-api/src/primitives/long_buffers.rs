@@ -3,10 +3,13 @@
 //! Long messages free many buffers at once. Allocators then return that memory to the system, and the page
 //! faults of the next messages cost more than their encryption.
 
-use std::{collections::VecDeque, mem, time::Duration};
+use std::{
+    collections::VecDeque,
+    mem,
+    time::{Duration, Instant},
+};
 
 use bytes::{Bytes, BytesMut};
-use tokio::time::Instant;
 
 use super::sync::Mutex;
 
@@ -38,8 +41,13 @@ pub fn keep_after_use(bytes: Bytes) -> Bytes {
 }
 
 /// Frees the buffers that have been unused for a while.
-pub fn expire(now: Instant) {
-    UNUSED.lock().expire(now);
+pub fn expire() {
+    UNUSED.lock().expire(now());
+}
+
+/// Frees all unused buffers, for a caller that will not call [`expire`] again.
+pub fn clear() {
+    *UNUSED.lock() = Unused::new();
 }
 
 /// Empty buffers with the time since which they are unused, the oldest first.
@@ -95,8 +103,13 @@ impl Drop for KeepOnDrop {
     fn drop(&mut self) {
         self.0.clear();
         let buffer = mem::take(&mut self.0).into();
-        UNUSED.lock().add(buffer, Instant::now());
+        UNUSED.lock().add(buffer, now());
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "tokio's paused clock panics while a thread ends")]
+fn now() -> Instant {
+    Instant::now()
 }
 
 static UNUSED: Mutex<Unused> = Mutex::new(Unused::new());
@@ -109,12 +122,14 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
 
     #[test]
     fn a_buffer_is_used_again_only_for_a_similar_length() {
         let mut unused = Unused::new();
-        unused.add(Vec::with_capacity(4 * MIN_LEN), Instant::now());
+        unused.add(Vec::with_capacity(4 * MIN_LEN), now());
         assert_eq!(unused.take(2 * MIN_LEN), None);
         assert_eq!(unused.take(4 * MIN_LEN + 1), None);
         assert_eq!(unused.take(3 * MIN_LEN).unwrap().capacity(), 4 * MIN_LEN);
@@ -124,7 +139,7 @@ mod tests {
     #[test]
     fn the_oldest_buffers_are_freed_beyond_the_limit_and_after_the_timeout() {
         let mut unused = Unused::new();
-        let start = Instant::now();
+        let start = now();
         for step in 0..6 {
             unused.add(Vec::with_capacity(MAX_CAPACITY / 4), start + IDLE_TIMEOUT * step);
         }
@@ -146,5 +161,18 @@ mod tests {
         drop(part);
         let buffer = UNUSED.lock().take(len).unwrap();
         assert_eq!((buffer.as_ptr(), buffer.len()), (address, 0));
+    }
+
+    #[test]
+    fn a_buffer_can_be_dropped_while_its_thread_ends() {
+        thread_local!(static KEPT: Cell<Bytes> = const { Cell::new(Bytes::new()) });
+        let thread = std::thread::spawn(|| {
+            // Set before the runtime's own thread-local, and therefore dropped after it.
+            KEPT.set(keep_after_use(vec![7; MIN_LEN].into()));
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            runtime.enable_time().start_paused(true).build().unwrap().block_on(async {});
+        });
+        thread.join().unwrap();
+        assert!(UNUSED.lock().take(MIN_LEN).is_some());
     }
 }
