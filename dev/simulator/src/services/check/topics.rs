@@ -143,7 +143,7 @@ impl Subscriber<'_> {
             // members have kept can tell of it.
             let is_recent = self.history.joined_at.is_some_and(|at| *published_at + MIN_KEPT > at);
             let is_kept = self.kept.contains(id) && (next_origin.is_some() || is_recent);
-            let is_unreported = is_kept && !self.has_uncertain_gap_since(id.0.node_index, at);
+            let is_unreported = is_kept && !self.has_uncertain_gap_soon_after(id.0.node_index, at);
             is_promised && (self.history.is_orderly || is_known(id.0) || is_unreported)
         };
         let mut owed: VecDeque<_> = missed.iter().filter(is_owed).collect();
@@ -166,9 +166,10 @@ impl Subscriber<'_> {
         })
     }
 
-    fn has_uncertain_gap_since(&self, node: NodeIndex, since: Duration) -> bool {
+    fn has_uncertain_gap_soon_after(&self, node: NodeIndex, since: Duration) -> bool {
         let gap = Received::Gap { origin: Some(node), count: None };
-        self.lifetime.received[self.topic].iter().any(|(at, event)| *at >= since && *event == gap)
+        let soon = since..since + MIN_KEPT;
+        self.lifetime.received[self.topic].iter().any(|(at, it)| soon.contains(at) && *it == gap)
     }
 
     /// Whether it has lost a node for good, and got a gap of unknown size after that. It cannot learn what
