@@ -134,8 +134,8 @@ const MAX_WHOLE_TIME: Duration = Duration::from_millis(50);
 const MAX_WHOLE: usize = 2 << 20;
 /// How long a frame of several messages may occupy the link.
 const MAX_FRAME_TIME: Duration = Duration::from_millis(250);
-/// The same length on a slow or unmeasured link. It takes 2 s at [`MIN_BYTES_PER_SECOND`], which is less than
-/// the default timeout of a dial that has to wait behind it.
+/// The length up to which messages are gathered on a slow or unmeasured link. It takes 2 s at
+/// [`MIN_BYTES_PER_SECOND`], which is less than the default timeout of a dial that has to wait behind it.
 const MIN_FRAME: usize = 32 << 10;
 /// The speed that is assumed until a higher one is measured: 128 kbit/s.
 const MIN_BYTES_PER_SECOND: f64 = (16 << 10) as f64;

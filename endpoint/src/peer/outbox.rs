@@ -567,7 +567,7 @@ fn cost(payload: &Payload) -> usize {
 /// The length up to which a bulk message is copied when it is queued. Longer ones are copied once,
 /// too, but when their frame is made.
 const MAX_COPIED_MESSAGE: usize = 4 << 10;
-/// The length up to which messages are gathered in one buffer, which then is a frame.
+/// The length up to which messages are gathered in one buffer, which is a frame if the link is fast.
 const MAX_ENCODED_BYTES: usize = 64 << 10;
 /// The bytes that senders which wait for room queue ahead of the conn. With more, messages leave the
 /// processor's cache before they are encrypted.
