@@ -4,41 +4,45 @@ pub(crate) mod limit;
 
 use std::sync::Arc;
 
-use rumormill_transport_api::{AnyConn, AnyListener, Backoff, Listener, Reader, accept_next};
+use rumormill_transport_api::{
+    AnyConn, AnyListener, Backoff, Listener, Reader, accept_next, task::Boxed,
+};
 use tokio::sync::Semaphore;
 
 use crate::{conn::run_connection, endpoint::inner::EndpointInner, handshake};
 
 /// Accepts conns until the endpoint is closed or the listener ends.
-pub(crate) async fn accept_conns(
+pub(crate) fn accept_conns(
     inner: Arc<EndpointInner>,
     accepting: Arc<Semaphore>,
     mut listener: AnyListener,
-) {
-    let mut backoff = Backoff::default();
-    while let Ok(permit) = accepting.clone().acquire_owned().await {
-        let accepted = tokio::select! {
-            biased;
-            () = inner.closed() => return,
-            accepted = accept_next(&mut listener, &mut backoff) => accepted,
-        };
-        let conn = match accepted {
-            Ok(conn) => conn,
-            Err(error) => {
-                tracing::warn!(addr = %listener.addr(), %error, "a listener has ended");
-                break;
-            }
-        };
-        tracing::trace!(remote = %conn.info.remote, "accepted a conn");
-        inner.counters.links.accepted.add(1);
-        let cloned = inner.clone();
-        let runtime = conn.reader.runtime().cloned();
-        inner.spawn_on(runtime.as_ref(), async move {
-            let _permit = permit;
-            receive(&cloned, conn).await;
-        });
-    }
-    inner.remove_listener(listener.addr());
+) -> Boxed<()> {
+    Box::pin(async move {
+        let mut backoff = Backoff::default();
+        while let Ok(permit) = accepting.clone().acquire_owned().await {
+            let accepted = tokio::select! {
+                biased;
+                () = inner.closed() => return,
+                accepted = accept_next(&mut listener, &mut backoff) => accepted,
+            };
+            let conn = match accepted {
+                Ok(conn) => conn,
+                Err(error) => {
+                    tracing::warn!(addr = %listener.addr(), %error, "a listener has ended");
+                    break;
+                }
+            };
+            tracing::trace!(remote = %conn.info.remote, "accepted a conn");
+            inner.counters.links.accepted.add(1);
+            let cloned = inner.clone();
+            let runtime = conn.reader.runtime().cloned();
+            inner.spawn_on(runtime.as_ref(), async move {
+                let _permit = permit;
+                receive(&cloned, conn).await;
+            });
+        }
+        inner.remove_listener(listener.addr());
+    })
 }
 
 async fn receive(inner: &Arc<EndpointInner>, conn: AnyConn) {

@@ -34,6 +34,7 @@ use crate::{
         inner::{EndpointInner, Event},
     },
     frame::{Class, Lane},
+    handshake::Established,
     inbox::{self, Inbox},
     peer::{
         MAX_EXCLUDED, Peer,
@@ -272,6 +273,11 @@ impl Endpoint {
         self.check_open()?;
         let established =
             self.inner.in_runtime(pin!(self.inner.connect(addr, None, Lane::Urgent))).await?;
+        self.run_connected(addr, established)
+    }
+
+    /// Starts the task of a conn. Not `async`, so that its code is not compiled in the caller's crate.
+    fn run_connected(&self, addr: &Addr, established: Established) -> Result<NodeId, Error> {
         let node = established.peer.node;
         if established.peer.routes().is_empty() {
             established.peer.set_routes(self.inner.routes(self.inner.reached_at(addr)));

@@ -66,7 +66,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Idempotent, NodeId, Target, Timeouts, sync::Mutex};
+use rumormill_transport_api::{Idempotent, NodeId, Target, Timeouts, sync::Mutex, task::boxed};
 use tokio::{task::JoinHandle, time::timeout_at};
 
 use crate::{
@@ -145,7 +145,7 @@ impl Pool {
         limits: Limits,
     ) -> Self {
         let inner = PoolInner::new(registry, conn_limiter, limits);
-        let reaper = Mutex::new(Some(tokio::spawn(reaper::run_reaper(inner.clone()))));
+        let reaper = Mutex::new(Some(tokio::spawn(boxed(reaper::run_reaper(inner.clone())))));
         Self(Arc::new(PoolGuard { inner, reaper }))
     }
 

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill_endpoint::{Endpoint, Message};
+use rumormill_transport_api::task::boxed;
 use tokio::{sync::mpsc, task::JoinSet};
 use tracing::{Instrument, Span};
 
@@ -51,7 +52,7 @@ impl Relay {
         let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
         let inner = Arc::new(RelayInner::new(endpoint, members, sender));
         let mut task = JoinSet::new();
-        task.spawn(dialer::run(inner.clone(), accepted).instrument(span));
+        task.spawn(boxed(dialer::run(inner.clone(), accepted).instrument(span)));
         Self { inner, _task: task }
     }
 

@@ -22,6 +22,7 @@ use std::sync::Arc;
 #[cfg(feature = "broker")]
 use rumormill_broker::Broker;
 use rumormill_gossip::{Event, MemberInfo};
+use rumormill_transport_api::task::boxed;
 use tokio::sync::{broadcast, watch};
 
 use self::{
@@ -107,7 +108,7 @@ impl ListeningServer {
             members: MemberLookup::new(members),
         };
         // It ends with `shutdown`, and so with the server.
-        drop(tokio::spawn(recorder.run()));
+        drop(tokio::spawn(boxed(recorder.run())));
         receiver
     }
 
@@ -120,10 +121,10 @@ impl ListeningServer {
         let handler = Arc::new(Handler::new(target, server.hooks(), log));
         // These tasks end with the server.
         if let Some(listener) = socket {
-            drop(tokio::spawn(serve(listener, handler.clone(), server.shutdown())));
+            drop(tokio::spawn(boxed(serve(listener, handler.clone(), server.shutdown()))));
         }
         if let Some(listener) = tcp {
-            drop(tokio::spawn(serve(listener, handler, server.shutdown())));
+            drop(tokio::spawn(boxed(serve(listener, handler, server.shutdown()))));
         }
         server
     }

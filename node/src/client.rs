@@ -20,7 +20,7 @@ use rumormill_endpoint::Endpoint;
 use rumormill_protocol::{Call, PendingItems, StreamCall};
 use rumormill_protocol::{PendingCall, PendingOpen, Protocols, ServiceClient};
 use rumormill_state::{MemberChanges, Mirror, Owners, Placement, Selector, View};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
 use tokio::{sync::Notify, task::JoinSet, time::timeout};
 use tracing::{Instrument, debug_span, error};
 
@@ -205,10 +205,10 @@ impl Client {
             following.close(error).await;
         };
         let mut tasks = inner.tasks.lock();
-        tasks.spawn(following.instrument(span.clone()));
-        tasks.spawn(redial::keep_connected(endpoint).instrument(span.clone()));
-        tasks.spawn(parts.clone().keep_revocations(admitter).instrument(span.clone()));
-        tasks.spawn(renewing.instrument(span));
+        tasks.spawn(boxed(following.instrument(span.clone())));
+        tasks.spawn(boxed(redial::keep_connected(endpoint).instrument(span.clone())));
+        tasks.spawn(boxed(parts.clone().keep_revocations(admitter).instrument(span.clone())));
+        tasks.spawn(boxed(renewing.instrument(span)));
         drop(tasks);
         Ok(Self(Arc::new(inner)))
     }

@@ -42,6 +42,7 @@ use rumormill_state::{ClusterState, MemberChanges, Owners, Placement, Selector, 
 use rumormill_transport_api::{
     Addr, NodeId,
     sync::{Mutex, MutexGuard},
+    task::boxed,
 };
 use tokio::{
     sync::{Notify, OnceCell, watch},
@@ -815,10 +816,10 @@ impl Node {
     }
 
     fn keep_admitted(&self) {
-        self.0.address_tasks.lock().spawn(self.admission().keep_admitted());
+        self.0.address_tasks.lock().spawn(boxed(self.admission().keep_admitted()));
         #[cfg(feature = "broker")]
         if let Some(task) = self.0.broker.as_ref().and_then(|hosted| hosted.expiry_task()) {
-            self.0.address_tasks.lock().spawn(task);
+            self.0.address_tasks.lock().spawn(boxed(task));
         }
     }
 }

@@ -14,6 +14,7 @@ use rumormill_endpoint::{Endpoint, named::NamedReceiver};
 use rumormill_transport_api::{
     NodeId,
     sync::{Mutex, RwLock},
+    task::Boxed,
 };
 use tokio::time::Instant;
 use tracing::{Instrument, info_span};
@@ -23,7 +24,7 @@ use crate::{
     handlers::Origin,
     link::{Link, ReplyTo},
     metadata::{Metadata, Propagation},
-    service::{Boxed, Job, Service, task::catch_panic},
+    service::{Job, Service, task::catch_panic},
     stats::Stats,
     stream::{Stream, slots::Slots, table::StreamTable},
     tasks::{Tasks, TrackedStream},

@@ -6,7 +6,6 @@ pub(crate) mod task;
 use std::{
     collections::BTreeMap,
     iter::from_fn,
-    pin::Pin,
     sync::{
         Arc, LazyLock, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -18,6 +17,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{
     NodeId,
     sync::{Mutex, MutexGuard},
+    task::Boxed,
 };
 use tokio::{sync::watch, time::Instant};
 
@@ -31,9 +31,6 @@ use crate::{
     tasks::Tasks,
     wire::{RESERVED, Status},
 };
-
-/// A future that a handler returns.
-pub(crate) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Handles the body of a call. Returns the encoded reply.
 pub(crate) type CallHandler = Box<dyn Fn(Caller, Bytes) -> Boxed<Bytes> + Send + Sync>;

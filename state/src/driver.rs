@@ -18,7 +18,7 @@ use rumormill_endpoint::{Endpoint, Features};
 use rumormill_gossip::{Gossip, MemberInfo, ZoneSetter};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_protocol::{ErrorKind, Protocols, ServeError};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},
@@ -153,7 +153,7 @@ impl Driver {
             exchange
                 .serve(protocols, move |from, request| weak.upgrade()?.on_request(from, request))?;
         }
-        tokio::spawn(driver.clone().run(membership).instrument(driver.span.clone()));
+        tokio::spawn(boxed(driver.clone().run(membership).instrument(driver.span.clone())));
         Ok(driver)
     }
 
@@ -223,7 +223,7 @@ impl Driver {
                 () = task => (),
             }
         };
-        self.runtime.spawn(task.instrument(self.span.clone()))
+        self.runtime.spawn(boxed(task.instrument(self.span.clone())))
     }
 
     /// Waits until the node has joined and has the summary of each live member. Returns false if it leaves

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::MemberInfo;
 use rumormill_protocol::{Protocols, ServiceClient};
-use rumormill_transport_api::{NodeId, sync::Mutex};
+use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
 use tokio::{runtime::Handle, task::JoinHandle};
 
 use crate::{
@@ -176,13 +176,13 @@ impl Mirror {
     /// Starts a task on the runtime of the client. It is dropped when the client is closed.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         let inner = self.0.clone();
-        self.0.runtime.spawn(async move {
+        self.0.runtime.spawn(boxed(async move {
             tokio::select! {
                 biased;
                 () = inner.closed.until(|| inner.state.lock().is_closed.then_some(())) => (),
                 () = task => (),
             }
-        })
+        }))
     }
 }
 

@@ -254,7 +254,7 @@ pub use parts::{frame::poll_write_each, option_table};
 
 // Tools that all crates share.
 #[doc(hidden)]
-pub use primitives::{atomic_file, buffer_pool, json_line::json_line, long_buffers, sync};
+pub use primitives::{atomic_file, buffer_pool, json_line::json_line, long_buffers, sync, task};
 pub use primitives::{
     backoff::backoff_delay,
     histogram::Histogram,

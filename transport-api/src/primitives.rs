@@ -17,3 +17,5 @@ pub(crate) mod histogram;
 pub mod long_buffers;
 #[doc(hidden)]
 pub mod sync;
+#[doc(hidden)]
+pub mod task;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Writer};
+use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Writer, task::boxed};
 use tokio::{
     task::{JoinSet, yield_now},
     time::{Instant, sleep_until, timeout, timeout_at},
@@ -68,8 +68,8 @@ async fn run_conn(inner: &Arc<ClientInner>, established: Established) -> Disconn
     let mut halves = JoinSet::new();
     let reading = read_loop(Arc::clone(inner), reader, idle);
     let writing = write_loop(Arc::clone(inner), writer);
-    halves.spawn(async { (Half::Reader, reading.await) });
-    halves.spawn(async { (Half::Writer, writing.await) });
+    halves.spawn(boxed(async { (Half::Reader, reading.await) }));
+    halves.spawn(boxed(async { (Half::Writer, writing.await) }));
     let Some(Ok((half, why))) = halves.join_next().await else { return DisconnectReason::Panicked };
     if half == Half::Writer {
         // The broker's last frames still count, even if it reads no more. And closing with unread

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_transport_api::task::boxed;
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use super::{
@@ -24,10 +25,10 @@ impl ClientHandle {
     pub(super) fn start(inner: Arc<ClientInner>, established: Established) -> Self {
         let (task_alive, task_ended) = watch::channel(());
         let work = keep_connected(Arc::clone(&inner), established);
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(boxed(async move {
             work.await;
             drop(task_alive);
-        });
+        }));
         Self { inner, task: task.abort_handle(), task_ended }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_transport_api::{sync::Mutex, task::boxed};
 use tokio::{sync::oneshot, task::JoinSet};
 
 use super::{Delivery, SubscribeOptions, Subscription, SubscriptionEvent, handle::ClientHandle};
@@ -61,7 +61,7 @@ impl Reader {
         let (prefix, subscription) = subscribe_to_replies(Arc::clone(handle)).await?;
         let mut task = JoinSet::new();
         let waiting = Waiting::default();
-        task.spawn(read(subscription, Arc::clone(&waiting)));
+        task.spawn(boxed(read(subscription, Arc::clone(&waiting))));
         Ok(Self { task, prefix, last: 0, waiting })
     }
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use rumormill_identity::FileWatch;
 use rumormill_registry::Error as RegistryError;
 use rumormill_tcp_socket::{Connected, ListeningSocket};
-use rumormill_transport_api::{Addr, Backoff, Error, with_causes};
+use rumormill_transport_api::{Addr, Backoff, Error, task::Boxed, with_causes};
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval},
@@ -69,39 +69,46 @@ impl Listener {
     }
 
     /// Admits conns until `state` says that the broker is about to stop, or until it stops.
-    async fn run(mut self, _guard: ListenerGuard, mut state: Option<watch::Receiver<State>>) {
-        let mut backoff = Backoff::default();
-        let mut stopping = self.context.server.inner.stopping.subscribe();
-        let has_files = self.context.settings.files().next().is_some();
-        let mut checks = interval(FILE_CHECK_INTERVAL);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            let accept = async {
-                backoff.wait().await;
-                self.socket.accept().await
-            };
-            let lame_duck =
-                async { state.as_mut()?.wait_for(|state| state.is_lame_duck).await.ok().map(drop) };
-            // Cancel-safe: all four are.
-            let accepted = tokio::select! {
-                biased;
-                Some(()) = lame_duck => return,
-                _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
-                _ = checks.tick(), if has_files => None,
-                accepted = accept => Some(accepted),
-            };
-            match accepted {
-                None => self.reload_changed_files(),
-                Some(Ok(connected)) => {
-                    backoff.succeeded();
-                    self.admit(connected);
-                }
-                Some(Err(error)) => {
-                    self.context.server.inner.counters.failed_accepts.add(1);
-                    backoff.report(&error);
+    fn run(
+        mut self,
+        _guard: ListenerGuard,
+        mut state: Option<watch::Receiver<State>>,
+    ) -> Boxed<()> {
+        Box::pin(async move {
+            let mut backoff = Backoff::default();
+            let mut stopping = self.context.server.inner.stopping.subscribe();
+            let has_files = self.context.settings.files().next().is_some();
+            let mut checks = interval(FILE_CHECK_INTERVAL);
+            checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                let accept = async {
+                    backoff.wait().await;
+                    self.socket.accept().await
+                };
+                let lame_duck = async {
+                    state.as_mut()?.wait_for(|state| state.is_lame_duck).await.ok().map(drop)
+                };
+                // Cancel-safe: all four are.
+                let accepted = tokio::select! {
+                    biased;
+                    Some(()) = lame_duck => return,
+                    _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
+                    _ = checks.tick(), if has_files => None,
+                    accepted = accept => Some(accepted),
+                };
+                match accepted {
+                    None => self.reload_changed_files(),
+                    Some(Ok(connected)) => {
+                        backoff.succeeded();
+                        self.admit(connected);
+                    }
+                    Some(Err(error)) => {
+                        self.context.server.inner.counters.failed_accepts.add(1);
+                        backoff.report(&error);
+                    }
                 }
             }
-        }
+        })
     }
 
     fn admit(&self, connected: Connected) {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{
     Addr, AnyConn, AnyListener, AnyReader, AnyWriter, Backoff, Conn as Halves, Delivery, Error,
-    Listener, Reader, Result as TransportResult, Transport, accept_next,
+    Listener, Reader, Result as TransportResult, Transport, accept_next, task::Boxed,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -120,29 +120,31 @@ impl Listener for CountingListener {
 }
 
 /// Admits the conns of a listener until the broker stops.
-async fn accept_all(guard: ListenerGuard, listener: AnyListener) {
-    let inner = &guard.inner;
-    let mut backoff = Backoff::default();
-    let mut listener = CountingListener { inner: listener, broker: inner.clone() };
-    let mut stopping = inner.stopping.subscribe();
-    let mut next_addr_check = Instant::now() + ADDR_CHECK_INTERVAL;
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            _ = stopping.wait_for(|is_stopping| *is_stopping) => break,
-            accepted = accept_next(&mut listener, &mut backoff) => accepted,
-            () = sleep_until(next_addr_check) => {
-                next_addr_check = Instant::now() + ADDR_CHECK_INTERVAL;
-                inner.addresses().insert(guard.id, listener.addr().clone());
-                continue;
+fn accept_all(guard: ListenerGuard, listener: AnyListener) -> Boxed<()> {
+    Box::pin(async move {
+        let inner = &guard.inner;
+        let mut backoff = Backoff::default();
+        let mut listener = CountingListener { inner: listener, broker: inner.clone() };
+        let mut stopping = inner.stopping.subscribe();
+        let mut next_addr_check = Instant::now() + ADDR_CHECK_INTERVAL;
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                _ = stopping.wait_for(|is_stopping| *is_stopping) => break,
+                accepted = accept_next(&mut listener, &mut backoff) => accepted,
+                () = sleep_until(next_addr_check) => {
+                    next_addr_check = Instant::now() + ADDR_CHECK_INTERVAL;
+                    inner.addresses().insert(guard.id, listener.addr().clone());
+                    continue;
+                }
+            };
+            let Ok(conn) = accepted else { break };
+            // `admit` has refused or closed the conn.
+            if let Err(error) = inner.admit(conn) {
+                tracing::debug!(addr = %listener.addr(), %error, "a conn is not served");
             }
-        };
-        let Ok(conn) = accepted else { break };
-        // `admit` has refused or closed the conn.
-        if let Err(error) = inner.admit(conn) {
-            tracing::debug!(addr = %listener.addr(), %error, "a conn is not served");
         }
-    }
+    })
 }
 
 /// How often the address of a listener is read again. That of `wt` has the hashes of its certificates, which

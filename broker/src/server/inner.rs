@@ -15,6 +15,7 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, excerpt,
     sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard},
+    task::boxed,
 };
 use tokio::{
     runtime::Handle,
@@ -184,7 +185,7 @@ impl BrokerInner {
         let mut tasks = self.tasks();
         let tasks = tasks.as_mut()?;
         while tasks.try_join_next().is_some() {}
-        Some(tasks.spawn_on(task, runtime.unwrap_or(&self.runtime)))
+        Some(tasks.spawn_on(boxed(task), runtime.unwrap_or(&self.runtime)))
     }
 
     /// Takes the tasks out. They are aborted when the caller drops them.

@@ -4,7 +4,7 @@ use std::{slice, sync::Arc, time::Duration};
 
 use rumormill_broker::{Client, ClientConfig, ClientEvent, DisconnectReason, Limits};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Context, NodeId, with_causes};
+use rumormill_transport_api::{Addr, Context, NodeId, task::boxed, with_causes};
 use tokio::{
     sync::broadcast::{Receiver, error::RecvError},
     task::JoinHandle,
@@ -128,7 +128,7 @@ pub(crate) fn long_message_registry(addrs: &[Addr]) -> Result<Registry> {
 impl EventPrinter {
     /// Prints when the conn is lost and restored, and what the broker refuses.
     pub(crate) fn of(client: &Client) -> Self {
-        Self(tokio::spawn(print_events(client.events())))
+        Self(tokio::spawn(boxed(print_events(client.events()))))
     }
 
     /// Prints the remaining events. All handles of the client must have been dropped.

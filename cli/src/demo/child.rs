@@ -15,7 +15,7 @@ use rumormill_node::{
     Node,
     config::{Admission, Config, Loaded, Preset},
 };
-use rumormill_transport_api::{Addr, NodeId, Timeouts, with_causes};
+use rumormill_transport_api::{Addr, NodeId, Timeouts, task::boxed, with_causes};
 use rumormill_transport_faulty::Traffic;
 use tokio::{
     sync::{broadcast::error::RecvError, mpsc},
@@ -140,7 +140,7 @@ impl ChildNode {
             }
             ChildCommand::Join(addrs) => {
                 let node = self.node.clone();
-                self.tasks.spawn(join(node, addrs));
+                self.tasks.spawn(boxed(join(node, addrs)));
             }
             ChildCommand::Unblock => self.switches.unblock_all(),
             ChildCommand::Broadcast(text) => return self.broadcast(text).await,
@@ -173,7 +173,7 @@ impl ChildNode {
             self.request_target.filter(|_| self.tasks.len() < MAX_PENDING_REQUESTS)
         {
             let node = self.node.clone();
-            self.tasks.spawn(request(node, target));
+            self.tasks.spawn(boxed(request(node, target)));
         }
     }
 

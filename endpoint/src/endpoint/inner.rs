@@ -21,6 +21,7 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::{
     Addr, AnyTransport, Info, NodeId, Transport, long_buffers,
     sync::{Mutex, MutexGuard, RwLock},
+    task::boxed,
 };
 use tokio::{
     runtime::Handle,
@@ -315,10 +316,11 @@ impl EndpointInner {
     }
 
     fn spawn_in(&self, runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) {
+        let task = boxed(task);
         if let Some(tasks) = &mut *self.tasks() {
             while tasks.try_join_next().is_some() {}
             match &self.task_gate {
-                Some(gate) => tasks.spawn_on(gate.clone().wrap(Box::pin(task)), runtime),
+                Some(gate) => tasks.spawn_on(gate.clone().wrap(task), runtime),
                 None => tasks.spawn_on(task, runtime),
             };
         }

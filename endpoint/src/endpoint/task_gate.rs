@@ -2,12 +2,11 @@
 
 use std::{
     future::poll_fn,
-    pin::Pin,
     sync::Arc,
     task::{Poll, Waker},
 };
 
-use rumormill_transport_api::sync::Mutex;
+use rumormill_transport_api::{sync::Mutex, task::Boxed};
 
 use crate::endpoint::Endpoint;
 
@@ -15,7 +14,7 @@ use crate::endpoint::Endpoint;
 #[derive(Debug, Default)]
 pub(crate) struct TaskGate(Mutex<Option<Vec<Waker>>>);
 
-type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Task = Boxed<()>;
 
 impl Endpoint {
     /// Stops all tasks of an endpoint that has a seed, and those of [`pausable`](Self::pausable).

@@ -8,7 +8,7 @@ use std::{
 };
 
 use rumormill_endpoint::Event;
-use rumormill_transport_api::{NodeId, backoff_delay};
+use rumormill_transport_api::{NodeId, backoff_delay, task::boxed};
 use tokio::{
     sync::{broadcast::error::RecvError, mpsc},
     task::JoinSet,
@@ -62,7 +62,7 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
                 continue;
             }
             Some(conn) = accepted.recv() => {
-                tasks.spawn(accept(conn).in_current_span());
+                tasks.spawn(boxed(accept(conn).in_current_span()));
                 continue;
             }
             changed = members.changed() => match changed {
@@ -89,7 +89,7 @@ pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<Rel
             },
         };
         if inner.needs_relay(stuck) && dials.begin(stuck, Instant::now()) {
-            tasks.spawn(dial(inner.clone(), stuck, dials.failures(stuck)).in_current_span());
+            tasks.spawn(boxed(dial(inner.clone(), stuck, dials.failures(stuck)).in_current_span()));
         }
     }
 }

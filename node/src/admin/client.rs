@@ -11,7 +11,7 @@ use hyper::{
     header::{AUTHORIZATION, CONNECTION, HOST, HeaderValue},
 };
 use hyper_util::rt::TokioIo;
-use rumormill_transport_api::excerpt;
+use rumormill_transport_api::{excerpt, task::boxed};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::{
@@ -303,7 +303,7 @@ impl Client {
         let hung_up = |source| ClientError::HungUp { place: self.addr.clone(), source };
         let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(hung_up)?;
         // An error of the conn fails the response, too, which reports it.
-        let conn = ConnDriver(tokio::spawn(async { driver.await.unwrap_or_default() }));
+        let conn = ConnDriver(tokio::spawn(boxed(async { driver.await.unwrap_or_default() })));
         let response = sender.send_request(request).await.map_err(hung_up)?;
         Ok((response, conn))
     }

@@ -11,6 +11,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use rumormill_transport_api::{
     sync::{Mutex, MutexGuard},
+    task::boxed,
     warn_if_descriptors_are_exhausted,
 };
 use socket2::{SockRef, TcpKeepalive};
@@ -126,7 +127,13 @@ pub(crate) async fn serve<L: AdminListener, H: RequestHandler>(
             while conns.try_join_next().is_some() {}
             idle_conns.insert(|number| {
                 let idle_conn = IdleConn { number, idle_conns: idle_conns.clone() };
-                conns.spawn(serve_conn(stream, L::INGRESS, handler.clone(), idle_conn, permit))
+                conns.spawn(boxed(serve_conn(
+                    stream,
+                    L::INGRESS,
+                    handler.clone(),
+                    idle_conn,
+                    permit,
+                )))
             });
         }
     };

@@ -6,6 +6,7 @@ mod proxy;
 
 use std::{io, sync::Arc};
 
+use rumormill_transport_api::task::boxed;
 use tokio::{net::TcpListener, sync::watch};
 
 use self::{gate::Gate, proxy::Proxy};
@@ -51,7 +52,7 @@ impl Dashboard {
         let shutdown = watch::Sender::new(false);
         let proxy = Arc::new(Proxy::new(gate, client, others));
         // The task ends with `shutdown`.
-        drop(tokio::spawn(serve(listener, proxy, shutdown.subscribe())));
+        drop(tokio::spawn(boxed(serve(listener, proxy, shutdown.subscribe()))));
         Ok(Self { url, shutdown })
     }
 

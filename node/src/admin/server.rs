@@ -16,6 +16,7 @@ use std::{
 use rumormill_transport_api::{
     bind_error,
     sync::{Mutex, MutexGuard},
+    task::boxed,
 };
 use tokio::{
     net::TcpListener,
@@ -120,10 +121,10 @@ impl AdminHandle {
             return;
         };
         server.stop();
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             server.stopped().await;
             has_stopped.send_replace(true);
-        });
+        }));
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<AdminServer>> {

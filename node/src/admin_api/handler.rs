@@ -10,6 +10,7 @@ use hyper::{
     header::{EXPECT, HeaderMap, HeaderValue},
     http::request::Parts,
 };
+use rumormill_transport_api::task::boxed;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch},
     time::{Instant, timeout},
@@ -95,7 +96,7 @@ impl RequestHandler for Handler {
         let is_endless = response.body().size_hint().upper().is_none();
         conn_deadline.send_replace((!is_endless).then(|| Instant::now() + RESPONSE_TIMEOUT));
         if is_endless {
-            drop(tokio::spawn(close_when_revoked(grant, conn_deadline.clone())));
+            drop(tokio::spawn(boxed(close_when_revoked(grant, conn_deadline.clone()))));
         }
         response
     }

@@ -235,11 +235,12 @@ impl Admitter {
         work: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> T {
         let this = self.clone();
-        let done = spawn_blocking(move || {
+        // Boxed, so that tokio's task is compiled once for each type of result.
+        let work: Box<dyn FnOnce() -> T + Send> = Box::new(move || {
             let _disk = this.disk.lock();
             work(&this)
         });
-        match done.await.map_err(|error| error.try_into_panic()) {
+        match spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
             Ok(result) => result,
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
             // The runtime ends, and drops the caller.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rumormill_discovery::AnySource;
 use rumormill_gossip::Gossip;
-use rumormill_transport_api::{Addr, sync::Mutex};
+use rumormill_transport_api::{Addr, sync::Mutex, task::boxed};
 use tokio::{sync::watch, task::JoinSet};
 use tracing::warn;
 
@@ -54,7 +54,7 @@ impl Discovery {
         if let Some(dir) = &settings.state_dir {
             let (source, writer) = remembered::open(dir, gossip.clone(), discovery.screen.clone());
             let mut running = discovery.run("remembered".into(), Origin::Remembered, source);
-            running.tasks.spawn(writer);
+            running.tasks.spawn(boxed(writer));
             sources.push(running);
         }
         *discovery.sources.lock() = Some(sources);
@@ -124,8 +124,8 @@ impl Discovery {
             Arc::new(SourceHandle::new(name, origin, source.interval(), self.gains.clone()));
         let node = self.screen.node;
         let mut tasks = JoinSet::new();
-        tasks.spawn(handle.clone().announce(source.clone(), node, self.advertised.clone()));
-        tasks.spawn(handle.clone().run(source, self.screen.clone()));
+        tasks.spawn(boxed(handle.clone().announce(source.clone(), node, self.advertised.clone())));
+        tasks.spawn(boxed(handle.clone().run(source, self.screen.clone())));
         Running { handle, tasks }
     }
 }

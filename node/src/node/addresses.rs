@@ -6,7 +6,7 @@
 use std::{mem, net::IpAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_gossip::{Profile, ProfileError};
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, task::boxed};
 use tokio::{
     task::spawn_blocking,
     time::{MissedTickBehavior, interval},
@@ -50,18 +50,21 @@ impl Node {
         let conflicts = AddressConflicts::new(self.0.gossip.clone(), own_addrs, probe_interval);
         let mut tasks = self.0.address_tasks.lock();
         if !bound.is_empty() {
-            tasks.spawn(conflicts.run());
+            tasks.spawn(boxed(conflicts.run()));
         }
         if self.bound().has_unspecified() {
-            tasks.spawn(follow_addresses(self.downgrade(), SteadyInterfaces::new(interfaces)));
+            tasks.spawn(boxed(follow_addresses(
+                self.downgrade(),
+                SteadyInterfaces::new(interfaces),
+            )));
         }
         #[cfg(feature = "nats")]
         if self.broker().is_some() {
-            tasks.spawn(self.follow_brokers());
+            tasks.spawn(boxed(self.follow_brokers()));
         }
         let lost = LostAddresses::new(bound);
         if !lost.is_empty() {
-            tasks.spawn(report_lost_addresses(lost));
+            tasks.spawn(boxed(report_lost_addresses(lost)));
         }
     }
 

@@ -17,7 +17,7 @@ use rumormill_gossip::Gossip;
 use rumormill_protocol::{Propagator, Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Edit;
-use rumormill_transport_api::{Addr, HostPort, sync::Mutex};
+use rumormill_transport_api::{Addr, HostPort, sync::Mutex, task::boxed};
 use tokio::sync::{Notify, OnceCell, watch};
 use tracing::warn;
 
@@ -145,7 +145,7 @@ impl Node {
             became_ready,
             join_status: join_loop.status.clone(),
             discovery: join_loop.discovery.clone(),
-            join_task: tokio::spawn(join_loop.run()).abort_handle(),
+            join_task: tokio::spawn(boxed(join_loop.run())).abort_handle(),
             address_tasks: Mutex::default(),
             reload_status: ReloadStatus::default(),
             state_lock: Mutex::new(state_lock),
@@ -158,7 +158,7 @@ impl Node {
         let node = Self(Arc::new(inner));
         node.watch_addresses(&interfaces);
         node.keep_admitted();
-        node.0.address_tasks.lock().spawn(serving_clients);
+        node.0.address_tasks.lock().spawn(boxed(serving_clients));
         Ok((node, bulk))
     }
 }
@@ -310,12 +310,12 @@ fn ready_channel() -> (watch::Sender<bool>, watch::Receiver<bool>, Arc<Notify>) 
     let became_ready = Arc::new(Notify::new());
     let waiters = became_ready.clone();
     // It ends with the join loop at the latest.
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         if has_joined.wait_for(|has_joined| *has_joined).await.is_ok() {
             is_ready_sender.send_replace(true);
             waiters.notify_waiters();
         }
-    });
+    }));
     (has_joined_sender, is_ready, became_ready)
 }
 

@@ -16,10 +16,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_transport_api::task::Boxed;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, Span, info_span, warn};
 
-use super::{Boxed, Dropped, Job, Service};
+use super::{Dropped, Job, Service};
 use crate::{caller::Caller, handlers::Key, link::ReplyTo, wire::Status};
 
 impl Service {

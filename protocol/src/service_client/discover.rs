@@ -9,11 +9,10 @@ use std::{
 };
 
 use futures_core::Stream;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, task::Boxed};
 use tower::discover::Change;
 
 use super::ServiceClient;
-use crate::service::Boxed;
 
 /// The members of a service as tower's `Discover`, which [`ServiceClient::discover`] returns.
 ///

@@ -10,7 +10,7 @@ use std::{
 
 use rand::seq::SliceRandom;
 use rumormill_endpoint::{Jitter, Retry};
-use rumormill_transport_api::with_causes;
+use rumormill_transport_api::{task::Boxed, with_causes};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until, timeout},
@@ -51,38 +51,44 @@ struct Driver {
 }
 
 /// Attaches the broker, and again whenever its conn is lost, until the broker stops.
-pub(super) async fn run(server: Arc<Server>, uplink: Arc<Uplink>, tried: oneshot::Sender<()>) {
-    let mut driver = Driver {
-        name: uplink.settings.name.clone().unwrap_or_else(|| unique_name("rumormill", &server)),
-        server,
-        uplink,
-        siblings: Vec::new(),
-        logged: HashSet::new(),
-        permissions: String::new(),
-        refusals: Refusals::default(),
-        failed_rounds: 0,
-        first_round: Some(tried),
-    };
-    let mut stopping = driver.server.inner.stopping.subscribe();
-    loop {
-        let (hub, accepted) = tokio::select! {
-            biased;
-            _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
-            connected = Box::pin(driver.connect()) => connected,
+pub(super) fn run(
+    server: Arc<Server>,
+    uplink: Arc<Uplink>,
+    tried: oneshot::Sender<()>,
+) -> Boxed<()> {
+    Box::pin(async move {
+        let mut driver = Driver {
+            name: uplink.settings.name.clone().unwrap_or_else(|| unique_name("rumormill", &server)),
+            server,
+            uplink,
+            siblings: Vec::new(),
+            logged: HashSet::new(),
+            permissions: String::new(),
+            refusals: Refusals::default(),
+            failed_rounds: 0,
+            first_round: Some(tried),
         };
-        let began = Instant::now();
-        let ended = driver.serve(&hub, accepted).await;
-        driver.server.is_attached.store(false, Relaxed);
-        driver.uplink.status.lock().hub = None;
-        let Err(error) = ended else { return };
-        if began.elapsed() >= MIN_STABLE_TIME {
-            driver.logged.clear();
-            driver.failed_rounds = 0;
+        let mut stopping = driver.server.inner.stopping.subscribe();
+        loop {
+            let (hub, accepted) = tokio::select! {
+                biased;
+                _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
+                connected = Box::pin(driver.connect()) => connected,
+            };
+            let began = Instant::now();
+            let ended = driver.serve(&hub, accepted).await;
+            driver.server.is_attached.store(false, Relaxed);
+            driver.uplink.status.lock().hub = None;
+            let Err(error) = ended else { return };
+            if began.elapsed() >= MIN_STABLE_TIME {
+                driver.logged.clear();
+                driver.failed_rounds = 0;
+            }
+            driver.failed_rounds = driver.failed_rounds.saturating_add(1);
+            driver.fail(&hub, &error, "the uplink is lost; local traffic goes on");
+            driver.server.inner.report_gap(|name| driver.uplink.imports(&driver.server, name));
         }
-        driver.failed_rounds = driver.failed_rounds.saturating_add(1);
-        driver.fail(&hub, &error, "the uplink is lost; local traffic goes on");
-        driver.server.inner.report_gap(|name| driver.uplink.imports(&driver.server, name));
-    }
+    })
 }
 
 impl Driver {
