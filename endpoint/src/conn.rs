@@ -13,6 +13,7 @@ mod read_ahead;
 pub(crate) mod read_loop;
 pub(crate) mod sent_frames;
 mod stall;
+mod when_woken;
 pub(crate) mod write_loop;
 
 use std::{
@@ -38,6 +39,7 @@ use crate::{
         limit::Permit,
         link::{Link, OPEN, Scope},
         sent_frames::{AckTimeouts, Unacked},
+        when_woken::WhenWoken,
         write_loop::WriteLoop,
     },
     endpoint::inner::EndpointInner,
@@ -112,15 +114,22 @@ async fn run_established(
     let requeue = RequeueOnDrop(&context);
     let write_loop = WriteLoop::new(&context, role.lane(), established.max_frame);
     let input_limiter = InputLimiter::new(info, established.last_flight);
-    let reason = tokio::select! {
-        biased;
-        () = link.aborted() => CloseReason::LocallyClosed,
-        () = endpoint.admission_ended(peer, established.rules, established.expires) => {
-            CloseReason::LocallyClosed
+    let reason = {
+        let closed = pin!(async {
+            tokio::select! {
+                biased;
+                () = link.aborted() => (),
+                () = endpoint.admission_ended(peer, established.rules, established.expires) => (),
+                never = context.hold_permit(permit, accept_permit.as_ref()) => match never {},
+            }
+        });
+        let stalled = pin!(context.stalled(role));
+        tokio::select! {
+            biased;
+            () = WhenWoken::new(closed) => CloseReason::LocallyClosed,
+            reason = context.run(write_loop, reader, writer, input_limiter, arrived) => reason,
+            () = WhenWoken::new(stalled) => CloseReason::Broken(ConnFailure::Silent),
         }
-        never = context.hold_permit(permit, accept_permit.as_ref()) => match never {},
-        reason = context.run(write_loop, reader, writer, input_limiter, arrived) => reason,
-        () = context.stalled(role) => CloseReason::Broken(ConnFailure::Silent),
     };
     tracing::debug!(?reason, is_replaced = link.is_replaced(), after = ?since.elapsed(), "closed");
     if endpoint.is_closed() && reason == CloseReason::Clean && info.caps.end == End::None {
@@ -258,10 +267,10 @@ impl ConnContext<'_> {
         let mut write = pin!(write_loop.run(&mut writer));
         tokio::select! {
             biased;
-            sent = &mut write => if sent != CloseReason::Clean {
+            sent = WhenWoken::new(write.as_mut()) => if sent != CloseReason::Clean {
                 return sent;
             },
-            received = &mut read => {
+            received = WhenWoken::new(read.as_mut()) => {
                 if received != CloseReason::Clean {
                     return received;
                 }

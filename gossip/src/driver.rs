@@ -21,6 +21,7 @@ pub(crate) mod zone;
 
 use std::{
     future::{pending, ready},
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -502,14 +503,30 @@ impl Driver {
     ) {
         self.deliver_topics();
         let hub = Arc::clone(&self.broadcasts.hub);
+        let mut timer = pin!(sleep_until(Instant::now()));
+        // What the timer was set for, until it has fired. Few messages change that.
+        let mut timer_for = None;
         while !self.swim.is_over() {
             let held_until = self.send_topics().await;
             self.yield_to_subscribers().await;
-            let due = self.next_wake();
+            let deadline = self.swim.deadline();
+            let wanted = (deadline, self.clock_offset);
+            if timer_for.replace(wanted) != Some(wanted) {
+                timer.as_mut().reset(self.next_wake(deadline));
+            }
+            let held = async {
+                match held_until {
+                    Some(until) => sleep_until(until).await,
+                    None => pending().await,
+                }
+            };
             let input = tokio::select! {
                 biased;
                 // First, so that a flood of messages does not keep this node from probing.
-                () = sleep_until(due) => None,
+                () = &mut timer => {
+                    timer_for = None;
+                    None
+                }
                 command = commands.recv() => match command {
                     Some(Command::Broadcast(request)) if self.broadcasts.is_quick() => {
                         self.broadcast(request);
@@ -548,7 +565,7 @@ impl Driver {
                 },
                 // Last, since each turn takes what is there.
                 () = hub.queue.wake.notified() => continue,
-                () = sleep_until(held_until.unwrap_or(due)), if held_until.is_some() => continue,
+                () = held => continue,
             };
             if input.is_none() {
                 self.take_arrived(&mut control, &mut rng).await;
@@ -624,8 +641,8 @@ impl Driver {
     }
 
     /// When the state machine has to be woken.
-    fn next_wake(&self) -> Instant {
-        let wait = self.swim.deadline().map(|due| due.since(now(&self.clock)));
+    fn next_wake(&self, deadline: Option<Time>) -> Instant {
+        let wait = deadline.map(|due| due.since(now(&self.clock)));
         Instant::now() + wait.unwrap_or(MAX_WAKE_INTERVAL).min(MAX_WAKE_INTERVAL)
     }
 

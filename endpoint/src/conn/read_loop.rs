@@ -94,9 +94,11 @@ impl ConnContext<'_> {
             // A conn that waits holds no buffers.
             memory = BytesMut::new();
             let silent = self.link.idle_at(self.endpoint.config.idle) + IDLE_GRACE_PERIOD;
-            let until = self.link.pending_acks().due().unwrap_or(silent);
-            // A timer that is early costs less than one for each batch.
-            if until < timer.deadline() || timer.is_elapsed() {
+            let ack_due = self.link.pending_acks().due();
+            let until = ack_due.unwrap_or(silent);
+            // Putting a timer off costs little, and saves a wake-up for an ack that has left with a frame.
+            // Bringing it forward costs more, so it is not put off until the conn is silent.
+            if ack_due.is_some() || until < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(until);
             }
             let received = tokio::select! {
@@ -117,8 +119,9 @@ impl ConnContext<'_> {
                 }
                 Err(()) if Instant::now() < until => (),
                 Err(()) => {
-                    self.link.pending_acks().make_due();
-                    self.link.wake();
+                    if self.link.pending_acks().make_due() {
+                        self.link.wake();
+                    }
                 }
             }
         }
