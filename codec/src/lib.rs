@@ -8,7 +8,7 @@ mod probe;
 #[cfg(test)]
 mod tests;
 
-use postcard::ser_flavors::Size;
+use postcard::ser_flavors::{Flavor, Size};
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use error::CodecError;
@@ -88,9 +88,8 @@ impl Codec {
     ) -> Result<Vec<u8>, CodecError> {
         match self {
             Self::MessagePack => message_pack::encode(value, &mut into).map(|()| into),
-            Self::Postcard => {
-                postcard::to_extend(value, into).map_err(CodecError::of_postcard_encoder)
-            }
+            Self::Postcard => postcard::serialize_with_flavor(value, Append(into))
+                .map_err(CodecError::of_postcard_encoder),
         }
     }
 
@@ -101,5 +100,28 @@ impl Codec {
             Self::Postcard => postcard::serialize_with_flavor(value, Size::default())
                 .map_err(CodecError::of_postcard_encoder),
         }
+    }
+}
+
+/// Appends postcard's output to a vector. `postcard::to_extend` would copy slices byte by byte.
+struct Append(Vec<u8>);
+
+impl Flavor for Append {
+    type Output = Vec<u8>;
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
     }
 }

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use crate::{
     endpoint::error::SendError,
     frame::{
-        Class, Kind, Lane, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads,
+        Class, Kind, Lane, NAMED_MESSAGE, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads,
         piece::MAX_SHORT_MESSAGE,
     },
     peer::outbox::long::LongMessages,
@@ -276,11 +276,7 @@ impl Outbox {
             while !is_held_up(queue)
                 && let Some(next) = queue.take(room, into.is_empty())
             {
-                // Their frame is made in place, and copying many more to it would cost too much.
-                if matches!(next, Queued::Encoded(_)) {
-                    room.bytes = room.bytes.min(MAX_ENCODED_BYTES);
-                }
-                room.bytes = room.bytes.saturating_sub(next.len());
+                room.bytes = room.bytes.min(next.max_gathered()).saturating_sub(next.len());
                 room.count -= next.count();
                 into.push(next);
             }
@@ -527,6 +523,19 @@ impl Queue {
 }
 
 impl Queued {
+    /// Returns the bytes that a frame gathers from here on, at most.
+    fn max_gathered(&self) -> usize {
+        match self {
+            // Their frame is made in place, and copying many more to it would cost too much.
+            Self::Encoded(_) => MAX_ENCODED_BYTES,
+            Self::Single(payload) => match payload.kind {
+                Kind::Reply(NAMED_MESSAGE) => usize::MAX,
+                Kind::Reply(_) | Kind::Request(_) => MAX_CALL_BYTES,
+                _ => usize::MAX,
+            },
+        }
+    }
+
     /// Returns the number of messages.
     fn count(&self) -> usize {
         match self {
@@ -569,6 +578,9 @@ fn cost(payload: &Payload) -> usize {
 const MAX_COPIED_MESSAGE: usize = 4 << 10;
 /// The length up to which messages are gathered in one buffer, which is a frame if the link is fast.
 const MAX_ENCODED_BYTES: usize = 64 << 10;
+/// The length up to which requests and replies share a frame. If one frame has most of the calls in flight, the
+/// two nodes work in turns.
+const MAX_CALL_BYTES: usize = 240 << 10;
 /// The bytes that senders which wait for room queue ahead of the conn. With more, messages leave the
 /// processor's cache before they are encrypted.
 const MAX_AHEAD: usize = 1 << 20;
@@ -603,6 +615,23 @@ mod tests {
             Queued::Single(payload) => vec![payload],
         });
         payloads.map(|payload| String::from_utf8(payload.bytes.to_vec()).unwrap()).collect()
+    }
+
+    #[test]
+    fn calls_get_shorter_frames_than_messages_and_streams() {
+        let gathered = |kind| {
+            let outbox = Outbox::new(QueueLimits { messages: 64, bytes: 1 << 20 });
+            for _ in 0..30 {
+                let payload = Payload { class: Class::Bulk, kind, bytes: vec![7; 16 << 10].into() };
+                outbox.push(Lane::Bulk, payload).unwrap();
+            }
+            let room = Room { bytes: 512 << 10, count: 64, max_len: usize::MAX, may_pass: false };
+            let mut taken = Vec::new();
+            outbox.take(Lane::Bulk, room, &mut taken);
+            taken.len()
+        };
+        assert_eq!([Kind::Request(1000), Kind::Reply(1000)].map(gathered), [14, 14]);
+        assert_eq!([Kind::Message, Kind::Reply(NAMED_MESSAGE)].map(gathered), [30, 30]);
     }
 
     #[test]

@@ -16,8 +16,11 @@ use super::sync::Mutex;
 /// Returns an empty buffer with room for `len` bytes. It has less than twice that, since limits count only
 /// the length of a message.
 pub fn take(len: usize) -> Vec<u8> {
-    let unused = if len < MIN_LEN { None } else { UNUSED.lock().take(len) };
-    unused.unwrap_or_else(|| Vec::with_capacity(len))
+    if !(MIN_LEN..=MAX_CAPACITY).contains(&len) {
+        return Vec::with_capacity(len);
+    }
+    let unused = UNUSED.lock().take(len);
+    unused.unwrap_or_else(|| Vec::with_capacity(size_class(len)))
 }
 
 /// Keeps the buffer of `bytes`, if they are long and nothing else refers to it.
@@ -107,6 +110,12 @@ impl Drop for KeepOnDrop {
     }
 }
 
+/// Rounds a length up by less than a quarter. A message, its frame and its read buffer differ by their heads, and
+/// could not use each other's buffers otherwise.
+fn size_class(len: usize) -> usize {
+    len.next_multiple_of(len.next_power_of_two() / 8)
+}
+
 #[expect(clippy::disallowed_methods, reason = "tokio's paused clock panics while a thread ends")]
 fn now() -> Instant {
     Instant::now()
@@ -125,6 +134,16 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    #[test]
+    fn the_buffer_of_a_message_serves_its_frame() {
+        let mut unused = Unused::new();
+        unused.add(take(700_000), now());
+        assert!(unused.take(700_100).is_some());
+        for len in [MIN_LEN, MIN_LEN + 1, 1 << 20, (1 << 20) + 1, MAX_CAPACITY] {
+            assert!((len..len + len / 4).contains(&size_class(len)), "{len}");
+        }
+    }
 
     #[test]
     fn a_buffer_is_used_again_only_for_a_similar_length() {
