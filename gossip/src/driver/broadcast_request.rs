@@ -92,7 +92,7 @@ impl Driver {
             let sent = now(&self.clock);
             if self.broadcasts.hold.on_sent(sent) {
                 yield_now().await;
-                self.broadcasts.hold.on_yielded(sent, now(&self.clock));
+                self.broadcasts.hold.on_yielded(sent, now(&self.clock), self.swim.live());
             } else {
                 consume_budget().await;
             }

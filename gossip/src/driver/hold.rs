@@ -14,16 +14,21 @@ pub(super) struct Hold {
     pause: Duration,
     until: Time,
     next_yield: Time,
+    /// How many yields in a row have shown no overload.
+    quick_yields: u32,
 }
 
 /// The longest yield of a runtime that is not saturated. It includes sending the copies of the batch.
-const MAX_IDLE_DELAY: Duration = Duration::from_millis(2);
-/// The pause grows by this multiple of a yield's excess, and by one step at most: a single slow task is no
+const MAX_IDLE_DELAY: Duration = Duration::from_millis(3);
+/// The pause grows by this multiple of a yield's excess, and by half of its limit at most: a single slow task is no
 /// overload.
-const GAIN: u32 = 4;
-const MAX_STEP: Duration = Duration::from_millis(20);
-/// The longest pause. Beyond it, overload lengthens the queues again.
-const MAX_PAUSE: Duration = Duration::from_millis(50);
+const GAIN: u32 = 16;
+/// The longest pause for each other member, and in all. Beyond it, overload lengthens the queues again. With few
+/// members, a long pause would save few packets.
+const MAX_PAUSE_PER_MEMBER: Duration = Duration::from_micros(2500);
+const MAX_PAUSE: Duration = Duration::from_millis(70);
+/// The quick yields in a row that end a pause. The first ones shorten it least, since the pause may be their cause.
+const FADE_STEPS: u32 = 12;
 /// The driver handles no messages while it yields, so it works this many times as long before the next one.
 const WORK_PER_YIELD: u32 = 2;
 /// The time without a batch after which the pause is forgotten.
@@ -44,16 +49,20 @@ impl Hold {
         now >= self.next_yield
     }
 
-    /// Notes that the yield after a batch has ended.
-    pub(super) fn on_yielded(&mut self, sent: Time, now: Time) {
+    /// Notes that the yield after a batch for so many members has ended.
+    pub(super) fn on_yielded(&mut self, sent: Time, now: Time, members: usize) {
         let delay = now.since(sent);
         self.next_yield = now + delay.saturating_mul(WORK_PER_YIELD).min(IDLE_TIMEOUT);
         let excess = delay.saturating_sub(MAX_IDLE_DELAY);
-        self.pause = if excess.is_zero() {
-            self.pause * 3 / 4
+        if excess.is_zero() {
+            self.quick_yields = (self.quick_yields + 1).min(FADE_STEPS);
+            self.pause = self.pause * (FADE_STEPS - self.quick_yields) / FADE_STEPS;
         } else {
-            (self.pause + excess.saturating_mul(GAIN).min(MAX_STEP)).min(MAX_PAUSE)
-        };
+            let members = members.try_into().unwrap_or(u32::MAX);
+            let max = MAX_PAUSE_PER_MEMBER.saturating_mul(members).min(MAX_PAUSE);
+            self.quick_yields = 0;
+            self.pause = (self.pause + excess.saturating_mul(GAIN).min(max / 2)).min(max);
+        }
         self.until = sent + self.pause;
     }
 }
@@ -66,7 +75,7 @@ mod tests {
     fn send(hold: &mut Hold, delay: Duration) -> Duration {
         let sent = hold.until;
         hold.on_sent(sent);
-        hold.on_yielded(sent, sent + delay);
+        hold.on_yielded(sent, sent + delay, 31);
         hold.time_left(sent)
     }
 
@@ -74,18 +83,31 @@ mod tests {
     fn the_pause_grows_in_steps_to_its_limit_and_fades_with_the_overload() {
         let mut hold = Hold::default();
         assert_eq!(send(&mut hold, MAX_IDLE_DELAY), Duration::ZERO);
-        assert_eq!(send(&mut hold, Duration::from_secs(9)), MAX_STEP);
+        assert_eq!(send(&mut hold, Duration::from_secs(9)), MAX_PAUSE / 2);
         let pauses = [(); 20].map(|()| send(&mut hold, 2 * MAX_IDLE_DELAY));
         assert_eq!(pauses[19], MAX_PAUSE);
         let pauses = [(); 20].map(|()| send(&mut hold, Duration::ZERO));
-        assert!(pauses[19] < Duration::from_millis(1), "{pauses:?}");
+        assert!(pauses[0] > MAX_PAUSE * 7 / 8, "{pauses:?}");
+        assert!(pauses[8] < Duration::from_millis(1), "{pauses:?}");
+        assert_eq!(pauses[19], Duration::ZERO);
+    }
+
+    #[test]
+    fn the_pause_is_shorter_with_few_members() {
+        for (members, millis) in [(0, 0), (2, 5), (8, 20), (1000, 70)] {
+            let mut hold = Hold::default();
+            for _ in 0..5 {
+                hold.on_yielded(Time::default(), Time(Duration::from_secs(1)), members);
+            }
+            assert_eq!(hold.time_left(Time::default()), Duration::from_millis(millis));
+        }
     }
 
     #[test]
     fn the_driver_works_between_two_yields() {
         let mut hold = Hold::default();
         let end = Time(MAX_IDLE_DELAY);
-        hold.on_yielded(Time::default(), end);
+        hold.on_yielded(Time::default(), end, 31);
         assert!(!hold.on_sent(end + MAX_IDLE_DELAY));
         assert!(hold.on_sent(end + MAX_IDLE_DELAY * WORK_PER_YIELD));
     }
