@@ -36,8 +36,9 @@ pub(crate) fn print_table() -> Outcome {
             let cluster = Cluster::start(system, ALL_OF_32)?;
             one_of_32.add(system, cluster.measure(ONE_OF_32)?);
             all_of_32.add(system, cluster.measure(ALL_OF_32)?);
+            drop(cluster);
             for _ in 0..STEPS_PER_ROUND {
-                search.step(&cluster, system)?;
+                search.step(system)?;
             }
         }
     }
@@ -65,7 +66,9 @@ pub(crate) fn print_table() -> Outcome {
 }
 
 impl Search {
-    fn step(&mut self, cluster: &Cluster, system: System) -> Outcome {
+    /// Tries one rate on a new cluster, since the backlog of an overloaded one would fail the next rate, too.
+    fn step(&mut self, system: System) -> Outcome {
+        let cluster = &Cluster::start(system, ALL_OF_32)?;
         let per_second = (self.carried * self.failed).isqrt();
         if carries(cluster, system, Load { per_second, duration: STEP_TIME, ..ALL_OF_32 })? {
             self.carried = per_second;
