@@ -69,12 +69,9 @@ impl Listener {
     }
 
     /// Admits conns until `state` says that the broker is about to stop, or until it stops.
-    fn run(
-        mut self,
-        _guard: ListenerGuard,
-        mut state: Option<watch::Receiver<State>>,
-    ) -> Boxed<()> {
+    fn run(mut self, guard: ListenerGuard, mut state: Option<watch::Receiver<State>>) -> Boxed<()> {
         Box::pin(async move {
+            let _guard = guard;
             let mut backoff = Backoff::default();
             let mut stopping = self.context.server.inner.stopping.subscribe();
             let has_files = self.context.settings.files().next().is_some();
