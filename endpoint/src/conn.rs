@@ -267,10 +267,10 @@ impl ConnContext<'_> {
         let mut write = pin!(write_loop.run(&mut writer));
         tokio::select! {
             biased;
-            sent = WhenWoken::new(write.as_mut()) => if sent != CloseReason::Clean {
+            sent = &mut write => if sent != CloseReason::Clean {
                 return sent;
             },
-            received = WhenWoken::new(read.as_mut()) => {
+            received = &mut read => {
                 if received != CloseReason::Clean {
                     return received;
                 }

@@ -504,14 +504,13 @@ impl Driver {
         self.deliver_topics();
         let hub = Arc::clone(&self.broadcasts.hub);
         let mut timer = pin!(sleep_until(Instant::now()));
-        // What the timer was set for, until it has fired. Few messages change that.
+        // The deadline of the timer, until it has fired. Most messages leave it as it is.
         let mut timer_for = None;
         while !self.swim.is_over() {
             let held_until = self.send_topics().await;
             self.yield_to_subscribers().await;
             let deadline = self.swim.deadline();
-            let wanted = (deadline, self.clock_offset);
-            if timer_for.replace(wanted) != Some(wanted) {
+            if timer_for.replace(deadline) != Some(deadline) {
                 timer.as_mut().reset(self.next_wake(deadline));
             }
             let held = async {

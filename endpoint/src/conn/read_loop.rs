@@ -97,7 +97,7 @@ impl ConnContext<'_> {
             let ack_due = self.link.pending_acks().due();
             let until = ack_due.unwrap_or(silent);
             // Putting a timer off costs little, and saves a wake-up for an ack that has left with a frame.
-            // Bringing it forward costs more, so it is not put off until the conn is silent.
+            // Bringing it forward costs more, so it is not moved to the idle deadline.
             if ack_due.is_some() || until < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(until);
             }

@@ -20,12 +20,14 @@ pub(super) struct Hold {
 
 /// The longest yield of a runtime that is not saturated. It includes sending the copies of the batch.
 const MAX_IDLE_DELAY: Duration = Duration::from_millis(3);
-/// The pause grows by this multiple of a yield's excess, and by half of its limit at most: a single slow task is no
-/// overload.
+/// The pause grows by this multiple of a yield's excess, and by half of its limit at most.
 const GAIN: u32 = 16;
-/// The longest pause for each other member, and in all. Beyond it, overload lengthens the queues again. With few
-/// members, a long pause would save few packets.
-const MAX_PAUSE_PER_MEMBER: Duration = Duration::from_micros(2500);
+/// The gain unless the yield before was slow, too: a single slow task is no overload.
+const FIRST_GAIN: u32 = 3;
+/// The limit of the pause grows with the members, since a long one saves few packets among few. Beyond it,
+/// overload lengthens the queues again.
+const LIMIT_PER_MEMBER: Duration = Duration::from_micros(2500);
+const MIN_LIMIT: Duration = Duration::from_millis(25);
 const MAX_PAUSE: Duration = Duration::from_millis(70);
 /// The quick yields in a row that end a pause. The first ones shorten it least, since the pause may be their cause.
 const FADE_STEPS: u32 = 12;
@@ -49,7 +51,7 @@ impl Hold {
         now >= self.next_yield
     }
 
-    /// Notes that the yield after a batch for so many members has ended.
+    /// Notes that the yield after a batch has ended. `members` counts the other live members.
     pub(super) fn on_yielded(&mut self, sent: Time, now: Time, members: usize) {
         let delay = now.since(sent);
         self.next_yield = now + delay.saturating_mul(WORK_PER_YIELD).min(IDLE_TIMEOUT);
@@ -59,9 +61,11 @@ impl Hold {
             self.pause = self.pause * (FADE_STEPS - self.quick_yields) / FADE_STEPS;
         } else {
             let members = members.try_into().unwrap_or(u32::MAX);
-            let max = MAX_PAUSE_PER_MEMBER.saturating_mul(members).min(MAX_PAUSE);
+            let max = LIMIT_PER_MEMBER.saturating_mul(members).clamp(MIN_LIMIT, MAX_PAUSE);
+            let is_first = self.pause.is_zero() || self.quick_yields > 0;
+            let gain = if is_first { FIRST_GAIN } else { GAIN };
             self.quick_yields = 0;
-            self.pause = (self.pause + excess.saturating_mul(GAIN).min(max / 2)).min(max);
+            self.pause = (self.pause + excess.saturating_mul(gain).min(max / 2)).min(max);
         }
         self.until = sent + self.pause;
     }
@@ -93,8 +97,16 @@ mod tests {
     }
 
     #[test]
+    fn only_the_second_slow_yield_in_a_row_causes_a_long_pause() {
+        let mut hold = Hold::default();
+        let slow = Duration::from_millis(6);
+        assert_eq!(send(&mut hold, slow), Duration::from_millis(9));
+        assert!(send(&mut hold, slow) > MAX_PAUSE / 2);
+    }
+
+    #[test]
     fn the_pause_is_shorter_with_few_members() {
-        for (members, millis) in [(0, 0), (2, 5), (8, 20), (1000, 70)] {
+        for (members, millis) in [(0, 25), (8, 25), (20, 50), (1000, 70)] {
             let mut hold = Hold::default();
             for _ in 0..5 {
                 hold.on_yielded(Time::default(), Time(Duration::from_secs(1)), members);
