@@ -29,8 +29,8 @@ enum Fault {
     Everywhere(f64),
     /// Each link is cut for 3 s in every 10.
     CutsEverywhere,
-    /// Each link delays by up to 3 s, and the nodes are paused in turns.
-    Starved,
+    /// Each link delays by up to so long, and the nodes are paused in turns for a second.
+    Starved(Duration),
 }
 
 struct Service {
@@ -98,12 +98,12 @@ impl Service {
                     }
                     Fault::Everywhere(loss) => Link { loss, ..good },
                     Fault::CutsEverywhere if is_cut => Link { loss: 1.0, ..good },
-                    Fault::Starved => Link { jitter: 3 * SECOND, ..good },
+                    Fault::Starved(jitter) => Link { jitter, ..good },
                     _ => good,
                 };
                 self.cluster.network().set_link(from, to, link);
             }
-            if matches!(fault, Fault::Starved) && (second + index).is_multiple_of(12) {
+            if matches!(fault, Fault::Starved(_)) && (second + index).is_multiple_of(12) {
                 self.cluster.pause(from);
             } else {
                 self.cluster.resume(from);
@@ -231,14 +231,15 @@ async fn a_key_turns_it_off() {
 
 #[tokio::test(start_paused = true)]
 async fn no_member_is_degraded_if_all_have_the_same_trouble() {
-    for fault in [Fault::Everywhere(0.6), Fault::CutsEverywhere] {
+    for fault in [Fault::Everywhere(0.6), Fault::CutsEverywhere, Fault::Starved(3 * SECOND)] {
         Service::start(FEW).await.run(fault, 35).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_member_is_dropped_or_degraded_if_all_lose_a_tenth_or_are_starved() {
-    for fault in [Fault::Everywhere(0.1), Fault::Starved] {
+    // A suspicion, a pause and the refutation have to fit into 4 s.
+    for fault in [Fault::Everywhere(0.1), Fault::Starved(3 * SECOND / 2)] {
         let service = Service::start(FEW).await;
         let events = service.nodes.iter().map(|(node, _)| node.gossip().events());
         let events: Vec<_> = events.collect();
