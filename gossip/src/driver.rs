@@ -555,7 +555,7 @@ impl Driver {
                 event = endpoint_events.recv() => match event {
                     Ok(EndpointEvent::Unreachable(node)) => Some(Input::Unreachable(node)),
                     Ok(EndpointEvent::Connected(node)) if self.swim.has_alert(node) => {
-                        self.swim.inform_alerted(node, Via::Stream);
+                        self.swim.as_dyn().inform_alerted(node, Via::Stream);
                         None
                     }
                     Err(broadcast::error::RecvError::Closed) => return,
@@ -607,7 +607,7 @@ impl Driver {
             let seconds = offset.saturating_sub(self.clock_offset);
             tracing::info!(seconds, "the system clock was set, or the machine has slept");
             self.clock_offset = offset;
-            self.swim.clock_changed(now);
+            self.swim.as_dyn().clock_changed(now);
         }
     }
 
@@ -621,7 +621,7 @@ impl Driver {
             Command::Contact(node) => Some(Input::Contact(node)),
             Command::Forget(node, reply) => {
                 // An error means that the caller does not wait any more.
-                reply.send(self.swim.forget(now(&self.clock), node)).ok();
+                reply.send(self.swim.as_dyn().forget(now(&self.clock), node)).ok();
                 None
             }
             Command::Recheck(recheck) => {
@@ -647,7 +647,7 @@ impl Driver {
 
     fn recheck(&mut self, recheck: Recheck) {
         let endpoint = &self.endpoint;
-        self.swim.remove_denied(now(&self.clock), |record| match recheck {
+        self.swim.as_dyn().remove_denied(now(&self.clock), |record| match recheck {
             Recheck::All => endpoint.admits(record.node, &record.ticket).map(drop),
             Recheck::Tickets => endpoint.still_admits(record.node, &record.ticket),
         });

@@ -67,9 +67,8 @@ use crate::{
 /// [`poll`](Self::poll). Call `wake` at [`deadline`](Self::deadline). The same calls with the same
 /// arguments always have the same outcome.
 #[derive(Debug)]
-pub struct Swim<S> {
+pub struct Swim<S: ?Sized> {
     config: Config,
-    signer: ClusterSigner<S>,
     profile: Profile,
     own: Record,
     metadata: MetadataStore,
@@ -106,6 +105,8 @@ pub struct Swim<S> {
     outputs: VecDeque<Output>,
     counters: Counters,
     is_over: bool,
+    /// The last field, so that a reference coerces to one with a `dyn Signer`.
+    signer: ClusterSigner<S>,
 }
 
 /// What a node starts with.
@@ -200,6 +201,29 @@ impl<S: Signer> Swim<S> {
 
     /// Handles an input.
     pub fn handle(&mut self, now: Time, input: Input, rng: &mut impl Rng) {
+        self.as_dyn().on_input(now, input, rng);
+    }
+
+    /// Does what is due. A call that comes too early changes nothing; one that comes late is
+    /// handled as a pause of this node.
+    pub fn wake(&mut self, now: Time, rng: &mut impl Rng) {
+        self.as_dyn().on_timers(now, rng);
+    }
+
+    /// When [`wake`](Self::wake) has to be called, unless an input comes earlier.
+    pub fn deadline(&self) -> Option<Time> {
+        Swim::dyn_next_due(self)
+    }
+
+    /// Erases the type of the signer. What is called on the result is compiled once, in this crate
+    /// and with its optimisation, and not for each signer in each program.
+    pub(crate) fn as_dyn(&mut self) -> &mut Swim<dyn Signer + '_> {
+        self
+    }
+}
+
+impl Swim<dyn Signer + '_> {
+    fn on_input(&mut self, now: Time, input: Input, rng: &mut dyn Rng) {
         if self.is_over {
             return;
         }
@@ -225,8 +249,14 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    /// When [`wake`](Self::wake) has to be called, unless an input comes earlier.
-    pub fn deadline(&self) -> Option<Time> {
+    /// Not generic, for the reason that [`Swim::as_dyn`] gives.
+    fn dyn_next_due(&self) -> Option<Time> {
+        self.next_due()
+    }
+}
+
+impl<S: Signer + ?Sized> Swim<S> {
+    fn next_due(&self) -> Option<Time> {
         if self.is_over {
             return None;
         }
@@ -400,7 +430,7 @@ impl<S: Signer> Swim<S> {
 impl Timers {
     /// Starts the periodic tasks at random points of their intervals, so that nodes that start
     /// together do not stay in step.
-    fn new(config: &Config, now: Time, rng: &mut impl Rng) -> Self {
+    fn new(config: &Config, now: Time, rng: &mut dyn Rng) -> Self {
         let mut within = |interval: Duration| now + interval.mul_f64(rng.random());
         Self {
             probe: within(config.probe_interval),

@@ -74,7 +74,7 @@ impl Gossip {
 impl Driver {
     /// Handles a request, and sends what follows from it at once.
     pub(super) fn broadcast(&mut self, BroadcastRequest { bytes, reply }: BroadcastRequest) {
-        let result = self.swim.broadcast(now(&self.clock), bytes);
+        let result = self.swim.as_dyn().broadcast(now(&self.clock), bytes);
         self.handle_outputs();
         // An error means that the caller has stopped waiting.
         reply.send(result).ok();
@@ -110,10 +110,10 @@ impl Driver {
         }
         let now = now(&self.clock);
         if let Some(zone) = zone {
-            self.swim.set_zone(now, zone.as_deref());
+            self.swim.as_dyn().set_zone(now, zone.as_deref());
         }
         // The queue is closed before a leave begins, so an error means that another process has the key.
-        self.swim.publish(now, entries).ok();
+        self.swim.as_dyn().publish(now, entries).ok();
         self.handle_outputs();
         true
     }

@@ -167,7 +167,7 @@ impl Driver {
             CrashEvent::Lost(node) => self.swim.request_check(node),
             CrashEvent::Checked { node, version, liveness } => {
                 self.crash_checks.running.remove(&node);
-                self.swim.on_checked(node, version, liveness, now(&self.clock), rng);
+                self.swim.as_dyn().on_checked(node, version, liveness, now(&self.clock), rng);
             }
         }
     }
@@ -175,7 +175,7 @@ impl Driver {
     /// Starts the checks that the state machine wants, and renews the watches if that is due.
     pub(super) fn check_crashes(&mut self, now: Time) {
         let Self { crash_checks: checks, swim, .. } = self;
-        swim.set_crash_detection(checks.is_on.load(Relaxed), now);
+        swim.as_dyn().set_crash_detection(checks.is_on.load(Relaxed), now);
         if now >= checks.next_watch {
             checks.next_watch = now + MIN_WATCH_INTERVAL;
             checks.watch(swim.watched());

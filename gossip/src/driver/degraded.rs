@@ -42,7 +42,7 @@ impl Gossip {
 
 impl Driver {
     pub(super) fn apply_degradation_switch(&mut self, now: Time) {
-        self.swim.set_degradation(self.degraded.is_enabled.load(Relaxed), now);
+        self.swim.as_dyn().set_degradation(self.degraded.is_enabled.load(Relaxed), now);
     }
 
     /// Publishes those of these members that are degraded, and this node if it is.

@@ -70,14 +70,14 @@ impl Accusation {
         kind: AccusationKind,
         about: NodeId,
         version: Version,
-        signer: &ClusterSigner<impl Signer>,
+        signer: &ClusterSigner<impl Signer + ?Sized>,
     ) -> Self {
         let signed = signed_bytes(kind, about, version, signer.node());
         let signature = signer.sign(Purpose::Accusation, &signed);
         Self { kind, about, version, by: signer.node(), signature }
     }
 
-    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer>) -> bool {
+    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer + ?Sized>) -> bool {
         let signed = signed_bytes(self.kind, self.about, self.version, self.by);
         signer.verifies(self.by, Purpose::Accusation, &signed, &self.signature)
     }

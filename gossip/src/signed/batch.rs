@@ -94,7 +94,7 @@ impl Batch {
     pub(crate) fn sign(
         id: BatchId,
         entries: &[Entry],
-        signer: &ClusterSigner<impl Signer>,
+        signer: &ClusterSigner<impl Signer + ?Sized>,
     ) -> Self {
         let kind = if id.sequence == Sequence::Topics { Kind::Topics } else { Kind::Rumors };
         let mut body = BytesMut::with_capacity(entries.iter().map(Entry::max_len).sum());
@@ -126,7 +126,7 @@ impl Batch {
     }
 
     /// Whether its signature is valid. This verifies it, whatever the proof is.
-    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer>) -> bool {
+    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer + ?Sized>) -> bool {
         is_signed(self.kind(), self.id, &self.whole, signer)
     }
 
@@ -189,7 +189,7 @@ impl<'a> RawBatch<'a> {
     pub(crate) fn verify(
         &self,
         origin: NodeId,
-        signer: &ClusterSigner<impl Signer>,
+        signer: &ClusterSigner<impl Signer + ?Sized>,
     ) -> Option<Batch> {
         let is_genuine = is_signed(self.kind, self.id(origin), self.whole, signer);
         is_genuine.then(|| self.to_batch(origin, Proof::Signature))
@@ -229,7 +229,12 @@ pub(crate) fn unnamed_payload(whole: &[u8]) -> Option<&[u8]> {
     (is_topics && topic.is_empty() && rest.is_empty()).then_some(payload)
 }
 
-fn is_signed(kind: Kind, id: BatchId, whole: &[u8], signer: &ClusterSigner<impl Signer>) -> bool {
+fn is_signed(
+    kind: Kind,
+    id: BatchId,
+    whole: &[u8],
+    signer: &ClusterSigner<impl Signer + ?Sized>,
+) -> bool {
     let signed = signed_bytes(kind, id, body(whole));
     let verifies = |signature| signer.verifies(id.origin, Purpose::Rumor, &signed, signature);
     whole.last_chunk().is_some_and(verifies)

@@ -161,7 +161,7 @@ impl Profile {
     }
 }
 
-impl<S: Signer> ClusterSigner<S> {
+impl<S: Signer + ?Sized> ClusterSigner<S> {
     /// Checks that the ticket fits into a record.
     pub(crate) fn check(&self) -> Result<(), ProfileError> {
         match self.ticket().len() {
@@ -200,7 +200,7 @@ impl Record {
     pub(crate) fn sign(
         header: RecordHeader,
         profile: Profile,
-        signer: &ClusterSigner<impl Signer>,
+        signer: &ClusterSigner<impl Signer + ?Sized>,
     ) -> Self {
         let node = signer.node();
         let ticket = signer.ticket();
@@ -254,7 +254,7 @@ impl Record {
     }
 
     /// Whether its member has signed it, for this cluster.
-    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer>) -> bool {
+    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer + ?Sized>) -> bool {
         self.whole.split_last_chunk().is_some_and(|(signed, signature)| {
             signer.verifies(self.node, Purpose::Record, signed, signature)
         })

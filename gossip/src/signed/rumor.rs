@@ -119,7 +119,7 @@ impl Rumor {
         epoch: u64,
         number: u64,
         bytes: &[u8],
-        signer: &ClusterSigner<impl Signer>,
+        signer: &ClusterSigner<impl Signer + ?Sized>,
     ) -> Self {
         let id = RumorId { origin: signer.node(), epoch, number };
         let signature = signer.sign(Purpose::Rumor, &signed_bytes(id, bytes));
@@ -140,7 +140,7 @@ impl Rumor {
         RumorId { origin: self.origin, epoch: self.epoch, number: self.number }
     }
 
-    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer>) -> bool {
+    pub(crate) fn is_genuine(&self, signer: &ClusterSigner<impl Signer + ?Sized>) -> bool {
         let Some(signature) = self.whole.last_chunk() else { return false };
         signer.verifies(
             self.origin,

@@ -159,13 +159,16 @@ fn test_signature(node: NodeId, purpose: Purpose, digest: &[u8; 32]) -> [u8; SIG
 
 /// A signer within one cluster. Its signatures are invalid in other clusters.
 #[derive(Debug)]
-pub(crate) struct ClusterSigner<S> {
-    signer: S,
+pub(crate) struct ClusterSigner<S: ?Sized> {
     key: [u8; 32],
+    signer: S,
 }
 
-impl<S: Signer> ClusterSigner<S> {
-    pub(crate) fn new(signer: S, cluster: &str) -> Self {
+impl<S: Signer + ?Sized> ClusterSigner<S> {
+    pub(crate) fn new(signer: S, cluster: &str) -> Self
+    where
+        S: Sized,
+    {
         Self { signer, key: blake3::derive_key("rumormill 1 gossip", cluster.as_bytes()) }
     }
 

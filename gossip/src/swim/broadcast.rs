@@ -47,7 +47,7 @@ pub(super) enum RumorRejection {
     Forged,
 }
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Broadcasts a rumor to all members.
     ///
     /// A member that is connected to one that has the rumor gets it once, or a [`Gap`] that covers
@@ -124,7 +124,7 @@ impl<S: Signer> Swim<S> {
         now: Time,
         from: NodeId,
         bytes: &[u8],
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         let message = match TreeMessage::read(bytes) {
             Ok(message) => message,
@@ -162,7 +162,7 @@ impl<S: Signer> Swim<S> {
         self.send_inquiries(Some(from), now, rng);
     }
 
-    pub(super) fn on_tree_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(super) fn on_tree_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         for sequence in [Sequence::Rumors, Sequence::Topics] {
             self.sign_if_due(sequence, now);
         }

@@ -64,7 +64,7 @@ const ALERT_FANOUT: usize = 3;
 /// all more often.
 const REFUTED_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Sets whether this node takes part. If not, its record lacks the feature, so that other members
     /// do not shorten their suspicions of it either.
     pub(crate) fn set_crash_detection(&mut self, is_on: bool, now: Time) {
@@ -125,7 +125,7 @@ impl<S: Signer> Swim<S> {
         version: Version,
         liveness: Liveness,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         if self.checkable(node).is_none_or(|record| record.version != version) {
             return;
@@ -150,7 +150,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn on_refused(&mut self, node: NodeId, evidence: Evidence, now: Time, rng: &mut impl Rng) {
+    fn on_refused(&mut self, node: NodeId, evidence: Evidence, now: Time, rng: &mut dyn Rng) {
         debug!(%node, ?evidence, "a member refuses dials");
         self.crashes.wanted.remove(&node);
         if self.has_refuted(node, now) {
@@ -181,7 +181,7 @@ impl<S: Signer> Swim<S> {
         node: NodeId,
         is_closed: bool,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         if !self.is_live(from) {
             return;
@@ -226,7 +226,7 @@ impl<S: Signer> Swim<S> {
         is_closed: bool,
         from: Option<NodeId>,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> bool {
         let known = self.crashes.alerts.get(&node);
         let is_news = known.is_none_or(|known| is_closed && !known.is_closed);
@@ -256,7 +256,7 @@ impl<S: Signer> Swim<S> {
         &self,
         about: NodeId,
         from: Option<NodeId>,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> BTreeMap<NodeId, Via> {
         let successors = |node| {
             let is_up = |other: &NodeId| *other != about && !self.is_suspected(*other);

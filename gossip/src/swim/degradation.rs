@@ -82,7 +82,7 @@ impl Degradation {
     }
 }
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Sets whether this node finds out that it is degraded. At first it does not.
     #[doc(hidden)]
     pub fn set_degradation(&mut self, is_enabled: bool, now: Time) {
@@ -166,7 +166,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Ends a round of checks if that is due, and begins the next one.
-    pub(super) fn on_check_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(super) fn on_check_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         if self.degradation.next_due().is_none_or(|due| now < due) {
             return;
         }

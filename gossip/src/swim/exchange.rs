@@ -84,14 +84,14 @@ const MAX_PARTNERS: usize = 4;
 /// How long a member stays a partner.
 const PARTNER_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Exchanges state if a peer knows other members, and the difference lasts.
     pub(super) fn compare_member_digest(
         &mut self,
         now: Time,
         from: NodeId,
         digest: u64,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         if digest == self.digest() {
             self.exchanges.differs_since = None;
@@ -117,7 +117,7 @@ impl<S: Signer> Swim<S> {
         peer: NodeId,
         lacking: Lacking<'_>,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         let is_settled = |member: &&Member| {
             member.status() == MemberStatus::Alive && now.since(member.since) >= MIN_SETTLED_AGE
@@ -169,7 +169,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Exchanges state with any member, so that no part of the cluster depends on its neighbors alone.
-    pub(super) fn exchange_in_turn(&mut self, rng: &mut impl Rng) {
+    pub(super) fn exchange_in_turn(&mut self, rng: &mut dyn Rng) {
         let member = if self.prober.has_only_neighbors() {
             self.prober.random_members(1, self.node(), rng).pop()
         } else {
@@ -179,7 +179,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Exchanges state with `wanted`, or in a large cluster with a member that has a stream already.
-    pub(super) fn exchange_out_of_turn(&mut self, wanted: NodeId, now: Time, rng: &mut impl Rng) {
+    pub(super) fn exchange_out_of_turn(&mut self, wanted: NodeId, now: Time, rng: &mut dyn Rng) {
         if self.prober.has_only_neighbors() && !self.spares_handshakes(now) {
             return self.exchange(wanted);
         }
@@ -216,7 +216,7 @@ impl Partners {
         wanted: NodeId,
         is_alive: impl Fn(NodeId) -> bool,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> NodeId {
         self.0.retain(|(node, since)| now.since(*since) < PARTNER_TIMEOUT && is_alive(*node));
         if self.0.iter().any(|(node, _)| *node == wanted) {

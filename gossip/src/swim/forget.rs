@@ -22,7 +22,7 @@ use crate::{
     time::Time,
 };
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Forgets a member that will not return. No member contacts it any more, and it is in no list;
     /// a member that was away and still tells of it forgets it, too. This is no ban: if the node
     /// starts again, or was only unreachable and contacts a member, it is a member again.

@@ -26,7 +26,7 @@ const MAX_CHALLENGED: usize = 256;
 /// How long an unknown node has for it.
 const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(20);
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Handles a record of this node's own key. A newer one is from an earlier start, before which
     /// the clock was ahead, or from another process.
     pub(super) fn take_own_record(&mut self, record: &Record, now: Time) {

@@ -174,7 +174,7 @@ impl Legacy {
     }
 }
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// The quota of this node's rumors, if they are gossiped.
     pub(super) fn gossip_quota(&mut self) -> Option<Quota> {
         (self.audience() == Audience::Mixed).then_some(self.legacy.own_quota)
@@ -204,7 +204,7 @@ impl<S: Signer> Swim<S> {
         origin: NodeId,
         current_epoch: u64,
         entry: &DigestEntry,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         let missing = self.rumors.missing(origin, entry, current_epoch, rng);
         missing.into_iter().for_each(|id| self.legacy.pulls.offer(id, from, now));
@@ -212,7 +212,7 @@ impl<S: Signer> Swim<S> {
 
     /// Sends an older member a digest of this node's own rumors, if it has signed some together. Only the
     /// origin can sign those for that member.
-    pub(super) fn offer_batched_rumors(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(super) fn offer_batched_rumors(&mut self, now: Time, rng: &mut dyn Rng) {
         let has_batched =
             self.legacy.batched_at.is_some_and(|at| now.since(at) < self.config.rumors.kept);
         if let Some(to) = self.tree.ring.older().choose(rng).filter(|_| has_batched) {

@@ -23,8 +23,8 @@ use crate::{
 /// When a helper without an ack sends a nack, as a part of the probe timeout.
 const NACK_AT: f64 = 0.8;
 
-impl<S: Signer> Swim<S> {
-    pub(super) fn receive(&mut self, now: Time, from: NodeId, bytes: &[u8], rng: &mut impl Rng) {
+impl<S: Signer + ?Sized> Swim<S> {
+    pub(super) fn receive(&mut self, now: Time, from: NodeId, bytes: &[u8], rng: &mut dyn Rng) {
         if is_tree_message(bytes) {
             return self.receive_tree(now, from, bytes, rng);
         }
@@ -67,7 +67,7 @@ impl<S: Signer> Swim<S> {
         self.ask_topic_watermarks(from, now);
     }
 
-    fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut impl Rng) {
+    fn handle_body(&mut self, now: Time, from: NodeId, body: Body, rng: &mut dyn Rng) {
         match body {
             Body::Ping { number, via } => self.acknowledge(from, via, number),
             Body::Ack { number, digest } => self.handle_ack(now, from, number, digest, rng),
@@ -107,14 +107,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn handle_ack(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        number: u32,
-        digest: u64,
-        rng: &mut impl Rng,
-    ) {
+    fn handle_ack(&mut self, now: Time, from: NodeId, number: u32, digest: u64, rng: &mut dyn Rng) {
         self.on_older_check_ack(from, number, now);
         self.prober.late_acks.on_ack(from, number, now);
         match self.prober.on_ack(from, number) {
@@ -160,7 +153,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn send_wanted_state(&mut self, now: Time, from: NodeId, wanted: &[u64], rng: &mut impl Rng) {
+    fn send_wanted_state(&mut self, now: Time, from: NodeId, wanted: &[u64], rng: &mut dyn Rng) {
         if !wanted.is_empty() && self.may_serve(from, now) {
             self.probe_lacking(from, Lacking::Wanted(wanted), now, rng);
             let pages = push_pull::wanted_entries(self.local_state(), wanted);
@@ -173,7 +166,7 @@ impl<S: Signer> Swim<S> {
         now: Time,
         from: NodeId,
         request: &StateRequest,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         if self.may_serve(from, now) {
             self.probe_lacking(from, Lacking::NotIn(request), now, rng);

@@ -22,7 +22,7 @@ use crate::{
 const SEAL_OVERHEAD: usize = 51 + 13 + 64;
 /// The smallest packet size that is used, whatever is configured.
 const MIN_PACKET: usize = 960;
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Sends a message, and fills the rest of the packet with updates.
     pub(super) fn send(&mut self, to: NodeId, via: Via, body: &Body) {
         self.send_with(to, via, encode_body(body), None);
@@ -69,7 +69,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Sends updates to random members, and to some that failed recently.
-    pub(super) fn gossip(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(super) fn gossip(&mut self, now: Time, rng: &mut dyn Rng) {
         let mut targets = self.prober.random_members(self.config.gossip_fanout, self.node(), rng);
         if self.spares_handshakes(now) {
             let is_live = |node| self.table.get(node).is_some_and(|it| it.standing.is_live());
@@ -95,7 +95,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Returns a member that failed recently, with the chance that it would have among all members.
-    fn random_recently_failed(&self, now: Time, rng: &mut impl Rng) -> Option<NodeId> {
+    fn random_recently_failed(&self, now: Time, rng: &mut dyn Rng) -> Option<NodeId> {
         let is_recent = |node: &&NodeId| {
             let member = self.table.get(**node);
             member.is_some_and(|member| now.since(member.since) < self.config.gossip_to_failed)

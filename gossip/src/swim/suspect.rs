@@ -19,7 +19,7 @@ use crate::{
 const MAX_ACCUSATIONS: usize = 64;
 const MINUTE: Duration = Duration::from_secs(60);
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Applies the result of a probe whose period has ended.
     pub(super) fn finish_probe(&mut self, probe: &Probe, now: Time) {
         self.assess_probe(probe, now);

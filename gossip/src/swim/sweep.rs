@@ -20,9 +20,9 @@ const SWEEP_PAUSE: u32 = 5;
 /// The witnesses that are pinged again in each round, and get the accusations, at most.
 const MAX_WITNESSES: usize = 8;
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Ends the round of a sweep if that is due, or begins a sweep if there is a reason.
-    pub(super) fn on_sweep_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(super) fn on_sweep_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let interval = self.config.probe_interval;
         let Some(sweep) = &mut self.sweeper.current else { return self.maybe_sweep(now, rng) };
         if now < sweep.round_end {
@@ -38,7 +38,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn maybe_sweep(&mut self, now: Time, rng: &mut impl Rng) {
+    fn maybe_sweep(&mut self, now: Time, rng: &mut dyn Rng) {
         let is_allowed = self.config.lifeguard.haste && self.config.lifeguard.probe;
         let suspected = self.table.suspected_count();
         let live = self.table.live_count();
@@ -66,7 +66,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Pings the silent members again, in the last round in all the ways of a probe, and some witnesses.
-    fn repeat_sweep(&mut self, now: Time, rng: &mut impl Rng) {
+    fn repeat_sweep(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(sweep) = &self.sweeper.current else { return };
         let silent = sweep.silent();
         let witnesses = sweep.witnesses();
@@ -93,7 +93,7 @@ impl<S: Signer> Swim<S> {
 
     /// Suspects the silent members that have signed no new record meanwhile. The witnesses get the
     /// accusations directly, since gossip would mostly go to failed members.
-    fn accuse_silent(&mut self, sweep: &Sweep, now: Time, rng: &mut impl Rng) {
+    fn accuse_silent(&mut self, sweep: &Sweep, now: Time, rng: &mut dyn Rng) {
         let mut packets = vec![encode_body(&Body::Gossip)];
         for (_, (node, version)) in sweep.silent() {
             let accusation = self.accusation(AccusationKind::Suspect, node);

@@ -34,10 +34,8 @@ const MIN_CONFLICT_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest interval, whatever is configured.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
 
-impl<S: Signer> Swim<S> {
-    /// Does what is due. A call that comes too early changes nothing; one that comes late is
-    /// handled as a pause of this node.
-    pub fn wake(&mut self, now: Time, rng: &mut impl Rng) {
+impl Swim<dyn Signer + '_> {
+    pub(super) fn on_timers(&mut self, now: Time, rng: &mut dyn Rng) {
         if self.is_over {
             return;
         }
@@ -60,11 +58,13 @@ impl<S: Signer> Swim<S> {
         self.on_leave_timer(now);
         self.re_sign_and_expire(now);
     }
+}
 
+impl<S: Signer + ?Sized> Swim<S> {
     /// Makes up for a pause, in which this node missed messages. If it was longer than the probe
     /// timeout, the current probe is void, and suspicions last longer by the length of the pause.
     pub(super) fn handle_pause(&mut self, now: Time) {
-        let late = self.deadline().map(|deadline| now.since(deadline.max(self.last_call)));
+        let late = self.next_due().map(|deadline| now.since(deadline.max(self.last_call)));
         self.last_call = self.last_call.max(now);
         let Some(late) = late.filter(|late| self.config.probe_timeout < *late) else { return };
         debug!(?late, "this node was paused; its current probe is void");
@@ -79,7 +79,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn on_probe_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    fn on_probe_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let escalates = self.prober.current.as_ref().and_then(|probe| probe.escalate_at);
         if escalates.is_some_and(|at| at <= now) {
             self.escalate(now, rng);
@@ -108,7 +108,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Asks helpers to probe the target, and probes it again over a stream.
-    fn escalate(&mut self, now: Time, rng: &mut impl Rng) {
+    fn escalate(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(probe) = &self.prober.current else { return };
         let target = probe.target;
         let number = probe.number;
@@ -131,7 +131,7 @@ impl<S: Signer> Swim<S> {
         self.config.stream_probe && !self.prober.late_acks.is_recent(now)
     }
 
-    fn on_gossip_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    fn on_gossip_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let Some(interval) = self.config.gossip_interval else { return };
         if self.has_updates() && self.timers.gossip <= now {
             self.timers.gossip = next_tick(self.timers.gossip, interval, now);
@@ -139,7 +139,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn on_exchange_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    fn on_exchange_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         if self.timers.exchange.is_some_and(|at| at <= now) {
             let interval = self.config.exchange_every(self.size());
             self.timers.exchange = self
@@ -172,7 +172,7 @@ impl<S: Signer> Swim<S> {
 
     /// Contacts a member that has failed and one that has left, each by chance. Most of them do not
     /// return, so the number of dials does not grow with the cluster.
-    fn seek_former_members(&mut self, now: Time, rng: &mut impl Rng) {
+    fn seek_former_members(&mut self, now: Time, rng: &mut dyn Rng) {
         self.table.forget_left(now, LEFT_SEEK_TIMEOUT);
         let chance = |count: usize| (SEEKERS * count as f64 / self.size() as f64).min(1.0);
         let failed = rng.random_bool(chance(self.table.failed().len()));
@@ -186,7 +186,7 @@ impl<S: Signer> Swim<S> {
 
     /// Returns a random failed member, and half of the time one of those that have failed last. So
     /// the members that are long gone do not keep a partition from healing.
-    fn random_failed(&self, rng: &mut impl Rng) -> Option<NodeId> {
+    fn random_failed(&self, rng: &mut dyn Rng) -> Option<NodeId> {
         let failed = self.table.failed();
         if failed.len() <= LATEST_FAILED || rng.random() {
             return random(failed, rng);
@@ -197,7 +197,7 @@ impl<S: Signer> Swim<S> {
         Some(*node)
     }
 
-    fn on_metadata_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    fn on_metadata_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let interval = self.config.probe_interval.max(MIN_INTERVAL);
         while let Some(request) = self.metadata.take_due(now, interval) {
             let MetadataRequest { about, hash, target } = request;
@@ -248,7 +248,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Begins to leave. A second call changes nothing.
-    pub(super) fn begin_leave(&mut self, now: Time, timeout: Duration, rng: &mut impl Rng) {
+    pub(super) fn begin_leave(&mut self, now: Time, timeout: Duration, rng: &mut dyn Rng) {
         if self.leave.is_some() {
             return;
         }
@@ -316,7 +316,7 @@ impl<S: Signer> Swim<S> {
     }
 }
 
-fn random(nodes: &BTreeSet<NodeId>, rng: &mut impl Rng) -> Option<NodeId> {
+fn random(nodes: &BTreeSet<NodeId>, rng: &mut dyn Rng) -> Option<NodeId> {
     nodes.iter().nth(rng.random_range(0..nodes.len().max(1))).copied()
 }
 

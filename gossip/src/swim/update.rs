@@ -53,7 +53,7 @@ enum UpdateSource {
     State,
 }
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Handles the updates of a message. A forged one ends it: an honest sender has verified what
     /// it passes on.
     pub(super) fn take_updates(
@@ -61,7 +61,7 @@ impl<S: Signer> Swim<S> {
         from: NodeId,
         updates: Vec<Update>,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         let sender = ReceivedFrom { node: from, source: UpdateSource::Gossip };
         let forged = self.counters.forged;
@@ -90,7 +90,7 @@ impl<S: Signer> Swim<S> {
         node: NodeId,
         updates: Vec<Update>,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         let sender = ReceivedFrom { node, source: UpdateSource::State };
         let forged = self.counters.forged;
@@ -136,7 +136,7 @@ impl<S: Signer> Swim<S> {
             && self.table.get(record.node).is_some_and(is_failed)
     }
 
-    fn take_record(&mut self, record: Record, sender: ReceivedFrom, now: Time, rng: &mut impl Rng) {
+    fn take_record(&mut self, record: Record, sender: ReceivedFrom, now: Time, rng: &mut dyn Rng) {
         if record.node == self.node() {
             return self.take_own_record(&record, now);
         }
@@ -337,7 +337,7 @@ impl<S: Signer> Swim<S> {
         raw: &RawAccusation,
         source: UpdateSource,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         let own = once(self.node()).filter(|node| short_id(*node) == raw.about);
         let parties: Vec<(NodeId, NodeId)> = own
@@ -368,7 +368,7 @@ impl<S: Signer> Swim<S> {
         accusation: Accusation,
         source: UpdateSource,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> bool {
         let is_about_self = accusation.about == self.node();
         self.owes_record |= is_about_self && accusation.version <= self.own.version;
@@ -417,7 +417,7 @@ impl<S: Signer> Swim<S> {
         accusation: Accusation,
         source: UpdateSource,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         match (accusation.kind, source) {
             (AccusationKind::Suspect, _) => {
@@ -453,7 +453,7 @@ impl<S: Signer> Swim<S> {
 
     /// Lets a few members probe a suspected one next, by chance: as many as the suspicion needs
     /// confirmations, and as many again. A live member learns of the suspicion from the probe.
-    fn maybe_probe_next(&mut self, node: NodeId, rng: &mut impl Rng) {
+    fn maybe_probe_next(&mut self, node: NodeId, rng: &mut dyn Rng) {
         let wanted = 2.0 * (self.config.suspicion_mult - 2.0).max(0.0);
         let chance = wanted / self.size().saturating_sub(2).max(1) as f64;
         if self.config.lifeguard.haste && rng.random::<f64>() < chance {

@@ -27,7 +27,7 @@ impl RumorState {
         &self,
         max_entries: usize,
         now: Time,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> Vec<DigestEntry> {
         choose_entries(self.recent(now).collect(), max_entries, rng)
     }
@@ -72,7 +72,7 @@ impl RumorState {
         node: NodeId,
         claimed: &DigestEntry,
         current_epoch: u64,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> Vec<RumorId> {
         let epoch = claimed.epoch;
         let highest = claimed.highest;
@@ -136,7 +136,7 @@ impl RumorState {
 pub(crate) fn choose_entries(
     mut entries: Vec<(Time, DigestEntry)>,
     max_entries: usize,
-    rng: &mut impl Rng,
+    rng: &mut dyn Rng,
 ) -> Vec<DigestEntry> {
     entries.sort_unstable_by_key(|(last_active, entry)| (Reverse(*last_active), entry.by));
     if max_entries < entries.len() {
@@ -156,7 +156,7 @@ fn digest_entry(node: NodeId, window: &DeliveryWindow) -> DigestEntry {
 
 /// Returns missing numbers up to a given one, starting at a random one, so that rumors that no
 /// member has do not hold up the rest.
-fn missing_up_to(window: &DeliveryWindow, up_to: u64, rng: &mut impl Rng) -> Vec<u64> {
+fn missing_up_to(window: &DeliveryWindow, up_to: u64, rng: &mut dyn Rng) -> Vec<u64> {
     let mut missing: Vec<u64> = window.missing().take_while(|number| *number <= up_to).collect();
     if missing.len() > MAX_MISSING {
         let start = rng.random_range(0..missing.len());

@@ -30,7 +30,7 @@ use crate::{
     time::Time,
 };
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Requests what a peer has and this node lacks, unless it arrives within the timeout of an ack.
     pub(in crate::swim) fn note_claim(&mut self, claim: Claim, now: Time) {
         let due = now + self.tree.forwards.timeout();
@@ -50,7 +50,7 @@ impl<S: Signer> Swim<S> {
         self.config.rumors.repair_interval.unwrap_or(EXPIRE_EVERY)
     }
 
-    pub(super) fn on_batch_repair_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(super) fn on_batch_repair_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         while let Some(claim) = self.tree.claims.take_due(now) {
             self.request_batches(claim);
         }
@@ -65,7 +65,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn send_digests(&mut self, now: Time, rng: &mut impl Rng) {
+    fn send_digests(&mut self, now: Time, rng: &mut dyn Rng) {
         self.refresh_ring();
         if let Some(&to) = self.tree.ring.members().choose(rng) {
             let entries = self.topic_digest(to, now, rng);
@@ -76,7 +76,7 @@ impl<S: Signer> Swim<S> {
         self.offer_batched_rumors(now, rng);
     }
 
-    fn topic_digest(&self, to: NodeId, now: Time, rng: &mut impl Rng) -> Vec<DigestEntry> {
+    fn topic_digest(&self, to: NodeId, now: Time, rng: &mut dyn Rng) -> Vec<DigestEntry> {
         choose_entries(self.tree.topics.recent(to, now), self.max_digest_entries(), rng)
     }
 
@@ -117,7 +117,7 @@ impl<S: Signer> Swim<S> {
         now: Time,
         to: NodeId,
         theirs: &[DigestEntry],
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         if let Some(by) = inquired(theirs) {
             return self.reply_inquiry(to, by);

@@ -41,7 +41,7 @@ const MAX_SKIPPED: usize = 6;
 /// load of a member that is only slow.
 const MAX_RETRANSMITTED: usize = 4096;
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn handle_forward(
         &mut self,
         now: Time,

@@ -19,7 +19,7 @@ use crate::{
     time::Time,
 };
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Publishes topic messages whose lengths and quota were checked. They share batches.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use crate::{
     time::Time,
 };
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// When the next task about rumors is due; `None` if there was no recent rumor.
     pub(in crate::swim) fn rumors_due(&self) -> Option<Time> {
         let has_peers = !self.prober.order().is_empty();
@@ -33,7 +33,7 @@ impl<S: Signer> Swim<S> {
         due.into_iter().flatten().min()
     }
 
-    pub(in crate::swim) fn on_rumor_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(in crate::swim) fn on_rumor_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let gaps = self.rumors.give_up(now);
         self.report_gaps(gaps);
         self.request_rumors(now);
@@ -65,7 +65,7 @@ impl<S: Signer> Swim<S> {
         now: Time,
         from: NodeId,
         entries: &[DigestEntry],
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> Option<Vec<DigestEntry>> {
         if self.table.get(from).is_none() || !self.rumors.may_serve(from, DIGEST_COST, now) {
             self.counters.rumors_unserved += 1;
@@ -102,7 +102,7 @@ impl<S: Signer> Swim<S> {
         to: NodeId,
         theirs: &[DigestEntry],
         newer: Option<Vec<DigestEntry>>,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) {
         let Some(mut newer) = newer else { return };
         let max_entries = self.max_digest_entries();
@@ -138,7 +138,7 @@ impl<S: Signer> Swim<S> {
         }
     }
 
-    fn request_watermarks(&mut self, now: Time, rng: &mut impl Rng) {
+    fn request_watermarks(&mut self, now: Time, rng: &mut dyn Rng) {
         if self.prober.order().is_empty() || !self.rumors.watermarks.is_due(now) {
             return;
         }

@@ -50,7 +50,7 @@ use crate::{
 /// The members that are asked what they have kept of an origin.
 const MAX_INQUIRED: usize = 8;
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Has the topics follow a change of a member in the table.
     pub(in crate::swim) fn review_origin(&mut self, node: NodeId, now: Time) {
         self.tree.topics.review(node, self.standing(node), now);
@@ -101,7 +101,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Asks members about the origins that wait for that. `sender` has just sent a batch.
-    pub(super) fn send_inquiries(&mut self, sender: Option<NodeId>, now: Time, rng: &mut impl Rng) {
+    pub(super) fn send_inquiries(&mut self, sender: Option<NodeId>, now: Time, rng: &mut dyn Rng) {
         while let Some(origin) = self.tree.topics.take_inquiry() {
             let mut members = self.prober.random_members(MAX_INQUIRED, origin, rng);
             members.extend(sender.filter(|node| *node != origin && !members.contains(node)));

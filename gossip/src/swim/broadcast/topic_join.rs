@@ -21,7 +21,7 @@ use crate::{
 /// The members that are asked if the first reply is not enough. One of them may have crashed.
 const MAX_WITNESSES: usize = 2;
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Whether this node knows members, and waits for their watermarks of topics.
     pub(crate) fn awaits_watermarks(&self) -> bool {
         self.tree.topics.baseline.next_due().is_some()
@@ -64,7 +64,7 @@ impl<S: Signer> Swim<S> {
     }
 
     /// Asks another member if none has replied, and otherwise stops waiting for the witnesses.
-    pub(super) fn on_watermarks_timer(&mut self, now: Time, rng: &mut impl Rng) {
+    pub(super) fn on_watermarks_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         let baseline = &mut self.tree.topics.baseline;
         if baseline.next_due().is_none_or(|due| now < due) {
             return;

@@ -11,7 +11,7 @@ use crate::{
     time::Time,
 };
 
-impl<S: Signer> Swim<S> {
+impl<S: Signer + ?Sized> Swim<S> {
     /// Sets the zone of this node. If it has changed, a new record announces it.
     pub fn set_zone(&mut self, now: Time, name: Option<&str>) {
         let zone = name.map_or(Zone::NONE, Zone::named);

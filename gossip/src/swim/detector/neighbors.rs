@@ -73,7 +73,7 @@ impl ProbeOrder {
     }
 
     /// Inserts a joiner at a random position of the round, or in place of a neighbor that is further.
-    pub(crate) fn add(&mut self, mut node: NodeId, rng: &mut impl Rng) {
+    pub(crate) fn add(&mut self, mut node: NodeId, rng: &mut dyn Rng) {
         if self.members.len() < MAX_NEIGHBORS {
             let index = rng.random_range(0..=self.members.len());
             self.members.insert(index, node);
@@ -102,7 +102,7 @@ impl ProbeOrder {
     }
 
     /// Returns the next member of the round. Each round has a new order.
-    pub(crate) fn advance(&mut self, rng: &mut impl Rng) -> Option<NodeId> {
+    pub(crate) fn advance(&mut self, rng: &mut dyn Rng) -> Option<NodeId> {
         let neighbors = self.neighbors().len();
         let round = if self.probes_all { self.members.len() } else { neighbors };
         if self.next >= round {
@@ -131,7 +131,7 @@ impl Contacts {
         &mut self,
         wanted: Vec<NodeId>,
         is_live: impl Fn(NodeId) -> bool,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> Vec<NodeId> {
         self.0.retain(|node| is_live(*node));
         for node in &wanted {

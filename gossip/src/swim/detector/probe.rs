@@ -140,7 +140,7 @@ impl Prober {
     }
 
     /// Adds a joiner.
-    pub(crate) fn add(&mut self, node: NodeId, rng: &mut impl Rng) {
+    pub(crate) fn add(&mut self, node: NodeId, rng: &mut dyn Rng) {
         self.order.add(node, rng);
     }
 
@@ -159,7 +159,7 @@ impl Prober {
     }
 
     /// Starts the probe of a period. Returns its target and number, or `None` without members.
-    pub(crate) fn begin(&mut self, escalate_at: Time, rng: &mut impl Rng) -> Option<(NodeId, u32)> {
+    pub(crate) fn begin(&mut self, escalate_at: Time, rng: &mut dyn Rng) -> Option<(NodeId, u32)> {
         let urgent = self.urgent.take_if(|_| !self.was_urgent);
         self.was_urgent = urgent.is_some();
         let target = urgent.or_else(|| self.order.advance(rng))?;
@@ -177,7 +177,7 @@ impl Prober {
 
     /// Returns up to `count` helpers for a probe of `target`. In a large cluster they are among the
     /// neighbors that are closest to it, which are the most likely to have a conn to it.
-    pub(crate) fn helpers(&self, count: usize, target: NodeId, rng: &mut impl Rng) -> Vec<NodeId> {
+    pub(crate) fn helpers(&self, count: usize, target: NodeId, rng: &mut dyn Rng) -> Vec<NodeId> {
         if self.has_only_neighbors() {
             return self.random_members(count, target, rng);
         }
@@ -193,7 +193,7 @@ impl Prober {
         &self,
         count: usize,
         except: NodeId,
-        rng: &mut impl Rng,
+        rng: &mut dyn Rng,
     ) -> Vec<NodeId> {
         let from = if count <= MAX_NEIGHBORS { self.order.neighbors() } else { self.order() };
         let mut order = Draw::new(from);
@@ -312,7 +312,7 @@ impl<'a> Draw<'a> {
         Self { from, moved: BTreeMap::new(), remaining: from.len() }
     }
 
-    fn draw(&mut self, rng: &mut impl Rng) -> Option<NodeId> {
+    fn draw(&mut self, rng: &mut dyn Rng) -> Option<NodeId> {
         self.remaining = self.remaining.checked_sub(1)?;
         let index = rng.random_range(0..=self.remaining);
         let last = self.moved.get(&self.remaining).copied().unwrap_or(self.remaining);
