@@ -26,7 +26,7 @@ use rumormill_transport_api::{
     Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt,
 };
 use rustls::{
-    CipherSuite, ClientConfig, RootCertStore, ServerConfig,
+    CipherSuite, ClientConfig, NamedGroup, RootCertStore, ServerConfig,
     client::{Resumption, WebPkiServerVerifier, danger::ServerCertVerifier},
     crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName},
@@ -54,12 +54,13 @@ use self::{
 /// The cryptography provider: ring. docs/internals/decisions.md has the reasons for the choice.
 ///
 /// It prefers AES-128 with SHA-256, which is as strong as the keys of nodes. A handshake hashes much,
-/// and SHA-384 takes longer.
+/// and SHA-384 takes longer. It prefers X25519 to P-384 for the same reasons.
 pub fn provider() -> Arc<CryptoProvider> {
     #[expect(deprecated, reason = "ring has no post-quantum key exchange; see the decisions")]
     let mut provider = rustls::crypto::ring::default_provider();
     let preferred = CipherSuite::TLS13_AES_128_GCM_SHA256;
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != preferred);
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
     Arc::new(provider)
 }
 

@@ -14,8 +14,8 @@ use rumormill_transport_api::{
     Addr, Context, Credentials, Error, Expect, NodeId, PeerIdentity, Target,
 };
 use rustls::{
-    ClientConfig, ClientConnection, HandshakeKind, ServerConfig, ServerConnection,
-    SignatureAlgorithm, SignatureScheme,
+    CipherSuite, ClientConfig, ClientConnection, HandshakeKind, NamedGroup, ServerConfig,
+    ServerConnection, SignatureAlgorithm, SignatureScheme,
     client::Resumption,
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
     server::ServerSessionMemoryCache,
@@ -490,4 +490,13 @@ fn dialers_with_an_invalid_certificate_learn_the_reason() {
         assert!(matches!(error, Error::Refused { .. }), "{what}: {error:?}");
         assert!(error.to_string().contains(reason), "{what}: {error}");
     }
+}
+
+#[test]
+fn nodes_choose_the_fast_algorithms_without_a_retry() {
+    let client = handshake(&node(1), &node(2), Expect::Node(key(2).node())).client;
+    assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519);
+    let suite = client.negotiated_cipher_suite().unwrap().suite();
+    assert_eq!(suite, CipherSuite::TLS13_AES_128_GCM_SHA256);
+    assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
 }
