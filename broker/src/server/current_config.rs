@@ -128,8 +128,8 @@ impl From<Config> for CurrentConfig {
         // Patterns that cover the same name have the same levels where both are exact.
         let ranks = |pattern: &TopicName| pattern.levels().map(|it| it.rank()).collect::<Vec<_>>();
         patterns.sort_by_cached_key(ranks);
-        let is_crossed =
-            |it: &&TopicName| restrictions::crossing(&config.topics, it).next().is_some();
+        let restricted = restrictions::restricted_patterns(&config.topics);
+        let is_crossed = |it: &&TopicName| restrictions::crossing(&restricted, it).next().is_some();
         let crossed = patterns.iter().filter(is_crossed).cloned().collect();
         let dead_letters = restrictions::of_dead_letters(&config.topics);
         Self { config, patterns, crossed, dead_letters, ..Self::default() }

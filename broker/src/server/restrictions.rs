@@ -10,19 +10,24 @@ use crate::{Access, Principal, Routing, TopicConfig, TopicName};
 
 type Entries = BTreeMap<TopicName, TopicConfig>;
 
+/// Returns the entries that can be [`crossing`] others. A single topic is a part of all that it overlaps.
+pub(super) fn restricted_patterns(entries: &Entries) -> Vec<(&TopicName, &TopicConfig)> {
+    let is_restricted =
+        |it: &TopicConfig| it.publish != Access::Anybody || it.subscribe != Access::Anybody;
+    entries.iter().filter(|(name, config)| name.is_pattern() && is_restricted(config)).collect()
+}
+
 /// Returns the restricted patterns that cover some topics of a pattern, while neither is a part of the
 /// other.
 pub(super) fn crossing<'a>(
-    entries: &'a Entries,
+    restricted_patterns: &[(&TopicName, &'a TopicConfig)],
     pattern: &TopicName,
 ) -> impl Iterator<Item = &'a TopicConfig> {
-    let crosses = move |(other, config): (&TopicName, &'a TopicConfig)| {
-        let is_restricted =
-            config.publish != Access::Anybody || config.subscribe != Access::Anybody;
-        let crosses = is_restricted && other.overlaps(pattern);
-        (crosses && !other.contains(pattern) && !pattern.contains(other)).then_some(config)
+    let crosses = move |&(other, config): &(&TopicName, &'a TopicConfig)| {
+        (other.overlaps(pattern) && !other.contains(pattern) && !pattern.contains(other))
+            .then_some(config)
     };
-    entries.iter().filter_map(crosses)
+    restricted_patterns.iter().filter_map(crosses)
 }
 
 /// Returns the configuration of a topic with the restrictions of all patterns that cover it, except for
@@ -51,8 +56,9 @@ pub(super) fn restricting<'a>(
 /// They admit those that all these queues admit.
 pub(super) fn of_dead_letters(entries: &Entries) -> Entries {
     let mut restricted = Entries::new();
+    let patterns = restricted_patterns(entries);
     for (name, queue) in entries {
-        let crossing = crossing(entries, name).map(|other| &other.subscribe);
+        let crossing = crossing(&patterns, name).map(|other| &other.subscribe);
         let access = crossing.fold(queue.subscribe.clone(), |all, other| both(&all, other));
         if access == Access::Anybody {
             continue;
