@@ -1,6 +1,7 @@
 //! The ID of a node: its Ed25519 public key.
 
 use std::{
+    cmp::Ordering,
     fmt::{self, Display},
     str::FromStr,
 };
@@ -26,8 +27,25 @@ use crate::{Error, Result, excerpt};
 /// assert_eq!((id, id.to_string().as_str()), (NodeId([1; 32]), text));
 /// # Ok::<(), rumormill_transport_api::Error>(())
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId(pub [u8; 32]);
+
+/// The order of the bytes.
+impl Ord for NodeId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Most tables are sorted by ID. The first byte nearly always decides, and saves a `memcmp`.
+        let (one, other) = (&self.0, &other.0);
+        if one[0] == other[0] { one.cmp(other) } else { one[0].cmp(&other[0]) }
+    }
+}
+
+impl PartialOrd for NodeId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -124,6 +142,20 @@ mod tests {
             let error = text.parse::<NodeId>().unwrap_err();
             assert!(matches!(error, Error::Node { .. }) && !error.is_retryable());
             assert!(error.to_string().contains(way_out), "{error}");
+        }
+    }
+
+    #[test]
+    fn ids_have_the_order_of_their_bytes() {
+        let all = [(0, 0), (0, 1), (0, 200), (1, 1), (31, 1), (31, 200)].map(|(at, byte)| {
+            let mut bytes = [0; 32];
+            bytes[at] = byte;
+            bytes
+        });
+        for one in all {
+            for other in all {
+                assert_eq!(NodeId(one).partial_cmp(&NodeId(other)), Some(one.cmp(&other)));
+            }
         }
     }
 
