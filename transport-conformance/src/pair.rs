@@ -290,9 +290,13 @@ pub(crate) fn difference(arrived: &[Bytes], sent: &[Bytes]) -> String {
 /// Creates a message of `len` bytes that begins with its number, if it is long enough, and differs
 /// from others.
 pub(crate) fn message(number: u64, len: usize) -> Bytes {
-    let head = number.to_be_bytes();
-    let filler = (0..len).map(|i| (i as u8).wrapping_mul(31).wrapping_add(number as u8));
-    head.into_iter().chain(filler).take(len).collect()
+    const PERIOD: usize = 256;
+    let byte = |i: usize| (i as u8).wrapping_mul(31).wrapping_add(number as u8);
+    // Copying is fast in an unoptimised build, too.
+    let filler = Vec::from_iter((0..len.min(PERIOD)).map(byte)).repeat(len.div_ceil(PERIOD));
+    let mut message = [&number.to_be_bytes(), &filler[..]].concat();
+    message.truncate(len);
+    message.into()
 }
 
 /// Polls `future` once and drops it. Returns its output if it was ready.

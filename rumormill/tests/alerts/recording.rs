@@ -1,11 +1,19 @@
 //! Pages of metrics over time, as Prometheus would have scraped them, and the alerts that they raise.
 
-use std::{collections::BTreeMap, fs, process::Command, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    process::Command,
+    sync::LazyLock,
+    time::Duration,
+};
 
 use serde_json::json;
 
 pub(super) const RULES: &str = include_str!("../../../deploy/alerts.yml");
 pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(30);
+static WORDS_OF_RULES: LazyLock<BTreeSet<&str>> =
+    LazyLock::new(|| RULES.split(|it: char| !it.is_alphanumeric() && it != '_').collect());
 
 /// The samples of the series that the rules read.
 pub(super) struct Recording {
@@ -34,7 +42,7 @@ impl Recording {
                 let (series, value) = line.rsplit_once(' ').unwrap();
                 let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
                 let shift = if name.ends_with("_timestamp_seconds") { self.start } else { 0 };
-                if RULES.contains(name) {
+                if WORDS_OF_RULES.contains(name) {
                     let value = value.parse::<f64>().unwrap() - shift as f64;
                     samples.insert(format!("{name}{{{target},{labels}"), value);
                 }
