@@ -64,6 +64,14 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
+/// The [`provider`] without the key exchange P-384. A server of rustls chooses that one whenever
+/// both sides have it, even at the cost of a round trip.
+pub fn listener_provider() -> Arc<CryptoProvider> {
+    let mut provider = provider();
+    Arc::make_mut(&mut provider).kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    provider
+}
+
 /// The TLS configuration of a node, for dialing and accepting.
 ///
 /// Without authorities it also keeps sessions, so that a later handshake with the same peer needs
@@ -301,7 +309,7 @@ fn server(
     verifier: Arc<dyn ClientCertVerifier>,
     resolver: Arc<dyn ResolvesServerCert>,
 ) -> Result<ServerConfig> {
-    Ok(ServerConfig::builder_with_provider(provider())
+    Ok(ServerConfig::builder_with_provider(listener_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| unusable("provider", &e))?
         .with_client_cert_verifier(verifier)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rumormill_identity::{
     Timestamp,
-    tls::{EcdsaCertificate, provider},
+    tls::{EcdsaCertificate, listener_provider},
 };
 use rumormill_transport_api::{Error, Result, sync::Mutex};
 use rustls::{
@@ -95,7 +95,7 @@ impl OwnCertificate {
         let key = PrivateKeyDer::try_from(made.key.as_slice());
         let key = key.map_err(|problem| unusable(problem.into()))?.clone_key();
         let hash = hash(&made.certificate);
-        let server = ServerConfig::builder_with_provider(provider())
+        let server = ServerConfig::builder_with_provider(listener_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .and_then(|builder| {
                 let chain = vec![CertificateDer::from(made.certificate)];
