@@ -10,7 +10,8 @@ use crate::{Access, Principal, Routing, TopicConfig, TopicName};
 
 type Entries = BTreeMap<TopicName, TopicConfig>;
 
-/// Returns the entries that can be [`crossing`] others. A single topic is a part of all that it overlaps.
+/// Returns the entries that can be [`crossing`] others. A name without wildcards never is: a pattern
+/// that overlaps it also contains it.
 pub(super) fn restricted_patterns(entries: &Entries) -> Vec<(&TopicName, &TopicConfig)> {
     let is_restricted =
         |it: &TopicConfig| it.publish != Access::Anybody || it.subscribe != Access::Anybody;
