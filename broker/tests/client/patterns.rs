@@ -47,6 +47,16 @@ async fn next(subscription: &mut Subscription) -> (String, u64, String) {
     }
 }
 
+/// Returns the next messages by topic, since there is an order only within each topic.
+async fn by_topic(subscription: &mut Subscription, count: usize) -> Vec<(String, u64, String)> {
+    let mut messages = Vec::new();
+    for _ in 0..count {
+        messages.push(next(subscription).await);
+    }
+    messages.sort_by(|one, other| one.0.cmp(&other.0));
+    messages
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pattern_covers_current_and_later_topics_in_their_order() {
     for scheme in TRANSPORTS {
@@ -66,12 +76,8 @@ async fn a_pattern_covers_current_and_later_topics_in_their_order() {
         let item = |topic: &str, seq, text: &str| (topic.to_owned(), seq, text.to_owned());
         let (a, d) = (item("orders.eu.new", 1, "a"), item("orders.eu.new", 2, "d"));
         let (b, c) = (item("orders.us.old", 1, "b"), item("orders.us.new", 1, "c"));
-        for wanted in [&a, &b, &c, &d] {
-            assert_eq!(next(&mut all).await, *wanted);
-        }
-        for wanted in [&a, &c, &d] {
-            assert_eq!(next(&mut new).await, *wanted);
-        }
+        assert_eq!(by_topic(&mut all, 4).await, [&a, &d, &c, &b].map(Clone::clone));
+        assert_eq!(by_topic(&mut new, 3).await, [&a, &d, &c].map(Clone::clone));
         assert_eq!((next(&mut plain).await, next(&mut plain).await), (a, d));
         soon(all.unsubscribe()).await;
         let receipt = publish(&other, "orders.eu.new", "e").await.expect("accepted");
