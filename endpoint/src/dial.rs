@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 
 use rumormill_transport_api::{
     Addr, AddrUse, AnyConn, AnyTransport, End, Error as TransportError, Expect, PeerIdentity,
-    Target, Transport,
+    Target, Transport, task::BoxFuture,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -50,7 +50,16 @@ impl EndpointInner {
     }
 
     /// Opens a conn to `addr` and runs the handshake. The peer must be `expected` if that is given.
-    pub(crate) async fn connect(
+    pub(crate) fn connect<'a>(
+        &'a self,
+        addr: &'a Addr,
+        expected: Option<&'a Arc<Peer>>,
+        lane: Lane,
+    ) -> BoxFuture<'a, Result<Established, Error>> {
+        Box::pin(self.dial_and_authenticate(addr, expected, lane))
+    }
+
+    async fn dial_and_authenticate(
         &self,
         addr: &Addr,
         expected: Option<&Arc<Peer>>,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rumormill_transport_api::{Addr, AnyConn, NodeId};
+use rumormill_transport_api::{Addr, AnyConn, NodeId, task::BoxFuture};
 use tokio::time::Instant;
 
 use crate::{
@@ -31,6 +31,18 @@ impl Endpoint {
     /// # Cancel safety
     /// Dropping the future closes the conn.
     pub async fn connect_relayed(&self, conn: AnyConn, node: NodeId) -> Result<(), Error> {
+        self.initiate_relayed_boxed(conn, node).await
+    }
+
+    fn initiate_relayed_boxed(
+        &self,
+        conn: AnyConn,
+        node: NodeId,
+    ) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.initiate_relayed(conn, node))
+    }
+
+    async fn initiate_relayed(&self, conn: AnyConn, node: NodeId) -> Result<(), Error> {
         let inner = &self.inner;
         let addr = conn.info.remote.clone();
         if !self.uses_relays() {

@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, task::BoxFuture};
 use tokio::time::{Instant, timeout};
 
 use crate::{
@@ -86,6 +86,14 @@ impl Endpoint {
     /// # Cancel safety
     /// Dropping the future ends the dial.
     pub async fn dial_peer(&self, node: NodeId) -> bool {
+        self.search_boxed(node).await
+    }
+
+    fn search_boxed(&self, node: NodeId) -> BoxFuture<'_, bool> {
+        Box::pin(self.search(node))
+    }
+
+    async fn search(&self, node: NodeId) -> bool {
         let Some(peer) = self.inner.peer(node) else { return false };
         self.reset_backoff(node);
         for role in [ConnRole::UrgentStream, ConnRole::Packets] {

@@ -40,7 +40,7 @@ pub(super) async fn keep_connected(endpoint: Arc<Endpoint>) {
 
 /// Dials once, and returns when the next dial may begin.
 async fn dial(endpoint: Arc<Endpoint>, node: NodeId) -> NodeId {
-    Box::pin(endpoint.dial_peer(node)).await;
+    endpoint.dial_peer(node).await;
     sleep_until(Instant::now() + DIAL_INTERVAL).await;
     node
 }

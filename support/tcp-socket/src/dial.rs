@@ -3,7 +3,7 @@
 //! The kernel may choose the dialled port as the dialer's own, and TCP then connects the socket to
 //! itself. Such a dial is refused.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, pin::Pin};
 
 use rumormill_transport_api::{Addr, Error, HostPort, Result, interface_error, race::race};
 use tokio::net::TcpStream;
@@ -19,8 +19,18 @@ use crate::{
 /// [`Error::Address`] if `to` has no host and port, [`Error::Unreachable`] if no peer answers,
 /// [`Error::Io`] for an error of this side.
 pub async fn dial(to: &Addr, settings: Settings) -> Result<Connected> {
-    let addrs = HostPort::resolve_to_dial(to).await?;
-    race(addrs, move |addr| connect(addr, settings)).await.map_err(|source| failure(to, source))
+    dial_boxed(to, settings).await
+}
+
+/// Not `async`, so that the dial is compiled once for all transports.
+fn dial_boxed(
+    to: &Addr,
+    settings: Settings,
+) -> Pin<Box<dyn Future<Output = Result<Connected>> + Send + Sync + '_>> {
+    Box::pin(async move {
+        let addrs = HostPort::resolve_to_dial(to).await?;
+        race(addrs, move |addr| connect(addr, settings)).await.map_err(|source| failure(to, source))
+    })
 }
 
 async fn connect(to: SocketAddr, settings: Settings) -> io::Result<Connected> {

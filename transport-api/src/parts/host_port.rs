@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
 };
 
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::{
     Addr, AddrUse, Error, Result,
@@ -180,11 +180,11 @@ impl HostPort {
     /// # Errors
     /// As [`resolve`](Self::resolve).
     pub async fn resolve_all(&self) -> io::Result<Vec<SocketAddr>> {
-        let name = match self {
-            Self::Name { host, port } => (host.to_string(), *port),
+        let lookup = match self {
+            Self::Name { host, port } => look_up(host.to_string(), *port),
             Self::Socket(socket) => return Ok(vec![canonical(*socket)]),
         };
-        match spawn_blocking(move || name.to_socket_addrs()).await? {
+        match lookup.await? {
             Ok(found) => Ok(found.map(canonical).collect()),
             Err(source) => Err(self.lookup_error(source)),
         }
@@ -214,6 +214,11 @@ impl HostPort {
             _ => source,
         }
     }
+}
+
+/// Asks the system for the addresses of a name. Not `async`, so that its task is compiled only here.
+fn look_up(host: String, port: u16) -> JoinHandle<io::Result<std::vec::IntoIter<SocketAddr>>> {
+    spawn_blocking(move || (host, port).to_socket_addrs())
 }
 
 /// Returns the reason why a socket was not bound or connected to `addr`: `source`, or what is wrong

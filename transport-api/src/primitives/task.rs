@@ -9,7 +9,10 @@
 use std::pin::Pin;
 
 /// A future whose type depends only on its output.
-pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+pub type Boxed<T> = BoxFuture<'static, T>;
+
+/// Like [`Boxed`], for a future that borrows.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Erases the type of a future.
 pub fn boxed<T>(task: impl Future<Output = T> + Send + 'static) -> Boxed<T> {
