@@ -51,7 +51,10 @@ impl Registry {
     /// part of an address. Of several errors, the first by scheme is returned, whatever the order
     /// of `factories`.
     pub fn of(factories: impl IntoIterator<Item = Factory>) -> Result<Self> {
-        let mut factories: Vec<_> = factories.into_iter().collect();
+        Self::from_vec(factories.into_iter().collect())
+    }
+
+    fn from_vec(mut factories: Vec<Factory>) -> Result<Self> {
         factories.sort_by_key(|factory| (factory.scheme, factory.provider));
         let transports = factories.chunk_by(|a, b| a.scheme == b.scheme).map(sole_provider);
         let transports = transports.collect::<Result<_>>()?;

@@ -313,28 +313,29 @@ impl Driver {
     }
 
     fn step<T>(&self, locked: &mut Locked, change: impl FnOnce(&mut Replica, Duration) -> T) -> T {
-        let Locked { replica, is_active, membership, .. } = locked;
         let now = self.now();
-        {
-            let own = membership.own.borrow_and_update();
-            let others = membership.others.borrow_and_update();
-            if !std::mem::replace(is_active, true) || own.has_changed() || others.has_changed() {
-                replica.set_members(now, &own, &others, |node| {
-                    self.has_feature(node, Features::STATE)
-                });
-            }
-            // While the members are borrowed, so that one that fails meanwhile is still degraded.
-            let degraded = membership.degraded.borrow_and_update();
-            if degraded.has_changed() {
-                replica.set_degraded(now, &degraded);
-            }
-        }
+        self.apply_membership(locked, now);
+        let replica = &mut locked.replica;
         let result = change(replica, now);
         if replica.take_view_change() {
             self.view_changes.fetch_add(1, SeqCst);
             self.changed.notify();
         }
         result
+    }
+
+    fn apply_membership(&self, locked: &mut Locked, now: Duration) {
+        let Locked { replica, is_active, membership, .. } = locked;
+        let own = membership.own.borrow_and_update();
+        let others = membership.others.borrow_and_update();
+        if !std::mem::replace(is_active, true) || own.has_changed() || others.has_changed() {
+            replica.set_members(now, &own, &others, |node| self.has_feature(node, Features::STATE));
+        }
+        // While the members are borrowed, so that one that fails meanwhile is still degraded.
+        let degraded = membership.degraded.borrow_and_update();
+        if degraded.has_changed() {
+            replica.set_degraded(now, &degraded);
+        }
     }
 
     fn has_feature(&self, node: NodeId, feature: Features) -> bool {

@@ -45,7 +45,12 @@ impl Options {
 
     /// Sets `key` and returns its previous value.
     pub fn insert(&mut self, key: impl Into<String>, value: impl Into<String>) -> Option<String> {
-        self.0.insert(key.into(), value.into())
+        self.set(key.into(), value.into())
+    }
+
+    /// Not generic, so that the code of the map is compiled only here.
+    fn set(&mut self, key: String, value: String) -> Option<String> {
+        self.0.insert(key, value)
     }
 
     /// Returns the value of `key`, if it is set.
@@ -211,7 +216,12 @@ impl Options {
 
 impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Options {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
-        Self(pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
+        // `collect` would compile a sort for each type of iterator.
+        let mut options = Self::default();
+        for (key, value) in pairs {
+            options.insert(key, value);
+        }
+        options
     }
 }
 

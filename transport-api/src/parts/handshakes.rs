@@ -155,7 +155,7 @@ impl<T: Send + 'static> Handshakes<T> {
                 .await
                 .map(|handshake| Progress::HelloReceived(Box::pin(handshake) as HandshakeFuture<T>))
         };
-        let task = self.spawn(hello);
+        let task = self.spawn(Box::pin(hello));
         let id = self.table.insert_silent(from, task.clone());
         self.running.insert(task.id(), HandshakeTask { id, stage: Stage::Silent });
     }
@@ -180,10 +180,7 @@ impl<T: Send + 'static> Handshakes<T> {
         }
     }
 
-    fn spawn<F>(&mut self, progress: F) -> AbortHandle
-    where
-        F: Future<Output = Result<Progress<T>>> + Send + 'static,
-    {
+    fn spawn(&mut self, progress: HandshakeFuture<Progress<T>>) -> AbortHandle {
         let after = self.deadline;
         self.tasks.spawn(async move {
             let timed_out = |_| Error::Timeout { doing: "a handshake".into(), after };
@@ -222,7 +219,7 @@ impl<T: Send + 'static> Handshakes<T> {
 
     fn fill_slots(&mut self) {
         while let Some((id, QueuedHandshake { handshake, .. })) = self.table.take_slot() {
-            let task = self.spawn(async { handshake.await.map(Progress::Done) });
+            let task = self.spawn(Box::pin(async { handshake.await.map(Progress::Done) }));
             self.running.insert(task.id(), HandshakeTask { id, stage: Stage::Handshaking });
         }
     }
