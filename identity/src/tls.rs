@@ -54,7 +54,7 @@ use self::{
 /// The cryptography provider: ring. docs/internals/decisions.md has the reasons for the choice.
 ///
 /// It prefers AES-128 with SHA-256, which is as strong as the keys of nodes. A handshake hashes much,
-/// and SHA-384 takes longer. It prefers X25519 to P-384 for the same reasons.
+/// and SHA-384 takes longer. Dialers prefer X25519 to P-384 for the same reasons.
 pub fn provider() -> Arc<CryptoProvider> {
     #[expect(deprecated, reason = "ring has no post-quantum key exchange; see the decisions")]
     let mut provider = rustls::crypto::ring::default_provider();
@@ -64,8 +64,9 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// The [`provider`] without the key exchange P-384. A server of rustls chooses that one whenever
-/// both sides have it, even at the cost of a round trip.
+/// The [`provider`] without the key exchange P-384, for listeners that nodes dial. A server of rustls
+/// chooses that one whenever both sides have it, even at the cost of a round trip.
+#[doc(hidden)]
 pub fn listener_provider() -> Arc<CryptoProvider> {
     let mut provider = provider();
     Arc::make_mut(&mut provider).kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);

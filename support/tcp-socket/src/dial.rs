@@ -22,7 +22,7 @@ pub async fn dial(to: &Addr, settings: Settings) -> Result<Connected> {
     dial_boxed(to, settings).await
 }
 
-/// Not `async`, so that the dial is compiled once for all transports.
+/// Not `async`, so that the dial is compiled once for all transports. The public future has to stay `Sync`.
 fn dial_boxed(
     to: &Addr,
     settings: Settings,
