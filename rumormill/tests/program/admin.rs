@@ -178,7 +178,9 @@ async fn members_are_filtered_and_say_how_they_are_reached() {
         loop {
             let filters = ["--status", "alive,failed", "--name", "sec*", "--transport", "tcp"];
             match &*list(&filters).await.0 {
-                [member] if member["silent_seconds"].is_f64() => return member.clone(),
+                [member] if member["route"].is_string() && member["silent_seconds"].is_f64() => {
+                    return member.clone();
+                }
                 _ => {}
             }
         }
