@@ -216,8 +216,11 @@ impl<'a> Importer<'a> {
             RefusedWhy::UnknownTopic => "; add it, or narrow the option import",
             _ => "",
         };
-        let reason = format_args!("'{}': {why}{cure}", excerpt(&self.subject));
-        self.server.warn(self.conn, "messages from the hub are dropped", reason);
+        self.server.warn(
+            self.conn,
+            "messages from the hub are dropped",
+            format_args!("'{}': {why}{cure}", excerpt(&self.subject)),
+        );
     }
 }
 

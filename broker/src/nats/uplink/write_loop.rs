@@ -117,8 +117,11 @@ impl<'a> WriteLoop<'a> {
             let name = SubscriptionName { text, pattern, group };
             let weight = self.server.inner.interest(&name, &self.uplink.identities);
             if self.announcer.set(&name, weight, &mut self.lines).is_err() {
-                let reason = format_args!("'{}': there are too many groups", excerpt(text));
-                self.server.warn(self.conn, "a group gets no messages from the hub", reason);
+                self.server.warn(
+                    self.conn,
+                    "a group gets no messages from the hub",
+                    format_args!("'{}': there are too many groups", excerpt(text)),
+                );
             }
             if (done + 1) % MAX_NAMES_PER_TURN == 0 {
                 yield_now().await;
