@@ -111,7 +111,7 @@ impl Admitter {
             learned_lifetime: Mutex::default(),
         };
         // By the endpoint's clock, which may be simulated.
-        if let Some(ticket) = admitter.self_issued_ticket() {
+        if let Some(ticket) = admitter.self_issued_ticket().or_else(|| admitter.replace_expired()) {
             admitter.endpoint.set_ticket(ticket);
         }
         let read = [admitter.load_revocations(), admitter.load_journal(), admitter.load_ledger()];
@@ -252,6 +252,12 @@ impl Admitter {
     fn self_issued_ticket(&self) -> Option<Bytes> {
         let Policy { issuing, name, lifetime, .. } = &*self.policy();
         issuing.own_ticket(self.endpoint.node(), name, self.now() + lifetime)
+    }
+
+    /// Returns a new ticket if that of this node has expired, and the node has the key that has signed it.
+    fn replace_expired(&self) -> Option<Bytes> {
+        let Policy { issuing, lifetime, .. } = &*self.policy();
+        issuing.issuer.as_ref()?.replace_expired(&self.endpoint.ticket(), self.now(), *lifetime)
     }
 
     /// Returns the newest known ticket of a member, with its issuer.

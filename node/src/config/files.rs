@@ -118,10 +118,11 @@ impl Debug for Token {
 
 impl Files {
     /// Reads the files, except for the token and those whose contents are in `identity`. Reports what
-    /// cannot be used, and returns a harmless value in its place.
+    /// cannot be used, and returns a harmless value in its place. `replace` may return a ticket to use instead.
     pub(super) fn read(
         config: &Config,
         identity: Option<Identity>,
+        replace: impl FnOnce(&[u8]) -> Option<Bytes>,
         loader: &mut FileLoader<'_>,
     ) -> Self {
         let (key, ticket) = identity.map(|it| (it.key, it.ticket)).unzip();
@@ -133,6 +134,7 @@ impl Files {
             Some(ticket) => loader.passed_ticket(ticket),
             None => loader.load("node.ticket", config.node.ticket.as_deref(), load_ticket),
         };
+        let ticket = ticket.map(|ticket| replace(&ticket).unwrap_or(ticket));
         if let (Some(ticket), Some(key)) = (&ticket, &key) {
             let path = config.node.ticket.as_deref();
             loader.check_ticket(path, ticket, key, &admission, &config.node.cluster);

@@ -63,7 +63,11 @@ impl FileLoader<'_> {
         let mut issuing = self.issuing(settings);
         let config = issuing.admitted_in(settings.config.clone());
         let identity = identity.or_else(|| first_identity(settings));
-        let mut files = Files::read(&config, identity, self);
+        let now = Timestamp::now().0;
+        let lifetime = settings.ticket_lifetime.as_secs();
+        let replace =
+            |ticket: &[u8]| issuing.issuer.as_ref()?.replace_expired(ticket, now, lifetime);
+        let mut files = Files::read(&config, identity, replace, self);
         issuing.is_self_issued = files.ticket.is_empty();
         if let Admission::Tickets { revocations, .. } = &config.admission {
             let lists =
@@ -71,7 +75,7 @@ impl FileLoader<'_> {
             issuing.revocations = lists.map(Bytes::from).collect();
             take_name(&mut settings.config.node.name, &files.ticket);
         }
-        let not_after = Timestamp::now().0 + settings.ticket_lifetime.as_secs();
+        let not_after = now + lifetime;
         if let Some(ticket) = issuing.own_ticket(files.key.node(), &config.node.name, not_after) {
             files.ticket = ticket;
         }

@@ -33,6 +33,15 @@ impl IssuerKey {
         Ticket { node, name: name.into(), not_after, serial: Ticket::serial_of(node) }
     }
 
+    /// Returns a ticket in place of an expired one that this key has signed. It has the same serial, so a
+    /// revocation still applies. It is due at once, so the usual renewal notes and saves its successor.
+    pub(crate) fn replace_expired(&self, signed: &[u8], now: u64, lifetime: u64) -> Option<Bytes> {
+        let (ticket, _) = Ticket::unverified(signed).ok()?;
+        // Ed25519 signs the same contents with the same bytes.
+        let is_replaced = ticket.not_after < now && self.sign(&ticket) == signed;
+        is_replaced.then(|| self.sign(&Ticket { not_after: now + lifetime / 2, ..ticket }))
+    }
+
     pub(crate) fn revoke(&self, version: u64, serials: &BTreeSet<u64>) -> Bytes {
         let list = Revocations { issuer: self.id(), version, serials: serials.clone() };
         list.sign(&self.cluster, &self.key)

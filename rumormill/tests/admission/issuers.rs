@@ -5,7 +5,8 @@ use std::{fs, path::Path};
 use futures_util::future::join_all;
 use rumormill::{
     Node, NodeBuilder, NodeId, SetupError,
-    endpoint::Ticket,
+    endpoint::{Ticket, seal::Cluster},
+    identity::SecretKey,
     node::{CancelError, InviteError},
     tickets::IssueRefusal,
 };
@@ -189,7 +190,7 @@ async fn a_name_that_two_issuers_have_given_apart_stays_with_one_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_issuer_whose_ticket_has_expired_issues_its_own() {
+async fn a_second_issuer_without_a_ticket_issues_its_own() {
     let machines = Machines::new();
     let [a, b] = machines.two_issuers().await;
     a.crash().await;
@@ -200,4 +201,44 @@ async fn a_second_issuer_whose_ticket_has_expired_issues_its_own() {
     let again = machines.start("b", NodeBuilder::from_state_dir(&dir).name("b")).await;
     let member = machines.invited("member", &again).await;
     WAIT.until(|| member.live_members().iter().any(|it| it.node == b.id())).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_issuer_starts_with_an_expired_ticket_of_its_key_and_renews_it() {
+    let machines = Machines::new();
+    let a = machines.init("a").await;
+    let invitation = a.operator().invite(HOUR).unwrap();
+    machines.redeem("b", &invitation).await.unwrap();
+    a.crash().await;
+    let dir = machines.dir("b");
+    let key_file = machines.dir("a").path().join("issuer.key");
+    let key = SecretKey::load(&key_file).unwrap();
+    let expired = Ticket { not_after: 1, ..machines.saved_ticket("b").unwrap().0 };
+    let loads = |cluster| {
+        let signed = expired.sign(&Cluster::named(cluster), &key);
+        fs::write(dir.path().join("node.ticket"), signed).unwrap();
+        NodeBuilder::from_state_dir(&dir).load().is_ok()
+    };
+    assert!(!loads("c"), "it is no issuer yet");
+    fs::copy(&key_file, dir.path().join("issuer.key")).unwrap();
+    assert!(!loads("other"));
+    assert!(loads("c"));
+
+    // The invitation may have stayed in a unit.
+    machines.redeem("b", &invitation).await.unwrap();
+    let b = machines.restart("b").await;
+    WAIT.until(|| machines.saved_ticket("b").unwrap().0.not_after > 1).await;
+    assert_eq!(Ticket { not_after: 1, ..machines.saved_ticket("b").unwrap().0 }, expired);
+    converged(&[&b, &machines.invited("member", &b).await]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_issuer_that_was_suspended_beyond_its_ticket_renews_it() {
+    let machines = Machines::new();
+    let [a, b] = machines.two_issuers().await;
+    a.crash().await;
+    let before = machines.saved_ticket("b");
+    machines.pass_days(100).await;
+    WAIT.until(|| machines.saved_ticket("b") != before).await;
+    converged(&[&b, &machines.invited("member", &b).await]).await;
 }

@@ -115,7 +115,11 @@ impl<M: Members> Renewer<'_, M> {
                         self.renew(&mut renewal, end).await;
                     }
                 }
-                _ => (),
+                _ => {
+                    if let Some(ticket) = admitter.replace_expired() {
+                        self.use_ticket(ticket).await;
+                    }
+                }
             }
             if timeout(CHECK_INTERVAL, changes.changed()).await.is_ok() {
                 renewal.ask_now();

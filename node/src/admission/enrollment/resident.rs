@@ -43,7 +43,7 @@ impl Resident {
         let name = claimed.map(|(ticket, _)| ticket.name).or_else(noted);
         Ok(Self {
             config,
-            ticket: verify(&signed.unwrap_or_default(), key.as_ref(), &invitation.cluster),
+            ticket: verify(dir, &signed.unwrap_or_default(), key.as_ref(), &invitation.cluster),
             key,
             origin: dir.key_origin(),
             name: name.filter(|name| !name.is_empty()),
@@ -168,8 +168,10 @@ fn binary(bytes: Vec<u8>) -> Vec<u8> {
     of_text.map_or(bytes, Into::into)
 }
 
-/// Checks a ticket as members do that accept its issuer.
+/// Checks a ticket as members do that accept its issuer. The end does not count if the directory has the key of
+/// that issuer, since the node then renews the ticket at its start.
 fn verify(
+    dir: &StateDir,
     signed: &[u8],
     key: Option<&SecretKey>,
     cluster: &str,
@@ -177,7 +179,9 @@ fn verify(
     let key = key.filter(|_| !signed.is_empty()).ok_or(Denied::NoTicket)?;
     let (ticket, issuer) = Ticket::unverified(signed)?;
     let admission = Admission::Tickets(Tickets::by(PublicKey::of(issuer)).into());
-    admission.admit(&Cluster::named(cluster), key.node(), signed, Timestamp::now().0)?;
+    let is_issuer = SecretKey::load(dir.issuer_key_file()).is_ok_and(|key| key.node() == issuer);
+    let now = if is_issuer { 0 } else { Timestamp::now().0 };
+    admission.admit(&Cluster::named(cluster), key.node(), signed, now)?;
     Ok((ticket, issuer))
 }
 
