@@ -46,7 +46,8 @@ on first init orders
 on first node >first.log 2>&1 &
 wait_until grep -q '^ready' first.log
 on second node --join "$(on first invite)" >second.log 2>&1 &
-on first invite >invitation
+# As a mail has it: wrapped, and with other lines around it.
+printf '\n%s\nRegards\n' "$(on first invite | fold -w 72)" >invitation
 on third node --join - <invitation >third.log 2>&1 &
 wait_until grep -q '^ready' third.log
 wait_until has_members third 3

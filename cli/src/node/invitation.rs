@@ -1,11 +1,14 @@
 //! Uses the invitation of `rumormill node`, before the node starts.
 
-use std::{env, io};
+use std::{
+    env,
+    io::{self, BufRead, IsTerminal},
+};
 
 use rumormill_node::{
     Secret, Setup, SetupError,
     config::Sources,
-    tickets::{Invitation, StateDir},
+    tickets::{Invitation, ParseError, StateDir},
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::with_causes;
@@ -16,7 +19,7 @@ use super::{
     state::{self, is_configured, is_set},
 };
 use crate::{
-    Error as CliError, Result,
+    Error as CliError, Result, output,
     service::{FlagNames, list},
 };
 
@@ -37,7 +40,7 @@ pub(super) struct Options<'a> {
 }
 
 impl GivenInvitation {
-    /// Takes the invitation out of the values of `--join`, where `-` stands for a line of standard input,
+    /// Takes the invitation out of the values of `--join`, where `-` stands for standard input,
     /// or else from the environment.
     pub(super) fn take(join: &mut Vec<String>) -> Result<Option<Self>> {
         let is_invitation = |text: &mut String| text == "-" || Invitation::looks_like(text);
@@ -46,7 +49,12 @@ impl GivenInvitation {
         let from_env = || env::var("RUMORMILL_INVITATION").ok().filter(|text| !text.is_empty());
         let text = match of_option.or_else(from_env) {
             Some(text) if text == "-" => {
-                first_line().map_err(|source| CliError::Start { source })?
+                if io::stdin().is_terminal() {
+                    output::note(
+                        "paste the invitation; if nothing happens then, enter an empty line",
+                    );
+                }
+                read_invitation(io::stdin().lock()).map_err(|source| CliError::Start { source })?
             }
             Some(text) => text,
             None => return Ok(None),
@@ -143,12 +151,39 @@ impl Options<'_> {
     }
 }
 
-fn first_line() -> io::Result<String> {
-    let input = io::Read::take(io::stdin().lock(), MAX_LINE_BYTES);
-    io::BufRead::lines(input).next().unwrap_or_else(|| Ok(String::new()))
+/// Reads an invitation that may be wrapped. Its checksum shows where it ends, so the input may stay open or
+/// go on. One that is cut short ends at an empty line.
+fn read_invitation(input: impl BufRead) -> io::Result<String> {
+    let mut text = String::new();
+    for line in input.take(MAX_INPUT_BYTES).lines() {
+        let line = line?;
+        let line = line.trim();
+        text.push_str(line);
+        let may_go_on = matches!(text.parse::<Invitation>(), Err(ParseError::Checksum { .. }));
+        if !text.is_empty() && (line.is_empty() || !may_go_on) {
+            break;
+        }
+    }
+    Ok(text)
 }
 
 /// The keys whose place an invitation takes.
 const BROUGHT: [&str; 4] = ["admission", "admission.nodes", "node.identity", "node.ticket"];
 const REVOCATIONS: &str = "admission.revocations";
-const MAX_LINE_BYTES: u64 = 4096;
+const MAX_INPUT_BYTES: u64 = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn input_that_cannot_become_an_invitation_is_not_read_further() {
+        for (input, text) in [("\r\nrm1qq\r\n pp\r\n\r\nrest", "rm1qqpp"), ("hello\nrest", "hello")]
+        {
+            let mut input = input.as_bytes();
+            assert_eq!(read_invitation(&mut input).unwrap(), text);
+            assert_eq!(input, b"rest");
+        }
+        assert_eq!(read_invitation(io::BufReader::new(io::repeat(b'\n'))).unwrap(), "");
+    }
+}
