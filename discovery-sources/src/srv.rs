@@ -8,6 +8,7 @@ mod reply;
 mod resolver;
 
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -19,7 +20,7 @@ use rumormill_discovery::{
 };
 use rumormill_transport_api::sync::Mutex;
 use simple_dns::{Name, TYPE};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::timeout};
 
 #[doc(hidden)]
 pub use self::reply::Reply;
@@ -84,33 +85,61 @@ impl Source for Srv {
         let mut reply = resolver.search(&self.name).await?;
         // The system does not know the name servers of the option.
         if !self.nameservers.is_empty() {
-            resolve_targets(&resolver, &mut reply).await;
+            let grace = (self.min_query_timeout / 2).max(MIN_GRACE);
+            resolve_targets(&resolver, &mut reply, grace).await;
         }
         reply.candidates(&self.template)
     }
 }
 
-/// Asks for the addresses of the targets that have none. A target that fails keeps its name.
-async fn resolve_targets(resolver: &Arc<Resolver>, reply: &mut Reply) {
-    for targets in reply.unresolved().chunks(MAX_CONCURRENT_QUERIES) {
+/// Asks for the IPv4 and IPv6 addresses of the targets that have none. A target that fails keeps its name.
+///
+/// Some servers never reply for one family. So once a family has given addresses, the other one has `grace`.
+async fn resolve_targets(resolver: &Arc<Resolver>, reply: &mut Reply, grace: Duration) {
+    let resolve = |kind| resolve_family(resolver.clone(), reply.unresolved(), kind);
+    let mut families = JoinSet::from_iter([TYPE::A, TYPE::AAAA].map(resolve));
+    let mut found = BTreeSet::new();
+    let mut limit = Duration::MAX;
+    while let Ok(Some(Ok(addresses))) = timeout(limit, families.join_next()).await {
+        if !addresses.is_empty() {
+            limit = grace;
+        }
+        found.extend(addresses);
+    }
+    for (target, ip) in found {
+        reply.ips.entry(target).or_default().push(ip);
+    }
+}
+
+/// Returns the addresses in the records of one kind, each with its target.
+async fn resolve_family(
+    resolver: Arc<Resolver>,
+    targets: Vec<String>,
+    kind: TYPE,
+) -> Vec<(String, IpAddr)> {
+    let mut found = Vec::new();
+    for targets in targets.chunks(MAX_CONCURRENT_QUERIES) {
         let mut queries = JoinSet::new();
         for target in targets.iter().cloned() {
             let resolver = resolver.clone();
             queries.spawn(async move {
-                let mut ips = resolver.ask(&target, TYPE::A).await.ok()?.into_ips();
-                if ips.is_empty() {
-                    ips = resolver.ask(&target, TYPE::AAAA).await.ok()?.into_ips();
-                }
+                let ips = resolver.ask(&target, kind).await.ok()?.into_ips();
                 Some((target, ips))
             });
         }
         let resolved: Vec<_> = queries.join_all().await.into_iter().flatten().collect();
         if resolved.is_empty() {
             // The servers do not answer for hosts.
-            return;
+            break;
         }
-        reply.ips.extend(resolved.into_iter().filter(|(_, ips)| !ips.is_empty()));
+        for (target, ips) in resolved {
+            found.extend(ips.into_iter().map(|ip| (target.clone(), ip)));
+        }
     }
+    found
 }
 
+/// The queries for each family.
 const MAX_CONCURRENT_QUERIES: usize = 16;
+/// The slower family has a quarter of the option `timeout`, and at least this time.
+const MIN_GRACE: Duration = Duration::from_secs(1);

@@ -1,13 +1,13 @@
 //! The source `srv`, against a name server in the test.
 
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
 
 use rumormill_discovery::testing::check;
 use simple_dns::{
-    CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord,
+    CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord, TYPE,
     rdata::{RData, SRV},
 };
 use tokio::{
@@ -52,7 +52,8 @@ async fn serve(reply: fn(&[u8]) -> Vec<u8>) -> SocketAddr {
     addr
 }
 
-/// `_one.test` has one target, `_two.test` three and `_many.test` 200, and only the host `late.test` has an A record.
+/// `_one.test` has one target, `_two.test` three and `_many.test` 200, of which only `late.test` has an A record.
+/// The target of `_dual.test` has an A and an AAAA record.
 fn zone(query: &[u8]) -> Vec<u8> {
     let mut packet = Packet::parse(query).unwrap().into_reply();
     packet.set_flags(PacketFlag::RESPONSE);
@@ -72,12 +73,22 @@ fn zone(query: &[u8]) -> Vec<u8> {
             packet.answers = vec![srv("glue.test", 1), srv("late.test", 2), srv("other.test", 3)];
         }
         "_many.test" => packet.answers = (1..=200).map(|port| srv("glue.test", port)).collect(),
+        "_dual.test" => packet.answers = vec![srv("dual.test", 1)],
+        "dual.test" => {
+            let aaaa = record(name.clone(), RData::AAAA(Ipv6Addr::LOCALHOST.into()));
+            packet.answers = vec![if asks_for(query, TYPE::A) { a("dual.test", 3) } else { aaaa }];
+            packet.additional_records.clear();
+        }
         "late.test" => {
             (packet.answers, packet.additional_records) = (vec![a("late.test", 2)], vec![])
         }
         _ => (*packet.rcode_mut(), packet.additional_records) = (RCODE::NameError, vec![]),
     }
     packet.build_bytes_vec().unwrap()
+}
+
+fn asks_for(query: &[u8], kind: TYPE) -> bool {
+    Packet::parse(query).unwrap().questions[0].qtype == kind.into()
 }
 
 fn failing(query: &[u8]) -> Vec<u8> {
@@ -88,6 +99,17 @@ fn failing(query: &[u8]) -> Vec<u8> {
 async fn records_keep_the_contract() {
     let source = format!("srv://_two.test.?scheme=tls&timeout=1m&nameserver={}", serve(zone).await);
     check(&source, &["tls://10.0.0.1:1", "tls://10.0.0.2:2", "tls://other.test.:3"]).await;
+}
+
+#[tokio::test]
+async fn a_target_has_the_addresses_of_each_family_for_which_the_server_replies() {
+    let find =
+        async |server| ask(&format!("srv://_dual.test.?timeout=20s&nameserver={server}")).await;
+    assert_eq!(find(serve(zone).await).await.unwrap(), ["tcp://10.0.0.3:1", "tcp://[::1]:1"]);
+    let fails = serve(|query| if asks_for(query, TYPE::A) { failing(query) } else { zone(query) });
+    assert_eq!(find(fails.await).await.unwrap(), ["tcp://[::1]:1"]);
+    let silent = serve(|query| if asks_for(query, TYPE::AAAA) { Vec::new() } else { zone(query) });
+    assert_eq!(find(silent.await).await.unwrap(), ["tcp://10.0.0.3:1"]);
 }
 
 #[tokio::test]
