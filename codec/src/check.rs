@@ -13,14 +13,19 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Codec, CodecError,
+    Codec, CodecError, LimitedCodec,
+    flavors::Input,
+    limits::Limits,
     probe::{Branch, visit_branches},
 };
 
 type Branches = BTreeSet<Branch>;
 
 #[inline]
-pub(crate) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(), CodecError> {
+pub(crate) fn check<T: Serialize + DeserializeOwned>(
+    codec: LimitedCodec,
+    value: &T,
+) -> Result<(), CodecError> {
     let root = address(type_name::<T>());
     let mut untried = BTreeSet::new();
     if !has_passed(root) {
@@ -28,24 +33,25 @@ pub(crate) fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(), Co
     }
     // The elements of a long list take the same few branches.
     let mut recent = [0; 8];
-    visit_branches(value, |branch| {
+    visit_branches(codec, value, |branch| {
         let key = key(root, branch);
         if std::mem::replace(&mut recent[(key >> 61) as usize], key) != key && !has_passed(key) {
             untried.insert(key);
         }
     })?;
-    if untried.is_empty() { Ok(()) } else { try_out(value, untried) }
+    if untried.is_empty() { Ok(()) } else { try_out(codec, value, untried) }
 }
 
 /// Encodes and decodes a value, and notes the keys of its untried branches if it has arrived.
 #[cold]
-fn try_out<T>(value: &T, untried: BTreeSet<u64>) -> Result<(), CodecError>
+fn try_out<T>(codec: LimitedCodec, value: &T, untried: BTreeSet<u64>) -> Result<(), CodecError>
 where
     T: Serialize + DeserializeOwned,
 {
-    let sent = branches(value)?;
+    let sent = branches(codec, value)?;
     // A decoder that panics says nothing about postcard, and is left to the receiver.
-    let has_arrived = catch_unwind(AssertUnwindSafe(|| arrives(value, &sent))).unwrap_or(Ok(true));
+    let has_arrived =
+        catch_unwind(AssertUnwindSafe(|| arrives(codec, value, &sent))).unwrap_or(Ok(true));
     if has_arrived? {
         note_passed(untried);
     }
@@ -57,42 +63,52 @@ where
 /// A type may also refuse or convert a value by rules of its own, and those may differ at the receiver. It then
 /// does the same with MessagePack.
 fn arrives<T: Serialize + DeserializeOwned>(
+    codec: LimitedCodec,
     value: &T,
     sent: &Branches,
 ) -> Result<bool, CodecError> {
-    let bytes = Codec::Postcard.encode_unchecked(value, Vec::new())?;
-    let decoded = postcard::take_from_bytes::<T>(&bytes);
+    let bytes = codec.encode_unchecked(value, Vec::new())?;
+    let limits = Limits::for_decoding(codec, bytes.len());
+    let decoded = Input::take::<T>(&bytes, &limits);
+    if let Some(error) = limits.check().err().filter(CodecError::is_too_deep) {
+        return Err(error);
+    }
     if let Err(error @ postcard::Error::WontImplement) = &decoded {
         return Err(CodecError::of_postcard_decoder(error));
     }
     // Decoded fields that have moved up leave bytes over, or are encoded to other bytes.
     let whole = decoded.as_ref().ok().filter(|(_, rest)| rest.is_empty()).map(|(value, _)| value);
-    let arrived = whole.map(branches).transpose()?;
+    let arrived = whole.map(|value| branches(codec, value)).transpose()?;
     for branch in sent {
         if let Branch::Omitted { field } = branch
             && (arrived.as_ref() != Some(sent)
-                || whole.map(|value| Codec::Postcard.encoded_len(value)) != Some(Ok(bytes.len())))
+                || whole.map(|value| codec.encoded_len(value)) != Some(Ok(bytes.len())))
         {
             let form = format_args!("#[serde(skip_serializing_if)], which leaves out '{field}'");
             return Err(CodecError::not_for_postcard(form));
         }
     }
     match (arrived, decoded) {
-        (Some(arrived), _) => compare_variants(value, sent, &arrived).map(|()| true),
-        (None, Err(postcard::Error::SerdeDeCustom)) if through_names(value).is_none() => Ok(false),
+        (Some(arrived), _) => compare_variants(codec, value, sent, &arrived).map(|()| true),
+        (None, Err(postcard::Error::SerdeDeCustom))
+            if limits.check().is_ok() && through_names(codec, value).is_none() =>
+        {
+            Ok(false)
+        }
         (None, _) => Err(CodecError::not_for_postcard("a type that skips fields or variants")),
     }
 }
 
 /// serde counts skipped variants when it encodes, and not when it decodes. So later ones move up.
 fn compare_variants<T: Serialize + DeserializeOwned>(
+    codec: LimitedCodec,
     value: &T,
     sent: &Branches,
     arrived: &Branches,
 ) -> Result<(), CodecError> {
     for branch in arrived.difference(sent) {
         if let Branch::Variant { of, name } = branch
-            && through_names(value).is_none_or(|converted| !converted.contains(branch))
+            && through_names(codec, value).is_none_or(|converted| !converted.contains(branch))
         {
             return Err(CodecError::not_for_postcard(format_args!(
                 "the variants behind a skipped one: one would arrive as {of}::{name}"
@@ -103,14 +119,18 @@ fn compare_variants<T: Serialize + DeserializeOwned>(
 }
 
 /// Returns the branches with which a value arrives through MessagePack, if it does.
-fn through_names<T: Serialize + DeserializeOwned>(value: &T) -> Option<Branches> {
-    let bytes = Codec::MessagePack.encode_unchecked(value, Vec::new()).ok()?;
-    branches(&Codec::MessagePack.decode::<T>(&bytes).ok()?).ok()
+fn through_names<T: Serialize + DeserializeOwned>(
+    codec: LimitedCodec,
+    value: &T,
+) -> Option<Branches> {
+    let with_names = Codec::MessagePack.with_max_depth(codec.max_depth);
+    let bytes = with_names.encode_unchecked(value, Vec::new()).ok()?;
+    branches(codec, &with_names.decode::<T>(&bytes).ok()?).ok()
 }
 
-fn branches(value: &impl Serialize) -> Result<Branches, CodecError> {
+fn branches(codec: LimitedCodec, value: &impl Serialize) -> Result<Branches, CodecError> {
     let mut branches = Branches::new();
-    visit_branches(value, |branch| _ = branches.insert(branch))?;
+    visit_branches(codec, value, |branch| _ = branches.insert(branch))?;
     Ok(branches)
 }
 

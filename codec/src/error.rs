@@ -4,14 +4,38 @@ use std::fmt;
 
 /// Why a value was not encoded or decoded. Its text names the cause and the way out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CodecError(Box<str>);
+pub struct CodecError {
+    text: Box<str>,
+    is_too_deep: bool,
+}
 
 impl CodecError {
+    /// Whether the value nests more deeply than the [limits](crate::Codec#limits) allow.
+    pub fn is_too_deep(&self) -> bool {
+        self.is_too_deep
+    }
+
     /// Shortens the text and replaces control characters, since serde quotes the input in its errors.
     #[cold]
     pub(crate) fn new(text: impl fmt::Display) -> Self {
         let printable = |char: char| if char.is_control() { ' ' } else { char };
-        Self(text.to_string().chars().take(MAX_TEXT).map(printable).collect())
+        let text = text.to_string().chars().take(MAX_TEXT).map(printable).collect();
+        Self { text, is_too_deep: false }
+    }
+
+    #[cold]
+    pub(crate) fn too_deep(max_depth: u16) -> Self {
+        Self::of_depth(format_args!("it nests more than {max_depth} levels deep"))
+    }
+
+    #[cold]
+    pub(crate) fn too_much_stack(max_bytes: usize) -> Self {
+        Self::of_depth(format_args!("its levels take more than {} KiB of stack", max_bytes >> 10))
+    }
+
+    fn of_depth(cause: fmt::Arguments<'_>) -> Self {
+        let text = format!("{cause}; make it flatter, or raise MAX_DEPTH (of a topic: max_depth)");
+        Self { text: text.into(), is_too_deep: true }
     }
 
     /// Returns the error for a form that only a self-describing codec carries.
@@ -52,7 +76,7 @@ impl CodecError {
 
 impl fmt::Display for CodecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 

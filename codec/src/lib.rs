@@ -1,19 +1,35 @@
 //! The encodings of typed calls, topics and shared values. See [`Codec`].
 
 mod error;
+mod limited_codec;
 
 mod check;
+mod flavors;
+mod limits;
 mod message_pack;
 mod probe;
 #[cfg(test)]
 mod tests;
 
-use postcard::ser_flavors::{Flavor, Size};
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use error::CodecError;
+pub use limited_codec::LimitedCodec;
 
 /// How the values of a serde type are encoded. All members have to use the same codec under one name.
+///
+/// # Limits
+///
+/// The sender and the receiver refuse a value that nests more than 128 levels deep, since it could overflow the
+/// stack. Each struct, tuple, list, map and variant with content is a level. With postcard, so is each `Some` and
+/// each newtype. With MessagePack, a variant with several fields or with named ones is two levels.
+///
+/// The constant `MAX_DEPTH` of a call or a shared value raises the limit, and so does `max_depth` of a topic. A value
+/// may take 8 KiB of stack for each allowed level, and at least 1 MiB; beyond that it is refused, too. So give
+/// threads that much, and 1 MiB more. The 2 MiB of tokio's threads suffice for the default.
+///
+/// The lists and maps of a value may have 65,536 more elements than it has bytes. That concerns only elements for
+/// which postcard writes nothing, such as `()`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Codec {
@@ -21,8 +37,8 @@ pub enum Codec {
     ///
     /// A receiver ignores unknown fields, and fills a missing one that is an `Option` or has
     /// `#[serde(default)]`. It carries what JSON carries, and like JSON it delivers `Some(None)` and `Some(())`
-    /// as `None`, and shifts the fields of a tuple struct behind one that is left out. Values nest at most 128
-    /// levels deep. `Vec<u8>` is a list of numbers; `Bytes` is shorter.
+    /// as `None`, and shifts the fields of a tuple struct behind one that is left out.
+    /// `Vec<u8>` is a list of numbers; `Bytes` is shorter.
     MessagePack,
     /// postcard, which is shorter and faster, but has no names.
     ///
@@ -37,91 +53,33 @@ pub enum Codec {
 }
 
 impl Codec {
+    /// The [levels](Self#limits) that a value may have unless its protocol, topic or shared value allows more.
+    pub const DEFAULT_MAX_DEPTH: u16 = 128;
+
     /// Appends the encoding of a value to `into`, and returns that.
     ///
     /// # Errors
-    /// The value has no encoding, or would not arrive as it is.
+    /// The value has no encoding, exceeds a [limit](Self#limits), or would not arrive as it is.
     #[inline]
     pub fn encode<T>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError>
     where
         T: Serialize + DeserializeOwned,
     {
-        self.check(value)?;
-        self.encode_unchecked(value, into)
+        self.with_max_depth(Self::DEFAULT_MAX_DEPTH).encode(value, into)
     }
 
     /// Decodes a value that takes all of `bytes`.
     ///
     /// # Errors
-    /// The bytes are no value of this type.
+    /// The bytes are no value of this type, or exceed a [limit](Self#limits).
     #[inline]
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, CodecError> {
-        match self {
-            Self::MessagePack => message_pack::decode(bytes),
-            Self::Postcard => match postcard::take_from_bytes(bytes) {
-                Ok((value, [])) => Ok(value),
-                Ok(_) => Err(CodecError::other_type()),
-                Err(error) => Err(CodecError::of_postcard_decoder(&error)),
-            },
-        }
+        self.with_max_depth(Self::DEFAULT_MAX_DEPTH).decode(bytes)
     }
-}
 
-/// The steps of `encode`, for shared values: their changes are checked, and their merges only encoded.
-#[doc(hidden)]
-impl Codec {
-    /// Checks that the encoding of a value would arrive as that value.
+    /// Returns this codec with another [limit of depth](Self#limits).
     #[inline]
-    pub fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), CodecError> {
-        match self {
-            Self::MessagePack => Ok(()),
-            Self::Postcard => check::check(value),
-        }
-    }
-
-    /// Appends the encoding of a value to `into`, and returns that.
-    #[inline]
-    pub fn encode_unchecked(
-        self,
-        value: &impl Serialize,
-        mut into: Vec<u8>,
-    ) -> Result<Vec<u8>, CodecError> {
-        match self {
-            Self::MessagePack => message_pack::encode(value, &mut into).map(|()| into),
-            Self::Postcard => postcard::serialize_with_flavor(value, Append(into))
-                .map_err(CodecError::of_postcard_encoder),
-        }
-    }
-
-    /// Returns the length of the encoding of a value.
-    pub fn encoded_len(self, value: &impl Serialize) -> Result<usize, CodecError> {
-        match self {
-            Self::MessagePack => message_pack::encoded_len(value),
-            Self::Postcard => postcard::serialize_with_flavor(value, Size::default())
-                .map_err(CodecError::of_postcard_encoder),
-        }
-    }
-}
-
-/// Appends postcard's output to a vector. `postcard::to_extend` would copy slices byte by byte.
-struct Append(Vec<u8>);
-
-impl Flavor for Append {
-    type Output = Vec<u8>;
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.0)
+    pub const fn with_max_depth(self, max_depth: u16) -> LimitedCodec {
+        LimitedCodec { codec: self, max_depth }
     }
 }

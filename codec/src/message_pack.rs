@@ -11,7 +11,7 @@ use serde::{
     de::{DeserializeOwned, IgnoredAny},
 };
 
-use crate::CodecError;
+use crate::{CodecError, limits::Limits};
 
 pub(crate) fn encode(value: &impl Serialize, into: impl Write) -> Result<(), CodecError> {
     let mut serializer = Serializer::new(into).with_struct_map().with_human_readable();
@@ -23,22 +23,24 @@ pub(crate) fn encoded_len(value: &impl Serialize) -> Result<usize, CodecError> {
     encode(value, &mut counter).map(|()| counter.0)
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    check_shape(bytes)?;
+pub(crate) fn decode<T: DeserializeOwned>(
+    bytes: &[u8],
+    max_depth: u16,
+    limits: &Limits,
+) -> Result<T, CodecError> {
+    check_shape(bytes, max_depth)?;
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
-    T::deserialize(&mut deserializer).map_err(CodecError::new)
+    T::deserialize(limits.apply(&mut deserializer)).map_err(CodecError::new)
 }
 
 /// Checks that the bytes are one whole value within the limit of depth. The decoder of a type does not count
 /// the levels of enums, and reserves memory for the lengths that the input claims.
-fn check_shape(mut bytes: &[u8]) -> Result<(), CodecError> {
+fn check_shape(mut bytes: &[u8], max_depth: u16) -> Result<(), CodecError> {
     let mut deserializer = Deserializer::new(&mut bytes);
-    deserializer.set_max_depth(MAX_DEPTH + 1);
+    deserializer.set_max_depth(max_depth.saturating_add(1).into());
     match IgnoredAny::deserialize(&mut deserializer) {
         Ok(_) if bytes.is_empty() => Ok(()),
-        Err(rmp_serde::decode::Error::DepthLimitExceeded) => {
-            Err(CodecError::new(format_args!("it nests more than {MAX_DEPTH} levels deep")))
-        }
+        Err(rmp_serde::decode::Error::DepthLimitExceeded) => Err(CodecError::too_deep(max_depth)),
         _ => Err(CodecError::new("it is not MessagePack; a changed codec needs a new name")),
     }
 }
@@ -56,6 +58,3 @@ impl Write for Counter {
         Ok(())
     }
 }
-
-/// A deeper value is refused, since decoding it could overflow the stack.
-const MAX_DEPTH: usize = 128;

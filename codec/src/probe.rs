@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use serde::{Serialize, Serializer, ser};
 
-use crate::CodecError;
+use crate::{CodecError, LimitedCodec, limits::Limits};
 
 /// A part of a type that only some of its values have. `field` is the field that was named last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,10 +26,16 @@ pub(crate) enum Branch {
     },
 }
 
-/// Calls `visit` for each branch of a value. Fails for a collection of unknown length.
+/// Calls `visit` for each branch of a value. Fails for a collection of unknown length, and beyond the limits.
 #[inline]
-pub(crate) fn visit_branches(value: &impl Serialize, visit: impl FnMut(Branch)) -> Probed {
-    value.serialize(&mut Probe { field: "", visit })
+pub(crate) fn visit_branches(
+    codec: LimitedCodec,
+    value: &impl Serialize,
+    visit: impl FnMut(Branch),
+) -> Probed {
+    let limits = Limits::for_encoding(codec);
+    let probed = limits.apply(value).serialize(&mut Probe { field: "", visit });
+    limits.check().and(probed)
 }
 
 struct Probe<F> {

@@ -60,7 +60,7 @@ fn needs_names<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, ca
         assert!(error.contains(cause) && error.contains("Codec::MessagePack"), "{error}");
     }
     let bytes = MessagePack.encode(&value, Vec::new()).unwrap();
-    assert_eq!(MessagePack.encoded_len(&value), Ok(bytes.len()));
+    assert_eq!(MessagePack.with_max_depth(128).encoded_len(&value), Ok(bytes.len()));
     assert_eq!(MessagePack.decode(&bytes), Ok(value));
 }
 
@@ -174,7 +174,7 @@ fn message_pack_refuses_deep_values_claimed_lengths_and_further_bytes() {
     MessagePack.decode::<Chain>(&chain(128)).unwrap();
     for depth in [129, 100_000] {
         let error = MessagePack.decode::<Chain>(&chain(depth)).unwrap_err();
-        assert_eq!(error.to_string(), "it nests more than 128 levels deep");
+        assert!(error.to_string().starts_with("it nests more than 128 levels deep;"), "{error}");
     }
     for bytes in [&b""[..], b"\xdd\xff\xff\xff\xff", b"\xc6\xff\xff\xff\xff", b"\x90\x00"] {
         let error = MessagePack.decode::<Vec<u8>>(bytes).unwrap_err();

@@ -58,7 +58,7 @@ pub use protocol::Protocol;
 pub use protocols::Protocols;
 pub use query::{Query, QuorumError};
 #[cfg(feature = "typed")]
-pub use rumormill_codec::{Codec, CodecError};
+pub use rumormill_codec::{Codec, CodecError, LimitedCodec};
 pub use service_client::ServiceClient;
 #[cfg(feature = "tower")]
 pub use service_client::ServiceDiscover;

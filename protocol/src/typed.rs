@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use rumormill_codec::{Codec, CodecError};
+use rumormill_codec::{Codec, CodecError, LimitedCodec};
 use rumormill_transport_api::{NodeId, long_buffers};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
@@ -52,6 +52,8 @@ pub trait Call: Serialize + DeserializeOwned + Send + 'static {
     const NAME: &str;
     /// The encoding of the request, the reply and the error.
     const CODEC: Codec = Codec::Postcard;
+    /// How many [levels](Codec#limits) each of them may have. More levels need a larger stack.
+    const MAX_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
     /// What the handler returns.
     type Reply: Serialize + DeserializeOwned + Send + 'static;
     /// The error of the handler; [`Never`] if it cannot fail.
@@ -80,7 +82,7 @@ impl Protocol {
     {
         Self::encoded(C::NAME, move |caller, body| {
             let handling =
-                C::CODEC.decode(&body).map(|request| handler(state.clone(), caller, request));
+                codec::<C>().decode(&body).map(|request| handler(state.clone(), caller, request));
             async move {
                 let reply = match handling {
                     Ok(handling) => handling.await,
@@ -90,8 +92,8 @@ impl Protocol {
                     }
                 };
                 let encoded = match reply {
-                    Ok(reply) => encode_reply(C::CODEC, Status::Ok, &reply),
-                    Err(error) => encode_reply(C::CODEC, Status::Failed, &error),
+                    Ok(reply) => encode_reply::<C, _>(Status::Ok, &reply),
+                    Err(error) => encode_reply::<C, _>(Status::Failed, &error),
                 };
                 encoded.unwrap_or_else(|error| {
                     Status::InvalidReply.with_body(Cause::of_unencodable_reply(error).as_bytes())
@@ -117,15 +119,14 @@ impl Protocols {
     }
 
     pub(crate) fn encode<C: Call>(&self, request: &C) -> EncodedCall<C::Reply, C::Error> {
-        let head =
-            Request::head(RequestKind::Call, C::NAME.as_bytes(), expected_len(C::CODEC, request));
+        let head = Request::head(RequestKind::Call, C::NAME.as_bytes(), expected_len::<C>(request));
         EncodedCall::new(
             Arc::clone(&self.0),
             C::NAME.into(),
-            C::CODEC.encode(request, head).map_err(Failure::of_unencodable_request),
+            codec::<C>().encode(request, head).map_err(Failure::of_unencodable_request),
             (
-                |bytes| C::CODEC.decode(&bytes).map_err(Cause::new),
-                |bytes| C::CODEC.decode(&bytes).map_err(Cause::new),
+                |bytes| codec::<C>().decode(&bytes).map_err(Cause::new),
+                |bytes| codec::<C>().decode(&bytes).map_err(Cause::new),
             ),
         )
     }
@@ -151,18 +152,22 @@ impl<'de> Deserialize<'de> for Never {
     }
 }
 
-fn encode_reply<T>(codec: Codec, status: Status, value: &T) -> Result<Bytes, CodecError>
+fn codec<C: Call>() -> LimitedCodec {
+    C::CODEC.with_max_depth(C::MAX_DEPTH)
+}
+
+fn encode_reply<C: Call, T>(status: Status, value: &T) -> Result<Bytes, CodecError>
 where
     T: Serialize + DeserializeOwned,
 {
-    let reply = codec.encode(value, status.head(expected_len(codec, value)))?;
+    let reply = codec::<C>().encode(value, status.head(expected_len::<C>(value)))?;
     Ok(long_buffers::keep_after_use(reply.into()))
 }
 
 /// Returns the room for the encoding of a value. With MessagePack, counting costs as much as encoding.
-fn expected_len(codec: Codec, value: &impl Serialize) -> usize {
-    match codec {
-        Codec::Postcard => codec.encoded_len(value).unwrap_or(0),
+fn expected_len<C: Call>(value: &impl Serialize) -> usize {
+    match C::CODEC {
+        Codec::Postcard => codec::<C>().encoded_len(value).unwrap_or(0),
         _ => USUAL_BODY,
     }
 }

@@ -47,6 +47,8 @@ pub const MAX_SHARED: usize = 16 << 20;
 pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The encoding of the value and of its changes.
     const CODEC: Codec = Codec::Postcard;
+    /// How many [levels](Codec#limits) the value may have. More levels need a larger stack.
+    const MAX_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
 
     /// Merges `other` into this value, and returns whether that has changed it.
     ///

@@ -1,9 +1,9 @@
 //! The bodies of typed calls, topics and shared values.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt::Debug};
 
 use rumormill_codec::Codec;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// Decodes the input with each codec, and encodes it again.
 ///
@@ -11,13 +11,18 @@ use serde::{Deserialize, Serialize};
 /// If that fails, or does not decode to the same.
 pub fn codecs(input: &[u8]) {
     for codec in [Codec::MessagePack, Codec::Postcard] {
-        if let Ok(sample) = codec.decode::<Sample>(input) {
-            let again = codec.encode(&sample, Vec::new()).expect("what has arrived can be sent");
-            assert_eq!(codec.decode(&again), Ok(sample));
-        }
+        round_trip::<Sample>(codec, input);
     }
-    // Only MessagePack limits the depth of a type that contains itself.
+    // MessagePack also accepts forms that have fewer levels than those that it writes.
     drop(Codec::MessagePack.decode::<Tree>(input));
+    round_trip::<Tree>(Codec::Postcard, input);
+}
+
+fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(codec: Codec, input: &[u8]) {
+    if let Ok(value) = codec.decode::<T>(input) {
+        let again = codec.encode(&value, Vec::new()).expect("what has arrived can be sent");
+        assert_eq!(codec.decode(&again), Ok(value));
+    }
 }
 
 /// The type of the vectors in docs/reference/wire.md.
@@ -27,9 +32,17 @@ struct Sample {
     tags: BTreeMap<String, Result<bool, ()>>,
 }
 
-#[derive(Serialize, Deserialize)]
+/// A type that contains itself in each way that serde has.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 enum Tree {
     Leaf(String),
     One(Box<Self>),
     Many(Vec<Self>),
+    Two(Box<Self>, Box<Self>),
+    Named { next: Option<Box<Self>> },
+    Map(BTreeMap<u8, Self>),
+    Count(Count),
 }
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Count(Option<Box<Self>>);

@@ -40,6 +40,15 @@ pub fn seeds() -> Vec<Seed> {
             add("codecs", name, bytes.clone());
         }
     }
+    add("codecs", "too deep postcard", vec![1; 20_000]);
+    add("codecs", "deepest postcard", [&[1; 127][..], &[0, 0]].concat());
+    add(
+        "codecs",
+        "deepest message pack",
+        [&b"\x81\xa3One".repeat(127)[..], b"\x81\xa4Leaf\xa0"].concat(),
+    );
+    add("codecs", "claimed length", b"\x02\xff\xff\x03\x00\x00".into());
+    add("codecs", "endless options", b"\x81\xa5Count\x01".into());
     for (name, bytes) in vectors.iter().filter(|(name, _)| name.starts_with("list ")) {
         add("client_lists", name, bytes.clone());
     }

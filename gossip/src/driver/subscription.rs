@@ -23,7 +23,9 @@ use crate::{Gap, RumorEvent, RumorReceiver, driver::topic_hub::TopicHub};
 pub struct Subscription<T = Bytes> {
     receiver: RumorReceiver,
     hub: Arc<TopicHub>,
-    decode: fn(Bytes) -> Option<T>,
+    /// Its second argument is `max_depth`.
+    decode: fn(Bytes, u16) -> Option<T>,
+    max_depth: u16,
 }
 
 /// What a [`Subscription`] receives.
@@ -94,9 +96,10 @@ impl<T> Subscription<T> {
     pub(super) fn new(
         receiver: RumorReceiver,
         hub: Arc<TopicHub>,
-        decode: fn(Bytes) -> Option<T>,
+        decode: fn(Bytes, u16) -> Option<T>,
+        max_depth: u16,
     ) -> Self {
-        Self { receiver, hub, decode }
+        Self { receiver, hub, decode, max_depth }
     }
 
     /// Receives the next event. Returns `None` once membership has ended and all events were taken.
@@ -112,7 +115,7 @@ impl<T> Subscription<T> {
 
     fn convert(&self, event: RumorEvent) -> TopicEvent<T> {
         let (cause, origin, count) = match event {
-            RumorEvent::Rumor(rumor) => match (self.decode)(rumor.bytes) {
+            RumorEvent::Rumor(rumor) => match (self.decode)(rumor.bytes, self.max_depth) {
                 Some(value) => {
                     return TopicEvent::Message(TopicMessage { origin: rumor.origin, value });
                 }

@@ -128,11 +128,16 @@ impl Topic {
 
     /// Subscribes to the messages that arrive from now on.
     pub fn subscribe(&self) -> Subscription {
-        self.subscribe_with(Some)
+        self.subscribe_with(|bytes, _| Some(bytes), 0)
     }
 
-    pub(super) fn subscribe_with<T>(&self, decode: fn(Bytes) -> Option<T>) -> Subscription<T> {
-        Subscription::new(self.hub.subscribe(self.name.clone()), Arc::clone(&self.hub), decode)
+    pub(super) fn subscribe_with<T>(
+        &self,
+        decode: fn(Bytes, u16) -> Option<T>,
+        max_depth: u16,
+    ) -> Subscription<T> {
+        let receiver = self.hub.subscribe(self.name.clone());
+        Subscription::new(receiver, Arc::clone(&self.hub), decode, max_depth)
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::{fmt, marker::PhantomData};
 
-use rumormill_codec::Codec;
+use bytes::Bytes;
+use rumormill_codec::{Codec, LimitedCodec};
 use serde::{Serialize, de::DeserializeOwned};
 use tracing::debug;
 
@@ -16,13 +17,19 @@ use crate::{Subscription, Topic, TopicError};
 pub struct TypedTopic<T> {
     topic: Topic,
     codec: Codec,
+    max_depth: u16,
     value: PhantomData<fn(T) -> T>,
 }
 
 impl Topic {
     /// Returns this topic for values of the type `T`, as in `node.topic("prices/1")?.typed::<Price>()`.
     pub fn typed<T: Serialize + DeserializeOwned>(self) -> TypedTopic<T> {
-        TypedTopic { topic: self, codec: Codec::default(), value: PhantomData }
+        TypedTopic {
+            topic: self,
+            codec: Codec::default(),
+            max_depth: Codec::DEFAULT_MAX_DEPTH,
+            value: PhantomData,
+        }
     }
 }
 
@@ -31,6 +38,13 @@ impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
     #[must_use]
     pub fn codec(mut self, codec: Codec) -> Self {
         self.codec = codec;
+        self
+    }
+
+    /// Sets how many [levels](Codec#limits) a value may have; 128 by default. More levels need a larger stack.
+    #[must_use]
+    pub fn max_depth(mut self, max_depth: u16) -> Self {
+        self.max_depth = max_depth;
         self
     }
 
@@ -46,6 +60,7 @@ impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
     pub async fn publish(&self, value: &T) -> Result<(), TopicError> {
         let bytes = self
             .codec
+            .with_max_depth(self.max_depth)
             .encode(value, Vec::new())
             .map_err(|error| TopicError::Encode { reason: error.to_string().into() })?;
         self.topic.publish(bytes).await
@@ -53,17 +68,18 @@ impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
 
     /// Subscribes to the values that arrive from now on.
     pub fn subscribe(&self) -> Subscription<T> {
-        self.topic.subscribe_with(if self.codec == Codec::MessagePack {
-            |bytes| decode(Codec::MessagePack, &bytes)
+        let decode: fn(Bytes, u16) -> Option<T> = if self.codec == Codec::MessagePack {
+            |bytes, max_depth| decode(Codec::MessagePack.with_max_depth(max_depth), &bytes)
         } else {
-            |bytes| decode(Codec::Postcard, &bytes)
-        })
+            |bytes, max_depth| decode(Codec::Postcard.with_max_depth(max_depth), &bytes)
+        };
+        self.topic.subscribe_with(decode, self.max_depth)
     }
 }
 
 impl<T> Clone for TypedTopic<T> {
     fn clone(&self) -> Self {
-        Self { topic: self.topic.clone(), codec: self.codec, value: PhantomData }
+        Self { topic: self.topic.clone(), ..*self }
     }
 }
 
@@ -73,7 +89,7 @@ impl<T> fmt::Debug for TypedTopic<T> {
     }
 }
 
-fn decode<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Option<T> {
+fn decode<T: DeserializeOwned>(codec: LimitedCodec, bytes: &[u8]) -> Option<T> {
     let decoded = codec.decode(bytes);
     decoded.inspect_err(|error| debug!(%error, "a message of a topic cannot be decoded")).ok()
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, io, marker::PhantomData, sync::Arc};
 
-use rumormill_codec::Codec;
+use rumormill_codec::LimitedCodec;
 use rumormill_transport_api::NodeId;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
@@ -27,7 +27,7 @@ use crate::{
 pub struct ItemSender<T> {
     /// Empty once the handler has returned.
     writer: Arc<Mutex<Option<Writer>>>,
-    codec: Codec,
+    codec: LimitedCodec,
     peer: NodeId,
     protocol: &'static str,
     metadata: Metadata,
@@ -165,7 +165,7 @@ where
     let writer = Arc::new(Mutex::new(Some(writer)));
     let items = ItemSender {
         writer: writer.clone(),
-        codec: C::CODEC,
+        codec: C::CODEC.with_max_depth(C::MAX_DEPTH),
         peer,
         protocol: C::NAME,
         metadata,
@@ -177,8 +177,10 @@ where
             Err(cause) => return Some(refusal(Status::InvalidRequest, &cause)),
         };
         Some(match handler(request, items).await.err()? {
-            CallError::Failed(error) => encode(C::CODEC, Status::Failed, &error)
-                .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause)),
+            CallError::Failed(error) => {
+                encode(C::CODEC.with_max_depth(C::MAX_DEPTH), Status::Failed, &error)
+                    .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause))
+            }
             CallError::Other(error) => {
                 let cause = Cause::new(format_args!("the handler has given up: {error}"));
                 refusal(Status::Aborted, &cause)
@@ -195,10 +197,10 @@ fn decode_request<C: StreamCall>(bytes: Vec<u8>) -> Result<C, Cause> {
     if bytes.len() > MAX_REQUEST {
         return Err(Cause::new(format_args!("the request is longer than {MAX_REQUEST} bytes")));
     }
-    C::CODEC.decode(&bytes).map_err(Cause::of_undecodable_request)
+    C::CODEC.with_max_depth(C::MAX_DEPTH).decode(&bytes).map_err(Cause::of_undecodable_request)
 }
 
-fn encode<T>(codec: Codec, status: Status, value: &T) -> Result<Vec<u8>, Cause>
+fn encode<T>(codec: LimitedCodec, status: Status, value: &T) -> Result<Vec<u8>, Cause>
 where
     T: Serialize + DeserializeOwned,
 {

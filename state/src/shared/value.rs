@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_codec::LimitedCodec;
 use tokio::sync::watch;
 
 use super::{
@@ -39,6 +40,8 @@ pub(super) enum Fault {
     OtherType,
     #[error("the program's code has panicked while it merged, encoded or decoded the value")]
     Panicked,
+    #[error("the value nests too deeply, so the holders differ; raise MAX_DEPTH on all of them")]
+    TooDeep,
     #[error("the value has outgrown its limit, so the holders differ; remove entries from it")]
     TooLarge,
     #[error("the codec cannot encode the value")]
@@ -74,9 +77,12 @@ impl<T: Merge> Value<T> {
 
     /// Merges a change of this node. A panic of the program's code reaches the caller.
     pub(super) fn merge_local(&mut self, now: Duration, change: T) -> Result<(), SharedError> {
-        let len = encoded_len(&change).filter(|len| *len <= MAX_SHARED);
-        let len = len.ok_or(SharedError::Unencodable)?;
-        T::CODEC.check(&change).map_err(|reason| SharedError::Undecodable { reason })?;
+        let len = match codec::<T>().encoded_len(&change) {
+            Ok(len) if len <= MAX_SHARED => len,
+            Err(reason) if reason.is_too_deep() => return Err(SharedError::Undecodable { reason }),
+            _ => return Err(SharedError::Unencodable),
+        };
+        codec::<T>().check(&change).map_err(|reason| SharedError::Undecodable { reason })?;
         if self.merge(now, change.clone(), len, MAX_SHARED)? {
             match &mut self.unsent {
                 Some(unsent) => _ = unsent.merge(change),
@@ -179,7 +185,9 @@ impl<T: Merge> Value<T> {
 
     fn merge_encoded(&mut self, now: Duration, bytes: &[u8]) -> Result<bool, Fault> {
         let merged = guarded(|| {
-            let other = T::CODEC.decode(bytes).map_err(|_| Fault::OtherType)?;
+            let other = codec::<T>().decode(bytes).map_err(|error| {
+                if error.is_too_deep() { Fault::TooDeep } else { Fault::OtherType }
+            })?;
             self.merge(now, other, bytes.len(), MAX_MERGED).map_err(|_| Fault::TooLarge)
         });
         // The program may have left the value half merged.
@@ -243,14 +251,19 @@ impl<T: Merge> Value<T> {
     }
 }
 
+fn codec<T: Merge>() -> LimitedCodec {
+    T::CODEC.with_max_depth(T::MAX_DEPTH)
+}
+
 fn encode<T: Merge>(value: &T) -> Result<Bytes, Fault> {
-    let bytes = guarded(|| T::CODEC.encode_unchecked(value, Vec::new()))?;
-    let bytes = bytes.map_err(|_| Fault::Unencodable)?;
+    let bytes = guarded(|| codec::<T>().encode_unchecked(value, Vec::new()))?;
+    let bytes = bytes
+        .map_err(|error| if error.is_too_deep() { Fault::TooDeep } else { Fault::Unencodable })?;
     if bytes.len() > MAX_MERGED { Err(Fault::TooLarge) } else { Ok(bytes.into()) }
 }
 
 fn encoded_len<T: Merge>(value: &T) -> Option<usize> {
-    T::CODEC.encoded_len(value).ok()
+    codec::<T>().encoded_len(value).ok()
 }
 
 /// Runs code of the program, whose panic must not end a task of the node.

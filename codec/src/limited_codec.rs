@@ -1,0 +1,100 @@
+//! A codec with its limit of depth, through which all values are encoded and decoded.
+
+use postcard::ser_flavors::Size;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    Codec, CodecError, check,
+    flavors::{Append, Input},
+    limits::Limits,
+    message_pack,
+};
+
+/// A [`Codec`] with a chosen [limit of depth](Codec#limits). [`Codec::with_max_depth`] returns it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct LimitedCodec {
+    pub(crate) codec: Codec,
+    pub(crate) max_depth: u16,
+}
+
+impl LimitedCodec {
+    /// Appends the encoding of a value to `into`, and returns that.
+    ///
+    /// # Errors
+    /// As for [`Codec::encode`].
+    #[inline]
+    pub fn encode<T>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        self.check(value)?;
+        self.encode_unchecked(value, into)
+    }
+
+    /// Decodes a value that takes all of `bytes`.
+    ///
+    /// # Errors
+    /// As for [`Codec::decode`].
+    #[inline]
+    pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, CodecError> {
+        let limits = Limits::for_decoding(self, bytes.len());
+        let decoded = match self.codec {
+            Codec::MessagePack => message_pack::decode(bytes, self.max_depth, &limits),
+            Codec::Postcard => match Input::take(bytes, &limits) {
+                Ok((value, [])) => Ok(value),
+                Ok(_) => Err(CodecError::other_type()),
+                Err(error) => Err(CodecError::of_postcard_decoder(&error)),
+            },
+        };
+        limits.check()?;
+        decoded
+    }
+}
+
+/// The steps of `encode`, for shared values: their changes are checked, and their merges only encoded.
+#[doc(hidden)]
+impl LimitedCodec {
+    /// Checks that the encoding of a value would arrive as that value.
+    #[inline]
+    pub fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), CodecError> {
+        match self.codec {
+            Codec::MessagePack => Ok(()),
+            Codec::Postcard => check::check(self, value),
+        }
+    }
+
+    /// Appends the encoding of a value to `into`, and returns that.
+    #[inline]
+    pub fn encode_unchecked(
+        self,
+        value: &impl Serialize,
+        mut into: Vec<u8>,
+    ) -> Result<Vec<u8>, CodecError> {
+        let limits = Limits::for_encoding(self);
+        let value = &limits.apply(value);
+        let start = into.len();
+        let encoded = match self.codec {
+            Codec::MessagePack => message_pack::encode(value, &mut into).map(|()| into),
+            Codec::Postcard => postcard::serialize_with_flavor(value, Append(into))
+                .map_err(CodecError::of_postcard_encoder),
+        };
+        let bytes = limits.check().and(encoded)?;
+        limits.check_elements(bytes.len() - start)?;
+        Ok(bytes)
+    }
+
+    /// Returns the length of the encoding of a value.
+    #[inline]
+    pub fn encoded_len(self, value: &impl Serialize) -> Result<usize, CodecError> {
+        let limits = Limits::for_encoding(self);
+        let value = &limits.apply(value);
+        let counted = match self.codec {
+            Codec::MessagePack => message_pack::encoded_len(value),
+            Codec::Postcard => postcard::serialize_with_flavor(value, Size::default())
+                .map_err(CodecError::of_postcard_encoder),
+        };
+        let len = limits.check().and(counted)?;
+        limits.check_elements(len)?;
+        Ok(len)
+    }
+}
