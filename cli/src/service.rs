@@ -208,7 +208,7 @@ impl<C: LoadedConfig> Supervisor<C> {
                 Err(text) => text.lines().for_each(output::error),
             }
             self.hooks.record_reload(&reloaded);
-            self.notifier.ready();
+            self.notifier.reloaded(&reloaded);
             reloaded
         };
         if let Some(request) = request {

@@ -2,6 +2,7 @@
 
 use std::{env, time::Duration};
 
+use super::ReloadResult;
 use crate::output;
 
 /// The service manager, if the environment names its socket.
@@ -12,6 +13,8 @@ pub(crate) struct Notifier {
     /// What the service manager has not taken yet, in the order of [`Unsent`].
     unsent: [Option<String>; 3],
     has_warned: bool,
+    status: String,
+    is_reload_refused: bool,
 }
 
 /// The notifications that are repeated until the service manager has taken them. Of each kind, only
@@ -27,7 +30,14 @@ impl Notifier {
     pub(crate) fn of_environment() -> Self {
         let socket = socket::NotifySocket::of_environment();
         let watchdog = watchdog(|name| env::var(name).ok(), std::process::id());
-        Self { socket, watchdog, unsent: Default::default(), has_warned: false }
+        Self {
+            socket,
+            watchdog,
+            unsent: Default::default(),
+            has_warned: false,
+            status: String::new(),
+            is_reload_refused: false,
+        }
     }
 
     /// Whether there is a service manager to notify.
@@ -35,16 +45,27 @@ impl Notifier {
         self.socket.is_some()
     }
 
-    /// Reports that the program listens, at the start and after each reload.
+    /// Reports that the program listens.
     pub(crate) fn ready(&mut self) {
         self.send(Unsent::Ready, "READY=1".into());
     }
 
-    /// Reports that the configuration is being reloaded, until [`ready`](Self::ready) is called.
+    /// Reports that the configuration is being reloaded, until [`reloaded`](Self::reloaded) is called.
     pub(crate) fn reloading(&mut self) {
         self.unsent[Unsent::Ready as usize] = None;
         let text = format!("RELOADING=1\nMONOTONIC_USEC={}", socket::monotonic());
         self.send(Unsent::Reloading, text);
+    }
+
+    /// Reports the end of a reload. The protocol has no failed reload, so the status shows a refusal until
+    /// a reload succeeds. The reason stays in the log, since each user can read the status.
+    pub(super) fn reloaded(&mut self, result: &ReloadResult) {
+        // The status comes first, so that it is current when `systemctl reload` returns.
+        if self.is_reload_refused != result.is_err() {
+            self.is_reload_refused = result.is_err();
+            self.send_status();
+        }
+        self.ready();
     }
 
     pub(crate) fn stopping(&mut self) {
@@ -54,7 +75,8 @@ impl Notifier {
 
     /// Sends a status for the operator. It is not shortened, so it must not hold what peers send.
     pub(crate) fn status(&mut self, text: &str) {
-        self.send(Unsent::Status, format!("STATUS={text}"));
+        text.clone_into(&mut self.status);
+        self.send_status();
     }
 
     /// Reports that the program is alive.
@@ -85,6 +107,12 @@ impl Notifier {
             }
             *unsent = None;
         }
+    }
+
+    fn send_status(&mut self) {
+        let refusal =
+            if self.is_reload_refused { "the last reload was refused, see the log; " } else { "" };
+        self.send(Unsent::Status, format!("STATUS={refusal}{}", self.status));
     }
 
     fn send(&mut self, kind: Unsent, text: String) {

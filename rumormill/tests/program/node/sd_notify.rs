@@ -59,6 +59,31 @@ fn readiness_reloads_and_the_end_are_notified() {
 }
 
 #[test]
+fn the_status_shows_a_refused_reload_until_one_succeeds() {
+    let folder = folder();
+    let socket = folder.path().join("notify");
+    let file = folder.path().join("node.toml");
+    std::fs::write(&file, "node.name = 'bob'").unwrap();
+    let listener = NotifyListener::at(&SocketAddr::from_pathname(&socket).unwrap());
+    let (alice, addr) = listening("alice", "tcp://127.0.0.1:0");
+    let bob = command().args(&["--config", file.to_str().unwrap(), "--join", &addr]);
+    let bob = bob.env("NOTIFY_SOCKET", socket.to_str().unwrap()).start();
+    listener.next("STATUS=other members: 1 alive");
+
+    std::fs::write(&file, "node.nmae = 'bob'").unwrap();
+    bob.signal(Signal::HUP);
+    let refused = "STATUS=the last reload was refused, see the log; ";
+    listener.next(refused);
+    assert_eq!(listener.next(""), "READY=1");
+    alice.signal(Signal::TERM);
+    assert!(listener.next("STATUS=").starts_with(refused));
+
+    std::fs::write(&file, "node.name = 'bob'").unwrap();
+    bob.signal(Signal::HUP);
+    while listener.next("STATUS=").starts_with(refused) {}
+}
+
+#[test]
 fn the_watchdog_is_notified_over_an_abstract_socket() {
     let name = format!("rumormill-test-{}", process::id());
     let listener = NotifyListener::at(&SocketAddr::from_abstract_name(&name).unwrap());
