@@ -50,7 +50,7 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
         "Which subscribers get a message: \"fanout\" all of them, \"queue\" one at a time, until one has acked it.";
     "buffer_size", Live IntegerRange { min: 1, max: 16_777_216 }, |c| c.topic.max_messages,
         "Messages that may wait for one subscriber, or in a queue for all together.";
-    "buffer_bytes", Live NoDefault(SizeRange { min: 1, max: 64 << 30 }), |c| c.buffer_bytes,
+    "buffer_bytes", Live NoDefault(SizeRange::saturating(1, 64 << 30)), |c| c.buffer_bytes,
         "The bytes of these messages; at least max_message_size. Unless set: 16MiB, or max_message_size if that is more.";
     "max_message_size", Live SizeRange { min: 1, max: 1 << 30 }, |c| c.topic.max_message_size,
         "The longest message. A longer one is refused.";

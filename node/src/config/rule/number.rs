@@ -70,6 +70,12 @@ impl Rule for DurationRange {
 }
 
 impl SizeRange {
+    /// Returns a range up to `max`, or up to all that a system with 32 bits can address.
+    #[cfg(feature = "broker")]
+    pub(in crate::config) const fn saturating(min: usize, max: u64) -> Self {
+        Self { min, max: if max > usize::MAX as u64 { usize::MAX } else { max as usize } }
+    }
+
     fn parse(&self, from: &RawValue) -> Result<usize, InvalidValue> {
         let text = from.unwrapped().or_else(|| from.number());
         if let Some(problem) = text.and_then(size_problem) {

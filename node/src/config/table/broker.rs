@@ -10,7 +10,7 @@ use crate::config::{
     broker::{BrokerKeys, Draft},
     draft::Draft as NodeDraft,
     key::{Key, keys},
-    rule::{MillisRange, NoDefault, OrKeyword, address, broker_socket, file},
+    rule::{MillisRange, NoDefault, OrKeyword, SizeRange, address, broker_socket, file},
 };
 
 /// The row of the uplink.
@@ -44,7 +44,7 @@ macro_rules! hosted {
                 "How long the handshake of a new conn may take.";
             concat!($section, ".max_subscriptions"), Live integer(1, 100_000_000), |c| c.hosted.limits.max_subscriptions,
                 "Subscriptions of one conn. A further one is refused.";
-            concat!($section, ".memory"), Live size(64 << 10, 1 << 40), |c| c.hosted.limits.memory,
+            concat!($section, ".memory"), Live SizeRange::saturating(64 << 10, 1 << 40), |c| c.hosted.limits.memory,
                 "Bytes of all queued messages. A message counts once, however many subscribers it waits for. Beyond that, new ones are refused. Subscriptions may take three quarters as much again, and at least 1.25GiB unless this is set below its default.";
             concat!($section, ".publish_window"), Restart NoDefault(size(1 << 10, 1 << 30)), |c| c.hosted.publish_window,
                 "Bytes that a conn may publish to a topic before the broker grants more; at least the max_message_size of every topic. Unless set: 1MiB, or the longest of those if that is more.";
