@@ -32,6 +32,8 @@ use rumormill_testkit::Wait;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::seeds::shifted;
+
 /// Machines on a simulated network, each with a state directory, whose time of day can be set.
 struct Machines {
     network: Network,
@@ -43,7 +45,7 @@ struct Machines {
 
 impl Machines {
     fn new() -> Self {
-        let (network, step) = (Network::new(7), &*Box::leak(Box::default()));
+        let (network, step) = (Network::new(shifted(7)), &*Box::leak(Box::default()));
         network.set_default_link(Link { latency: Duration::from_millis(1), ..Link::default() });
         let clock = Clock::monotonic().with_step(step);
         Self { network, folder: tempfile::tempdir().unwrap(), clock, step, starts: 0.into() }
@@ -94,7 +96,7 @@ impl Machines {
 
     async fn start(&self, host: &str, builder: NodeBuilder) -> Node {
         let seed = self.starts.fetch_add(1, Relaxed).cast_unsigned();
-        let builder = builder.registry(self.registry(host)).simulated(seed, self.clock);
+        let builder = builder.registry(self.registry(host)).simulated(shifted(seed), self.clock);
         Box::pin(builder.start()).await.unwrap()
     }
 

@@ -19,6 +19,8 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
+use crate::seeds::shifted;
+
 const SECOND: Duration = Duration::from_secs(1);
 const WAIT: Wait = Wait::within(Duration::from_secs(120)).every(Duration::from_millis(50));
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -80,7 +82,7 @@ async fn follow_error(builder: NodeBuilder) -> FollowError {
 
 #[tokio::test(start_paused = true)]
 async fn sixty_short_lived_clients_move_no_key_and_leave_nothing_behind() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     start_servers(&mut cluster, &NAMES).await;
     let a = cluster.node("a");
     let mut owners = a.owners(Placement::new("keys").partitions(16));
@@ -104,7 +106,7 @@ async fn sixty_short_lived_clients_move_no_key_and_leave_nothing_behind() {
 #[tokio::test(start_paused = true)]
 async fn a_client_follows_joins_drains_restarts_failures_and_leaves() {
     for transports in [Transports::Stream, Transports::Datagram, Transports::Both] {
-        let mut cluster = Cluster::new(2).with_transports(transports);
+        let mut cluster = Cluster::new(shifted(2)).with_transports(transports);
         let a = cluster.start("a").await.unwrap();
         let client = cluster.client("client").await.unwrap();
         let (view, mut changes) = client.watch_selected(&servers());
@@ -151,7 +153,7 @@ async fn a_client_follows_joins_drains_restarts_failures_and_leaves() {
 
 #[tokio::test(start_paused = true)]
 async fn no_call_fails_while_each_member_is_replaced() {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = Cluster::new(shifted(3));
     start_servers(&mut cluster, &NAMES).await;
     let client = cluster.client("client").await.unwrap();
     let service = client.service(servers());
@@ -187,7 +189,7 @@ async fn a_client_gets_items_and_its_propagator_fills_the_metadata() {
         Protocol::stream_calls((), async |(), _: Tenants, items: ItemSender<Option<String>>| {
             Ok(items.send(&items.metadata().get("tenant").map(str::to_owned)).await?)
         });
-    let mut cluster = Cluster::new(16);
+    let mut cluster = Cluster::new(shifted(16));
     let a = cluster.start_with("a", |node| server(node).serve(tenants)).await.unwrap();
     let propagator = |metadata: &mut Metadata| metadata.insert("tenant", "acme").unwrap();
     let client = cluster.client_with("client", |it| it.propagator(propagator)).await.unwrap();
@@ -201,7 +203,7 @@ async fn a_client_gets_items_and_its_propagator_fills_the_metadata() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_has_the_owners_of_the_members() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = Cluster::new(shifted(4));
     start_servers(&mut cluster, &NAMES).await;
     let client = cluster.client("client").await.unwrap();
     let placement = Placement::new("carts").among(servers()).partitions(64).replicas(2);
@@ -219,7 +221,7 @@ async fn a_client_has_the_owners_of_the_members() {
 
 #[tokio::test(start_paused = true)]
 async fn another_member_is_followed_when_one_crashes_or_falls_silent() {
-    let mut cluster = Cluster::new(5);
+    let mut cluster = Cluster::new(shifted(5));
     start_servers(&mut cluster, &NAMES).await;
     let client = cluster.client("client").await.unwrap();
     let first = followed_name(&client);
@@ -234,7 +236,7 @@ async fn another_member_is_followed_when_one_crashes_or_falls_silent() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_leaves_a_member_that_is_cut_off_from_the_others() {
-    let mut cluster = Cluster::new(6);
+    let mut cluster = Cluster::new(shifted(6));
     start_servers(&mut cluster, &NAMES).await;
     let client = cluster.client("client").await.unwrap();
     let lonely = followed_name(&client);
@@ -251,7 +253,7 @@ async fn a_client_leaves_a_member_that_is_cut_off_from_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_is_cut_off_keeps_its_view_says_why_and_returns() {
-    let mut cluster = Cluster::new(7);
+    let mut cluster = Cluster::new(shifted(7));
     start_servers(&mut cluster, &["a", "b"]).await;
     let client = cluster.client("client").await.unwrap();
     cluster.partition(&["client"]);
@@ -265,7 +267,7 @@ async fn a_client_that_is_cut_off_keeps_its_view_says_why_and_returns() {
 
 #[tokio::test(start_paused = true)]
 async fn one_address_of_several_suffices_and_an_error_names_the_others() {
-    let mut cluster = Cluster::new(8);
+    let mut cluster = Cluster::new(shifted(8));
     start_servers(&mut cluster, &["a", "silent"]).await;
     cluster.pause("silent");
     let builder = || cluster.builder("client", Admission::Open).unwrap();
@@ -286,7 +288,7 @@ async fn one_address_of_several_suffices_and_an_error_names_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_finds_members_by_a_source() {
-    let mut cluster = Cluster::new(9);
+    let mut cluster = Cluster::new(shifted(9));
     start_servers(&mut cluster, &["a"]).await;
     let builder = cluster.builder("client", Admission::Open).unwrap();
     let client = builder.discover_with("fixed", Fixed).start_client().await.unwrap();
@@ -303,7 +305,7 @@ impl Source for Fixed {
 
 #[tokio::test(start_paused = true)]
 async fn foreign_and_removed_clients_are_refused_and_so_is_a_removed_member() {
-    let cluster = Cluster::new(10);
+    let cluster = Cluster::new(shifted(10));
     let secret = Secret::generate();
     let builder = |name| cluster.builder(name, secret.clone()).unwrap().join("mem://a:1");
     let a = server(builder("a")).start().await.unwrap();
@@ -338,7 +340,7 @@ async fn foreign_and_removed_clients_are_refused_and_so_is_a_removed_member() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_with_the_key_of_a_member_is_closed() {
-    let mut cluster = Cluster::new(11);
+    let mut cluster = Cluster::new(shifted(11));
     let key = SecretKey::generate();
     let a = cluster.start("a").await.unwrap();
     let client = cluster.client_with("client", |it| it.identity(key.clone())).await.unwrap();
@@ -353,7 +355,7 @@ async fn a_client_with_the_key_of_a_member_is_closed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_member_passes_clients_on_and_dead_ones_make_room() {
-    let mut cluster = Cluster::new(12);
+    let mut cluster = Cluster::new(shifted(12));
     let small = |node| server(node).set("endpoint.max_conns", 8);
     let a = cluster.start_with("a", small).await.unwrap();
     let connect = async |cluster: &Cluster, name| {
@@ -380,7 +382,7 @@ async fn a_full_member_passes_clients_on_and_dead_ones_make_room() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_forgets_a_client_and_keeps_another_peer_without_addresses() {
-    let mut cluster = Cluster::new(17);
+    let mut cluster = Cluster::new(shifted(17));
     let a = cluster.start("a").await.unwrap();
     let client = cluster.client("client").await.unwrap();
     // It connects, and ends before it has joined.
@@ -395,7 +397,7 @@ async fn a_member_forgets_a_client_and_keeps_another_peer_without_addresses() {
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_learns_that_its_client_has_crashed() {
-    let mut cluster = Cluster::new(13);
+    let mut cluster = Cluster::new(shifted(13));
     let (sender, mut gone) = mpsc::channel(1);
     let poll = Protocol::bytes("poll/1", sender, async |sender, caller: Caller, request| {
         caller.gone().await;
@@ -413,7 +415,7 @@ async fn a_handler_learns_that_its_client_has_crashed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_outlasts_its_idle_conn() {
-    let mut cluster = Cluster::new(14);
+    let mut cluster = Cluster::new(shifted(14));
     for name in ["a", "b"] {
         cluster.start_with(name, |node| server(node).set("endpoint.idle", "5s")).await.unwrap();
     }
@@ -425,7 +427,7 @@ async fn a_call_outlasts_its_idle_conn() {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_list_arrives_over_a_slow_link() {
-    let mut cluster = Cluster::new(15);
+    let mut cluster = Cluster::new(shifted(15));
     for name in NAMES {
         let node = cluster.start_with(name, |node| server(node).preset(Preset::Lan)).await.unwrap();
         let tags = |edit: &mut Edit| {

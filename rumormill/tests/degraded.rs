@@ -14,6 +14,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use crate::seeds::shifted;
+
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     None,
@@ -44,7 +46,7 @@ impl Service {
     }
 
     async fn start_with(size: usize, configure: fn(NodeBuilder) -> NodeBuilder) -> Self {
-        let mut cluster = Cluster::new(1).with_transports(Transports::Both);
+        let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
         let mut nodes = Vec::new();
         for name in &NAMES[..size] {
             let start = cluster.start_with(name, |builder| configure(builder.preset(Preset::Lan)));

@@ -15,6 +15,8 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
+use crate::seeds::shifted;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 async fn pause(duration: Duration) {
@@ -54,7 +56,7 @@ async fn a_rolling_restart_fails_nothing_of_a_caller_that_follows_readiness() {
     for (transports, preset) in
         [(Transports::Stream, Preset::Lan), (Transports::Both, Preset::Local)]
     {
-        let mut cluster = Cluster::new(1).with_transports(transports);
+        let mut cluster = Cluster::new(shifted(1)).with_transports(transports);
         cluster.network().set_default_link(Link { latency: SECOND / 25, ..Link::default() });
         let client = cluster.start_with("client", |node| node.preset(preset)).await.unwrap();
         let server = |node| server(node, 2 * SECOND, 256).preset(preset);
@@ -89,7 +91,7 @@ async fn a_rolling_restart_fails_nothing_of_a_caller_that_follows_readiness() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leave_keeps_its_deadline_and_reports_what_it_cuts_off() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let client = cluster.start("client").await.unwrap();
     let node = cluster.start_with("server", |node| server(node, 600 * SECOND, 1)).await.unwrap();
     cluster.converged().await;
@@ -110,7 +112,7 @@ async fn a_leave_keeps_its_deadline_and_reports_what_it_cuts_off() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leave_without_work_does_not_wait_for_its_deadline() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     cluster.start("client").await.unwrap();
     let configure = |node| server(node, SECOND, 1).set("leave.deadline", "1h");
     let node = cluster.start_with("server", configure).await.unwrap();
@@ -122,7 +124,7 @@ async fn a_leave_without_work_does_not_wait_for_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_leaves_does_not_become_ready_again() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     cluster.start("client").await.unwrap();
     let node = cluster.start_with("server", |node| server(node, SECOND, 1)).await.unwrap();
     cluster.converged().await;
@@ -136,7 +138,7 @@ async fn a_node_that_leaves_does_not_become_ready_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_process_that_loses_its_key_to_another_one_does_not_drain() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let client = cluster.start("client").await.unwrap();
     let start = |host| {
         let node = cluster.builder(host, Admission::Open).unwrap().join_all(client.addresses());
@@ -166,7 +168,7 @@ async fn the_broker_serves_the_last_handlers_and_its_losses_are_reported() {
         transport::Context,
     };
 
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let caller = cluster.start("client").await.unwrap();
     let configure = |node| {
         let node = server(node, 600 * SECOND, 1).set("broker.listen", "mem://server:2");
@@ -269,7 +271,7 @@ mod writes {
             ("5s", 600 * SECOND, &["calls and streams"]),
             ("2s", 600 * SECOND, &["calls and streams"]),
         ] {
-            let mut cluster = Cluster::new(1).with_transports(Transports::Both);
+            let mut cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
             cluster.network().set_default_link(Link { latency: SECOND / 50, ..Link::default() });
             let configure = |node| server(node, time, 1).set("leave.deadline", deadline);
             let mut nodes = Vec::new();
@@ -296,7 +298,7 @@ mod writes {
 
     #[tokio::test(start_paused = true)]
     async fn the_report_names_the_parts_that_could_not_deliver() {
-        let mut cluster = Cluster::new(1);
+        let mut cluster = Cluster::new(shifted(1));
         let configure = |node: NodeBuilder| node.preset(Preset::Lan).set("leave.deadline", "300ms");
         let node = cluster.start_with("a", configure).await.unwrap();
         cluster.start_with("b", configure).await.unwrap().synced().await;

@@ -28,6 +28,8 @@ use tokio::{
 };
 use tower::discover::{Change, Discover};
 
+use crate::seeds::shifted;
+
 /// The reply is the number of the server.
 #[derive(Serialize, Deserialize)]
 struct Work<const IDEMPOTENT: bool>;
@@ -76,7 +78,7 @@ async fn start(
     callers: usize,
     protocol: impl Fn(usize) -> Protocol,
 ) -> (Cluster, Vec<ServiceClient>) {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     for number in 0..servers {
         serve(&mut cluster, number, protocol(number)).await;
     }

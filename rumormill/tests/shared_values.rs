@@ -25,6 +25,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use crate::seeds::shifted;
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Texts(BTreeMap<u32, String>);
 
@@ -38,7 +40,7 @@ impl Merge for Texts {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_change_crosses_slow_links_once_for_each_holder() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let (nodes, values) = start(&mut cluster, 10).await;
     cluster.network().set_default_link(slow_link(125_000));
     let before = sent(&nodes);
@@ -76,7 +78,7 @@ async fn with_message_pack_a_field_is_added_in_a_rolling_upgrade() {
         }
     }
 
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let old = cluster.start("old").await.unwrap().state().shared::<Old>("texts").unwrap();
     old.merge(Old { texts: text(0, 1) }).unwrap();
     let first = cluster.start("first").await.unwrap().state().shared::<New>("texts").unwrap();
@@ -114,7 +116,7 @@ async fn a_change_that_postcard_cannot_carry_is_refused_with_the_cause() {
         }
     }
 
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let node = cluster.start("a").await.unwrap();
     let error = node.state().shared::<Sparse>("sparse").unwrap().merge(Sparse::default());
     assert!(error.unwrap_err().to_string().contains("leaves out 'limit'"));
@@ -125,7 +127,7 @@ async fn a_change_that_postcard_cannot_carry_is_refused_with_the_cause() {
 
 #[tokio::test(start_paused = true)]
 async fn short_changes_cost_little_even_if_some_are_lost() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = Cluster::new(shifted(2));
     let (nodes, values) = start(&mut cluster, 4).await;
     values[0].merge(text(0, 2_000_000)).unwrap();
     have(&values, 1).await;
@@ -147,7 +149,7 @@ async fn short_changes_cost_little_even_if_some_are_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn long_changes_of_several_writers_arrive_once_and_at_the_speed_of_the_links() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let (nodes, values) = start_with(&mut cluster, 8, |node| node.preset(Preset::Lan)).await;
     cluster.network().set_default_link(slow_link(125_000));
     let before = sent(&nodes);
@@ -165,7 +167,7 @@ async fn long_changes_of_several_writers_arrive_once_and_at_the_speed_of_the_lin
 
 #[tokio::test(start_paused = true)]
 async fn lost_changes_are_repaired_while_long_ones_keep_arriving() {
-    let mut cluster = Cluster::new(15);
+    let mut cluster = Cluster::new(shifted(15));
     let (_, values) = start_with(&mut cluster, 2, |node| node.preset(Preset::Lan)).await;
     cluster.network().set_default_link(Link { latency: SECOND / 10, ..Link::default() });
     for key in 0..250 {
@@ -182,7 +184,7 @@ async fn lost_changes_are_repaired_while_long_ones_keep_arriving() {
 
 #[tokio::test(start_paused = true)]
 async fn a_joiner_on_a_slow_link_does_not_delay_the_changes_for_others() {
-    let mut cluster = Cluster::new(16);
+    let mut cluster = Cluster::new(shifted(16));
     let (_, values) = start_with(&mut cluster, 2, |node| node.preset(Preset::Lan)).await;
     values[0].merge(text(0, 4_000_000)).unwrap();
     have(&values, 1).await;
@@ -202,7 +204,7 @@ async fn a_joiner_on_a_slow_link_does_not_delay_the_changes_for_others() {
 #[tokio::test(start_paused = true)]
 async fn holders_converge_after_a_partition_that_outlasts_their_journals() {
     for minutes in [15, 70] {
-        let mut cluster = Cluster::new(3);
+        let mut cluster = Cluster::new(shifted(3));
         let (_, values) = start_with(&mut cluster, 2, |node| node.preset(Preset::Wan)).await;
         cluster.partition(&["n0"]);
         values[0].merge(text(0, 1)).unwrap();
@@ -215,7 +217,7 @@ async fn holders_converge_after_a_partition_that_outlasts_their_journals() {
 
 #[tokio::test(start_paused = true)]
 async fn a_transfer_takes_as_long_as_the_link_needs() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = Cluster::new(shifted(4));
     let (nodes, values) = start_with(&mut cluster, 1, |node| node.preset(Preset::Wan)).await;
     values[0].merge(text(0, 2_000_000)).unwrap();
     cluster.network().set_default_link(slow_link(16_000));
@@ -228,7 +230,7 @@ async fn a_transfer_takes_as_long_as_the_link_needs() {
 
 #[tokio::test(start_paused = true)]
 async fn writers_are_refused_at_the_limit_and_a_joiner_gets_all_that_they_wrote() {
-    let mut cluster = Cluster::new(5);
+    let mut cluster = Cluster::new(shifted(5));
     let (_, values) = start(&mut cluster, 2).await;
     values[0].merge(text(0, MAX_SHARED / 2)).unwrap();
     let refused = values[0].merge(text(2, MAX_SHARED / 2));
@@ -252,7 +254,7 @@ async fn a_joiner_with_another_type_costs_little_and_fails_until_the_former_type
         }
     }
 
-    let mut cluster = Cluster::new(6);
+    let mut cluster = Cluster::new(shifted(6));
     let (nodes, values) = start(&mut cluster, 1).await;
     values[0].merge(text(0, 1)).unwrap();
     let joiner = cluster.start("joiner").await.unwrap().state().shared::<Flag>(NAME).unwrap();
@@ -286,7 +288,7 @@ async fn a_panic_in_merge_is_an_error_from_which_the_holder_recovers() {
         }
     }
 
-    let mut cluster = Cluster::new(7);
+    let mut cluster = Cluster::new(shifted(7));
     let (_, values) = start(&mut cluster, 1).await;
     values[0].merge(text(0, 1)).unwrap();
     PANICS.store(true, Relaxed);
@@ -299,7 +301,7 @@ async fn a_panic_in_merge_is_an_error_from_which_the_holder_recovers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_sync_ends_if_the_holder_never_sends_the_value_or_the_node_leaves() {
-    let mut cluster = Cluster::new(8);
+    let mut cluster = Cluster::new(shifted(8));
     let (nodes, _values) = start(&mut cluster, 1).await;
     assert!(nodes[0].protocols().stop_serving("rumormill/shared-long/texts/1"));
     let joiner = hold(&cluster.start("joiner").await.unwrap());
@@ -313,7 +315,7 @@ async fn a_sync_ends_if_the_holder_never_sends_the_value_or_the_node_leaves() {
 
 #[tokio::test(start_paused = true)]
 async fn accepted_changes_are_delivered_after_a_drop_and_before_a_leave() {
-    let mut cluster = Cluster::new(9);
+    let mut cluster = Cluster::new(shifted(9));
     let (_, mut values) = start(&mut cluster, 3).await;
     let leaver = values.pop().unwrap();
     leaver.merge(text(0, 1_000_000)).unwrap();
@@ -330,7 +332,7 @@ async fn accepted_changes_are_delivered_after_a_drop_and_before_a_leave() {
 #[tokio::test(start_paused = true)]
 async fn a_leave_that_is_cut_off_delivers_after_the_partition_or_reports_the_loss() {
     for (partition, is_delivered) in [(10 * SECOND, true), (100 * SECOND, false)] {
-        let mut cluster = Cluster::new(17);
+        let mut cluster = Cluster::new(shifted(17));
         let patient = |node: NodeBuilder| node.set("leave.deadline", "60s");
         let (nodes, values) = start_with(&mut cluster, 2, patient).await;
         cluster.partition(&["n0"]);
@@ -347,7 +349,7 @@ async fn a_leave_that_is_cut_off_delivers_after_the_partition_or_reports_the_los
 
 #[tokio::test(start_paused = true)]
 async fn holders_that_leave_together_hand_the_value_to_one_that_stays() {
-    let mut cluster = Cluster::new(18);
+    let mut cluster = Cluster::new(shifted(18));
     let (nodes, values) = start(&mut cluster, 2).await;
     values[0].merge(text(0, 100_000)).unwrap();
     have(&values, 1).await;
@@ -364,7 +366,7 @@ async fn holders_that_leave_together_hand_the_value_to_one_that_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn the_last_synced_holder_hands_the_value_over_when_it_leaves() {
-    let mut cluster = Cluster::new(10);
+    let mut cluster = Cluster::new(shifted(10));
     let (nodes, values) = start(&mut cluster, 1).await;
     values[0].merge(text(0, 1_000_000)).unwrap();
     let joiner = cluster.start("joiner").await.unwrap();
@@ -377,7 +379,7 @@ async fn the_last_synced_holder_hands_the_value_over_when_it_leaves() {
 
 #[tokio::test(start_paused = true)]
 async fn the_requests_of_version_0_3_are_served() {
-    let mut cluster = Cluster::new(11);
+    let mut cluster = Cluster::new(shifted(11));
     let (nodes, values) = start(&mut cluster, 2).await;
     let old = cluster.start("old").await.unwrap();
     cluster.converged().await;
@@ -392,7 +394,7 @@ async fn the_requests_of_version_0_3_are_served() {
 
 #[tokio::test(start_paused = true)]
 async fn a_holder_of_version_0_3_gets_only_the_requests_that_it_knows() {
-    let mut cluster = Cluster::new(14);
+    let mut cluster = Cluster::new(shifted(14));
     let node = cluster.start("new").await.unwrap();
     let old = cluster.start("old").await.unwrap();
     cluster.converged().await;
@@ -414,7 +416,7 @@ async fn a_holder_of_version_0_3_gets_only_the_requests_that_it_knows() {
 
 #[tokio::test(start_paused = true)]
 async fn a_value_outlives_the_runtime_from_which_it_was_first_used() {
-    let mut cluster = Cluster::new(12);
+    let mut cluster = Cluster::new(shifted(12));
     let (_, values) = start(&mut cluster, 1).await;
     values[0].merge(text(0, 1)).unwrap();
     let node = cluster.start("joiner").await.unwrap();
@@ -430,7 +432,7 @@ async fn a_value_outlives_the_runtime_from_which_it_was_first_used() {
 #[test]
 fn a_seed_repeats_with_several_values() {
     let run = async || {
-        let mut cluster = Cluster::new(13);
+        let mut cluster = Cluster::new(shifted(13));
         cluster.network().record(1 << 20);
         let mut values = Vec::new();
         for name in ["a", "b", "c"] {

@@ -13,11 +13,13 @@ use rumormill_testkit::Wait;
 use rumormill_transport_mem::EventKind;
 use tokio::time::{Instant, sleep_until};
 
+use crate::seeds::shifted;
+
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[tokio::test(start_paused = true)]
 async fn a_view_has_the_own_node_and_changes_say_why() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let a = cluster.start("a").await.unwrap();
     let (view, mut changes) = a.watch_members();
     assert!(view.iter().map(|member| (member.name(), member.is_local())).eq([("a", true)]));
@@ -50,7 +52,7 @@ async fn a_view_has_the_own_node_and_changes_say_why() {
 
 #[tokio::test(start_paused = true)]
 async fn a_synced_joiner_selects_by_the_tags_of_all() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = Cluster::new(shifted(2));
     start(&mut cluster, 2, |node| node.tag("role", "db")).await;
     let plain = cluster.start("plain").await.unwrap();
     cluster.converged().await;
@@ -66,7 +68,7 @@ async fn a_synced_joiner_selects_by_the_tags_of_all() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_reader_of_keys_gets_the_present_values() {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = Cluster::new(shifted(3));
     let nodes = start(&mut cluster, 2, |node| node).await;
     nodes[1].state().update(|edit| _ = edit.set("shard/1", "a").set("other", "b")).unwrap();
     pause(MINUTE).await;
@@ -91,7 +93,7 @@ async fn a_slow_reader_of_keys_gets_the_present_values() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restart_is_a_restart_in_every_watch() {
-    let mut cluster = Cluster::new(10);
+    let mut cluster = Cluster::new(shifted(10));
     let db = |node: NodeBuilder| node.tag("role", "db");
     let reader = cluster.start("reader").await.unwrap();
     cluster.start_with("db", db).await.unwrap();
@@ -115,7 +117,7 @@ async fn a_restart_is_a_restart_in_every_watch() {
 
 #[tokio::test(start_paused = true)]
 async fn the_last_change_of_a_state_is_delivered_before_the_leave() {
-    let mut cluster = Cluster::new(11);
+    let mut cluster = Cluster::new(shifted(11));
     let nodes = start(&mut cluster, 3, |node| node).await;
     // More than may be signed at once, so the last one has to wait.
     for step in 0..30 {
@@ -130,7 +132,7 @@ async fn the_last_change_of_a_state_is_delivered_before_the_leave() {
 
 #[tokio::test(start_paused = true)]
 async fn nodes_that_use_no_state_send_nothing_for_it() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = Cluster::new(shifted(4));
     let nodes = start(&mut cluster, 3, |node| node).await;
     pause(MINUTE).await;
     let bulk = |node: &Node| node.metrics().endpoint.class(rumormill::endpoint::Class::Bulk).sent;
@@ -139,7 +141,7 @@ async fn nodes_that_use_no_state_send_nothing_for_it() {
 
 #[tokio::test(start_paused = true)]
 async fn the_largest_state_crosses_a_network_of_lossy_datagrams() {
-    let mut cluster = Cluster::new(5);
+    let mut cluster = Cluster::new(shifted(5));
     let datagrams = |node: NodeBuilder| {
         node.set("transports.mem.delivery", "datagram").set("transports.mem.max_message", 1400)
     };
@@ -158,7 +160,7 @@ async fn the_largest_state_crosses_a_network_of_lossy_datagrams() {
 
 #[tokio::test(start_paused = true)]
 async fn a_joiner_gets_large_states_over_a_slow_link() {
-    let mut cluster = Cluster::new(12);
+    let mut cluster = Cluster::new(shifted(12));
     let lan = |node: NodeBuilder| node.preset(Preset::Lan);
     for node in start(&mut cluster, 5, lan).await {
         node.state().set("key", vec![7; (56 << 10) - 6]).unwrap();
@@ -173,7 +175,7 @@ async fn a_joiner_gets_large_states_over_a_slow_link() {
 
 #[tokio::test(start_paused = true)]
 async fn one_key_of_the_largest_state_costs_each_member_less_than_8_kib() {
-    let mut cluster = Cluster::new(13);
+    let mut cluster = Cluster::new(shifted(13));
     let lan = |node: NodeBuilder| node.preset(Preset::Lan);
     let readers = start(&mut cluster, 3, lan).await;
     let writer = cluster.start_with("writer", |node| lan(node).state(fill)).await.unwrap();
@@ -193,7 +195,7 @@ async fn one_key_of_the_largest_state_costs_each_member_less_than_8_kib() {
 
 #[tokio::test(start_paused = true)]
 async fn a_joiner_on_a_slow_link_gets_tags_first_and_then_a_state_that_keeps_changing() {
-    let mut cluster = Cluster::new(14);
+    let mut cluster = Cluster::new(shifted(14));
     let lan = |node: NodeBuilder| node.preset(Preset::Lan);
     let writer = |node| lan(node).tag("role", "db").state(fill);
     let writer = cluster.start_with("writer", writer).await.unwrap();
@@ -226,7 +228,7 @@ async fn a_joiner_on_a_slow_link_gets_tags_first_and_then_a_state_that_keeps_cha
 
 #[tokio::test(start_paused = true)]
 async fn a_long_change_is_delivered_before_the_leave() {
-    let mut cluster = Cluster::new(15);
+    let mut cluster = Cluster::new(shifted(15));
     let nodes = start(&mut cluster, 2, |node| node.preset(Preset::Lan).tag("role", "db")).await;
     WAIT.soon(nodes[1].synced()).await;
     let bandwidth = NonZeroU64::new(125_000);
@@ -240,7 +242,7 @@ async fn a_long_change_is_delivered_before_the_leave() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_without_room_for_states_has_tags_and_owners() {
-    let mut cluster = Cluster::new(16);
+    let mut cluster = Cluster::new(shifted(16));
     let large = |node: NodeBuilder| node.state(|edit| _ = edit.set("key", vec![7; 100_000]));
     let writer = cluster.start_with("writer", |node| large(node).tag("role", "db")).await.unwrap();
     let full =
@@ -266,7 +268,7 @@ async fn a_reload_changes_the_configured_tags_and_keeps_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn owners_agree_and_follow_readiness() {
-    let mut cluster = Cluster::new(6);
+    let mut cluster = Cluster::new(shifted(6));
     let mut nodes = start(&mut cluster, 2, |node| node).await;
     let late =
         cluster.start_with("late", |node| node.readiness(Readiness::Starting)).await.unwrap();
@@ -291,7 +293,7 @@ async fn owners_agree_and_follow_readiness() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restart_is_a_change_of_owners_and_a_minority_owns_nothing() {
-    let mut cluster = Cluster::new(7);
+    let mut cluster = Cluster::new(shifted(7));
     let nodes = start(&mut cluster, 3, |node| node).await;
     let mut owners =
         nodes[0].owners(Placement::new("test").partitions(1).replicas(3).min_members(2));
@@ -328,7 +330,7 @@ mod shared {
 
     #[tokio::test(start_paused = true)]
     async fn a_value_reaches_all_holders_joiners_and_both_sides_of_a_partition() {
-        let mut cluster = Cluster::new(8);
+        let mut cluster = Cluster::new(shifted(8));
         let nodes = start(&mut cluster, 7, |node| node).await;
         let hold = |node: &Node| node.state().shared::<Set>("set/1").unwrap();
         let values: Vec<_> = nodes[..6].iter().map(hold).collect();
@@ -353,7 +355,7 @@ mod shared {
 
     #[tokio::test(start_paused = true)]
     async fn holders_find_each_other_without_room_for_their_states() {
-        let mut cluster = Cluster::new(17);
+        let mut cluster = Cluster::new(shifted(17));
         let large = |node: NodeBuilder| node.state(|edit| _ = edit.set("key", vec![7; 100_000]));
         let nodes = start(&mut cluster, 2, |node| large(node).set("state.max_total", "1KiB")).await;
         let values = nodes
@@ -366,7 +368,7 @@ mod shared {
 
     #[tokio::test(start_paused = true)]
     async fn a_name_is_held_once_and_until_its_handle_is_dropped() {
-        let node = Cluster::new(9).start("a").await.unwrap();
+        let node = Cluster::new(shifted(9)).start("a").await.unwrap();
         let hold = |name| node.state().shared::<Set>(name);
         let value = hold("set/1").unwrap();
         assert!(matches!(hold("set/1"), Err(SharedError::Duplicate { .. })));

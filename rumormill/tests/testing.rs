@@ -15,6 +15,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use crate::seeds::shifted;
+
 #[tokio::test(start_paused = true)]
 async fn one_seed_gives_one_run() {
     let run = events_of(7).await;
@@ -26,7 +28,7 @@ async fn one_seed_gives_one_run() {
 
 #[tokio::test(start_paused = true)]
 async fn tasks_that_wait_for_a_node_wake_in_the_order_of_their_calls() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     cluster.start("a").await.unwrap();
     let node = cluster.start("b").await.unwrap();
     let mut ready = JoinSet::new();
@@ -50,7 +52,7 @@ async fn tasks_that_wait_for_a_node_wake_in_the_order_of_their_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partition_holds_although_an_option_of_mem_is_set() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let mut nodes = Vec::new();
     for name in ["a", "b"] {
         let with_option = |node: rumormill::NodeBuilder| node.set("transports.mem.backlog", 9);
@@ -64,7 +66,7 @@ async fn a_partition_holds_although_an_option_of_mem_is_set() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_starts_during_a_partition_is_on_one_side_of_it() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     for name in ["a", "b", "c", "d"] {
         cluster.start(name).await.unwrap();
     }
@@ -83,7 +85,7 @@ async fn a_node_that_starts_during_a_partition_is_on_one_side_of_it() {
 #[tokio::test(start_paused = true)]
 async fn a_node_of_the_builder_is_on_one_side_of_a_partition() {
     for (side, expected) in [("a", [0, 1, 1]), ("own", [1, 1, 0])] {
-        let mut cluster = Cluster::new(1);
+        let mut cluster = Cluster::new(shifted(1));
         let a = cluster.start("a").await.unwrap();
         let b = cluster.start("b").await.unwrap();
         let builder = cluster.builder("own", Admission::Open).unwrap();
@@ -102,7 +104,7 @@ async fn a_node_of_the_builder_is_on_one_side_of_a_partition() {
 
 #[tokio::test(start_paused = true)]
 async fn a_paused_node_is_reported_failed_and_suspects_no_other() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     for name in ["a", "b", "c"] {
         cluster.start(name).await.unwrap();
     }
@@ -117,7 +119,7 @@ async fn a_paused_node_is_reported_failed_and_suspects_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn a_test_keeps_nodes_of_its_own_with_any_preset_and_transport() {
-    let cluster = Cluster::new(1).with_transports(Transports::Both);
+    let cluster = Cluster::new(shifted(1)).with_transports(Transports::Both);
     let builder = |name| cluster.builder(name, Admission::Open).unwrap().preset(Preset::Wan);
     let (a, mut inbox) = builder("a").start_with_inbox().await.unwrap();
     let addrs: Vec<_> = a.addresses().iter().map(ToString::to_string).collect();
@@ -133,7 +135,7 @@ async fn a_test_keeps_nodes_of_its_own_with_any_preset_and_transport() {
 
 #[tokio::test(start_paused = true)]
 async fn calls_and_streams_end_when_their_member_fails() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let a = cluster.start("a").await.unwrap();
     let b = cluster.start_with("b", |node| node.serve(stuck()).serve(drain())).await.unwrap();
     cluster.converged().await;
@@ -151,7 +153,7 @@ async fn calls_and_streams_end_when_their_member_fails() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_goes_on_through_a_relay() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let a = cluster.start("a").await.unwrap();
     let b = cluster.start_with("b", |node| node.serve(drain())).await.unwrap();
     cluster.start("relay").await.unwrap();
@@ -165,7 +167,7 @@ async fn a_stream_goes_on_through_a_relay() {
 
 #[tokio::test(start_paused = true)]
 async fn served_names_are_labels_and_unknown_ones_are_not() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(shifted(1));
     let echo = Protocol::bytes("a\"b/1", (), async |(), _, bytes| Ok(bytes));
     let node = cluster.start_with("a", |node| node.serve(echo)).await.unwrap();
     node.call_bytes(node.id(), "a\"b/1", "").await.unwrap();
@@ -185,7 +187,7 @@ async fn served_names_are_labels_and_unknown_ones_are_not() {
 
 /// Returns the events of one node, with their times, in a run with each kind of fault.
 async fn events_of(seed: u64) -> Vec<String> {
-    let (mut cluster, start) = (Cluster::new(seed), Instant::now());
+    let (mut cluster, start) = (Cluster::new(shifted(seed)), Instant::now());
     let link = Link { latency: SECOND / 100, jitter: SECOND / 100, loss: 0.02, ..Link::default() };
     cluster.network().set_default_link(link);
     let first: Node = cluster.start("a").await.unwrap();

@@ -13,10 +13,12 @@ use tokio::{
     time::{Instant, advance, sleep_until, timeout},
 };
 
+use crate::seeds::shifted;
+
 const DEADLINE: Duration = Duration::from_secs(60);
 
 async fn start<const N: usize>(names: [&str; N]) -> (Cluster, [Node; N]) {
-    let (mut cluster, mut nodes) = (Cluster::new(7), Vec::new());
+    let (mut cluster, mut nodes) = (Cluster::new(shifted(7)), Vec::new());
     for name in names {
         nodes.push(cluster.start(name).await.expect("a node"));
     }

@@ -3,10 +3,11 @@
 use rumormill::{Admission, Client, NodeBuilder, Protocol, Secret};
 
 use super::{HOUR, Machines, WAIT, pause};
+use crate::seeds::shifted;
 
 impl Machines {
     async fn client(&self, host: &str, builder: NodeBuilder) -> Client {
-        let builder = builder.registry(self.registry(host)).simulated(99, self.clock);
+        let builder = builder.registry(self.registry(host)).simulated(shifted(99), self.clock);
         builder.start_client().await.unwrap()
     }
 }

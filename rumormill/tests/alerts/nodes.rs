@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::recording::{Recording, SCRAPE_INTERVAL};
+use crate::seeds::shifted;
 
 /// Nodes that Prometheus scrapes, by their hosts.
 struct Fleet {
@@ -33,7 +34,7 @@ struct Fleet {
 impl Fleet {
     async fn of(hosts: &[&'static str]) -> Self {
         let mut fleet = Self {
-            cluster: Cluster::new(7).with_transports(Transports::Both),
+            cluster: Cluster::new(shifted(7)).with_transports(Transports::Both),
             admission: Secret::generate().into(),
             targets: BTreeMap::new(),
             is_busy: false,
