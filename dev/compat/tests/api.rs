@@ -16,6 +16,7 @@ mod fixtures {
     mod v0_1;
     mod v0_2;
     mod v0_3;
+    mod v0_4;
 }
 
 /// Compiles while a field has the type that is named.

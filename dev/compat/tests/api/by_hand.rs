@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use rumormill_discovery::{self as discovery, AnySource, Candidate, Source};
 use rumormill_gossip::Signer;
 use rumormill_identity::{Purpose, SIGNATURE};
-use rumormill_protocol::{Call, Never};
+use rumormill_protocol::{Call, Metadata, Never, Propagator, StreamCall};
 use rumormill_state::Merge;
 use rumormill_transport_api::{AnyTransport, Caps, Error, Factory, NodeId, submit};
 use rumormill_transport_conformance::{Fixture, suite};
@@ -50,6 +50,16 @@ impl Merge for Own {
     fn merge(&mut self, _other: Self) -> bool {
         false
     }
+}
+
+impl Propagator for Own {
+    fn inject(&self, _metadata: &mut Metadata) {}
+}
+
+impl StreamCall for Own {
+    const NAME: &str = "own-items/1";
+    type Item = ();
+    type Error = Never;
 }
 
 impl Source for Own {

@@ -153,11 +153,20 @@ fn write(file: &Path, text: &str) -> Result<(), String> {
     written.map_err(|error| format!("{}: {error}", file.display()))
 }
 
-/// What no generated module can use, and `tests/api/by_hand.rs` does.
+/// What no generated module can use, and `tests/api/by_hand.rs` or an earlier record does.
 const BY_HAND: &[&str] = &[
     "rumormill_discovery::submit",
     "rumormill_transport_api::submit",
     "rumormill_transport_conformance::suite",
+    // Rustdoc omits their types from hidden modules. The record of 0.1 has these functions.
+    "rumormill_endpoint::Admission::admit",
+    "rumormill_endpoint::Endpoint::send",
+    "rumormill_endpoint::Endpoint::send_over_stream",
+    "rumormill_endpoint::Revocations::sign",
+    "rumormill_endpoint::Revocations::open",
+    "rumormill_endpoint::Snapshot::class",
+    "rumormill_endpoint::Ticket::sign",
+    "rumormill_endpoint::Tickets::revoke",
 ];
 /// The file of a record that names crates and features.
 const FEATURES: &str = "features.txt";

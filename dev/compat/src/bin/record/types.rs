@@ -148,7 +148,11 @@ impl Scope<'_> {
             }
             ("trait_bound", bound) => self.bound_to(bound),
             ("use", names) => {
-                let names: Vec<_> = list(names).iter().map(|name| text(kind(name).1)).collect();
+                let spell = |name| match text(kind(name).1) {
+                    "'_" if !self.elided.is_empty() => self.elided,
+                    name => name,
+                };
+                let names: Vec<_> = list(names).iter().map(spell).collect();
                 Ok(format!("use<{}>", names.join(", ")))
             }
             (other, _) => Err(format!("a bound of the kind `{other}`")),
