@@ -1,4 +1,4 @@
-//! Nodes start from the state directories that 0.3 has written, as after an upgrade.
+//! Nodes start from the state directories that releases have written, as after an upgrade.
 //!
 //! `state_dirs/fixtures/README.md` says what the directories hold.
 #![cfg(unix)]
@@ -23,46 +23,61 @@ use tokio::time::timeout;
 
 #[tokio::test(start_paused = true)]
 async fn an_issuer_and_its_invited_node_form_their_cluster_again() -> Outcome {
-    let machines = Machines::new()?;
-    let invited = machines.start("invited").await?;
-    let issuer = machines.start("issuer").await?;
-    check_cluster(&issuer, &invited).await?;
+    for release in RELEASES {
+        let machines = Machines::new(release)?;
+        let invited = machines.start("invited").await?;
+        let issuer = machines.start("issuer").await?;
+        check_cluster(&issuer, &invited).await?;
 
-    let ledger = Ledger::of_key(&machines.path("issuer/issuer.key")).tickets()?;
-    let holders: Vec<_> = ledger.iter().map(|ticket| (&*ticket.name, ticket.node)).collect();
-    assert_eq!(holders, [("invited", id("invited")?), ("removed", id("removed")?)]);
-    assert_eq!(invited.endpoint().ticket(), fs::read(fixture("invited/node.ticket"))?);
-    assert_eq!(invited.ticket_expires().map(|end| end.0), Some(ledger[0].not_after));
+        let ledger = Ledger::of_key(&machines.path("issuer/issuer.key")).tickets()?;
+        let holders: Vec<_> = ledger.iter().map(|ticket| (&*ticket.name, ticket.node)).collect();
+        assert_eq!(
+            holders,
+            [("invited", machines.id("invited")?), ("removed", machines.id("removed")?)]
+        );
+        assert_eq!(invited.endpoint().ticket(), fs::read(fixture(release, "invited/node.ticket"))?);
+        assert_eq!(invited.ticket_expires().map(|end| end.0), Some(ledger[0].not_after));
+    }
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
 async fn nodes_with_a_secret_find_each_other_by_the_members_that_they_remember() -> Outcome {
-    let machines = Machines::new()?;
-    let first = machines.start("first").await?;
-    let second = machines.start("second").await?;
-    check_cluster(&first, &second).await
+    for release in RELEASES {
+        let machines = Machines::new(release)?;
+        let first = machines.start("first").await?;
+        let second = machines.start("second").await?;
+        check_cluster(&first, &second).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_node_remembers_its_members() -> Outcome {
-    for name in ["issuer", "invited", "first", "second"] {
-        let machines = Machines::new()?;
-        let node = machines.start(name).await?;
-        let lines = fs::read_to_string(fixture(name).join("members"))?;
-        let expected = lines.lines().filter(|line| !line.starts_with('#')).count();
-        let mut ticks = tokio::time::interval(Duration::from_millis(10));
-        let remembered = async {
-            loop {
-                ticks.tick().await;
-                let mut sources = node.sources().into_iter();
-                if let Some(it) = sources.find(|it| &*it.source == "remembered" && it.found > 0) {
-                    return it;
+    for release in RELEASES {
+        for name in ["issuer", "invited", "first", "second"] {
+            let machines = Machines::new(release)?;
+            let node = machines.start(name).await?;
+            let lines = fs::read_to_string(fixture(release, name).join("members"))?;
+            let expected = lines.lines().filter(|line| !line.starts_with('#')).count();
+            let mut ticks = tokio::time::interval(Duration::from_millis(10));
+            let remembered = async {
+                loop {
+                    ticks.tick().await;
+                    let mut sources = node.sources().into_iter();
+                    if let Some(it) = sources.find(|it| &*it.source == "remembered" && it.found > 0)
+                    {
+                        return it;
+                    }
                 }
-            }
-        };
-        let source = timeout(DEADLINE, remembered).await?;
-        assert_eq!((source.found, source.skipped, source.problem), (expected, 0, None), "{name}");
+            };
+            let source = timeout(DEADLINE, remembered).await?;
+            assert_eq!(
+                (source.found, source.skipped, source.problem),
+                (expected, 0, None),
+                "{name}"
+            );
+        }
     }
     Ok(())
 }
@@ -70,19 +85,29 @@ async fn each_node_remembers_its_members() -> Outcome {
 /// No other member runs, so the node knows of the removal only from its file.
 #[tokio::test(start_paused = true)]
 async fn a_removed_node_stays_out_because_of_the_saved_revocations() -> Outcome {
-    let pairs =
-        [("issuer", "removed"), ("invited", "removed"), ("first", "third"), ("second", "third")];
-    for (member, removed) in pairs {
-        for has_file in [true, false] {
-            let machines = Machines::new()?;
-            if !has_file {
-                fs::remove_file(machines.path(member).join("revocations"))?;
+    for release in RELEASES {
+        let pairs = [
+            ("issuer", "removed"),
+            ("invited", "removed"),
+            ("first", "third"),
+            ("second", "third"),
+        ];
+        for (member, removed) in pairs {
+            for has_file in [true, false] {
+                let machines = Machines::new(release)?;
+                // Since 0.4, a node also restores its own removals from its journal.
+                if release != "v0_3" {
+                    fs::remove_file(machines.path(member).join("journal"))?;
+                }
+                if !has_file {
+                    fs::remove_file(machines.path(member).join("revocations"))?;
+                }
+                let node = machines.start(member).await?;
+                let removed = machines.start(removed).await?;
+                let joined = timeout(DEADLINE, removed.join(&node.addresses()[0])).await?;
+                assert_eq!(joined.is_err(), has_file, "{member}: {joined:?}");
+                assert!(!has_file || node.members().iter().all(|it| it.node != removed.id()));
             }
-            let node = machines.start(member).await?;
-            let removed = machines.start(removed).await?;
-            let joined = timeout(DEADLINE, removed.join(&node.addresses()[0])).await?;
-            assert_eq!(joined.is_err(), has_file, "{member}: {joined:?}");
-            assert!(!has_file || node.members().iter().all(|it| it.node != removed.id()));
         }
     }
     Ok(())
@@ -90,13 +115,16 @@ async fn a_removed_node_stays_out_because_of_the_saved_revocations() -> Outcome 
 
 #[tokio::test(start_paused = true)]
 async fn an_open_invitation_still_works_and_a_used_one_does_not() -> Outcome {
-    let machines = Machines::new()?;
-    let issuer = machines.start("issuer").await?;
-    let refused = machines.redeem("used.invitation").await?;
-    assert!(matches!(refused, Err(SetupError::Refused(IssueRefusal::Used))), "{refused:?}");
-    let dir = machines.redeem("open.invitation").await??;
-    let new = machines.launch(NodeBuilder::from_state_dir(&dir)).await?;
-    check_cluster(&issuer, &new).await
+    for release in RELEASES {
+        let machines = Machines::new(release)?;
+        let issuer = machines.start("issuer").await?;
+        let refused = machines.redeem("used.invitation").await?;
+        assert!(matches!(refused, Err(SetupError::Refused(IssueRefusal::Used))), "{refused:?}");
+        let dir = machines.redeem("open.invitation").await??;
+        let new = machines.launch(NodeBuilder::from_state_dir(&dir)).await?;
+        check_cluster(&issuer, &new).await?;
+    }
+    Ok(())
 }
 
 /// A copy of the fixture, and a network for its nodes.
@@ -106,14 +134,21 @@ struct Machines {
 }
 
 impl Machines {
-    fn new() -> Outcome<Self> {
+    fn new(release: &str) -> Outcome<Self> {
         let folder = tempdir()?;
-        copy(&fixture(""), folder.path())?;
+        copy(&fixture(release, ""), folder.path())?;
         Ok(Self { folder, network: Network::new(1) })
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
+    }
+
+    /// Returns the id that the release has printed for a node.
+    fn id(&self, name: &str) -> Outcome<NodeId> {
+        let ids = fs::read_to_string(self.path("ids.txt"))?;
+        let id = ids.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        Ok(id.ok_or("no such node")?.parse()?)
     }
 
     /// Starts a node of the fixture, and checks that it is the same node as before.
@@ -131,7 +166,7 @@ impl Machines {
             NodeBuilder::from_state_dir(&dir)
         };
         let node = self.launch(builder).await?;
-        assert_eq!((&*node.name(), node.id()), (name, id(name)?));
+        assert_eq!((&*node.name(), node.id()), (name, self.id(name)?));
         Ok(node)
     }
 
@@ -161,15 +196,8 @@ async fn check_cluster(one: &Node, other: &Node) -> Outcome {
     Ok(())
 }
 
-/// Returns the id that 0.3 has printed for a node.
-fn id(name: &str) -> Outcome<NodeId> {
-    let ids = fs::read_to_string(fixture("ids.txt"))?;
-    let id = ids.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    Ok(id.ok_or("no such node")?.parse()?)
-}
-
-fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/state_dirs/fixtures/v0_3").join(name)
+fn fixture(release: &str, name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/state_dirs/fixtures").join(release).join(name)
 }
 
 /// Copies a folder for its owner alone, since git keeps no modes and a key must not be readable by others.
@@ -189,5 +217,6 @@ fn copy(from: &Path, to: &Path) -> Outcome {
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
+const RELEASES: [&str; 2] = ["v0_3", "v0_4"];
 /// The deadline of everything that is waited for, in virtual time.
 const DEADLINE: Duration = Duration::from_secs(60);
