@@ -33,6 +33,18 @@ fn earlier_sections_name_the_commits_that_are_tested_as_releases() {
     assert_eq!(releases, [], "CHANGELOG.md has no sections for these releases");
 }
 
+/// A filter that matches no test would pass.
+#[test]
+fn each_release_has_its_api_and_its_mixed_clusters_tested() {
+    for (version, _) in sections(&tree::text("CHANGELOG.md")).skip(1) {
+        let module =
+            format!("v{}", version.strip_suffix(".0").unwrap_or(version).replace('.', "_"));
+        for file in ["dev/compat/tests/api.rs", "dev/compat/tests/mixed_versions/main.rs"] {
+            assert!(tree::text(file).contains(&module), "{file} lacks the module {module}");
+        }
+    }
+}
+
 #[test]
 fn the_chart_has_the_version_of_the_workspace() {
     let chart = tree::text("deploy/helm/rumormill/Chart.yaml");

@@ -1,4 +1,4 @@
-//! A client calls the members of a release, and follows through a current one.
+//! A client calls the members of a release, and follows through one that serves clients.
 
 use rumormill::{Admission, FollowError, Preset, StartError, protocol::ErrorKind};
 use tempfile::tempdir;
@@ -22,13 +22,21 @@ pub(crate) fn check(programs: &Programs, release: &str) -> Outcome {
             .join(&released.addr)
     };
     let follow = async {
-        let error = builder().start_client().await.err().ok_or("the release serves clients")?;
-        assert!(matches!(error, StartError::Client(FollowError::Unsupported { .. })), "{error}");
+        let id = released.id.parse()?;
+        if release >= "0.4" {
+            let client = builder().start_client().await?;
+            client.wait_for(|view| view.ready().get(id).is_some()).await;
+        } else {
+            let error = builder().start_client().await.err().ok_or("the release serves clients")?;
+            assert!(
+                matches!(error, StartError::Client(FollowError::Unsupported { .. })),
+                "{error}"
+            );
+        }
 
         let current = builder().listen("tcp://127.0.0.1:0").start().await?;
         current.synced().await;
         let client = builder().join_all(current.addresses()).start_client().await?;
-        let id = released.id.parse()?;
         client.wait_for(|view| view.ready().get(id).is_some()).await;
         let error = client.call_bytes(id, "none/1", "").await.err().and_then(|error| error.kind());
         let kind = if has_protocols { ErrorKind::UnknownProtocol } else { ErrorKind::Unsupported };

@@ -1,6 +1,7 @@
 //! Nodes, brokers and clients of each release work together with those of this commit.
 //!
-//! `.ci/run releases` builds the programs and runs these tests. `RUMORMILL_RELEASES` names another
+//! `.ci/run releases other-releases` builds the programs and runs these tests, which it selects by the
+//! version at the end of their module's name. `RUMORMILL_RELEASES` names another
 //! folder with `rumormill-0.1` and the later ones, and `RUMORMILL` another current program.
 #![cfg(target_os = "linux")]
 
@@ -83,55 +84,69 @@ tests!(v0_3, "0.3",
     both_versions_form_one_cluster_over_unix: "unix",
     both_versions_form_one_cluster_over_ws: "ws"
 );
+tests!(v0_4, "0.4",
+    both_versions_form_one_cluster_over_quic: "quic",
+    both_versions_form_one_cluster_over_tcp: "tcp",
+    both_versions_form_one_cluster_over_udp: "udp",
+    both_versions_form_one_cluster_over_unix: "unix",
+    both_versions_form_one_cluster_over_ws: "ws"
+);
 
-/// What the releases before 0.3 cannot do.
-mod since_0_3 {
-    use crate::{
-        Outcome, admission,
-        programs::{Programs, Version},
-        protocols, state, topics,
+/// Declares the tests of what the releases before 0.3 cannot do.
+macro_rules! service_tests {
+    ($module:ident, $release:literal) => {
+        mod $module {
+            use crate::{
+                Outcome, admission,
+                programs::{Programs, Version},
+                protocols, state, topics,
+            };
+
+            #[test]
+            fn a_released_node_calls_a_handler() -> Outcome {
+                protocols::check_handler(&Programs::of($release)?)
+            }
+
+            #[test]
+            fn topics_cross_between_the_versions() -> Outcome {
+                topics::check_both_directions(&Programs::of($release)?)
+            }
+
+            #[test]
+            fn tags_cross_between_the_versions() -> Outcome {
+                state::check(&Programs::of($release)?, $release)
+            }
+
+            #[test]
+            fn tags_of_a_large_state_survive_a_rollback() -> Outcome {
+                state::check_large(&Programs::of($release)?)
+            }
+
+            #[test]
+            fn a_secret_admits_both_versions() -> Outcome {
+                admission::check_secret(&Programs::of($release)?)
+            }
+
+            #[test]
+            fn a_released_issuer_invites_and_removes() -> Outcome {
+                admission::check_invitations(&Programs::of($release)?, Version::Released)
+            }
+
+            #[test]
+            fn released_nodes_are_invited_and_removed() -> Outcome {
+                admission::check_invitations(&Programs::of($release)?, Version::Current)
+            }
+
+            #[test]
+            fn an_issuer_is_rolled_back_and_upgraded_again() -> Outcome {
+                admission::check_rollback(&Programs::of($release)?, $release)
+            }
+        }
     };
-
-    #[test]
-    fn a_released_node_calls_a_handler() -> Outcome {
-        protocols::check_handler(&Programs::of("0.3")?)
-    }
-
-    #[test]
-    fn topics_cross_between_the_versions() -> Outcome {
-        topics::check_both_directions(&Programs::of("0.3")?)
-    }
-
-    #[test]
-    fn tags_cross_between_the_versions() -> Outcome {
-        state::check(&Programs::of("0.3")?)
-    }
-
-    #[test]
-    fn tags_of_a_large_state_survive_a_rollback() -> Outcome {
-        state::check_large(&Programs::of("0.3")?)
-    }
-
-    #[test]
-    fn a_secret_admits_both_versions() -> Outcome {
-        admission::check_secret(&Programs::of("0.3")?)
-    }
-
-    #[test]
-    fn a_released_issuer_invites_and_removes() -> Outcome {
-        admission::check_invitations(&Programs::of("0.3")?, Version::Released)
-    }
-
-    #[test]
-    fn released_nodes_are_invited_and_removed() -> Outcome {
-        admission::check_invitations(&Programs::of("0.3")?, Version::Current)
-    }
-
-    #[test]
-    fn an_issuer_is_rolled_back_and_upgraded_again() -> Outcome {
-        admission::check_rollback(&Programs::of("0.3")?)
-    }
 }
+
+service_tests!(services_v0_3, "0.3");
+service_tests!(services_v0_4, "0.4");
 
 /// How a test ends.
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;

@@ -32,7 +32,9 @@ impl Programs {
         let released = path("RUMORMILL_RELEASES", "releases").join(format!("rumormill-{release}"));
         let current = path("RUMORMILL", "debug/rumormill");
         if let Some(missing) = [&released, &current].into_iter().find(|path| !path.exists()) {
-            return Err(format!("no {}: run .ci/run releases", missing.display()).into());
+            return Err(
+                format!("no {}: run .ci/run releases other-releases", missing.display()).into()
+            );
         }
         Ok(Self { released, current })
     }
