@@ -11,8 +11,9 @@ fn the_crates_for_users_are_released() {
     assert!(!others.iter().any(|other| names.contains(other)), "{names:?}");
 }
 
+/// They use each other's hidden items, which any release may change.
 #[test]
-fn released_crates_depend_on_this_version_of_each_other() {
+fn released_crates_depend_on_exactly_this_version_of_each_other() {
     let packages = released();
     for package in &packages {
         // Cargo leaves a dev-dependency without a version out of the package.
@@ -23,7 +24,7 @@ fn released_crates_depend_on_this_version_of_each_other() {
             let (from, to) = (&package.name, &dependency.name);
             let found = packages.iter().find(|it| it.name.as_str() == to);
             let found = found.unwrap_or_else(|| panic!("{from}: {to} is not released"));
-            let expected = format!("^{}", found.version);
+            let expected = format!("={}", found.version);
             assert_eq!(dependency.req.to_string(), expected, "{from}: the version of {to}");
         }
     }
@@ -45,7 +46,12 @@ fn released_crates_have_a_page_and_licences() {
         assert!(page.starts_with(&format!("# {name}\n")), "{name}/README.md: {page}");
         assert!(page.contains("../README.md)"), "{name}/README.md does not link to the main page");
         for licence in licences {
-            assert_eq!(text(licence), tree::text(licence), "{name}: {licence}");
+            let mut found = text(licence);
+            // Git for Windows writes a symbolic link as a file that contains its target.
+            if found.starts_with("../") {
+                found = text(&found);
+            }
+            assert_eq!(found, tree::text(licence), "{name}: {licence}");
         }
     }
 }
@@ -60,6 +66,15 @@ fn the_docs_of_released_crates_show_all_features() {
         let attribute = "#![cfg_attr(docsrs, feature(doc_cfg))]";
         assert!(root.contains(attribute), "{name}: add {attribute} to lib.rs");
     }
+}
+
+/// A package has only the files of its folder, and Git for Windows makes no symbolic links.
+#[test]
+fn the_live_page_has_a_copy_of_the_alert_rules() {
+    let from = "deploy/alerts.yml";
+    let to = "node/page/app/alerts.yml";
+    assert!(!tree::root().join(to).is_symlink(), "{to} has to be a copy");
+    assert!(tree::text(from) == tree::text(to), "run: cp {from} {to}");
 }
 
 /// Returns the packages that can be published.
