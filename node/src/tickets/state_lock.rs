@@ -1,16 +1,20 @@
 //! Keeps a reset, and the invitation of a second process, away from the state directory of a running node.
 
 use std::fs::File;
+#[cfg(windows)]
+use std::{fs::OpenOptions, os::windows::fs::OpenOptionsExt};
 
 #[cfg(unix)]
 use rustix::fs::{FlockOperation, flock};
 
 use super::StateDir;
 
-/// A lock of a directory, which ends when it is dropped. It does nothing where directories have no locks.
+/// A lock of a directory, which ends when it is dropped. It does nothing on a file system without locks.
 pub(crate) struct StateLock {
-    #[cfg_attr(not(unix), expect(dead_code, reason = "only Unix locks directories"))]
+    #[cfg(unix)]
     directory: Option<File>,
+    #[cfg(windows)]
+    _file: Option<File>,
 }
 
 #[cfg(unix)]
@@ -42,13 +46,25 @@ impl Drop for StateLock {
     }
 }
 
-#[cfg(not(unix))]
+/// Windows locks no directories, but refuses to open a file for one process alone while another has it open.
+#[cfg(windows)]
 impl StateLock {
-    pub(crate) fn shared(_: &StateDir) -> Option<Self> {
-        Some(Self { directory: None })
+    /// Returns the lock of a running node.
+    pub(crate) fn shared(dir: &StateDir) -> Option<Self> {
+        Self::take(dir, &mut OpenOptions::new())
     }
 
+    /// Returns `None` while a node runs.
     pub(crate) fn exclusive(dir: &StateDir) -> Option<Self> {
-        Self::shared(dir)
+        const FILE_FLAG_DELETE_ON_CLOSE: u32 = 0x0400_0000;
+        Self::take(dir, OpenOptions::new().share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE))
+    }
+
+    fn take(dir: &StateDir, options: &mut OpenOptions) -> Option<Self> {
+        const ERROR_SHARING_VIOLATION: i32 = 32;
+        match options.write(true).create(true).truncate(false).open(dir.path().join("node.lock")) {
+            Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => None,
+            opened => Some(Self { _file: opened.ok() }),
+        }
     }
 }

@@ -13,7 +13,7 @@ impl StateDir {
     /// [removed](crate::node::Operator::remove) there.
     ///
     /// # Errors
-    /// [`SetupError::IssuerKey`]. [`SetupError::Running`], on Unix. [`SetupError::State`], after which another call deletes the rest.
+    /// [`SetupError::IssuerKey`]. [`SetupError::Running`]. [`SetupError::State`], after which another call deletes the rest.
     pub fn reset(&self) -> Result<bool, SetupError> {
         if self.issuer_key_file().exists() {
             return Err(SetupError::IssuerKey { path: self.issuer_key_file() });
@@ -24,7 +24,7 @@ impl StateDir {
     /// Like [`reset`](Self::reset), and deletes the issuer's key and its records, too.
     ///
     /// # Errors
-    /// [`SetupError::Running`], on Unix. [`SetupError::State`], after which another call deletes the rest.
+    /// [`SetupError::Running`]. [`SetupError::State`], after which another call deletes the rest.
     pub fn reset_with_issuer_key(&self) -> Result<bool, SetupError> {
         let _lock = StateLock::exclusive(self)
             .ok_or_else(|| SetupError::Running { path: self.path().into() })?;
