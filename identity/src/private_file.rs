@@ -107,15 +107,16 @@ mod system {
         Ok(())
     }
 
-    /// Removes all permissions that the file has from its folder. The owner keeps all.
+    /// Removes all permissions that the file has from its folder. The owner and the user keep all.
     ///
     /// The functions of the system for this are `unsafe`, so its program does it.
     fn restrict_to_owner(path: &Path) -> io::Result<()> {
-        let system = env::var_os("SystemRoot").map_or_else(|| r"C:\Windows".into(), PathBuf::from);
-        let mut icacls = Command::new(system.join(r"System32\icacls.exe"));
+        let mut icacls = system_program("icacls.exe");
         icacls.arg(path::absolute(path)?).args(["/inheritance:r", "/grant:r", OWNER_ALL]);
-        let status =
-            icacls.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status()?;
+        // A file from an elevated prompt belongs to the group of administrators, whose rights the user
+        // lacks in an ordinary prompt.
+        icacls.args(user_sid().map(|sid| format!("*{sid}:F")));
+        let status = icacls.stdout(Stdio::null()).status()?;
         if status.success() {
             Ok(())
         } else {
@@ -125,6 +126,41 @@ mod system {
         }
     }
 
+    /// Returns the security identifier of the user of this process, if the system reports it.
+    fn user_sid() -> Option<String> {
+        let mut whoami = system_program("whoami.exe");
+        let output = whoami.args(["/user", "/fo", "csv", "/nh"]).output().ok()?;
+        super::parse_sid(&output.stdout).map(String::from)
+    }
+
+    fn system_program(name: &str) -> Command {
+        let root = env::var_os("SystemRoot").map_or_else(|| r"C:\Windows".into(), PathBuf::from);
+        let mut command = Command::new(root.join("System32").join(name));
+        command.stdin(Stdio::null()).stderr(Stdio::null());
+        command
+    }
+
     /// All rights (F) for the owner of the file (S-1-3-4), in any language.
     const OWNER_ALL: &str = "*S-1-3-4:F";
+}
+
+/// Reads the line `"NAME","SID"` of `whoami`. The name is in the code page of the console.
+#[cfg(any(windows, test))]
+fn parse_sid(line: &[u8]) -> Option<&str> {
+    let field = line.rsplit(|byte| *byte == b'"').nth(1)?;
+    str::from_utf8(field).ok().filter(|sid| sid.starts_with("S-1-"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sid_is_found_behind_a_name_in_any_code_page() {
+        let line = b"\"pc\\j\x81rgen\",\"S-1-5-21-7-8-9-1001\"\r\n";
+        assert_eq!(parse_sid(line), Some("S-1-5-21-7-8-9-1001"));
+        for other in ["", "PC\\alice\r\n", "\"pc\\alice\"\r\n"] {
+            assert_eq!(parse_sid(other.as_bytes()), None);
+        }
+    }
 }
