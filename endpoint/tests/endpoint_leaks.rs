@@ -1,6 +1,7 @@
 //! Tests that a closed endpoint leaves no task, no descriptor and no socket file.
 //!
 //! The test runs in a process of its own, since it counts the resources of the whole process.
+#![cfg(unix)]
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
@@ -110,6 +111,9 @@ async fn check_all_ends(files: &Path) {
 
 #[test]
 fn an_endpoint_leaves_nothing_behind() {
+    if !Path::new("/proc/self/fd").exists() {
+        return rumormill_testkit::skip("there is no /proc to count descriptors");
+    }
     run_alone(concat!(module_path!(), "::an_endpoint_leaves_nothing_behind"), check);
 }
 

@@ -1,6 +1,7 @@
 //! Tests that a pool leaks nothing.
 //!
 //! The test runs in a process of its own, since it counts the resources of the whole process.
+#![cfg(unix)]
 
 use std::{env, fs, path::PathBuf, process, sync::Arc, time::Duration};
 

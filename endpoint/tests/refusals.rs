@@ -121,6 +121,7 @@ fn start(seed: u8, config: Config) -> (Endpoint, Inboxes) {
         rumormill_transport_tcp::FACTORY,
         rumormill_transport_tcp::tls::FACTORY,
         rumormill_transport_udp::FACTORY,
+        #[cfg(unix)]
         rumormill_transport_unix::FACTORY,
     ]);
     let registry = registry.expect("schemes").with_credentials(key(seed).credentials().into());

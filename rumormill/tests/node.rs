@@ -264,7 +264,7 @@ async fn dropping_the_last_handle_frees_the_address() {
 }
 
 /// The admin socket fails last, after the node's own socket was created.
-#[cfg(all(feature = "admin", feature = "unix"))]
+#[cfg(all(feature = "admin", feature = "unix", unix))]
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_admin_start_removes_the_node_socket_at_once() {
     let folder = tempfile::tempdir().unwrap();

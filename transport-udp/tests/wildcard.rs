@@ -45,6 +45,9 @@ async fn replies_come_from_the_address_that_the_peer_sent_to() {
 
 #[tokio::test]
 async fn replies_come_from_the_address_that_the_peer_sent_to_over_ipv6() {
+    if UdpSocket::bind("[::1]:0").await.is_err() {
+        return rumormill_testkit::skip("there is no IPv6");
+    }
     let udp = Udp::default();
     check_source_of_replies(udp, "udp://[::]:0", &["::1"]).await;
 }

@@ -19,10 +19,7 @@ use rumormill_transport_api::{
     Target, Transport, Writer, serve,
 };
 use rumormill_transport_unix::{FACTORY, Settings, Unix, UnixConn};
-use rustix::{
-    process::{getegid, geteuid},
-    thread::{CapabilitySet, capabilities, set_capabilities},
-};
+use rustix::process::{getegid, geteuid};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -91,6 +88,8 @@ async fn only_a_user_can_be_expected() {
     }
 }
 
+/// Other systems refuse the dial, as if nothing listened.
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_full_backlog_is_busy_until_a_conn_is_accepted() {
     let directory = directory();
@@ -139,9 +138,13 @@ async fn connecting_needs_write_permission() {
     fs::set_permissions(&path, Permissions::from_mode(0o0)).unwrap();
     // Permissions do not restrict root until this thread drops the capability. Other threads keep
     // it.
-    let mut sets = capabilities(None).unwrap();
-    sets.effective.remove(CapabilitySet::DAC_OVERRIDE);
-    set_capabilities(None, sets).unwrap();
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+        let mut sets = capabilities(None).unwrap();
+        sets.effective.remove(CapabilitySet::DAC_OVERRIDE);
+        set_capabilities(None, sets).unwrap();
+    }
     let error = dial(&addr(&path, "")).await.unwrap_err();
     assert!(matches!(error, Error::Io { .. }) && !error.is_retryable(), "{error:?}");
 }
@@ -191,7 +194,8 @@ async fn messages_sent_before_a_close_are_received() {
     accepted.reader.recv(&mut arrived).await.unwrap();
     assert_eq!(arrived, ["the last word"]);
     let end = accepted.reader.recv(&mut arrived).await.unwrap_err();
-    assert!(matches!(end, Error::Cut { .. }), "{end:?}");
+    // Only Linux reports the unread input.
+    assert!(matches!(end, Error::Cut { .. }) || !cfg!(target_os = "linux"), "{end:?}");
 }
 
 /// Eight peers at once send 100,000 streams of random bytes. The listener keeps serving, and an
@@ -253,9 +257,14 @@ async fn echo_raw(mut stream: UnixStream) {
 /// Connects, and retries while the backlog is full: the peers connect faster than the listener
 /// accepts.
 async fn connect(to: &str) -> UnixStream {
+    let full = if cfg!(target_os = "linux") {
+        ErrorKind::WouldBlock
+    } else {
+        ErrorKind::ConnectionRefused
+    };
     loop {
         match UnixStream::connect(to).await {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => yield_now().await,
+            Err(error) if error.kind() == full => yield_now().await,
             stream => return stream.expect("connecting"),
         }
     }

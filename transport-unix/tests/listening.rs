@@ -8,6 +8,7 @@ use std::{
         net::{self, UnixDatagram, UnixStream},
     },
     path::{Path, PathBuf},
+    process::Command,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -16,7 +17,6 @@ use std::{
 
 use rumormill_transport_api::{Addr, Error, Listener, Target, Transport};
 use rumormill_transport_unix::{Unix, UnixListener};
-use rustix::fs::{CWD, FileType, Mode, mknodat};
 use socket2::{Domain, SockAddr, Socket, Type};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -80,7 +80,7 @@ async fn files_that_are_not_sockets_are_left_unchanged() {
     let at = |name: &str| directory.path().join(name);
     fs::write(at("file"), "precious").unwrap();
     fs::create_dir(at("directory")).unwrap();
-    mknodat(CWD, at("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
+    assert!(Command::new("mkfifo").arg(at("pipe")).status().unwrap().success());
     symlink("file", at("to-a-file")).unwrap();
     symlink("nothing", at("to-nothing")).unwrap();
     let _live = net::UnixListener::bind(at("live")).unwrap();
@@ -123,6 +123,9 @@ async fn files_that_are_not_locks_are_left_unchanged() {
 
 #[tokio::test]
 async fn stale_sockets_and_locks_are_replaced() {
+    if !cfg!(target_os = "linux") {
+        return rumormill_testkit::skip("only Linux distinguishes a stale socket from a busy one");
+    }
     let directory = directory();
     let path = directory.path().join("socket");
     for leftover_lock in [false, true] {
@@ -142,6 +145,9 @@ async fn stale_sockets_and_locks_are_replaced() {
 
 #[tokio::test]
 async fn sockets_of_other_programs_are_in_use() {
+    if !cfg!(target_os = "linux") {
+        return rumormill_testkit::skip("only Linux distinguishes a stale socket from a busy one");
+    }
     let directory = directory();
     let at = |name: &str| directory.path().join(name);
     let _stream = net::UnixListener::bind(at("stream")).unwrap();

@@ -1,4 +1,5 @@
 //! The integration tests of this crate, in one program.
+#![cfg(unix)]
 
 mod conformance;
 mod dialling;

@@ -82,6 +82,9 @@ impl Watch {
 
 #[test]
 fn of_twenty_processes_one_wins() {
+    if !cfg!(target_os = "linux") {
+        return rumormill_testkit::skip("only Linux distinguishes a stale socket from a busy one");
+    }
     let Some(program) = Program::this("of_twenty_processes_one_wins") else { return };
     let directory = directory();
     let path = directory.path().join("socket");

@@ -90,7 +90,7 @@ async fn acknowledged_messages_have_numbers() {
 
 #[tokio::test]
 async fn messages_of_all_lengths_arrive() {
-    let server = TestBroker::new("unix").await;
+    let server = TestBroker::new(if cfg!(unix) { "unix" } else { "tcp" }).await;
     let mut subscription = server.subscribe("block").await;
     let client = server.client().await;
     let publisher = client.publisher(name("block"));
@@ -286,7 +286,7 @@ async fn a_nacked_message_is_redelivered() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_messages_survive_subscribers_that_are_killed() {
     const MESSAGES: u64 = 100_000;
-    let server = Arc::new(TestBroker::new("unix").await);
+    let server = Arc::new(TestBroker::new(if cfg!(unix) { "unix" } else { "tcp" }).await);
     let mut staying = JoinSet::new();
     for _ in 0..3 {
         let subscription = server.subscribe("fan").await;

@@ -21,7 +21,10 @@ pub(crate) struct TestBroker {
     _folder: TempDir,
 }
 
+#[cfg(unix)]
 pub(crate) const TRANSPORTS: [&str; 3] = ["mem", "tcp", "unix"];
+#[cfg(not(unix))]
+pub(crate) const TRANSPORTS: [&str; 2] = ["mem", "tcp"];
 
 pub(crate) fn name(name: &str) -> TopicName {
     name.parse().expect("a name")
@@ -86,6 +89,7 @@ fn registry() -> Arc<Registry> {
     let factories = [
         rumormill_transport_mem::FACTORY,
         rumormill_transport_tcp::FACTORY,
+        #[cfg(unix)]
         rumormill_transport_unix::FACTORY,
     ];
     let registry = Registry::of(factories).expect("different schemes");

@@ -124,6 +124,7 @@ async fn chaos_leaves_nothing_over_memory() {
     chaos("mem", 1).await;
 }
 
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chaos_leaves_nothing_over_unix_sockets() {
     chaos("unix", 2).await;

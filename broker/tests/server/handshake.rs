@@ -138,6 +138,7 @@ async fn an_unfinished_handshake_times_out() {
 }
 
 /// Returns whether a client over a Unix socket may publish, and whether it may subscribe.
+#[cfg(unix)]
 async fn may(publish: Access, subscribe: Access) -> (bool, bool) {
     let config = with([("t", TopicConfig { publish, subscribe, ..TopicConfig::default() })]);
     let server = TestBroker::on("unix", config).await;
@@ -153,9 +154,11 @@ async fn may(publish: Access, subscribe: Access) -> (bool, bool) {
     (may_publish, peer.recv(denied).await)
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn a_unix_socket_proves_users_and_groups() {
-    let me = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").expect("linux"));
+    let own_file = tempfile::tempfile().unwrap();
+    let me = std::os::unix::fs::MetadataExt::uid(&own_file.metadata().unwrap());
     let only = |principal| Access::Only(vec![principal]);
     let (mine, others) = (only(Principal::Uid(me)), only(Principal::Uid(me + 1)));
     assert_eq!(may(mine.clone(), others.clone()).await, (true, false));

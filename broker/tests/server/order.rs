@@ -73,6 +73,7 @@ async fn all_see_the_same_order_over_tcp() {
     all_see_the_same("tcp").await;
 }
 
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn all_see_the_same_order_over_unix_sockets() {
     all_see_the_same("unix").await;

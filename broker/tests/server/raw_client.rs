@@ -77,6 +77,7 @@ pub(crate) fn registry() -> Registry {
     Registry::of([
         rumormill_transport_mem::FACTORY,
         rumormill_transport_tcp::FACTORY,
+        #[cfg(unix)]
         rumormill_transport_unix::FACTORY,
     ])
     .expect("three schemes")

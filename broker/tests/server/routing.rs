@@ -44,6 +44,7 @@ async fn every_subscriber_gets_every_message_over_tcp() {
     every_subscriber_gets_every_message("tcp").await;
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn every_subscriber_gets_every_message_over_unix_sockets() {
     every_subscriber_gets_every_message("unix").await;

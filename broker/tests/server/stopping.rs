@@ -102,7 +102,12 @@ async fn a_handshake_during_a_stop_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_is_dropped_leaves_no_task() {
     let before = Handle::current().metrics().num_alive_tasks();
-    for scheme in ["mem", "tcp", "unix"] {
+    for scheme in [
+        "mem",
+        "tcp",
+        #[cfg(unix)]
+        "unix",
+    ] {
         let server = TestBroker::on(scheme, topics(&["t"])).await;
         let (mut one, mut other, silent) =
             (server.peer().await, server.peer().await, server.dial().await);

@@ -32,6 +32,7 @@ impl Fixture {
             rumormill_transport_tcp::FACTORY,
             rumormill_transport_tcp::tls::FACTORY,
             rumormill_transport_udp::FACTORY,
+            #[cfg(unix)]
             rumormill_transport_unix::FACTORY,
         ])
         .expect("five schemes");

@@ -57,7 +57,7 @@ async fn a_steady_mixed_load_on_a_hundred_peers_reuses_conns() {
         let addr = match index % 4 {
             0 => "tcp://127.0.0.1:0".into(),
             1 => "tls://127.0.0.1:0".into(),
-            2 => format!("unix://{}/{index}.sock", folder.0.display()),
+            2 if cfg!(unix) => format!("unix://{}/{index}.sock", folder.0.display()),
             _ => format!("mem://peer{index}:1"),
         };
         servers.push(fixture.echo(&addr, Duration::ZERO).await);

@@ -1,6 +1,7 @@
 //! Tests of failing routes over sockets of this machine, in real time.
 //!
 //! How long each step may take is tested in virtual time, in `blocked` and `failover`.
+#![cfg(unix)]
 
 use std::{
     path::PathBuf,

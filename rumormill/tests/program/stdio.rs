@@ -1,6 +1,8 @@
 //! Commands that start the program at the other end.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
+#[cfg(unix)]
+use std::process::Command;
 
 use crate::program::process::run;
 

@@ -1,4 +1,5 @@
 //! Tests of socket files: permissions, locks and replacement.
+#![cfg(unix)]
 
 use std::{
     fs::{self, File},

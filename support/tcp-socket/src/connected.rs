@@ -64,8 +64,6 @@ const MAX_UNSENT_LOCALLY: u32 = 64 << 10;
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[tokio::test]
@@ -80,7 +78,8 @@ mod tests {
         prepare(&connected, &settings);
         let socket = SockRef::from(&connected.stream);
         assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
-        assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(42));
+        #[cfg(not(windows))] // Windows does not report it.
+        assert_eq!(socket.tcp_keepalive_time().unwrap(), std::time::Duration::from_secs(42));
         assert!((96 << 10) <= socket.recv_buffer_size().unwrap());
     }
 }
