@@ -139,6 +139,8 @@ async fn a_client_follows_joins_drains_restarts_failures_and_leaves() {
         cluster.start_with("b", server).await.unwrap();
         expect(&mut changes, id, |it| matches!(it, MemberChange::Added(_))).await;
         client.call_bytes(id, "work/1", "").await.unwrap();
+        // The others may find it before it has joined, and until then it knows no member to notify.
+        cluster.converged().await;
         cluster.leave("b").await;
         let is_leave = |it: &_| matches!(it, MemberChange::Removed { reason: Removal::Left, .. });
         expect(&mut changes, id, is_leave).await;

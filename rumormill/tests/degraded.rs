@@ -83,6 +83,13 @@ impl Service {
         tables
     }
 
+    /// Cuts the first node off until it owns nothing. That takes two cuts, and seldom a third one.
+    async fn degrade_first(&self) {
+        if self.run(Fault::Cuts, 20).await.last() != Some(&0) {
+            assert_eq!(self.run(Fault::Cuts, 10).await.last(), Some(&0));
+        }
+    }
+
     fn apply(&self, fault: Fault, second: usize) {
         let good = Link { latency: Duration::from_millis(1), ..Link::default() };
         let is_cut = second % 10 < 3;
@@ -180,7 +187,7 @@ async fn assert_taken_out(fault: Fault) {
 #[tokio::test(start_paused = true)]
 async fn what_the_program_sets_outlasts_a_degradation() {
     let service = Service::start(FEW).await;
-    service.run(Fault::Cuts, 20).await;
+    service.degrade_first().await;
     let state = service.first().state();
     let set = |readiness| {
         state.set_readiness(readiness).unwrap();
@@ -200,7 +207,7 @@ async fn a_large_state_and_a_zone_outlast_a_degradation() {
     let state = service.first().state();
     state.set_tag("zone", "west").unwrap();
     state.set("large", vec![7; 100_000]).unwrap();
-    assert_eq!(service.run(Fault::Cuts, 20).await.last(), Some(&0));
+    service.degrade_first().await;
     state.set("changed", "meanwhile").unwrap();
     for (seconds, readiness) in [(5, Readiness::Degraded), (30, Readiness::Ready)] {
         service.run(Fault::None, seconds).await;
@@ -215,7 +222,7 @@ async fn a_large_state_and_a_zone_outlast_a_degradation() {
 #[tokio::test(start_paused = true)]
 async fn the_crash_of_a_degraded_member_is_known_at_once() {
     let mut service = Service::start(FEW).await;
-    assert_eq!(service.run(Fault::Cuts, 20).await.last(), Some(&0));
+    service.degrade_first().await;
     service.cluster.crash(FIRST).await;
     sleep_until(Instant::now() + 2 * SECOND).await;
     for (node, _) in &service.nodes[1..] {
