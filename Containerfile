@@ -11,8 +11,7 @@ RUN cargo build --locked --profile dist -p rumormill && deploy/image-files.sh ta
 FROM scratch
 LABEL org.opencontainers.image.title="rumormill" org.opencontainers.image.licenses="MIT OR Apache-2.0"
 COPY --from=build /out/root /
-# For the admin socket, and for --state-dir.
-COPY --from=build --chown=65532:65532 /out/empty /tmp
+# For --state-dir.
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/rumormill
 ENV PATH=/usr/local/bin
 USER 65532:65532

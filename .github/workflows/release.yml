@@ -30,7 +30,6 @@ jobs:
       NAME: rumormill-${{ github.ref_name }}-${{ matrix.name }}
       PROGRAM: target/dist/rumormill${{ matrix.suffix }}
     steps:
-      - run: git config --global core.autocrlf false
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -77,7 +76,7 @@ jobs:
       - name: Build the image from the programs for Linux
         run: |
           for arch in amd64 arm64; do
-            tar -xf "linux-$arch.tar"
+            tar -xpf "linux-$arch.tar"
             buildah build --platform "linux/$arch" --build-context "build=linux-$arch" --manifest rumormill -f Containerfile .
           done
       - name: Push it
