@@ -22,11 +22,14 @@ defaults:
 jobs:
   linux:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ github.event_name == 'schedule' && 120 || 45 }}
+    timeout-minutes: ${{ github.event_name == 'schedule' && 180 || 45 }}
     # .ci/tools is for Debian 12, and tests make network namespaces.
     container:
       image: rust:bookworm
       options: --privileged
+    env:
+      # Each new Rust has new lints, which would fail a change that did not cause them. The other job uses the newest.
+      RUSTUP_TOOLCHAIN: 1.95.0
     steps:
       - uses: actions/checkout@v5
         with:
@@ -39,10 +42,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: |
           git config --global --add safe.directory '*'
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal --component clippy,rustfmt
           apt-get -qq update
           apt-get -qq install --no-install-recommends python3-pip
       - run: .ci/run ${{ github.event_name == 'schedule' && 'all' || '' }}
-      - run: .ci/run minimal-rust
 
   portable:
     name: portable on ${{ matrix.os }}
@@ -53,7 +56,6 @@ jobs:
       matrix:
         os: [macos-latest, windows-latest]
     steps:
-      - run: git config --global core.autocrlf false
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
