@@ -30,6 +30,8 @@ pub(crate) fn decode<T: DeserializeOwned>(
 ) -> Result<T, CodecError> {
     check_shape(bytes, max_depth)?;
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
+    // Its own limit of 1024 levels would override a raised one.
+    deserializer.set_max_depth(u16::MAX.into());
     T::deserialize(limits.apply(&mut deserializer)).map_err(CodecError::new)
 }
 

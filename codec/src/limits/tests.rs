@@ -136,9 +136,12 @@ fn a_type_with_large_frames_is_refused_before_the_stack_ends() {
 fn a_raised_limit_needs_the_stated_stack() {
     let carry = || {
         let tree = (0..2048).fold(Tree::End, |tree, _| Tree::Not(tree.into()));
+        let lists = (0..1024).fold(Tree::End, |tree, _| Tree::List(vec![tree]));
         for codec in [Postcard, MessagePack].map(|codec| codec.with_max_depth(2048)) {
             let bytes = codec.encode(&tree, Vec::new()).unwrap();
             assert!(codec.decode::<Tree>(&bytes).unwrap() == tree);
+            let bytes = codec.encode(&lists, Vec::new()).unwrap();
+            assert!(codec.decode::<Tree>(&bytes).unwrap() == lists);
         }
     };
     thread::Builder::new().stack_size(17 << 20).spawn(carry).unwrap().join().unwrap();
