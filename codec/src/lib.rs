@@ -26,7 +26,8 @@ pub use limited_codec::LimitedCodec;
 ///
 /// The constant `MAX_DEPTH` of a call or a shared value raises the limit, and so does `max_depth` of a topic. A value
 /// may take 8 KiB of stack for each allowed level, and at least 1 MiB; beyond that it is refused, too. So give
-/// threads that much, and 1 MiB more. The 2 MiB of tokio's threads suffice for the default.
+/// threads that much, and 1 MiB more. The 2 MiB of tokio's threads suffice for the default. The stack is not
+/// measured inside `flatten`, `tag` and `untagged`, so lower the limit for a wide type that recurses through those.
 ///
 /// The lists and maps of a value may have 65,536 more elements than it has bytes. That concerns only elements for
 /// which postcard writes nothing, such as `()`.
