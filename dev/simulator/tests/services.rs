@@ -16,17 +16,20 @@ const FIXED: usize = 3;
 const MAX_FIXED_NODES: u16 = 4;
 const REGRESSION_SEEDS: &[u64] = &[
     // A forgotten node returns with a clock that is behind, and a joiner hears of its former start.
-    117, // After a clock was set back, two starts of an origin arrive out of order.
+    117,
+    // After a clock was set back, the messages of two starts of an origin arrive out of order.
     20_008, 20_061,
     // Over datagrams, a node restarts at another address while a caller has an idle conn to it.
-    20_171, // The cause of its failure is not recorded.
+    20_171,
+    // This seed has failed in a sweep. Neither the violated check nor the cause was recorded.
     20_358,
     // A node that became ready in a minority misses messages of an origin's former start.
     20_361,
     // Clocks are set, and the states or the messages of two starts of a node are confused.
     30_046, 30_729, 30_825,
     // A member has left and is forgotten, and a node that was suspended brings it back with an older state.
-    41_040, // A page of a state exchange brings a failed member back.
+    41_040,
+    // A member has been reported as failed, and then a page of a state exchange brings it back.
     43_741,
     // The gap for a process that the subscriber never knew comes after the next message.
     43_948,
