@@ -84,7 +84,7 @@ fn arrives<T: Serialize + DeserializeOwned>(
             && (arrived.as_ref() != Some(sent)
                 || whole.map(|value| codec.encoded_len(value)) != Some(Ok(bytes.len())))
         {
-            let form = format_args!("#[serde(skip_serializing_if)], which leaves out '{field}'");
+            let form = format!("#[serde(skip_serializing_if)], which leaves out '{field}'");
             return Err(CodecError::not_for_postcard(form));
         }
     }

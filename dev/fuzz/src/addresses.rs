@@ -9,12 +9,20 @@ use rumormill_transport_mem as mem;
 use rumormill_transport_quic as quic;
 use rumormill_transport_tcp as tcp;
 use rumormill_transport_udp as udp;
+#[cfg(unix)]
 use rumormill_transport_unix as unix;
 
 /// All transports. None of them is built.
 static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
-    let factories =
-        [mem::FACTORY, quic::FACTORY, tcp::FACTORY, tcp::tls::FACTORY, udp::FACTORY, unix::FACTORY];
+    let factories = [
+        mem::FACTORY,
+        quic::FACTORY,
+        tcp::FACTORY,
+        tcp::tls::FACTORY,
+        udp::FACTORY,
+        #[cfg(unix)]
+        unix::FACTORY,
+    ];
     Registry::of(factories).expect("invariant: each scheme has one provider")
 });
 
