@@ -205,6 +205,12 @@ impl PendingAcks {
         self.is_due = true;
     }
 
+    /// Notes that a part of a long frame has arrived. The peer's acks are behind it.
+    pub(crate) fn on_progress(&mut self, now: Instant) {
+        self.last_busy = now;
+        self.repeat_all(now);
+    }
+
     /// Whether a frame has arrived since the last acks were sent.
     pub(crate) fn has_new(&self) -> bool {
         self.frames > 0
@@ -246,7 +252,7 @@ impl PendingAcks {
 }
 
 /// How long an ack waits for a frame to go with.
-const MAX_ACK_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const MAX_ACK_DELAY: Duration = Duration::from_millis(250);
 /// The frames and bytes after which an ack is due. An [`Ack`] must have more bits than this has
 /// frames.
 const MAX_UNACKED_FRAMES: usize = 32;

@@ -63,6 +63,8 @@ mod accept;
 mod conn;
 mod dial;
 #[doc(hidden)]
+pub mod flow;
+#[doc(hidden)]
 pub mod handshake;
 
 mod inbox;

@@ -20,6 +20,7 @@ use crate::{
         members::end_requests_after_leave,
     },
     features::Features,
+    flow::{Flow, FlowStatus},
     frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
     peer::{
         Peer,
@@ -35,6 +36,7 @@ pub use crate::inbox::NamedReceiver;
 pub struct NamedSender {
     endpoint: Arc<EndpointInner>,
     peer: Arc<Peer>,
+    flow: Flow,
 }
 
 /// The kind of a payload of a named protocol.
@@ -43,6 +45,8 @@ pub struct NamedSender {
 pub enum NamedKind {
     /// A message.
     Message,
+    /// A message that ends its frame, so that its receiver gets it without waiting for later ones.
+    Flushed,
     /// A request, which begins with the id of an [`OpenRequest`].
     Request,
     /// The reply to the request with this id.
@@ -78,11 +82,38 @@ impl Endpoint {
     #[doc(hidden)]
     pub fn named_sender(&self, to: NodeId) -> Result<NamedSender, SendError> {
         let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
-        Ok(NamedSender { endpoint: self.inner.clone(), peer })
+        Ok(NamedSender { endpoint: self.inner.clone(), peer, flow: SIGNALS })
     }
 }
 
 impl NamedSender {
+    /// Returns a sender for the flow of a protocol.
+    #[must_use]
+    pub fn for_protocol(self, name: &[u8]) -> Self {
+        Self { flow: Flow::named(name), ..self }
+    }
+
+    /// Returns a sender for refusals and cancellations, which wait behind the payloads of no protocol.
+    #[must_use]
+    pub fn for_signals(self) -> Self {
+        Self { flow: SIGNALS, ..self }
+    }
+
+    /// The peer and the flow.
+    pub fn destination(&self) -> (NodeId, Flow) {
+        (self.peer.node, self.flow)
+    }
+
+    /// Returns the state of the flow; `None` if no conn carries it.
+    pub fn status(&self) -> Option<FlowStatus> {
+        self.peer.flow_status(Lane::Bulk, self.flow)
+    }
+
+    /// Whether the [capacity](FlowStatus::capacity) may be known. That takes no lock.
+    pub fn is_saturated(&self) -> bool {
+        self.peer.outbox.is_saturated()
+    }
+
     /// Whether the peer is known to run a version without named protocols.
     pub fn is_unsupported(&self) -> bool {
         self.lacks(Features::PROTOCOLS)
@@ -119,14 +150,14 @@ impl NamedSender {
     /// [`SendError`].
     pub fn try_send(&self, kind: NamedKind, bytes: Bytes) -> Result<(), SendError> {
         let id = match kind {
-            NamedKind::Message => NAMED_MESSAGE,
+            NamedKind::Message | NamedKind::Flushed => NAMED_MESSAGE,
             NamedKind::Request => NAMED_REQUEST,
             NamedKind::Reply(id) => id,
         };
         let len = bytes.len();
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes };
         self.endpoint.queue(&self.peer, Lane::Bulk, Class::Bulk, len, |outbox| {
-            outbox.push(Lane::Bulk, payload)
+            outbox.push_in(Lane::Bulk, self.flow, payload, kind == NamedKind::Flushed)
         })
     }
 
@@ -152,7 +183,7 @@ impl NamedSender {
     /// Those that it would return.
     pub fn has_room(&self, len: usize) -> Result<bool, SendError> {
         self.endpoint.check(&self.peer, len)?;
-        self.peer.outbox.is_ready_for(len)
+        self.peer.outbox.is_ready_for(self.flow, len)
     }
 
     /// Waits as [`PeerSender::send`](crate::PeerSender::send) does. Cancel-safe.
@@ -165,7 +196,7 @@ impl NamedSender {
         }
         tokio::select! {
             biased;
-            result = self.peer.outbox.wait_for_room(len) => result,
+            result = self.peer.outbox.wait_for_room(self.flow, len) => result,
             () = self.endpoint.closed() => Err(SendError::Closed),
         }
     }
@@ -271,3 +302,6 @@ impl Drop for OpenRequest<'_> {
         }
     }
 }
+
+/// No protocol has an empty name.
+const SIGNALS: Flow = Flow::named(b"");

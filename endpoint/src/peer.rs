@@ -289,6 +289,9 @@ impl Peer {
         let mut state = self.lock();
         state.last_heard = state.last_heard.max(Some(link.health().0));
         state.conns.withdraw(link);
+        if !state.conns.carries(Lane::Bulk) {
+            self.outbox.follow(None);
+        }
     }
 
     /// Reads or changes the routes to the peer.

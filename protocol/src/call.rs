@@ -4,10 +4,10 @@ use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
-    RequestFailure, SendError,
+    RequestFailure,
     named::{NamedKind, NamedSender, OpenRequest},
 };
-use rumormill_transport_api::{NodeId, long_buffers};
+use rumormill_transport_api::NodeId;
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -20,13 +20,15 @@ use crate::{
     handlers::Origin,
     link::{Link, ReplyTo, too_long},
     metadata::Metadata,
+    send_queue::{Outgoing, Queued, time_left},
     service_client::Destination,
     wire::{Message, Request, RequestKind, Status},
 };
 
 /// A call that is made when it is awaited. `T` is its reply, and `E` the error of its handler.
 ///
-/// It waits for room in the queue to the other node, and then for the reply.
+/// It waits for room in the queue to the other node, and then for the reply. If the link is too full for
+/// its timeout, it fails early with [`Busy`](ErrorKind::Busy).
 ///
 /// # Cancel safety
 /// If the future is dropped, the call is removed from the queue in which it waits, at either node. A handler
@@ -189,7 +191,7 @@ async fn exchange(
     dispatcher: &Dispatcher,
     to: NodeId,
     name: &str,
-    mut request: Vec<u8>,
+    request: Vec<u8>,
     deadline: Instant,
 ) -> Result<(Status, Bytes), ErrorKind> {
     let link = dispatcher.link_for_request(to, name)?;
@@ -199,18 +201,11 @@ async fn exchange(
     let mut sent = SentRequest { sender, open: sender.open_request(), has_reply: false };
     Span::current().record("call", sent.open.id());
     let replying = async {
-        loop {
-            if !sender.has_room(request.len()).map_err(ErrorKind::of_send)? {
-                // Boxed, since the future of each call is moved, and few of them wait here.
-                Box::pin(sent.wait_for_room(request.len())).await?;
-            }
-            Request::stamp(&mut request, sent.open.id(), time_left(deadline)?);
-            let encoded = long_buffers::keep_after_use(request.into());
-            match sender.try_send(NamedKind::Request, encoded.clone()) {
-                Err(SendError::Full) => request = encoded.into(),
-                Err(error) => return Err(ErrorKind::of_send(error)),
-                Ok(()) => break,
-            }
+        let request = Outgoing::Request(sent.open.id(), request);
+        let queued = dispatcher.tasks.send_queues.send(sender, request, deadline)?;
+        // Boxed, since the future of each call is moved, and few of them wait here.
+        if let Some(waiting) = queued.map(|queued| Box::pin(sent.wait_in_queue(queued))) {
+            return waiting.await;
         }
         sent.open.reply().await.map_err(|failure| error_of(sender, failure))
     };
@@ -225,12 +220,6 @@ async fn exchange(
 /// Returns the end of a timeout that begins now.
 pub(crate) fn deadline(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(MAX_TIMEOUT)
-}
-
-/// Returns how much longer the caller of a request that is not sent yet waits.
-pub(crate) fn time_left(deadline: Instant) -> Result<Duration, ErrorKind> {
-    let left = deadline.checked_duration_since(Instant::now());
-    left.filter(|left| !left.is_zero()).ok_or(ErrorKind::NotSent)
 }
 
 /// Returns the error of a request that has no reply.
@@ -283,12 +272,12 @@ struct LocalRequest<'a> {
 }
 
 impl SentRequest<'_> {
-    /// Waits for room in the queue, unless the other node fails or leaves first. Cancel-safe.
-    async fn wait_for_room(&mut self, len: usize) -> Result<(), ErrorKind> {
+    /// Waits for the reply to a request that is not in the outbox yet.
+    async fn wait_in_queue(&mut self, mut queued: Queued) -> Result<Bytes, ErrorKind> {
         tokio::select! {
             biased;
-            Err(failure) = self.open.reply() => Err(error_of(self.sender, failure)),
-            room = self.sender.wait_for_room(len) => room.map_err(ErrorKind::of_send),
+            reply = self.open.reply() => reply.map_err(|failure| error_of(self.sender, failure)),
+            Err(kind) = queued.sent() => Err(kind),
         }
     }
 }
@@ -297,7 +286,7 @@ impl Drop for SentRequest<'_> {
     fn drop(&mut self) {
         if !self.has_reply && self.open.withdraw() {
             let cancel = Message::Cancel { id: self.open.id() };
-            self.sender.send_or_drop(NamedKind::Message, cancel.encode());
+            self.sender.clone().for_signals().send_or_drop(NamedKind::Message, cancel.encode());
         }
     }
 }

@@ -104,7 +104,7 @@ impl Dispatcher {
         }
         match self.link(to)? {
             Link::Remote(sender) if sender.has_left() => Err(ErrorKind::Unreachable),
-            link => Ok(link),
+            link => Ok(link.for_protocol(name)),
         }
     }
 
@@ -237,7 +237,9 @@ impl Dispatcher {
         }
         let Ok(link) = self.link(from.node) else { return Status::Busy };
         let Some(slot) = slots.take(from, id).map(Arc::new) else { return Status::Busy };
-        let Some(driver) = self.streams.add(from.node, id, link) else { return Status::Ok };
+        let Some(driver) = self.streams.add(from.node, id, link.for_protocol(name)) else {
+            return Status::Ok;
+        };
         let span =
             info_span!(parent: None, "handle", protocol = name, from = %from.node, stream = id ^ 1);
         self.propagation.extract(name, &metadata, &span);
@@ -280,7 +282,7 @@ impl NamedReceiver for Dispatcher {
     fn on_request(&self, from: NodeId, session: u64, request: Bytes) {
         match (Request::decode(request), self.link(from)) {
             (Some(request), Ok(Link::Remote(sender))) => {
-                let reply_to = ReplyTo::Remote(sender, request.id);
+                let reply_to = ReplyTo::Remote(sender.for_protocol(&request.name), request.id);
                 self.dispatch(Origin { session, node: from }, request, reply_to);
             }
             (Some(_), _) => (),

@@ -38,8 +38,8 @@ pub struct Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The queue of the protocol is full, it has as many streams as it may, or its node is leaving. The
-    /// handler has not run.
+    /// The call would wait too long for a handler or for the link, the protocol has as many streams as it may,
+    /// or its node is leaving. The handler has not run.
     #[error("it is busy; try again later, or try another node")]
     Busy,
     /// This node has left. The handler may have run.

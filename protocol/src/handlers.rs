@@ -96,11 +96,14 @@ impl Handlers {
 
     /// Whether the limit and the caller's share leave room for another handler.
     pub(crate) fn has_room_for(&self, origin: Origin) -> bool {
-        let own = || {
-            let entries = self.entries.iter().flatten();
-            entries.filter(|entry| entry.origin == origin && entry.phase != Phase::Evicted).count()
-        };
-        self.has_room() && (self.attended + self.orphans < self.share || own() < self.share)
+        self.has_room()
+            && (self.attended + self.orphans < self.share || self.len_of(origin) < self.share)
+    }
+
+    /// The number of a caller's handlers.
+    pub(crate) fn len_of(&self, origin: Origin) -> usize {
+        let entries = self.entries.iter().flatten();
+        entries.filter(|entry| entry.origin == origin && entry.phase != Phase::Evicted).count()
     }
 
     /// Drops the oldest orphan if twice the limit runs. Returns false if its grace has not passed.

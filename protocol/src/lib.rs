@@ -43,6 +43,8 @@ mod stats;
 mod dispatcher;
 mod handlers;
 mod link;
+mod overload;
+mod send_queue;
 mod service;
 mod tasks;
 mod wire;

@@ -5,12 +5,16 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use rumormill_endpoint::{
     Features, SendError,
+    flow::FlowStatus,
     named::{NamedKind, NamedReceiver, NamedSender},
 };
 use rumormill_transport_api::NodeId;
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::error::{Cause, ErrorKind};
+use crate::{
+    error::{Cause, ErrorKind},
+    send_queue::{Outgoing, Queued, SendQueues},
+};
 
 /// The way to one node.
 #[derive(Clone)]
@@ -28,14 +32,30 @@ pub(crate) enum ReplyTo {
 }
 
 impl Link {
+    /// Returns a link whose messages take turns with those of other protocols.
+    pub(crate) fn for_protocol(self, name: &str) -> Self {
+        match self {
+            Self::Local(..) => self,
+            Self::Remote(sender) => Self::Remote(sender.for_protocol(name.as_bytes())),
+        }
+    }
+
+    /// What the endpoint knows of the messages to another node, if a conn carries them.
+    pub(crate) fn status(&self) -> Option<FlowStatus> {
+        match self {
+            Self::Local(..) => None,
+            Self::Remote(sender) => sender.status(),
+        }
+    }
+
     /// Queues a message, and never waits.
-    pub(crate) fn send(&self, message: Bytes) -> Result<(), SendError> {
+    pub(crate) fn send(&self, kind: NamedKind, message: Bytes) -> Result<(), SendError> {
         match self {
             Self::Local(node, receiver) => {
                 receiver.on_message(*node, message);
                 Ok(())
             }
-            Self::Remote(sender) => sender.try_send(NamedKind::Message, message),
+            Self::Remote(sender) => sender.try_send(kind, message),
         }
     }
 
@@ -43,7 +63,7 @@ impl Link {
     /// Returns whether it was queued.
     pub(crate) fn send_or_drop(&self, message: Bytes) -> bool {
         match self {
-            Self::Local(..) => self.send(message).is_ok(),
+            Self::Local(..) => self.send(NamedKind::Message, message).is_ok(),
             Self::Remote(sender) => sender.send_or_drop(NamedKind::Message, message),
         }
     }
@@ -101,7 +121,9 @@ impl ReplyTo {
     pub(crate) fn send_now(self, reply: Bytes) {
         match self {
             Self::Local(sender) => sender.send(reply).unwrap_or_default(),
-            Self::Remote(sender, id) => _ = sender.send_or_drop(NamedKind::Reply(id), reply),
+            Self::Remote(sender, id) => {
+                _ = sender.for_signals().send_or_drop(NamedKind::Reply(id), reply)
+            }
         }
     }
 
@@ -120,24 +142,20 @@ impl ReplyTo {
         }
     }
 
-    /// Sends a reply if there is room now, and otherwise returns it.
-    pub(crate) fn try_send(self, reply: Bytes) -> Result<(), (Self, Bytes)> {
+    /// Sends the reply of a handler. If it has to wait for room, returns its place in the queue.
+    pub(crate) fn send(
+        self,
+        reply: Bytes,
+        queues: &Arc<SendQueues>,
+        deadline: Instant,
+    ) -> Option<(Self, Queued)> {
         let Self::Remote(sender, id) = &self else {
             self.send_now(reply);
-            return Ok(());
+            return None;
         };
-        let is_blocked = sender.has_room(reply.len()) == Ok(false)
-            || sender.try_send(NamedKind::Reply(*id), reply.clone()) == Err(SendError::Full);
-        if is_blocked { Err((self, reply)) } else { Ok(()) }
-    }
-
-    /// Sends a reply once there is room. It is dropped if the peer was removed.
-    pub(crate) async fn send(self, reply: Bytes) {
-        let Self::Remote(sender, id) = self else { return self.send_now(reply) };
-        while sender.wait_for_room(reply.len()).await.is_ok()
-            && sender.try_send(NamedKind::Reply(id), reply.clone()) == Err(SendError::Full)
-        {
-        }
+        // An error means that the peer was removed, or that this node has left.
+        let queued = queues.send(sender, Outgoing::Reply(*id, reply), deadline).ok()??;
+        Some((self, queued))
     }
 }
 

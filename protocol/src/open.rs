@@ -14,13 +14,14 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::{deadline, error_of, explain, local, time_left},
+    call::{deadline, error_of, explain, local},
     dispatcher::Dispatcher,
     error::{CallError, Error, ErrorKind, Failure},
     handlers::Origin,
     link::Link,
     metadata::{Metadata, MetadataError},
     protocols::Protocols,
+    send_queue::time_left,
     service_client::Destination,
     stream::{Stream, driver::Driver},
     wire::{Request, RequestKind, Status},

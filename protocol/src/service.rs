@@ -1,7 +1,9 @@
 //! Admits the calls of one protocol: a bounded number runs at a time, and the others wait in its queue.
 
+mod pace;
 mod queue;
 pub(crate) mod task;
+mod turns;
 
 use std::{
     collections::BTreeMap,
@@ -21,12 +23,14 @@ use rumormill_transport_api::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use self::queue::FairQueue;
+use self::{pace::Pace, queue::FairQueue, turns::Turns};
 use crate::{
     caller::Caller,
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
     metadata::{Metadata, Propagation},
+    overload::{Forecast, Overload},
+    send_queue::Backlog,
     stats::ProtocolStats,
     tasks::Tasks,
     wire::{RESERVED, Status},
@@ -43,6 +47,7 @@ pub(crate) struct Service {
     limits: Limits,
     tasks: Arc<Tasks>,
     propagation: Propagation,
+    turns: Turns,
     state: Mutex<State>,
 }
 
@@ -71,16 +76,21 @@ pub(crate) struct Job {
 struct State {
     handlers: Handlers,
     queue: FairQueue<Job>,
-    /// Peers whose replies wait for room, and how many. Their calls stay queued meanwhile, so a peer
-    /// that does not read takes no handler from others, and its replies do not pile up.
-    blocked: BTreeMap<NodeId, usize>,
+    unsent: BTreeMap<NodeId, Unsent>,
     /// Jobs that count as running, and wait for the task that starts them together.
     batch: Vec<(Key, Job)>,
-    /// The moving average of the time that a handler takes.
-    handling_time: Duration,
-    /// The time of the last handler that has replied. The average needs dozens of calls to follow a change.
-    last_handling_time: Duration,
+    pace: Pace,
+    overload: Overload,
     stats: ProtocolStats,
+}
+
+/// The replies to a peer that wait for room. Beyond a limit its calls stay queued, so a peer that does not
+/// read takes no handler from others, and its replies do not pile up.
+#[derive(Default)]
+struct Unsent {
+    count: usize,
+    bytes: usize,
+    max_bytes: usize,
 }
 
 /// Why the future of a handler was dropped.
@@ -103,14 +113,16 @@ impl Service {
         let state = Mutex::new(State {
             handlers: Handlers::new(limits.concurrency, limits.concurrency, Duration::ZERO),
             queue: FairQueue::new(limits.queue, MAX_QUEUED_BYTES),
-            blocked: BTreeMap::new(),
+            unsent: BTreeMap::new(),
             batch: Vec::new(),
-            handling_time: Duration::ZERO,
-            last_handling_time: Duration::ZERO,
+            pace: Pace::default(),
+            overload: Overload::default(),
             stats: ProtocolStats::default(),
         });
         let id = ServiceId(NEXT_SERVICE.fetch_add(1, Relaxed));
-        let service = Arc::new(Self { id, name, handler, limits, tasks, propagation, state });
+        let turns = Turns::new(&tasks.runtime);
+        let service =
+            Arc::new(Self { id, name, handler, limits, tasks, propagation, turns, state });
         SERVICES.lock().insert(id, Arc::downgrade(&service));
         service
     }
@@ -126,27 +138,54 @@ impl Service {
         {
             return Self::refuse(state, vec![job]);
         }
-        if state.handlers.has_room_for(job.from) && !state.blocked.contains_key(&job.from.node) {
+        let from = job.from.node;
+        let is_ready = state.handlers.has_room_for(job.from) && !is_blocked(&state.unsent, from);
+        // Room for a turn belongs to the calls that wait for one.
+        let can_start = is_ready && self.turns.room() > state.queue.len();
+        let ahead = if can_start { 0 } else { state.queue.ahead_of(from) };
+        // A call that would wait too long is refused now, while its caller can still try another node.
+        // Otherwise an overloaded node would finish each call just too late.
+        let forecast = self.forecast(&state, &job, ahead);
+        if !forecast.wait.is_zero()
+            && !state.overload.admits(forecast, job.deadline - job.arrival, job.arrival)
+        {
+            return Self::refuse(state, vec![job]);
+        }
+        if can_start {
             state.handlers.make_room(job.arrival);
             let key = state.handlers.add(job.from, job.id);
             return self.start(state, [(key, job)]);
         }
-        // A call that would wait for most of its time is refused now, while its caller can still try
-        // another node. Otherwise an overloaded node would finish each call just too late.
-        let rounds = state.queue.ahead_of(job.from.node) / self.limits.concurrency;
-        let wait = state.handling_time.saturating_mul(rounds.try_into().unwrap_or(u32::MAX));
-        let refused = if wait > (job.deadline - job.arrival) / 2 {
-            vec![job]
-        } else {
-            // A short body would keep the whole frame in which it arrived.
-            if job.body.len() < MAX_COPIED_BODY {
-                job.body = Bytes::copy_from_slice(&job.body);
-            }
-            let from = job.from.node;
-            let len = job.body.len() + job.metadata.encoded().len();
-            state.queue.push(from, job, len)
-        };
+        // A short body would keep the whole frame in which it arrived.
+        if job.body.len() < MAX_COPIED_BODY {
+            job.body = Bytes::copy_from_slice(&job.body);
+        }
+        // Calls that wait only for a thread are within the concurrency, and take no room of the queue.
+        let unused =
+            if is_ready { self.limits.concurrency.saturating_sub(state.handlers.len()) } else { 0 };
+        state.queue.set_max_len(self.limits.queue.saturating_add(unused));
+        let len = job.body.len() + job.metadata.encoded().len();
+        let refused = state.queue.push(from, job, len);
         Self::refuse(state, refused);
+        if is_ready {
+            self.start_queued(self.state.lock());
+        }
+    }
+
+    /// Returns what a call behind `ahead` queued ones has to expect: of the handlers, or of the link for its
+    /// reply if that is slower.
+    fn forecast(&self, state: &State, job: &Job, ahead: usize) -> Forecast {
+        let of_handlers = state.pace.of_handlers(ahead, self.limits.concurrency);
+        let Some(backlog) = self.backlog(state, &job.reply_to) else { return of_handlers };
+        let replies =
+            state.handlers.len_of(job.from) + ahead.min(state.queue.len_of(job.from.node));
+        let of_link = state.pace.of_link(backlog, replies);
+        if of_link.wait > of_handlers.wait { of_link } else { of_handlers }
+    }
+
+    fn backlog(&self, state: &State, reply_to: &ReplyTo) -> Option<Backlog> {
+        let ReplyTo::Remote(sender, _) = reply_to else { return None };
+        self.tasks.send_queues.backlog(sender, state.pace.reply_len)
     }
 
     /// Removes a call from the queue, or notes that its handler has no caller any more. Returns whether it
@@ -177,7 +216,9 @@ impl Service {
     /// The calls that are queued, that run, or whose replies wait for room.
     pub(crate) fn unfinished(&self) -> usize {
         let state = self.state.lock();
-        state.queue.len() + state.handlers.len() + state.blocked.values().sum::<usize>()
+        state.queue.len()
+            + state.handlers.len()
+            + state.unsent.values().map(|unsent| unsent.count).sum::<usize>()
     }
 
     /// Refuses the queued calls, for which a drain has no time left.
@@ -219,7 +260,7 @@ impl Service {
 
     /// Whether a handler that begins now would probably outlast the drain. Its call could not be repeated then.
     fn is_too_late(&self, state: &State) -> bool {
-        let time = state.handling_time.max(state.last_handling_time);
+        let time = state.pace.handling_time.max(state.pace.last_handling_time);
         !self.name.starts_with(RESERVED)
             && self.tasks.drain_end().is_some_and(|end| Instant::now() + time > end)
     }
@@ -236,7 +277,7 @@ impl Service {
         mut state: MutexGuard<'_, State>,
         jobs: impl IntoIterator<Item = (Key, Job)>,
     ) {
-        if !state.is_quick() {
+        if !state.is_quick() || self.turns.are_needed() {
             drop(state);
             return jobs.into_iter().for_each(|(key, job)| self.spawn(key, job));
         }
@@ -254,20 +295,29 @@ impl Service {
             return self.refuse_queued_in(state);
         }
         let mut jobs = Vec::new();
-        let State { handlers, queue, blocked, stats, .. } = &mut *state;
-        while handlers.has_room()
-            && let Some(job) = queue
-                .pop(|job| !blocked.contains_key(&job.from.node) && handlers.has_room_for(job.from))
+        let room = self.turns.room();
+        while jobs.len() < room
+            && let Some(job) = state.pop_ready()
         {
             let now = Instant::now();
-            if job.deadline > now {
-                handlers.make_room(now);
-                jobs.push((handlers.add(job.from, job.id), job));
+            let forecast = self.forecast(&state, &job, 0);
+            // The work of other calls is only a guess for this one, so it goes if no other could use its place.
+            let is_last = state.queue.len() == 0 && forecast.wait.is_zero();
+            if job.deadline <= now {
+                state.stats.expired += 1;
+            } else if is_last || state.overload.keeps(forecast, job.arrival, job.deadline, now) {
+                state.handlers.make_room(now);
+                jobs.push((state.handlers.add(job.from, job.id), job));
+                state.pace.on_dequeued(self.turns.are_needed(), now);
             } else {
-                stats.expired += 1;
+                state.stats.busy += 1;
+                job.reply_to.send_now(Status::Busy.encode());
             }
         }
-        if handlers.len() == 0 {
+        if jobs.len() < room {
+            state.pace.on_drained();
+        }
+        if state.handlers.len() == 0 {
             self.tasks.on_idle();
         } else if !jobs.is_empty() && !self.tasks.is_closed() {
             self.start(state, jobs);
@@ -291,35 +341,57 @@ impl ServiceId {
 impl State {
     /// Whether the handlers are known to end so soon that a task for each would cost more than they do.
     fn is_quick(&self) -> bool {
-        self.handling_time < MAX_QUICK_TIME && self.stats.ok + self.stats.failed >= MIN_QUICK_CALLS
+        self.pace.handling_time < MAX_QUICK_TIME
+            && self.stats.ok + self.stats.failed >= MIN_QUICK_CALLS
     }
 
-    /// Counts the end of a handler, with the status of its reply.
+    /// Takes the next queued call for which there is a handler, and room for the reply.
+    fn pop_ready(&mut self) -> Option<Job> {
+        let Self { handlers, queue, unsent, .. } = self;
+        let is_ready =
+            |job: &Job| !is_blocked(unsent, job.from.node) && handlers.has_room_for(job.from);
+        handlers.has_room().then(|| queue.pop(is_ready))?
+    }
+
+    /// Counts the end of a handler, with the status and the length of its reply.
     fn on_handled(
         &mut self,
         key: Key,
-        status: Result<Status, Dropped>,
+        reply: Result<(Status, usize), Dropped>,
         [arrival, start, now]: [Instant; 3],
     ) {
         self.handlers.remove(key);
         self.stats.latency.record(now - arrival);
-        self.handling_time = (self.handling_time * 15 + (now - start)) / 16;
-        match status {
-            Ok(status) => {
-                self.last_handling_time = now - start;
-                self.stats.count(status);
-            }
+        self.pace.on_handled(now - start, reply.ok().map(|(_, len)| len));
+        match reply {
+            Ok((status, _)) => self.stats.count(status),
             Err(Dropped::Cancelled) => self.stats.cancelled += 1,
             Err(Dropped::Expired) => self.stats.expired += 1,
         }
     }
 
-    fn on_unblocked(&mut self, peer: NodeId, has_expired: bool) {
-        self.stats.expired += u64::from(has_expired);
-        if let Some(count) = self.blocked.remove(&peer).filter(|count| *count > 1) {
-            self.blocked.insert(peer, count - 1);
+    fn add_unsent(&mut self, peer: NodeId, len: usize, backlog: Option<Backlog>) {
+        let unsent = self.unsent.entry(peer).or_default();
+        unsent.count += 1;
+        unsent.bytes += len + UNSENT_OVERHEAD;
+        // The link must not run empty while the next handlers run.
+        let rate = backlog.map_or(0.0, |backlog| backlog.bytes_per_second);
+        let meanwhile = (rate * self.pace.handling_time.as_secs_f64()) as usize;
+        unsent.max_bytes = meanwhile.clamp(MIN_UNSENT_BYTES, MAX_QUEUED_BYTES);
+    }
+
+    fn remove_unsent(&mut self, peer: NodeId, len: usize) {
+        let unsent = self.unsent.get_mut(&peer).expect("invariant: the reply was added");
+        unsent.count -= 1;
+        unsent.bytes -= len + UNSENT_OVERHEAD;
+        if unsent.count == 0 {
+            self.unsent.remove(&peer);
         }
     }
+}
+
+fn is_blocked(unsent: &BTreeMap<NodeId, Unsent>, peer: NodeId) -> bool {
+    unsent.get(&peer).is_some_and(|unsent| unsent.bytes > unsent.max_bytes)
 }
 
 /// The services that exist in this process. Only a [`Caller`] reads this.
@@ -329,6 +401,9 @@ static NEXT_SERVICE: AtomicU64 = AtomicU64::new(0);
 
 /// The bytes of the calls in one protocol's queue. Beyond it, the peer with most gets `Busy`.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
+/// The bytes of replies that may wait for any link, and what each counts for beyond its length.
+const MIN_UNSENT_BYTES: usize = 64 << 10;
+const UNSENT_OVERHEAD: usize = 256;
 const MAX_COPIED_BODY: usize = 32 << 10;
 const MAX_QUICK_TIME: Duration = Duration::from_micros(50);
 const MIN_QUICK_CALLS: u64 = 32;

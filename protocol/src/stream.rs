@@ -135,7 +135,7 @@ impl AsyncRead for Stream {
             }
             into.put_slice(&bytes);
         }
-        self.driver.grow(&mut state);
+        self.driver.resize_window(&mut state);
         let polled = if into.remaining() < before || before == 0 || state.recv.is_complete() {
             Poll::Ready(Ok(()))
         } else if let Some(kind) = state.error {

@@ -80,6 +80,8 @@ pub(crate) struct Data {
     pub(crate) is_blocked: bool,
     /// Whether a later piece will ask for the ack of this one.
     pub(crate) needs_no_ack: bool,
+    /// Whether the sender sends no more than an initial window from here on, until later bytes are acked.
+    pub(crate) is_idle: bool,
     pub(crate) bytes: Bytes,
 }
 
@@ -227,9 +229,10 @@ impl Message {
                 let is_end = flags & END != 0;
                 let is_blocked = flags & BLOCKED != 0;
                 let needs_no_ack = flags & NO_ACK != 0;
+                let is_idle = flags & IDLE != 0;
                 Self::Data {
                     stream,
-                    data: Data { offset, is_end, is_blocked, needs_no_ack, bytes },
+                    data: Data { offset, is_end, is_blocked, needs_no_ack, is_idle, bytes },
                 }
             }
             _ => return None,
@@ -240,7 +243,14 @@ impl Message {
 impl Data {
     /// Returns a piece without bytes.
     pub(crate) fn empty(offset: u64) -> Self {
-        Self { offset, is_end: false, is_blocked: false, needs_no_ack: false, bytes: Bytes::new() }
+        Self {
+            offset,
+            is_end: false,
+            is_blocked: false,
+            needs_no_ack: false,
+            is_idle: false,
+            bytes: Bytes::new(),
+        }
     }
 
     /// Returns what is sent before the bytes.
@@ -250,7 +260,8 @@ impl Data {
         head[9..17].copy_from_slice(&self.offset.to_be_bytes());
         head[17] = (u8::from(self.is_end) * END)
             | (u8::from(self.is_blocked) * BLOCKED)
-            | (u8::from(self.needs_no_ack) * NO_ACK);
+            | (u8::from(self.needs_no_ack) * NO_ACK)
+            | (u8::from(self.is_idle) * IDLE);
         head
     }
 }
@@ -290,6 +301,7 @@ const RESET: u8 = 3;
 const END: u8 = 1;
 const BLOCKED: u8 = 2;
 const NO_ACK: u8 = 4;
+const IDLE: u8 = 8;
 
 const STATUSES: [Status; 9] = [
     Status::Ok,

@@ -122,12 +122,13 @@ impl ConnContext<'_> {
         }
         let interval =
             self.endpoint.config.timeouts.read.min(self.endpoint.config.timeouts.write) / 4;
-        self.link.sent_frames().on_read_paused(Instant::now());
+        self.link.sent_frames().set_read_paused(true, Instant::now());
+        self.link.wake();
         while timeout(interval, &mut delivery).await.is_err() {
-            self.link.sent_frames().on_read_paused(Instant::now());
+            self.link.sent_frames().set_read_paused(true, Instant::now());
             self.link.pending_acks().repeat_all(Instant::now());
             self.link.wake();
         }
-        self.link.sent_frames().on_read_paused(Instant::now());
+        self.link.sent_frames().set_read_paused(false, Instant::now());
     }
 }

@@ -1,128 +1,239 @@
-//! The measured speed of a stream, and how much may be sent over it at once.
+//! The measured speed of a conn, and how much may be sent over it at once. Pure.
+
+mod base_delay;
+mod capacity;
 
 use tokio::time::{Duration, Instant};
+use tracing::debug;
 
+use self::{base_delay::BaseDelay, capacity::Capacity};
 use crate::frame::piece::MAX_SHORT_MESSAGE;
 
-/// Measures a stream by its acks, and sizes frames and deadlines by the result.
+/// Measures a conn by its acks, and sizes its window, its frames and their deadlines by the result.
 ///
-/// The buffers of a transport take seconds of data on a slow link, and a short message cannot pass what
-/// is in them. So pieces have a window, which keeps the queue before the link at about
-/// [`TARGET_DELAY`], as LEDBAT (RFC 6817) does.
+/// The buffers of a transport take seconds of data on a slow link. Nothing can pass what is in them, and
+/// nothing can be taken back. So all frames but urgent ones have a window: what the conn carries in its
+/// round trip and a short queue. The rest waits in the outbox. Over datagrams, a loss also halves the
+/// window, as in RFC 9002.
 #[derive(Debug)]
 pub(crate) struct Pacer {
-    /// The bytes per second that the stream carries at least; 0 until that is measured.
+    /// The bytes per second that the conn has carried with a long flight; 0 until that is measured.
     rate: f64,
-    /// The bytes of pieces that may be unacked.
+    /// The highest bytes per second of this period and of the last one, and when this one has begun.
+    peaks: [f64; 2],
+    period: Instant,
+    /// The bytes that may be unacked, going by the delay.
     window: usize,
-    /// The round trip without a queue.
-    base: Duration,
+    /// The same going by losses, and when it was last halved; `None` if they are no limit.
+    loss_window: Option<(usize, Instant)>,
+    base: BaseDelay,
+    /// The latest round trip of a frame with the queue before it.
+    latest: Duration,
+    capacity: Capacity,
     unacked: usize,
-    unacked_pieces: usize,
-    last_piece: Instant,
+    /// The bytes that were sent since the last frame that the peer acks at once.
+    unasked: usize,
+    last_busy: Instant,
 }
 
-/// What is known of a frame when it is sent.
+/// What is known of a frame when it is sent. Urgent frames have the default, and count for nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Flight {
     pub(crate) len: usize,
     /// The unacked bytes up to the end of the frame.
     unacked: usize,
-    is_piece: bool,
 }
 
 impl Pacer {
     pub(crate) fn new(now: Instant) -> Self {
-        let window = INITIAL_WINDOW;
-        let base = Duration::MAX;
-        Self { rate: 0.0, window, base, unacked: 0, unacked_pieces: 0, last_piece: now }
-    }
-
-    pub(crate) fn on_sent(&mut self, len: usize, is_piece: bool, now: Instant) -> Flight {
-        self.unacked += len;
-        if is_piece {
-            self.window = self.window_at(now);
-            self.unacked_pieces += len;
-            self.last_piece = now;
+        Self {
+            rate: 0.0,
+            peaks: [0.0; 2],
+            period: now,
+            window: INITIAL_WINDOW,
+            loss_window: None,
+            base: BaseDelay::default(),
+            latest: Duration::ZERO,
+            capacity: Capacity::new(now),
+            unacked: 0,
+            unasked: 0,
+            last_busy: now,
         }
-        Flight { len, unacked: self.unacked, is_piece }
     }
 
-    /// Notes that a frame was acked or given up.
+    /// Begins with a small window again after a pause, since the link may be another one.
+    pub(crate) fn resume(&mut self, now: Instant) {
+        if self.unacked == 0 && now - self.last_busy > MAX_PAUSE {
+            self.window = self.window().min(INITIAL_WINDOW);
+            self.loss_window = None;
+            self.capacity = Capacity::new(now);
+        }
+    }
+
+    /// Adds a frame. `is_prompt` says whether the peer acks it at once.
+    pub(crate) fn on_sent(&mut self, len: usize, is_prompt: bool, now: Instant) -> Flight {
+        if self.unacked == 0 {
+            self.last_busy = now;
+        }
+        self.unacked += len;
+        self.unasked = if is_prompt { 0 } else { self.unasked + len };
+        Flight { len, unacked: self.unacked }
+    }
+
+    /// Notes that a frame is no longer in flight.
     pub(crate) fn on_removed(&mut self, flight: Flight) {
         self.unacked -= flight.len;
-        self.unacked_pieces -= if flight.is_piece { flight.len } else { 0 };
+        self.unasked = self.unasked.min(self.unacked);
+    }
+
+    /// Notes the bytes of an ack, and whether the conn could not send more before it.
+    pub(crate) fn on_acked(&mut self, bytes: usize, was_blocked: bool, now: Instant) {
+        let blocked = if was_blocked { now - self.last_busy } else { Duration::ZERO };
+        self.last_busy = now;
+        self.capacity.on_acked(bytes, blocked, self.base.get(), now);
+        if let Some((window, _)) = &mut self.loss_window {
+            *window += PACKET.saturating_mul(bytes.min(*window)).div_ceil(*window);
+        }
+        self.loss_window.take_if(|(window, _)| *window >= 2 * self.window);
+    }
+
+    /// Halves the window for a lost datagram, once for all that were in flight together.
+    pub(crate) fn on_lost(&mut self, sent: Instant, now: Instant) {
+        if self.loss_window.is_none_or(|(_, halved)| sent >= halved) {
+            let window = (self.window() / 2).max(MIN_WINDOW);
+            debug!(window, "a datagram is lost, and the window is halved");
+            self.loss_window = Some((window, now));
+        }
     }
 
     /// Notes how long the latest frame of an ack has taken.
-    pub(crate) fn on_sample(&mut self, flight: Flight, round_trip: Duration) {
-        self.base = self.base.min(round_trip);
-        let rate = flight.unacked as f64 / round_trip.max(MIN_ROUND_TRIP).as_secs_f64();
-        if flight.is_piece {
-            self.rate = rate;
-            self.resize_window(flight.unacked, round_trip);
-        } else if flight.unacked >= MIN_SAMPLE_BYTES {
-            // The peer delays the acks of other frames, so only a late one shows a slower link.
-            self.rate = if round_trip > MAX_PROMPT_ACK { rate } else { self.rate.max(rate) };
-        }
-    }
-
-    fn resize_window(&mut self, unacked: usize, round_trip: Duration) {
-        let target = self.base + TARGET_DELAY;
-        let carried = self.bytes_in(target);
-        if round_trip <= target {
-            self.window = self.window.max(carried.min(2 * unacked)).min(MAX_WINDOW);
+    pub(crate) fn on_sample(
+        &mut self,
+        flight: Flight,
+        round_trip: Duration,
+        is_prompt: bool,
+        now: Instant,
+    ) {
+        self.base.on_sample(round_trip, now);
+        if flight.len == 0 {
+            self.latest = if self.unacked == 0 { self.latest.min(round_trip) } else { self.latest };
             return;
         }
-        self.window = self.window.min(carried).max(MIN_WINDOW);
-        // So little cannot have caused the delay. Other traffic has, and must not starve this stream.
-        if unacked <= MIN_WINDOW + MIN_WINDOW / 2 {
-            self.base = round_trip;
+        // The peer delays other acks, so only a very late one shows a slower link.
+        let is_exact = is_prompt || round_trip > self.base.get() + MAX_PROMPT_ACK;
+        self.latest = if is_exact { round_trip } else { self.latest.min(round_trip) };
+        let rate = flight.unacked as f64 / round_trip.max(MIN_ROUND_TRIP).as_secs_f64();
+        if flight.unacked >= MIN_SAMPLE_BYTES.min(self.window / 2) {
+            self.rate = if is_exact { rate } else { self.rate.max(rate) };
         }
+        if is_exact {
+            let is_least = flight.unacked < flight.len + MIN_WINDOW;
+            self.base.judge(flight.unacked, is_least, round_trip, now);
+            self.expire_peaks(now);
+        }
+        self.peaks[0] = self.peaks[0].max(rate);
+
+        let target = self.base.target();
+        let doubled = self.window.max(2 * flight.unacked + MIN_WINDOW);
+        let carried = self.bytes_at_peak(target).min(doubled);
+        let window = if self.base.shows_no_queue(round_trip) {
+            doubled
+        } else if is_exact && round_trip > target {
+            carried
+        } else {
+            self.window.max(carried)
+        };
+        self.window = window.clamp(MIN_WINDOW, MAX_WINDOW);
     }
 
-    /// Returns the length of the next piece; 0 if it has to wait for an ack.
-    pub(crate) fn piece_len(&self, now: Instant) -> usize {
-        let window = self.window_at(now);
-        if self.unacked_pieces < window { window / PIECES_PER_WINDOW } else { 0 }
+    /// The bytes that may be unacked. The last frame may exceed them.
+    pub(crate) fn window(&self) -> usize {
+        self.loss_window.map_or(self.window, |(window, _)| window.min(self.window))
+    }
+
+    pub(crate) fn unacked(&self) -> usize {
+        self.unacked
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.unacked >= self.window()
+    }
+
+    pub(crate) fn has_losses(&self) -> bool {
+        self.loss_window.is_some()
+    }
+
+    /// Whether a frame of this length has to ask for its ack, so that the window does not run empty. Below
+    /// half of it, the acks that go with other frames suffice.
+    pub(crate) fn needs_ack(&self, len: usize) -> bool {
+        let window = self.window();
+        let unacked = self.unacked + len;
+        unacked >= window
+            || (unacked >= window / 2 && self.unasked + len >= window / FRAMES_PER_WINDOW)
+    }
+
+    /// Whether the peer acks all frames in flight at once.
+    pub(crate) fn has_asked(&self) -> bool {
+        self.unasked == 0
+    }
+
+    /// Returns how long an ack takes at present, if the peer does not delay it.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.latest.max(self.base.get())
+    }
+
+    /// Returns the bytes per second that the conn carries at most, if it is offered more.
+    pub(crate) fn capacity(&self) -> Option<f64> {
+        self.capacity.get()
     }
 
     /// Returns the length of the longest message that is not worth cutting into pieces.
     pub(crate) fn max_whole(&self) -> usize {
-        self.bytes_in(MAX_WHOLE_TIME).clamp(MAX_SHORT_MESSAGE, MAX_WHOLE)
+        ((self.rate * MAX_WHOLE_TIME.as_secs_f64()) as usize).clamp(MAX_SHORT_MESSAGE, MAX_WHOLE)
     }
 
-    /// Returns the length up to which messages are gathered in one frame.
+    /// Returns the length of a piece, and that up to which messages are gathered in one frame.
     pub(crate) fn max_frame(&self) -> usize {
-        self.bytes_in(MAX_FRAME_TIME).max(MIN_FRAME)
+        let window = self.window();
+        // A long datagram is lost with any of its fragments.
+        let quick = if self.has_losses() { 0 } else { self.bytes_at_peak(MAX_FRAME_TIME) };
+        quick.clamp(window / FRAMES_PER_WINDOW, window / 2).max(MIN_FRAME)
     }
 
-    /// Returns how long a frame may be under way. No progress within a frame can be seen, since the
-    /// peer acks only whole ones.
+    /// Returns how long a frame may be under way, since the peer acks only whole ones.
     pub(crate) fn transfer_time(&self, len: usize) -> Duration {
         let rate = (self.rate / 4.0).max(MIN_BYTES_PER_SECOND);
-        Duration::from_secs_f64(len as f64 / rate).min(MAX_TRANSFER_TIME)
+        // A conn that shares its link with many others is slower than any speed that could be assumed.
+        Duration::from_secs_f64(len as f64 / rate).max(2 * self.latest).min(MAX_TRANSFER_TIME)
     }
 
-    /// After a pause the link may be another one.
-    fn window_at(&self, now: Instant) -> usize {
-        let is_stale = self.unacked_pieces == 0 && now - self.last_piece > MAX_PAUSE;
-        if is_stale { self.window.min(INITIAL_WINDOW) } else { self.window }
+    /// A peak lasts a few round trips, so that the window outlives a retransmission of the transport.
+    fn expire_peaks(&mut self, now: Instant) {
+        let period = self.base.target() * ROUND_TRIPS_PER_PERIOD;
+        let passed = now - self.period;
+        if passed >= period {
+            self.peaks = [0.0, if passed < 2 * period { self.peaks[0] } else { 0.0 }];
+            self.period = now;
+        }
     }
 
-    fn bytes_in(&self, time: Duration) -> usize {
-        (self.rate * time.as_secs_f64()) as usize
+    fn bytes_at_peak(&self, time: Duration) -> usize {
+        (self.peaks[0].max(self.peaks[1]) * time.as_secs_f64()) as usize
     }
 }
 
-/// How long pieces may make other frames wait.
-const TARGET_DELAY: Duration = Duration::from_millis(150);
 const INITIAL_WINDOW: usize = 32 << 10;
-const MIN_WINDOW: usize = 8 << 10;
-const MAX_WINDOW: usize = 16 << 20;
-const PIECES_PER_WINDOW: usize = 4;
-/// The longest time without a piece after which the window still holds.
+const MIN_WINDOW: usize = 4 << 10;
+const MAX_WINDOW: usize = 32 << 20;
+const FRAMES_PER_WINDOW: usize = 8;
+const ROUND_TRIPS_PER_PERIOD: u32 = 3;
+
+/// The bytes by which a window grows in each round trip after a loss.
+const PACKET: usize = 1200;
+
+/// The longest time without a frame in flight after which the window still holds.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+
 /// Shorter round trips count as this long: a slow link may let a burst pass at full speed.
 const MIN_ROUND_TRIP: Duration = Duration::from_millis(5);
 /// Fewer bytes show the latency of a link, and not its speed.
@@ -133,12 +244,13 @@ const MAX_PROMPT_ACK: Duration = Duration::from_millis(500);
 const MAX_WHOLE_TIME: Duration = Duration::from_millis(50);
 const MAX_WHOLE: usize = 2 << 20;
 /// How long a frame of several messages may occupy the link.
-const MAX_FRAME_TIME: Duration = Duration::from_millis(250);
-/// The length up to which messages are gathered on a slow or unmeasured link. It takes 2 s at
-/// [`MIN_BYTES_PER_SECOND`], which is less than the default timeout of a dial that has to wait behind it.
-const MIN_FRAME: usize = 32 << 10;
+const MAX_FRAME_TIME: Duration = Duration::from_millis(15);
+
+/// The length up to which messages are gathered on the slowest link. With their heads, they fit a packet.
+const MIN_FRAME: usize = 1 << 10;
+
 /// The speed that is assumed until a higher one is measured: 128 kbit/s.
-const MIN_BYTES_PER_SECOND: f64 = (16 << 10) as f64;
+pub(crate) const MIN_BYTES_PER_SECOND: f64 = (16 << 10) as f64;
 /// By default, a receiver closes a conn as idle if a frame takes longer.
 const MAX_TRANSFER_TIME: Duration = Duration::from_secs(90);
 
@@ -155,7 +267,8 @@ mod tests {
         let (mut pacer, mut now, mut free_at) = (Pacer::new(start), start, start);
         let (mut flights, mut carried, mut longest) = (VecDeque::new(), 0, Duration::ZERO);
         while now - start < Duration::from_secs(60) {
-            while let len @ 1.. = pacer.piece_len(now) {
+            while !pacer.is_full() {
+                let len = pacer.max_frame();
                 if now - start > Duration::from_secs(30) {
                     longest = longest.max(free_at - now);
                 }
@@ -166,7 +279,7 @@ mod tests {
             let (flight, sent, acked) = flights.pop_front().expect("the window is full");
             now = acked;
             pacer.on_removed(flight);
-            pacer.on_sample(flight, acked - sent);
+            pacer.on_sample(flight, acked - sent, true, now);
             carried += flight.len;
         }
         (carried as f64 / bytes_per_second / 60.0, longest)
@@ -179,14 +292,16 @@ mod tests {
                 let (used, wait) =
                     run(bytes_per_second, Duration::from_millis(millis), Duration::ZERO);
                 let case = format!("{bytes_per_second} B/s, {millis} ms: {used} {wait:?}");
-                assert!(used > 0.85 && wait < Duration::from_millis(600), "{case}");
+                assert!(used > 0.85 && wait < Duration::from_millis(350), "{case}");
             }
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_delay_of_other_traffic_does_not_starve_pieces() {
-        let (used, _) = run(1e6, Duration::from_millis(10), Duration::from_millis(400));
-        assert!(used > 0.6, "{used}");
+        for added in [110, 150, 400, 1000] {
+            let (used, _) = run(1e6, Duration::from_millis(10), Duration::from_millis(added));
+            assert!(used > 0.6, "{added} ms: {used}");
+        }
     }
 }

@@ -25,7 +25,6 @@ use crate::{
         input_limiter::InputLimiter,
         link::ABORTED,
     },
-    features::Features,
     frame::{Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
     seal::OpenError,
@@ -38,8 +37,8 @@ use crate::{
 
 /// Tells from the wake-ups of a reader that bytes arrive, although no frame is complete.
 ///
-/// A peer that knows no pieces sends a long message in one frame, and closes the conn if it gets no ack
-/// for a few seconds. A transport shows only whole frames, but it wakes its reader for each part.
+/// On a slow or shared link one frame can take seconds, and its sender closes a conn without acks. A
+/// transport shows only whole frames, but it wakes its reader for each part.
 #[derive(Default)]
 struct Arrivals {
     waker: Arc<CountingWaker>,
@@ -66,8 +65,7 @@ impl ConnContext<'_> {
         let mut ended = None;
         let mut memory = BytesMut::new();
         let mut sequence = self.sequence.clone();
-        let sends_whole = !self.is_lossy() && !self.offer.features.contains(Features::PIECES);
-        let mut arrivals = sends_whole.then(Arrivals::default);
+        let mut arrivals = (!self.is_lossy()).then(Arrivals::default);
         let mut timer = pin!(sleep_until(Instant::now() + IDLE_GRACE_PERIOD));
         loop {
             let bytes = arrived.iter().map(Bytes::len).sum();
@@ -136,7 +134,7 @@ impl ConnContext<'_> {
     ) -> Result<(), TransportError> {
         let Some(arrivals) = arrivals else { return reader.recv(into).await };
         let on_progress = || {
-            self.link.pending_acks().repeat_all(Instant::now());
+            self.link.pending_acks().on_progress(Instant::now());
             self.link.wake();
         };
         arrivals.watch(reader.recv(into), on_progress).await
@@ -239,6 +237,12 @@ impl ConnContext<'_> {
         match &opened {
             Ok(frame) => {
                 tracing::trace!(?lane, counter, payloads = frame.count, "received a frame");
+                if lane == Lane::Heavy
+                    && let Some(kind) = frame.backlog()
+                {
+                    let pause = self.link.pending_acks().last_received().elapsed();
+                    self.endpoint.gossip_flows.on_backlog(kind, len, pause);
+                }
                 ack(frame.ack_urgency(self.is_lossy()));
                 self.abort_dead_conn(lane);
                 frame.acks().for_each(|ack| self.on_ack(ack));
@@ -291,8 +295,11 @@ impl ConnContext<'_> {
 
     fn on_ack(&self, ack: &Ack) {
         let mut sent_frames = self.link.sent_frames();
-        let was_full = sent_frames.is_full();
+        let was_full = sent_frames.is_full() || sent_frames.is_window_full();
         let outcome = sent_frames.on_ack(ack, &self.ack_timeouts, Instant::now());
+        if ack.lane == Lane::Bulk {
+            self.peer.outbox.follow(Some(sent_frames.pacer()));
+        }
         drop(sent_frames);
         self.endpoint.counters.carried(outcome.carried);
         outcome.lost.iter().for_each(|frame| self.peer.give_up_frame(frame));

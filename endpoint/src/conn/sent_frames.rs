@@ -4,6 +4,8 @@
 //! arrived. Over datagrams, urgent messages are not retransmitted: a late probe is worthless, and
 //! gossip repeats itself.
 
+mod recovery;
+
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
@@ -38,9 +40,11 @@ pub(crate) struct SentFrames {
     /// The latest measured round trip, and when it was measured.
     round_trip: Option<(Duration, Instant)>,
     probed: Option<Instant>,
+    /// The probes since the last ack.
+    probes: u8,
     is_probe_requested: bool,
-    /// When the oldest frame that may need a retransmit was last sent, or earlier.
-    retransmit_from: Option<Instant>,
+    /// Whether frames of the peer, and so its acks, are not read at the moment.
+    is_read_paused: bool,
     highest: [u64; 3],
     last_activity: Instant,
     pacer: Pacer,
@@ -66,11 +70,18 @@ pub(crate) struct SentFrame {
     is_ack_eliciting: bool,
     /// Whether the peer has acked later frames, but not this one.
     is_reported_missing: bool,
+    /// Whether the peer acks it at once.
+    is_prompt: bool,
+    /// Whether it waits to be sent again over this conn, and how often it was.
+    is_lost: bool,
+    retransmits: u8,
     sent: Instant,
     /// When it was last sent.
     last_sent: Instant,
     /// Its number on the conn. Times do not suffice: a clock may show the same time twice.
     number: u64,
+    /// The number of the latest frame when it was last sent.
+    last_number: u64,
     /// The session key that was in use.
     key: Option<Arc<SessionKey>>,
     /// Its position in the sequence of its conn, if there is one.
@@ -78,6 +89,10 @@ pub(crate) struct SentFrame {
     /// The piece that it has. Pieces are cut from their message again, so their frames are not kept.
     piece: Option<SentPiece>,
     flight: Flight,
+    /// Its length as it was sent.
+    wire_len: usize,
+    /// The messages whose senders [watch them](crate::Endpoint::send_in_flow).
+    _watched: Vec<Bytes>,
     /// The number of conns that have ended before it was acked.
     pub(crate) failed_conns: u8,
 }
@@ -147,16 +162,22 @@ impl SentFrame {
         Self {
             lane,
             counter,
+            wire_len: bytes.len(),
             bytes: Some(bytes),
+            _watched: Vec::new(),
             messages: [0; 3],
             is_carried: false,
             is_unopened: false,
             is_retransmit: false,
             is_ack_eliciting: false,
             is_reported_missing: false,
+            is_prompt: false,
+            is_lost: false,
+            retransmits: 0,
             sent: now,
             last_sent: now,
             number: 0,
+            last_number: 0,
             key: None,
             position: None,
             piece: None,
@@ -177,6 +198,16 @@ impl SentFrame {
     /// Sets the piece that the frame has, if any.
     pub(crate) fn with_piece(self, piece: Option<SentPiece>) -> Self {
         Self { piece, ..self }
+    }
+
+    /// Sets whether the peer acks the frame at once.
+    pub(crate) fn with_prompt_ack(self, is_prompt: bool) -> Self {
+        Self { is_prompt, ..self }
+    }
+
+    /// Keeps messages for as long as the frame is under way.
+    pub(crate) fn holding(self, messages: Vec<Bytes>) -> Self {
+        Self { _watched: messages, ..self }
     }
 
     pub(crate) fn is_plain(&self) -> bool {
@@ -235,6 +266,8 @@ impl SentFrame {
             sent,
             last_sent,
             is_retransmit: true,
+            is_lost: false,
+            retransmits: 0,
             failed_conns: self.failed_conns.saturating_add(1),
             is_unopened,
             is_reported_missing,
@@ -256,7 +289,8 @@ impl SentFrames {
             round_trip: None,
             probed: None,
             is_probe_requested: false,
-            retransmit_from: None,
+            probes: 0,
+            is_read_paused: false,
             highest: [0; 3],
             last_activity: now,
             pacer: Pacer::new(now),
@@ -266,17 +300,19 @@ impl SentFrames {
     /// Notes that a frame is about to be sent.
     pub(crate) fn on_sent(&mut self, frame: SentFrame) {
         self.sent += 1;
-        let flight = self.pacer.on_sent(frame.len(), frame.piece.is_some(), frame.sent);
+        let flight = match frame.lane {
+            Lane::Urgent => Flight::default(),
+            Lane::Bulk | Lane::Heavy => {
+                self.pacer.on_sent(frame.len(), frame.is_prompt, frame.sent)
+            }
+        };
         let bytes = frame.bytes.filter(|_| frame.piece.is_none());
-        let frame = SentFrame { number: self.sent, flight, bytes, ..frame };
+        let frame = SentFrame { number: self.sent, last_number: self.sent, flight, bytes, ..frame };
         let highest = &mut self.highest[frame.lane as usize];
         *highest = (*highest).max(frame.counter);
         self.last_activity = frame.sent;
         self.bytes += frame.len();
         self.fresh += 1;
-        if frame.lane != Lane::Urgent {
-            self.retransmit_from.get_or_insert(frame.last_sent);
-        }
         self.frames.push_back(frame);
         // A frame that is not kept any more counts as arrived.
         if self.frames.len() > MAX_FRAMES {
@@ -300,18 +336,21 @@ impl SentFrames {
         self.pacer.on_removed(frame.flight);
     }
 
+    /// Returns the pacer as it is after the pause that may have passed.
+    pub(crate) fn pacer_at(&mut self, now: Instant) -> &Pacer {
+        self.pacer.resume(now);
+        &self.pacer
+    }
+
     pub(crate) fn pacer(&self) -> &Pacer {
         &self.pacer
     }
 
-    /// Returns how long the next ack may take because of the bytes that have to arrive before it. On a
-    /// stream each ack is progress, so only the oldest frame counts.
-    pub(crate) fn transfer_time(&self, timeouts: &AckTimeouts) -> Duration {
-        if timeouts.probe.is_some() {
-            return Duration::from_secs_f64(self.bytes as f64 / MIN_DATAGRAM_BYTES_PER_SECOND);
-        }
+    /// Returns how long the next ack may take because of the bytes that have to arrive before it. Each ack
+    /// is progress, so only the oldest frame counts.
+    pub(crate) fn transfer_time(&self) -> Duration {
         let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame));
-        self.pacer.transfer_time(oldest.map_or(0, |oldest| oldest.flight.len))
+        self.pacer.transfer_time(oldest.map_or(0, |oldest| oldest.wire_len))
     }
 
     /// Whether all frames sent in `lane` have lower counters.
@@ -343,19 +382,24 @@ impl SentFrames {
         let is_lossy = timeouts.probe.is_some();
         let is_far_back = |frame: &SentFrame| frame.lane == ack.lane && ack.acks(frame.counter);
         let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
+        // Either the window or the transport has held frames back.
+        let was_blocked = self.is_window_full() || self.is_full() || self.fresh > 0;
         if self.largest_acked < latest.unwrap_or_default() {
-            self.measure_round_trip(latest, now);
+            let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
+            self.measure_round_trip(latest, is_prompt, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
         let mut carried = [0; 3];
         let mut lost = Vec::new();
         let mut pieces = Vec::new();
+        let mut acked = 0;
         for _ in 0..self.frames.len() {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
                 self.on_removed(&frame);
                 self.worked_at = self.worked_at.max(frame.sent);
                 pieces.extend(frame.piece);
+                acked += frame.flight.len;
                 // The peer may have the beginning of a batch before the transport has accepted its
                 // end.
                 if !frame.is_carried {
@@ -363,6 +407,9 @@ impl SentFrames {
                 }
                 frame.bytes.into_iter().for_each(long_buffers::keep);
             } else if is_lossy && is_far_back(&frame) {
+                if frame.flight.len > 0 {
+                    self.pacer.on_lost(frame.last_sent, now);
+                }
                 self.on_removed(&frame);
                 lost.push(frame);
             } else {
@@ -373,18 +420,21 @@ impl SentFrames {
         }
         self.last_ack = Some(now);
         self.probed = None;
-        lost.extend(self.take_lost(timeouts, now));
+        self.probes = 0;
+        if acked > 0 {
+            self.pacer.on_acked(acked, was_blocked, now);
+        }
         AckOutcome { carried, lost, pieces }
     }
 
     /// Measures the time from the frame with this number to its ack. The peer may have delayed the
     /// ack, so that a longer time replaces a shorter one only if that is old.
-    fn measure_round_trip(&mut self, number: Option<u64>, now: Instant) {
+    fn measure_round_trip(&mut self, number: Option<u64>, is_prompt: bool, now: Instant) {
         // After a retransmit, it is unknown which of the frames was acked (Karn's algorithm).
         let is_sample = |frame: &&SentFrame| Some(frame.number) == number && !frame.is_retransmit;
         let Some(frame) = self.frames.iter().rfind(is_sample) else { return };
         let sample = now - frame.sent;
-        self.pacer.on_sample(frame.flight, sample);
+        self.pacer.on_sample(frame.flight, sample, is_prompt, now);
         let is_better = |(known, measured): (Duration, Instant)| {
             sample <= known || MAX_ROUND_TRIP_AGE <= now - measured
         };
@@ -398,24 +448,6 @@ impl SentFrames {
         self.round_trip.map(|(round_trip, _)| round_trip)
     }
 
-    /// Removes and returns the frames that are lost: later ones have arrived, and the transport may
-    /// lose frames.
-    pub(crate) fn take_lost(&mut self, timeouts: &AckTimeouts, now: Instant) -> Vec<SentFrame> {
-        let mut lost = Vec::new();
-        while self.loss_time(timeouts).is_some_and(|due| due <= now)
-            && let Some(frame) = self.pop_first()
-        {
-            lost.push(frame);
-        }
-        lost
-    }
-
-    /// Returns when to give up the oldest frame, if later ones have arrived.
-    fn loss_time(&self, timeouts: &AckTimeouts) -> Option<Instant> {
-        let oldest = self.frames.front().filter(|oldest| oldest.number < self.largest_acked)?;
-        timeouts.probe.map(|_| oldest.sent + timeouts.silence)
-    }
-
     /// Returns what to do at `now`.
     pub(crate) fn next_action(&self, timeouts: &AckTimeouts, now: Instant) -> NextAction {
         if self.is_probe_requested {
@@ -423,46 +455,23 @@ impl SentFrames {
         }
         let is_open =
             |frame: &&SentFrame| frame.is_ack_eliciting && self.largest_acked < frame.number;
-        let retransmit_at = timeouts.probe.and_then(|interval| {
-            self.retransmit_from.map(|retransmit_at| retransmit_at + interval)
-        });
-        if retransmit_at.is_some_and(|retransmit_at| retransmit_at <= now) {
+        if self.may_retransmit() {
             return NextAction::Retransmit;
         }
-        let next = retransmit_at.into_iter().chain(self.loss_time(timeouts)).min();
+        let next = self.loss_time(timeouts);
         let Some(oldest) = self.frames.iter().find(is_open) else { return NextAction::Wait(next) };
         let since = Some(oldest.sent).max(self.last_ack).unwrap_or(oldest.sent);
-        let silent = since + timeouts.silence + self.transfer_time(timeouts);
+        let silent = since + timeouts.silence + self.transfer_time();
         if silent <= now {
             return NextAction::Silent;
         }
         let Some(interval) = timeouts.probe else { return NextAction::Wait(Some(silent)) };
-        let probe = Some(since).max(self.probed).unwrap_or(since) + interval;
+        let probe = Some(since).max(self.probed).unwrap_or(since) + self.probe_timeout(interval);
         if probe <= now {
             NextAction::Probe
         } else {
             NextAction::Wait(next.into_iter().chain([probe, silent]).min())
         }
-    }
-
-    /// Returns the frames to send again where frames may get lost. Only the messages of
-    /// applications are repeated: urgent ones are useless when they are late.
-    pub(crate) fn take_retransmits(&mut self, timeouts: &AckTimeouts, now: Instant) -> Vec<Bytes> {
-        let Some(interval) = timeouts.probe else { return Vec::new() };
-        let mut frames = Vec::new();
-        self.retransmit_from = None;
-        for frame in self.frames.iter_mut().filter(|frame| frame.lane != Lane::Urgent) {
-            let Some(bytes) = &frame.bytes else { continue };
-            if frame.last_sent + interval <= now && frames.len() < MAX_RETRANSMITS {
-                frame.last_sent = now;
-                frame.is_retransmit = true;
-                frames.push(bytes.clone());
-            }
-            let oldest =
-                self.retransmit_from.map_or(frame.last_sent, |from| from.min(frame.last_sent));
-            self.retransmit_from = Some(oldest);
-        }
-        frames
     }
 
     /// Returns when the last ack arrived.
@@ -475,9 +484,16 @@ impl SentFrames {
         self.worked_at
     }
 
-    /// Notes that frames of the peer are not read at the moment. They may contain acks.
-    pub(crate) fn on_read_paused(&mut self, now: Instant) {
+    /// Notes whether frames of the peer are still not read. They may contain acks.
+    pub(crate) fn set_read_paused(&mut self, is_paused: bool, now: Instant) {
+        self.is_read_paused = is_paused;
         self.last_ack = self.last_ack.max(Some(now));
+    }
+
+    /// Whether only urgent frames may be sent until an ack arrives.
+    pub(crate) fn is_window_full(&self) -> bool {
+        // A program that sends before it reads its full inbox would wait for its own acks for ever.
+        !self.is_read_paused && (self.pacer.is_full() || self.is_ack_range_full())
     }
 
     /// Whether a stream must wait for acks before it sends more. Messages of frames that are not
@@ -489,6 +505,7 @@ impl SentFrames {
     /// Notes that a probe was sent.
     pub(crate) fn on_probe_sent(&mut self, now: Instant) {
         self.probed = Some(now);
+        self.probes = self.probes.saturating_add(1);
         self.is_probe_requested = false;
     }
 
@@ -497,13 +514,18 @@ impl SentFrames {
         self.is_probe_requested = true;
     }
 
-    /// Returns from when on the next ack could arrive; `None` if none is awaited, or if messages would
-    /// be lost with the conn because their frame was not kept.
-    pub(crate) fn ack_expected_at(&self, timeouts: &AckTimeouts) -> Option<Instant> {
+    /// Returns from when on the next ack could arrive; `None` if none is awaited.
+    pub(crate) fn next_ack_at(&self) -> Option<Instant> {
         let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame))?;
         let since = self.last_ack.map_or(oldest.sent, |last_ack| last_ack.max(oldest.sent));
-        let is_kept = oldest.bytes.is_some() || oldest.piece.is_some();
-        is_kept.then(|| since + self.transfer_time(timeouts))
+        Some(since + self.transfer_time())
+    }
+
+    /// Like [`next_ack_at`](Self::next_ack_at), but `None` if messages would be lost with the conn because
+    /// their frame was not kept.
+    pub(crate) fn ack_expected_at(&self) -> Option<Instant> {
+        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame))?;
+        self.next_ack_at().filter(|_| oldest.bytes.is_some() || oldest.piece.is_some())
     }
 
     /// Notes that the peer has received the frame that ends with `token`, and could not open it.
@@ -541,7 +563,6 @@ impl SentFrames {
     pub(crate) fn take_missing(&mut self) -> Vec<SentFrame> {
         self.bytes = 0;
         self.fresh = 0;
-        self.retransmit_from = None;
         std::mem::take(&mut self.frames)
             .into_iter()
             .filter(|frame| frame.is_reported_missing)
@@ -553,12 +574,12 @@ impl SentFrames {
     pub(crate) fn take_unacked(&mut self, timeouts: &AckTimeouts, now: Instant) -> Unacked {
         self.bytes = 0;
         self.fresh = 0;
-        self.retransmit_from = None;
         let mut retransmits = VecDeque::new();
         let mut lost = Vec::new();
         for frame in std::mem::take(&mut self.frames) {
+            self.pacer.on_removed(frame.flight);
             let is_open = frame.is_ack_eliciting && self.largest_acked < frame.number;
-            let is_recent = now - frame.sent <= timeouts.silence;
+            let is_recent = now - frame.last_sent <= timeouts.silence;
             match timeouts.probe.is_none() || !frame.is_carried || is_open || is_recent {
                 true => retransmits.push_back(frame),
                 false if frame.is_reported_missing => lost.push(frame),
@@ -599,11 +620,6 @@ const MAX_BATCH: usize = 4;
 const MAX_BYTES: usize = 4 << 20;
 /// How long a measured round trip is kept if later acks take longer.
 const MAX_ROUND_TRIP_AGE: Duration = Duration::from_secs(60);
-/// The maximum number of frames that are sent again at once.
-const MAX_RETRANSMITS: usize = 64;
-/// The speed at which a burst of datagrams is expected to leave.
-const MIN_DATAGRAM_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -674,7 +690,7 @@ mod tests {
                 NextAction::Silent => break,
             }
         }
-        assert_eq!((&probes[..3], (now - start).as_millis()), (&[500, 1000, 1500][..], 2000));
+        assert_eq!((&probes[..3], (now - start).as_millis()), (&[500, 1000, 1500][..], 2006));
     }
 
     #[tokio::test(start_paused = true)]
@@ -685,14 +701,19 @@ mod tests {
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(2, start) });
         sent_frames.on_sent(SentFrame { lane: Lane::Bulk, ..frame(3, start) });
         let half = start + Duration::from_millis(500);
-        assert_eq!(sent_frames.next_action(&timeouts, start), NextAction::Wait(Some(half)));
-        sent_frames.on_ack(&Ack { lane: Lane::Bulk, highest: 3, seen: 0 }, &timeouts, start);
-        assert_eq!(sent_frames.next_action(&timeouts, half), NextAction::Retransmit);
-        assert_eq!(sent_frames.take_retransmits(&timeouts, half), [vec![2; 100]]);
-        assert_eq!(
-            sent_frames.next_action(&timeouts, half),
-            NextAction::Wait(Some(half + (half - start)))
-        );
+        sent_frames.take_lost(&timeouts, half);
+        assert_eq!(sent_frames.next_action(&timeouts, half), NextAction::Probe, "late is not lost");
+        let acked = start + Duration::from_millis(40);
+        sent_frames.on_ack(&Ack { lane: Lane::Bulk, highest: 3, seen: 0 }, &timeouts, acked);
+        let due = start + Duration::from_millis(52);
+        assert_eq!(sent_frames.next_action(&timeouts, acked), NextAction::Wait(Some(due)));
+        let window = sent_frames.pacer.window();
+        assert!(sent_frames.take_lost(&timeouts, due).is_empty());
+        assert_eq!(sent_frames.pacer.window(), window / 2);
+        assert_eq!(sent_frames.next_action(&timeouts, due), NextAction::Retransmit);
+        assert_eq!(sent_frames.take_retransmits(due), [vec![2; 100]]);
+        sent_frames.take_lost(&timeouts, half);
+        assert!(sent_frames.take_retransmits(half).is_empty(), "no later frame is acked");
         assert!(!sent_frames.on_stateless_reset(&[9; 16]));
         sent_frames.on_stateless_reset(&[2; 16]);
         let retransmits = sent_frames.take_unacked(&timeouts, half).retransmits;
@@ -711,7 +732,7 @@ mod tests {
         sent_frames.on_sent(frame(2, later));
         sent_frames.carried();
         let outcome = sent_frames.on_ack(&ack(2, 0), &timeouts, later);
-        assert_eq!((outcome.carried, outcome.lost.len()), ([0; 3], 1));
+        assert_eq!((outcome.carried, sent_frames.take_lost(&timeouts, later).len()), ([0; 3], 1));
         assert_eq!(sent_frames.next_action(&timeouts, later), NextAction::Wait(None));
     }
 

@@ -39,7 +39,7 @@ impl ConnContext<'_> {
     /// Single frames of the peer are no answer: a link may be dead in one direction only.
     async fn overdue(&self, patience: Duration) {
         loop {
-            let expected = self.link.sent_frames().ack_expected_at(&self.ack_timeouts);
+            let expected = self.link.sent_frames().ack_expected_at();
             let busy = self.link.pending_acks().last_busy();
             match expected.map(|expected| expected.max(busy) + patience) {
                 None => self.link.ack_awaited().await,
@@ -56,10 +56,8 @@ impl ConnContext<'_> {
         let Self { endpoint, peer, link, .. } = self;
         let since = Instant::now();
         let is_busy = |link: &Arc<Link>| link.pending_acks().last_busy() >= since;
-        let has_answered = |link: &Arc<Link>| {
-            let worked_at = link.sent_frames().worked_at();
-            worked_at >= since || is_busy(link)
-        };
+        // Frames that arrive on another conn are no answer: the ack may be queued behind them.
+        let has_answered = |link: &Arc<Link>| link.sent_frames().worked_at() >= since;
         // A peer that reads nothing repeats its last ack.
         let has_acked = || link.sent_frames().last_ack() >= Some(since);
         let others = || {
@@ -79,9 +77,12 @@ impl ConnContext<'_> {
             }
             match answered_elsewhere {
                 Some(answered) if answered.elapsed() >= grace => {
-                    others().iter().filter(|it| !has_answered(it)).for_each(|dead| dead.abort());
+                    let is_dead = |link: &&Arc<Link>| !has_answered(link) && !is_busy(link);
+                    others().iter().filter(is_dead).for_each(|dead| dead.abort());
                     return true;
                 }
+                // A relay would share the full link, and only add to it.
+                None if others().iter().any(is_busy) => (),
                 None if since.elapsed() >= grace && !link.set_stalled(true) => {
                     // An error means that there is no subscriber.
                     endpoint.stalled_peers.send(peer.node).ok();

@@ -7,6 +7,7 @@ mod fill;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{AnyWriter, Batch, Delivery, Writer, long_buffers};
 use tokio::{
@@ -22,7 +23,7 @@ use crate::{
         sent_frames::{NextAction, SentFrame},
     },
     frame::{
-        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, encoded_payloads::EncodedPayloads,
+        Class, HEAD, Kind, Lane, MAX_ACK_BYTES, MESSAGE_HEAD, encoded_payloads::EncodedPayloads,
         piece::MAX_SHORT_MESSAGE,
     },
     peer::{
@@ -48,6 +49,10 @@ pub(crate) struct WriteLoop<'a> {
     payloads: EncodedPayloads,
     /// The piece among them, if there is one.
     piece: Option<SentPiece>,
+    /// Those of them whose senders [watch them](crate::Endpoint::send_in_flow).
+    watched: Vec<Bytes>,
+    /// The lanes that share the window, the one whose turn it is first.
+    turns: [Lane; 2],
     budget: CoopBudget,
     /// The session key that encrypts the frames; `None` if they are signed.
     sealing: Option<Arc<SessionKey>>,
@@ -72,6 +77,8 @@ impl<'a> WriteLoop<'a> {
             payloads: EncodedPayloads::default(),
             budget: CoopBudget::default(),
             piece: None,
+            watched: Vec::new(),
+            turns: [Lane::Heavy, Lane::Bulk],
             sealing: None,
             sequence: context.sequence.clone(),
             stream_deadlines: [None; 3],
@@ -131,9 +138,7 @@ impl<'a> WriteLoop<'a> {
                 }
                 continue;
             }
-            if next == NextAction::Retransmit {
-                continue;
-            }
+
             match link.state() {
                 OPEN if self.wait(next).await => (),
                 // Pending acks are sent before the close, or the peer would send its frames again.
@@ -188,7 +193,7 @@ impl<'a> WriteLoop<'a> {
                 Err(_) => {
                     let sent_frames = link.sent_frames();
                     let progress = sent_frames.last_ack().map_or(since, |ack| ack.max(since));
-                    let transfer_time = sent_frames.transfer_time(&self.context.ack_timeouts);
+                    let transfer_time = sent_frames.transfer_time();
                     let later = progress + endpoint.config.timeouts.write + transfer_time;
                     if later <= until {
                         return Err(ConnFailure::Silent);
@@ -287,7 +292,7 @@ impl<'a> WriteLoop<'a> {
         }
         if next == NextAction::Retransmit {
             link.sent_frames()
-                .take_retransmits(&self.context.ack_timeouts, now)
+                .take_retransmits(now)
                 .into_iter()
                 .for_each(|frame| self.batch.push(frame));
         }
@@ -304,7 +309,7 @@ impl<'a> WriteLoop<'a> {
             let mut pending_acks = link.pending_acks();
             pending_acks.is_due() || (link.state() == DRAINING && pending_acks.make_due())
         };
-        let is_probe = next == NextAction::Probe;
+        let is_probe = matches!(next, NextAction::Probe | NextAction::Retransmit);
         if is_probe {
             let class = self.lane.classes()[0];
             self.payloads.push(class, Kind::Probe, &[]);
@@ -320,9 +325,27 @@ impl<'a> WriteLoop<'a> {
         self.context.link.pending_acks().take(lane.classes()[0], &mut self.payloads)
     }
 
+    /// Adds a probe to a frame of messages if the window needs its ack. Returns whether the peer acks the
+    /// frame at once.
+    fn ask_for_ack(&mut self, lane: Lane) -> bool {
+        if self.piece.is_some() {
+            return true;
+        }
+        let len = HEAD + self.payloads.len() + MESSAGE_HEAD + SIGNATURE_LEN;
+        let is_needed = lane != Lane::Urgent
+            && self.payloads.messages() != [0; 3]
+            && len <= self.max_frame
+            && self.context.link.sent_frames().pacer().needs_ack(len);
+        if is_needed {
+            self.payloads.push(lane.classes()[0], Kind::Probe, &[]);
+        }
+        is_needed
+    }
+
     fn seal(&mut self, lane: Lane, is_ack_eliciting: bool, now: Instant) {
         let ConnContext { endpoint, peer, session, link, .. } = self.context;
         let sealer = &session.sealer;
+        let is_prompt = self.ask_for_ack(lane);
         let payloads = std::mem::take(&mut self.payloads);
         let count = payloads.count();
         let messages = payloads.messages();
@@ -354,6 +377,8 @@ impl<'a> WriteLoop<'a> {
             let sent_frame = SentFrame::new(lane, counter, frame.clone(), now)
                 .with(messages, is_ack_eliciting)
                 .with_piece(self.piece.take())
+                .with_prompt_ack(is_prompt)
+                .holding(std::mem::take(&mut self.watched))
                 .sealed_with(&self.sealing, position);
             link.on_sent(sent_frame);
         }

@@ -44,6 +44,7 @@ use crate::{
         task_gate::TaskGate,
     },
     features::Features,
+    flow::GossipFlows,
     frame::{Class, Lane},
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
     inbox::{self, NamedReceiver, reassembly::StalledMessages},
@@ -96,6 +97,7 @@ pub(crate) struct EndpointInner {
     stuck_peers: OnceLock<mpsc::Sender<NodeId>>,
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
+    pub(crate) gossip_flows: GossipFlows,
     pub(crate) retry_budget: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
 }
@@ -156,6 +158,7 @@ impl EndpointInner {
             stuck_peers: OnceLock::new(),
             stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
+            gossip_flows: GossipFlows::default(),
             retry_budget: Mutex::default(),
             rng: Mutex::new(rng),
         }

@@ -7,6 +7,7 @@ use rumormill_transport_api::{Batch, NodeId};
 
 use crate::{
     endpoint::{Endpoint, error::SendError, inner::EndpointInner},
+    flow::Flow,
     frame::{Class, Lane, Payload},
     peer::{
         Peer,
@@ -179,12 +180,12 @@ impl PeerSender {
     async fn wait_for_room(&self, len: usize) -> Result<(), SendError> {
         self.endpoint.check(&self.peer, len)?;
         let Peer { pause, outbox, .. } = &*self.peer;
-        if pause.until().is_none() && outbox.is_ready_for(len)? {
+        if pause.until().is_none() && outbox.is_ready_for(Flow::DEFAULT, len)? {
             return Ok(());
         }
         let has_room = async {
             pause.wait().await;
-            outbox.wait_for_room(len).await
+            outbox.wait_for_room(Flow::DEFAULT, len).await
         };
         tokio::select! {
             biased;

@@ -18,6 +18,7 @@ use crate::{
         error::{RequestError, RequestFailure, SendError},
         inner::EndpointInner,
     },
+    flow::Flow,
     frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED},
     inbox::message_batch::Message,
     peer::{
@@ -173,7 +174,7 @@ async fn report_refused_replies(endpoint: Arc<EndpointInner>, peer: Arc<Peer>) {
     let report = async {
         loop {
             let watched = peer.refused_replies.watch();
-            if watched.is_empty() || peer.outbox.wait_for_room(0).await.is_err() {
+            if watched.is_empty() || peer.outbox.wait_for_room(Flow::DEFAULT, 0).await.is_err() {
                 return;
             }
             sleep_until(Instant::now() + REPLY_AGAIN_TIMEOUT).await;

@@ -7,6 +7,7 @@ use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
     ack::{Ack, AckUrgency},
+    flow::Arriving,
     frame::{
         Class, Kind, Lane, MAX_PAYLOADS, Malformed, Payload, PayloadHead, Payloads,
         encoded_payloads::EncodedPayloads, piece::Piece,
@@ -81,6 +82,14 @@ impl OpenedFrame {
     /// Whether there is any message, request or reply.
     pub(crate) fn has_messages(&self) -> bool {
         !self.replies.is_empty() || self.messages.iter().any(|(count, _)| *count > 0)
+    }
+
+    /// Returns what else its sender has under way. It asks for the ack of messages only if its window fills.
+    pub(crate) fn backlog(&self) -> Option<Arriving> {
+        match self.piece {
+            Some(_) => Some(Arriving::Pieces),
+            None => (self.has_probe && self.has_messages()).then_some(Arriving::Messages),
+        }
     }
 
     /// Returns how urgently the frame has to be acked. Where a probe and its reply are a frame each, the

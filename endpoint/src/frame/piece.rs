@@ -37,7 +37,7 @@ pub(crate) struct PieceOf {
 /// The length of a piece beyond its bytes.
 pub(crate) const PIECE_HEAD: usize = PAYLOAD_HEAD + 8;
 /// The length up to which a message is short: it may pass longer ones.
-pub(crate) const MAX_SHORT_MESSAGE: usize = 64 << 10;
+pub const MAX_SHORT_MESSAGE: usize = 64 << 10;
 
 impl Piece {
     /// Removes the piece from the beginning of the payloads of a frame in `lane`; `None` if they

@@ -101,6 +101,7 @@ impl ConnRole {
 
 impl Lanes {
     /// Returns the lanes in the set, the most urgent first.
+    #[cfg(test)]
     pub(crate) fn iter(self) -> impl Iterator<Item = Lane> {
         let order = [Lane::Urgent, Lane::Heavy, Lane::Bulk];
         order.into_iter().filter(move |lane| self.has(*lane))
@@ -142,6 +143,11 @@ impl PeerConns {
         substitutes.into_iter().find(has_link)
     }
 
+    /// Returns the conn that carries `lane` now.
+    pub(crate) fn link_for(&self, lane: Lane) -> Option<&Arc<Link>> {
+        self.link(self.role_for(lane)?)
+    }
+
     /// Whether any conn carries `lane` now.
     pub(crate) fn carries(&self, lane: Lane) -> bool {
         self.role_for(lane).is_some()
@@ -151,7 +157,7 @@ impl PeerConns {
     pub(crate) fn served_by(&self, link: &Arc<Link>) -> Lanes {
         let mut lanes = Lanes::default();
         for lane in Lane::ALL {
-            let current = self.role_for(lane).and_then(|role| self.link(role));
+            let current = self.link_for(lane);
             lanes.0[lane as usize] = current.is_some_and(|current| Arc::ptr_eq(current, link));
         }
         lanes

@@ -1,11 +1,11 @@
 //! The queues of messages to one peer.
 
 pub(crate) mod long;
+mod queue;
 
 use std::{
-    collections::VecDeque,
     pin::pin,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
 use rumormill_transport_api::{
@@ -14,13 +14,13 @@ use rumormill_transport_api::{
 };
 use tokio::sync::Notify;
 
+use self::queue::Queue;
+pub(crate) use self::queue::Queued;
 use crate::{
+    conn::pacer::Pacer,
     endpoint::error::SendError,
-    frame::{
-        Class, Kind, Lane, NAMED_MESSAGE, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads,
-        piece::MAX_SHORT_MESSAGE,
-    },
-    peer::outbox::long::LongMessages,
+    flow::Flow,
+    frame::{Class, Kind, Lane, Payload, piece::MAX_SHORT_MESSAGE},
 };
 
 /// The queues of messages to one peer: one for each class, and one for urgent messages that are too
@@ -33,6 +33,10 @@ pub(crate) struct Outbox {
     room: Notify,
     limits: QueueLimits,
     is_closed: AtomicBool,
+    /// The bytes that a named protocol queues ahead of the conn: as many as that has in its window.
+    ahead: AtomicUsize,
+    /// Whether the conn of bulk messages was saturated at its last ack.
+    is_saturated: AtomicBool,
 }
 
 /// The limits of one queue.
@@ -44,18 +48,6 @@ pub struct QueueLimits {
     pub bytes: usize,
 }
 
-#[derive(Debug, Default)]
-struct Queue {
-    waiting: VecDeque<Queued>,
-    /// The number of messages.
-    len: usize,
-    cost: usize,
-    /// The number of messages that were taken out so far.
-    taken: u64,
-    /// Long messages that were taken out of `waiting`, and are not acked yet.
-    long: Option<Box<LongMessages>>,
-}
-
 /// What [`Outbox::take`] may take.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
@@ -64,16 +56,16 @@ pub(crate) struct Room {
     pub(crate) count: usize,
     /// The length of the longest message.
     pub(crate) max_len: usize,
-    /// Whether messages may pass long ones that are not acked yet.
-    pub(crate) may_pass: bool,
+    pub(crate) passing: Passing,
 }
 
-/// One or several messages that follow each other in a queue.
-#[derive(Debug)]
-pub(crate) enum Queued {
-    /// Short bulk messages.
-    Encoded(EncodedPayloads),
-    Single(Payload),
+/// Which messages may pass long ones that are not acked yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Passing {
+    None,
+    /// Those of flows without a long message.
+    OtherFlows,
+    All,
 }
 
 /// The ends of all queues at one moment.
@@ -93,10 +85,25 @@ pub(crate) struct Pushed {
 
 impl Outbox {
     pub(crate) fn new(limits: QueueLimits) -> Self {
-        let is_closed = AtomicBool::new(false);
-        let ready = Default::default();
-        let room = Notify::new();
-        Self { queues: Mutex::default(), ready, room, limits, is_closed }
+        Self {
+            queues: Mutex::default(),
+            ready: Default::default(),
+            room: Notify::new(),
+            limits,
+            is_closed: AtomicBool::new(false),
+            ahead: AtomicUsize::new(MAX_AHEAD),
+            is_saturated: AtomicBool::new(false),
+        }
+    }
+
+    /// Notes what the conn of bulk messages carries, or that there is none.
+    pub(crate) fn follow(&self, pacer: Option<&Pacer>) {
+        self.ahead.store(pacer.map_or(MAX_AHEAD, Pacer::window).min(MAX_AHEAD), Relaxed);
+        self.is_saturated.store(pacer.and_then(Pacer::capacity).is_some(), Relaxed);
+    }
+
+    pub(crate) fn is_saturated(&self) -> bool {
+        self.is_saturated.load(Relaxed)
     }
 
     /// Adds `payload` to its queue in `lane`.
@@ -107,9 +114,21 @@ impl Outbox {
     /// # Errors
     /// [`SendError::Full`], or [`SendError::UnknownPeer`] after [`close`](Self::close).
     pub(crate) fn push(&self, lane: Lane, payload: Payload) -> Result<Pushed, SendError> {
+        self.push_in(lane, Flow::DEFAULT, payload, false)
+    }
+
+    /// Like [`push`](Self::push), behind the messages of `flow` alone. `ends_frame` keeps later messages out
+    /// of its frame.
+    pub(crate) fn push_in(
+        &self,
+        lane: Lane,
+        flow: Flow,
+        payload: Payload,
+        ends_frame: bool,
+    ) -> Result<Pushed, SendError> {
         let class = payload.class;
         let len = payload.bytes.len();
-        self.push_with(lane, class, len, |queue| queue.push(payload))
+        self.push_with(lane, flow, class, len, |queue| queue.push(flow, payload, ends_frame))
     }
 
     /// Adds a copy of a bulk message.
@@ -117,8 +136,8 @@ impl Outbox {
     /// # Errors
     /// As for [`push`](Self::push).
     pub(crate) fn push_slice(&self, message: &[u8]) -> Result<Pushed, SendError> {
-        self.push_with(Lane::Bulk, Class::Bulk, message.len(), |queue| {
-            queue.push_encoded(Class::Bulk, Kind::Message, message.len(), [message]);
+        self.push_with(Lane::Bulk, Flow::DEFAULT, Class::Bulk, message.len(), |queue| {
+            queue.push_encoded(Flow::DEFAULT, Kind::Message, message.len(), [message]);
         })
     }
 
@@ -149,7 +168,7 @@ impl Outbox {
                     }
                     let len = message.len();
                     let slices = message.slices();
-                    queue.push_encoded(Class::Bulk, Kind::Message, len, slices);
+                    queue.push_encoded(Flow::DEFAULT, Kind::Message, len, slices);
                 }
             }
         }
@@ -165,6 +184,7 @@ impl Outbox {
     fn push_with(
         &self,
         lane: Lane,
+        flow: Flow,
         class: Class,
         len: usize,
         push: impl FnOnce(&mut Queue),
@@ -173,15 +193,15 @@ impl Outbox {
         if self.is_closed.load(Relaxed) {
             return Err(SendError::UnknownPeer);
         }
-        let is_first = queues_of(lane).iter().all(|queue| queues[*queue].waiting.is_empty());
+        let is_first = queues_of(lane).iter().all(|queue| queues[*queue].len == 0);
         let queue = &mut queues[if lane == Lane::Heavy { URGENT_STREAM } else { class as usize }];
         let cost = len + OVERHEAD;
         let mut displaced = 0;
         if self.limits.bytes < cost {
             return Err(SendError::Full);
         }
-        while !queue.has_room(cost, self.limits) {
-            if class == Class::Bulk || queue.pop().is_none() {
+        while !queue.admits(flow, class, len, self.limits) {
+            if class == Class::Bulk || queue.pop_of_longest().is_none() {
                 return Err(SendError::Full);
             }
             displaced += 1;
@@ -205,17 +225,17 @@ impl Outbox {
         self.limits.bytes.saturating_sub(OVERHEAD)
     }
 
-    /// Waits until half of the queue for bulk messages is free, [`MAX_AHEAD`] bytes or less are in
-    /// it, and there is room for a message of `len` bytes. Cancel-safe.
+    /// Waits until `flow` has little in the queue for bulk messages, and there is room for a message of `len`
+    /// bytes. Cancel-safe.
     ///
     /// # Errors
     /// [`SendError::UnknownPeer`] after [`close`](Self::close).
-    pub(crate) async fn wait_for_room(&self, len: usize) -> Result<(), SendError> {
+    pub(crate) async fn wait_for_room(&self, flow: Flow, len: usize) -> Result<(), SendError> {
         loop {
             let mut taken = pin!(self.room.notified());
             // What is taken from here on is not missed.
             taken.as_mut().enable();
-            if self.is_ready_for(len)? {
+            if self.is_ready_for(flow, len)? {
                 return Ok(());
             }
             taken.await;
@@ -223,21 +243,31 @@ impl Outbox {
     }
 
     /// Whether [`wait_for_room`](Self::wait_for_room) would return at once, or its error.
-    pub(crate) fn is_ready_for(&self, len: usize) -> Result<bool, SendError> {
+    pub(crate) fn is_ready_for(&self, flow: Flow, len: usize) -> Result<bool, SendError> {
         let queue = &self.lock()[Class::Bulk as usize];
         if self.is_closed.load(Relaxed) {
             return Err(SendError::UnknownPeer);
         }
         // Short messages pass long ones, so they do not wait for them here either.
         let is_short = (1..=MAX_SHORT_MESSAGE).contains(&len);
-        let long = if is_short { 0 } else { queue.long_size().1 };
-        Ok(queue.is_relaxed(long, self.limits) && queue.has_room(len + OVERHEAD, self.limits))
+        let long = if is_short { 0 } else { queue.unsent_long(flow) };
+        let (count, cost) = queue.size_of(flow);
+        // The deadline of a call is written when it is queued, and a reply is sent however late it is.
+        let ahead = if flow == Flow::DEFAULT { MAX_AHEAD } else { self.ahead.load(Relaxed) };
+        let is_relaxed =
+            count <= self.limits.messages / 2 && cost + long <= ahead.min(self.limits.bytes / 2);
+        Ok(is_relaxed && queue.admits(flow, Class::Bulk, len, self.limits))
+    }
+
+    /// Returns the unsent bytes of a flow, and how many other flows have at least `min_cost` queued.
+    pub(crate) fn backlog(&self, lane: Lane, flow: Flow, min_cost: usize) -> (usize, usize) {
+        let queue = &self.lock()[queues_of(lane)[0]];
+        (queue.size_of(flow).1 + queue.unsent_long(flow), queue.rivals_of(flow, min_cost))
     }
 
     /// Returns the position behind the last bulk message.
     pub(crate) fn bulk_position(&self) -> u64 {
-        let queue = &self.lock()[Class::Bulk as usize];
-        queue.taken + queue.len as u64
+        self.lock()[Class::Bulk as usize].end()
     }
 
     /// Whether there are bulk messages, and so few that they are hardly worth a frame.
@@ -249,7 +279,7 @@ impl Outbox {
     pub(crate) fn put_back(&self, payloads: Vec<Payload>) {
         let mut queues = self.lock();
         for payload in payloads.into_iter().rev() {
-            queues[payload.class as usize].push_front(payload);
+            queues[payload.class as usize].push_front(Flow::DEFAULT, payload);
         }
     }
 
@@ -270,25 +300,26 @@ impl Outbox {
         let mut has_long = false;
         for queue in queues_of(lane) {
             let queue = &mut queues[*queue];
-            let is_held_up = |queue: &Queue| {
-                (queue.long.is_some() && !room.may_pass) || queue.first_len() > room.max_len
-            };
+            let is_held_up =
+                |queue: &Queue| !queue.may_pass(room.passing) || queue.first_len() > room.max_len;
             while !is_held_up(queue)
-                && let Some(next) = queue.take(room, into.is_empty())
+                && let Some((next, max_gathered)) = queue.take(room, into.is_empty())
             {
-                room.bytes = room.bytes.min(next.max_gathered()).saturating_sub(next.len());
+                room.bytes = room.bytes.min(max_gathered).saturating_sub(next.len());
                 room.count -= next.count();
                 into.push(next);
             }
             has_long |= is_held_up(queue);
         }
-        self.on_taken(&queues);
+        if !into.is_empty() {
+            self.on_taken(lane);
+        }
         has_long
     }
 
-    /// Wakes the tasks that wait for room, if there is some now.
-    fn on_taken(&self, queues: &[Queue; 4]) {
-        if queues[Class::Bulk as usize].is_relaxed(0, self.limits) {
+    /// Wakes the tasks that wait for room.
+    fn on_taken(&self, lane: Lane) {
+        if lane == Lane::Bulk {
             self.room.notify_waiters();
         }
     }
@@ -300,7 +331,7 @@ impl Outbox {
         for queue in queues_of(lane) {
             taken.extend(std::iter::from_fn(|| queues[*queue].pop()));
         }
-        self.on_taken(&queues);
+        self.on_taken(lane);
         taken
     }
 
@@ -314,11 +345,11 @@ impl Outbox {
                 && let Some(payload) = queues[*queue].pop()
             {
                 while !queues[URGENT_STREAM].has_room(cost(&payload), self.limits)
-                    && let Some(oldest) = queues[URGENT_STREAM].pop()
+                    && let Some(oldest) = queues[URGENT_STREAM].pop_of_longest()
                 {
                     displaced.push(oldest);
                 }
-                queues[URGENT_STREAM].push(payload);
+                queues[URGENT_STREAM].push(Flow::DEFAULT, payload, false);
                 has_diverted = true;
             }
         }
@@ -331,7 +362,7 @@ impl Outbox {
 
     /// Returns the current ends of all queues.
     pub(crate) fn positions(&self) -> QueuePositions {
-        QueuePositions(self.lock().each_ref().map(|queue| queue.taken + queue.len as u64))
+        QueuePositions(self.lock().each_ref().map(Queue::end))
     }
 
     /// Moves the messages of `lane` that were queued before `positions` was taken to `into`.
@@ -344,14 +375,9 @@ impl Outbox {
         let mut queues = self.lock();
         for queue in queues_of(lane) {
             let end = positions.0[*queue];
-            let queue = &mut queues[*queue];
-            while queue.taken < end
-                && let Some(payload) = queue.pop()
-            {
-                into.push(payload);
-            }
+            into.extend(std::iter::from_fn(|| queues[*queue].pop_before(end)));
         }
-        self.on_taken(&queues);
+        self.on_taken(lane);
     }
 
     /// Returns how many messages of `lane` were taken out so far.
@@ -384,182 +410,6 @@ impl Outbox {
     }
 }
 
-impl Queue {
-    fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.long.is_none()
-    }
-
-    fn has_room(&self, cost: usize, limits: QueueLimits) -> bool {
-        self.has_room_for(1, cost, limits)
-    }
-
-    fn has_room_for(&self, count: usize, cost: usize, limits: QueueLimits) -> bool {
-        let (long_count, unsent) = self.long_size();
-        // A long message whose last piece is sent makes room, as one that is sent whole does.
-        let long_count = if unsent == 0 { 0 } else { long_count };
-        self.len + long_count + count <= limits.messages
-            && self.cost + unsent + cost <= limits.bytes
-    }
-
-    /// Whether little is queued, if `long` more bytes are counted.
-    fn is_relaxed(&self, long: usize, limits: QueueLimits) -> bool {
-        self.len <= limits.messages / 2 && self.cost + long <= MAX_AHEAD.min(limits.bytes / 2)
-    }
-
-    fn push_front(&mut self, payload: Payload) {
-        self.len += 1;
-        self.cost += cost(&payload);
-        self.taken = self.taken.saturating_sub(1);
-        self.waiting.push_front(Queued::Single(payload));
-    }
-
-    fn push(&mut self, payload: Payload) {
-        let Payload { class, kind, bytes } = &payload;
-        if *class == Class::Bulk && bytes.len() <= MAX_COPIED_MESSAGE {
-            return self.push_encoded(*class, *kind, bytes.len(), [&bytes[..]]);
-        }
-        self.len += 1;
-        self.cost += cost(&payload);
-        self.waiting.push_back(Queued::Single(payload));
-    }
-
-    fn push_encoded<'a>(
-        &mut self,
-        class: Class,
-        kind: Kind,
-        len: usize,
-        contents: impl IntoIterator<Item = &'a [u8]>,
-    ) {
-        self.len += 1;
-        self.cost += len + OVERHEAD;
-        let mut capacity = PAYLOAD_HEAD + len;
-        if let Some(Queued::Encoded(last)) = self.waiting.back_mut() {
-            if last.len() + capacity <= MAX_ENCODED_BYTES {
-                return last.push_slices(class, kind, len, contents);
-            }
-            // Many messages are queued, so there will be more.
-            capacity = capacity.max(MAX_ENCODED_BYTES);
-        }
-        let mut encoded = EncodedPayloads::with_capacity(capacity);
-        encoded.push_slices(class, kind, len, contents);
-        self.waiting.push_back(Queued::Encoded(encoded));
-    }
-
-    /// Adds bulk messages, whose number and cost are known. None is longer than a buffer, or it gets
-    /// one of its own.
-    fn push_copies<'a>(
-        &mut self,
-        mut messages: impl Iterator<Item = &'a [u8]>,
-        count: usize,
-        cost: usize,
-    ) {
-        let mut next = match self.waiting.back_mut() {
-            Some(Queued::Encoded(last)) => {
-                last.push_messages(&mut messages, MAX_ENCODED_BYTES, cost)
-            }
-            _ => messages.next(),
-        };
-        while let Some(message) = next {
-            let max = MAX_ENCODED_BYTES.max(PAYLOAD_HEAD + message.len());
-            let mut encoded = EncodedPayloads::with_capacity(max.min(cost));
-            encoded.push(Class::Bulk, Kind::Message, message);
-            next = encoded.push_messages(&mut messages, MAX_ENCODED_BYTES, cost);
-            self.waiting.push_back(Queued::Encoded(encoded));
-        }
-        self.len += count;
-        self.cost += cost;
-    }
-
-    fn pop(&mut self) -> Option<Payload> {
-        let payload = match self.waiting.pop_front()? {
-            Queued::Single(payload) => payload,
-            Queued::Encoded(mut encoded) => {
-                let payload = encoded.pop()?;
-                if !encoded.is_empty() {
-                    self.waiting.push_front(Queued::Encoded(encoded));
-                }
-                payload
-            }
-        };
-        self.on_taken(1, cost(&payload));
-        Some(payload)
-    }
-
-    /// Removes and returns the next messages if they fit, or if at least one is wanted.
-    fn take(&mut self, room: Room, must_take: bool) -> Option<Queued> {
-        let Room { bytes, count, max_len, .. } = room;
-        let next = self.waiting.front_mut()?;
-        let fits = next.len() <= bytes && next.count() <= count;
-        let next = match next {
-            // A later message of the buffer may be too long.
-            Queued::Encoded(encoded) if encoded.largest() > max_len && encoded.count() > 1 => {
-                let may_take = must_take && count > 0;
-                may_take.then(|| Queued::Encoded(encoded.take(0, 1)))?
-            }
-            Queued::Encoded(encoded) if !fits && must_take && count > 0 => {
-                Queued::Encoded(encoded.take(bytes, count))
-            }
-            _ if fits || (must_take && count > 0) => self.waiting.pop_front()?,
-            _ => return None,
-        };
-        self.on_taken(next.count(), next.cost());
-        Some(next)
-    }
-
-    fn on_taken(&mut self, count: usize, cost: usize) {
-        self.len -= count;
-        self.cost -= cost;
-        self.taken += count as u64;
-    }
-
-    /// Returns the length of the next message; 0 if there is none.
-    fn first_len(&self) -> usize {
-        match self.waiting.front() {
-            None => 0,
-            Some(Queued::Encoded(encoded)) => encoded.first_len(),
-            Some(Queued::Single(payload)) => payload.bytes.len(),
-        }
-    }
-}
-
-impl Queued {
-    /// Returns the bytes that a frame gathers from here on, at most.
-    fn max_gathered(&self) -> usize {
-        match self {
-            // Their frame is made in place, and copying many more to it would cost too much.
-            Self::Encoded(_) => MAX_ENCODED_BYTES,
-            Self::Single(payload) => match payload.kind {
-                Kind::Reply(NAMED_MESSAGE) => usize::MAX,
-                Kind::Reply(_) | Kind::Request(_) => MAX_CALL_BYTES,
-                _ => usize::MAX,
-            },
-        }
-    }
-
-    /// Returns the number of messages.
-    fn count(&self) -> usize {
-        match self {
-            Self::Encoded(encoded) => encoded.count(),
-            Self::Single(_) => 1,
-        }
-    }
-
-    /// Returns the length of the messages with their heads, in bytes.
-    pub(crate) fn len(&self) -> usize {
-        match self {
-            Self::Encoded(encoded) => encoded.len(),
-            Self::Single(payload) => PAYLOAD_HEAD + payload.bytes.len(),
-        }
-    }
-
-    fn cost(&self) -> usize {
-        match self {
-            Self::Encoded(encoded) => encoded.contents_len() + encoded.count() * OVERHEAD,
-            Self::Single(payload) => cost(payload),
-        }
-    }
-}
-
 /// Returns the indexes of the queues of `lane`, the most urgent first.
 fn queues_of(lane: Lane) -> &'static [usize] {
     match lane {
@@ -573,14 +423,6 @@ fn cost(payload: &Payload) -> usize {
     payload.bytes.len() + OVERHEAD
 }
 
-/// The length up to which a bulk message is copied when it is queued. Longer ones are copied once,
-/// too, but when their frame is made.
-const MAX_COPIED_MESSAGE: usize = 4 << 10;
-/// The length up to which messages are gathered in one buffer, which is a frame if the link is fast.
-const MAX_ENCODED_BYTES: usize = 64 << 10;
-/// The length up to which requests and replies share a frame. If one frame has most of the calls in flight, the
-/// two nodes work in turns.
-const MAX_CALL_BYTES: usize = 240 << 10;
 /// The bytes that senders which wait for room queue ahead of the conn. With more, messages leave the
 /// processor's cache before they are encrypted.
 const MAX_AHEAD: usize = 1 << 20;
@@ -593,7 +435,10 @@ pub(crate) const OVERHEAD: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::collections::VecDeque;
+
+    use super::{queue::MAX_COPIED_MESSAGE, *};
+    use crate::frame::{NAMED_MESSAGE, encoded_payloads::EncodedPayloads};
 
     fn outbox() -> Outbox {
         Outbox::new(QueueLimits { messages: 3, bytes: 1000 })
@@ -604,7 +449,7 @@ mod tests {
     }
 
     fn room(bytes: usize, count: usize) -> Room {
-        Room { bytes, count, max_len: usize::MAX, may_pass: false }
+        Room { bytes, count, max_len: usize::MAX, passing: Passing::None }
     }
 
     fn take(outbox: &Outbox, lane: Lane, bytes: usize, count: usize) -> Vec<String> {
@@ -625,7 +470,8 @@ mod tests {
                 let payload = Payload { class: Class::Bulk, kind, bytes: vec![7; 16 << 10].into() };
                 outbox.push(Lane::Bulk, payload).unwrap();
             }
-            let room = Room { bytes: 512 << 10, count: 64, max_len: usize::MAX, may_pass: false };
+            let room =
+                Room { bytes: 512 << 10, count: 64, max_len: usize::MAX, passing: Passing::None };
             let mut taken = Vec::new();
             outbox.take(Lane::Bulk, room, &mut taken);
             taken.len()
@@ -703,6 +549,31 @@ mod tests {
         assert!(rest.eq(waiting));
         let queue = &outbox.lock()[Class::Bulk as usize];
         assert_eq!((queue.len, queue.cost, queue.taken), (0, 0, 2000));
+    }
+
+    #[test]
+    fn flows_take_turns_by_their_bytes_each_in_its_order() {
+        let outbox = Outbox::new(QueueLimits { messages: 64, bytes: 1 << 20 });
+        for (name, len, count) in [("a", 20_000, 3), ("b", 10_000, 5)] {
+            for number in 0..count {
+                let payload = Payload::message(Class::Bulk, format!("{name}{number:<len$}"));
+                outbox.push_in(Lane::Bulk, Flow::named(name.as_bytes()), payload, false).unwrap();
+            }
+        }
+        let taken = take(&outbox, Lane::Bulk, 1 << 20, 99);
+        let order: Vec<_> = taken.iter().map(|text| text.trim()).collect();
+        assert_eq!(order, ["a0", "b0", "b1", "a1", "b2", "b3", "a2", "b4"]);
+    }
+
+    #[test]
+    fn a_full_queue_takes_one_message_of_another_flow() {
+        let outbox = outbox();
+        while push(&outbox, Class::Bulk, "a").is_ok() {}
+        let other = || {
+            outbox.push_in(Lane::Bulk, Flow::named(b"b"), Payload::message(Class::Bulk, "b"), false)
+        };
+        assert!(other().is_ok());
+        assert_eq!(other(), Err(SendError::Full));
     }
 
     #[test]

@@ -29,10 +29,18 @@ impl<T> FairQueue<T> {
         self.len
     }
 
+    pub(crate) fn len_of(&self, peer: NodeId) -> usize {
+        self.peers.get(&peer).map_or(0, VecDeque::len)
+    }
+
+    /// Sets the limit for the next push. The items that are there stay.
+    pub(crate) fn set_max_len(&mut self, max_len: usize) {
+        self.max_len = max_len.max(self.len);
+    }
+
     /// Returns at most how many items would be taken before another one of `peer`.
     pub(crate) fn ahead_of(&self, peer: NodeId) -> usize {
-        let own = self.peers.get(&peer).map_or(0, VecDeque::len);
-        self.len.min((own + 1) * self.peers.len())
+        self.len.min((self.len_of(peer) + 1) * self.peers.len())
     }
 
     /// Adds an item. If that exceeds a limit, removes the newest items of the peer that has most, and

@@ -21,22 +21,40 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, Span, info_span, warn};
 
 use super::{Dropped, Job, Service};
-use crate::{caller::Caller, handlers::Key, link::ReplyTo, wire::Status};
+use crate::{caller::Caller, error::ErrorKind, handlers::Key, link::ReplyTo, wire::Status};
 
 impl Service {
     /// Runs a job in a task of its own.
     pub(super) fn spawn(self: &Arc<Self>, key: Key, job: Job) {
         let service = self.clone();
         let span = self.span(&job);
+        self.turns.add_runnable();
         let task = async move {
+            if service.turns.take().await && !service.on_first_turn(key, &job) {
+                return;
+            }
             let mut job = Some(job);
             let begin =
                 |cx: &mut Context<'_>| service.begin(key, job.take()?, &mut Instant::now(), cx);
             if let Some(rest) = poll_once(begin).await {
+                // A call may be queued because this one was runnable. One that has ended has seen to that.
+                service.start_queued(service.state.lock());
                 service.clone().wait_for(rest).await;
             }
         };
         self.tasks.spawn(task.instrument(span));
+    }
+
+    /// Returns whether a call that has waited for a thread is still wanted, and starts the next one.
+    fn on_first_turn(self: &Arc<Self>, key: Key, job: &Job) -> bool {
+        let mut state = self.state.lock();
+        let is_wanted = job.deadline > Instant::now() && !self.tasks.is_closed();
+        if !is_wanted {
+            state.handlers.remove(key);
+            state.stats.expired += 1;
+        }
+        self.start_queued(state);
+        is_wanted
     }
 
     /// Starts the jobs of the batch. Those that are added meanwhile get another task.
@@ -92,6 +110,7 @@ impl Service {
             (handling.as_mut().poll(cx), handling)
         });
         let start = replace(now, Instant::now());
+        self.turns.on_polled(*now - start);
         let reply = match polled {
             Some((Poll::Pending, handling)) => return Some(Waiting { key, job, handling, start }),
             Some((Poll::Ready(reply), _)) => reply,
@@ -104,9 +123,7 @@ impl Service {
     /// Waits for a handler until it is dropped, or until the node ends.
     async fn wait_for(self: Arc<Self>, Waiting { key, job, handling, start }: Waiting) {
         let waiting = async {
-            let mut handling = pin!(async {
-                catch_panic(&self.name, handling).await.unwrap_or_else(|| Status::Panicked.encode())
-            });
+            let mut handling = pin!(self.resume(handling));
             if let Ok(reply) =
                 timeout_at(job.deadline.min(start + WATCH_DELAY), &mut handling).await
             {
@@ -117,6 +134,30 @@ impl Service {
         };
         if let Some(reply) = self.tasks.until_closed(waiting).await {
             self.finish(key, job, reply, [start, Instant::now()]);
+        }
+    }
+
+    /// Polls a handler to its end, each time in its turn.
+    async fn resume(self: &Arc<Self>, mut handling: Boxed<Bytes>) -> Bytes {
+        loop {
+            let poll = |cx: &mut Context<'_>| {
+                let start = Instant::now();
+                let polled = without_panic(&self.name, || handling.as_mut().poll(cx));
+                self.turns.on_polled(start.elapsed());
+                polled.unwrap_or_else(|| Poll::Ready(Status::Panicked.encode()))
+            };
+            if let Poll::Ready(reply) = poll_once(poll).await {
+                return reply;
+            }
+            // The handler has the waker of this task.
+            let mut is_woken = false;
+            poll_fn(|_| if replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending })
+                .await;
+            if self.turns.are_needed() {
+                self.turns.add_runnable();
+                self.turns.take().await;
+                self.start_queued(self.state.lock());
+            }
         }
     }
 
@@ -157,28 +198,35 @@ impl Service {
             None => reply,
         });
         let status = match &reply {
-            Ok(reply) => Ok(Status::of_reply(reply).unwrap_or(Status::InvalidReply)),
+            Ok(reply) => Ok((Status::of_reply(reply).unwrap_or(Status::InvalidReply), reply.len())),
             Err(dropped) => Err(*dropped),
         };
         if status == Err(Dropped::Cancelled) {
             reply_to.report_dropped();
         }
-        let blocked = reply.ok().and_then(|reply| reply_to.try_send(reply).err());
+        let unsent =
+            reply.ok().and_then(|reply| reply_to.send(reply, &self.tasks.send_queues, deadline));
         let mut state = self.state.lock();
         state.on_handled(key, status, [arrival, start, end]);
-        if blocked.is_some() {
-            *state.blocked.entry(from.node).or_default() += 1;
-        }
+        let (Some((reply_to, mut queued)), Ok((_, len))) = (unsent, status) else {
+            return self.start_queued(state);
+        };
+        let backlog = self.backlog(&state, &reply_to);
+        state.add_unsent(from.node, len, backlog);
         self.start_queued(state);
-        let Some((reply_to, reply)) = blocked else { return };
+
         let service = self.clone();
         self.tasks.spawn(async move {
-            let sending = timeout_at(deadline, reply_to.send(reply));
-            if let Some(sent) = service.tasks.until_closed(sending).await {
-                let mut state = service.state.lock();
-                state.on_unblocked(from.node, sent.is_err());
-                service.start_queued(state);
+            let sending = timeout_at(deadline, queued.sent());
+            let Some(sent) = service.tasks.until_closed(sending).await else { return };
+            let is_too_late = sent == Ok(Err(ErrorKind::Busy));
+            if is_too_late {
+                reply_to.report_dropped();
             }
+            let mut state = service.state.lock();
+            state.stats.expired += u64::from(is_too_late || sent.is_err());
+            state.remove_unsent(from.node, len);
+            service.start_queued(state);
         });
     }
 }

@@ -15,6 +15,8 @@ use super::recv_buffer::INITIAL_WINDOW;
 pub(super) struct Congestion {
     window: u64,
     in_flight: u64,
+    /// The bytes since the last piece that has ended its frame.
+    unflushed: u64,
     /// The round trip without a queue of these streams. A shorter one shows only when they pause.
     base: Duration,
     /// The highest bytes per second of this period and of the last one, and when this one has begun.
@@ -36,6 +38,7 @@ impl Congestion {
         Self {
             window: INITIAL_WINDOW,
             in_flight: 0,
+            unflushed: 0,
             base: Duration::MAX,
             rates: [0.0; 2],
             period: now,
@@ -59,8 +62,19 @@ impl Congestion {
 
     /// Adds a piece. Returns the bytes that are in flight with it.
     pub(super) fn on_sent(&mut self, bytes: u64) -> u64 {
+        self.unflushed += bytes;
         self.in_flight += bytes;
         self.in_flight
+    }
+
+    /// Returns whether the last piece has to end its frame. A window that left as one frame would be acked at
+    /// once, and the link would idle for a round trip.
+    pub(super) fn take_flush(&mut self) -> bool {
+        let is_due = self.unflushed >= self.window / 4;
+        if is_due {
+            self.unflushed = 0;
+        }
+        is_due
     }
 
     /// Removes bytes that were acked or given up.

@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc, task::Waker, time::Duration};
 
-use rumormill_endpoint::SendError;
+use rumormill_endpoint::{SendError, named::NamedKind};
 use rumormill_transport_api::sync::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit},
@@ -56,8 +56,12 @@ pub(super) struct State {
 impl Driver {
     pub(crate) fn new(link: Link, remote_id: u64, peer: Arc<PeerStreams>) -> Self {
         let now = Instant::now();
+        let mut send = SendBuffer::new(remote_id, link.max_message());
+        if matches!(link, Link::Remote(_)) {
+            send.set_link_piece(link.status().map_or(INITIAL_PIECE, |status| status.max_piece));
+        }
         let state = Mutex::new(State {
-            send: SendBuffer::new(remote_id, link.max_message()),
+            send,
             recv: RecvBuffer::new(),
             error: None,
             is_dropped: false,
@@ -112,6 +116,7 @@ impl Driver {
             drop(state);
             return self.fail(ErrorKind::Reset);
         }
+        self.resize_window(&mut state);
         let reader = state.reader.take();
         let ack = state.recv.due_ack();
         let is_over = state.is_over();
@@ -124,8 +129,16 @@ impl Driver {
         }
     }
 
-    pub(crate) fn on_ack(&self, ack: Ack) {
+    pub(crate) fn on_ack(&self, mut ack: Ack) {
+        let status = self.link.status();
         let mut state = self.state.lock();
+        if let Some(status) = status {
+            state.send.set_link_piece(status.max_piece);
+            // The endpoint sends a lost frame again. If it gives up, a later ack still shows the gap.
+            if status.is_recovering {
+                ack.gap_end = 0;
+            }
+        }
         let now = Instant::now();
         let unacked = state.send.unacked();
         let had_probed = state.probes > 0;
@@ -138,7 +151,7 @@ impl Driver {
         let acked = unacked - state.send.unacked();
         let may_write = state.send.has_room() || state.send.is_done();
         let writer = state.writer.take_if(|_| may_write);
-        let is_due = had_probed || state.is_over();
+        let is_due = had_probed || state.is_over() || state.probe_at() < state.wakes_at;
         let has_missing = state.send.has_missing();
         drop(state);
         self.peer.on_acked(&self.link, acked, sample, now);
@@ -208,8 +221,11 @@ impl Driver {
         ack.into_iter().for_each(|ack| self.send(&Message::Ack { stream: self.remote_id, ack }));
     }
 
-    /// Lets the window grow, if it is due and there is memory.
-    pub(super) fn grow(&self, State { recv, grown, .. }: &mut State) {
+    /// Lets the window grow if that is due and there is memory, and frees one that is not used.
+    pub(super) fn resize_window(&self, State { recv, grown, .. }: &mut State) {
+        if recv.shrink() {
+            return grown.clear();
+        }
         recv.grow(|bytes| self.peer.reserve(bytes).map(|permits| grown.extend(permits)).is_some());
     }
 
@@ -267,6 +283,7 @@ impl Driver {
             () = self.missing() => None,
         };
         self.link.wait_for_room().await?;
+        let mut kind = NamedKind::Message;
         let (piece, writer) = {
             let mut state = self.state.lock();
             let now = Instant::now();
@@ -279,13 +296,17 @@ impl Driver {
             }
             let mut piece = state.send.next_missing(now);
             if piece.is_none() && turn.is_some() && state.error.is_none() {
-                piece = state.send.next(&mut self.peer.congestion.lock(), now);
+                let mut congestion = self.peer.congestion.lock();
+                piece = state.send.next(&mut congestion, now);
+                if congestion.take_flush() {
+                    kind = NamedKind::Flushed;
+                }
             }
             let may_write = state.send.has_room();
             (piece, state.writer.take_if(|_| may_write))
         };
         writer.into_iter().for_each(Waker::wake);
-        piece.map_or(Ok(()), |piece| self.peer.send(|| self.link.send(piece)))
+        piece.map_or(Ok(()), |piece| self.peer.send(|| self.link.send(kind, piece)))
     }
 
     /// Waits until a piece may have to be retransmitted. Cancel-safe.
@@ -312,6 +333,8 @@ impl State {
         let back_off = self.send.probe_timeout() * (1 << self.probes.min(8));
         if self.send.awaits_ack() {
             self.probe_since + back_off.min(MAX_PROBE_TIMEOUT)
+        } else if self.send.has_unused_window() {
+            self.probe_since + MAX_PROBE_TIMEOUT
         } else {
             self.probe_since.max(self.last_heard) + KEEP_ALIVE
         }
@@ -330,6 +353,9 @@ impl State {
         Ok(Some(self.send.probe()))
     }
 }
+
+/// The length of a piece while there is no conn whose speed is known.
+const INITIAL_PIECE: usize = 4 << 10;
 
 const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// An idle stream asks this often whether its peer still has it, since a reset can be lost.

@@ -24,6 +24,8 @@ pub(crate) struct RecvBuffer {
     end: Option<u64>,
     /// The position at which the sender has last run out of window.
     blocked_at: Option<u64>,
+    /// The position at which the sender has last given its window back.
+    idle_at: Option<u64>,
     window: u64,
     is_ack_due: bool,
 }
@@ -45,16 +47,18 @@ impl RecvBuffer {
             limit: INITIAL_WINDOW,
             end: None,
             blocked_at: None,
+            idle_at: None,
             window: INITIAL_WINDOW,
             is_ack_due: false,
         }
     }
 
     pub(crate) fn on_data(&mut self, data: Data) -> Result<(), Violation> {
-        let Data { offset, is_end, is_blocked, needs_no_ack, bytes } = data;
+        let Data { offset, is_end, is_blocked, needs_no_ack, is_idle, bytes } = data;
         let end = offset.saturating_add(bytes.len() as u64);
         self.is_ack_due |= !needs_no_ack || offset != self.received || !self.early.is_empty();
         if bytes.is_empty() && !is_end {
+            self.idle_at = is_idle.then_some(offset);
             self.highest = self.highest.max(end.min(self.limit + 1));
             return Ok(());
         }
@@ -110,6 +114,17 @@ impl RecvBuffer {
             self.limit = self.read + self.window;
             self.is_ack_due = true;
         }
+    }
+
+    /// Goes back to the initial window if the sender needs no more, and all is read. Returns whether it did.
+    pub(crate) fn shrink(&mut self) -> bool {
+        let is_unused =
+            self.read == self.received && (self.is_complete() || self.idle_at == Some(self.read));
+        if is_unused {
+            self.window = INITIAL_WINDOW;
+            self.limit = self.read + INITIAL_WINDOW;
+        }
+        is_unused
     }
 
     /// Whether all bytes and the end have arrived.

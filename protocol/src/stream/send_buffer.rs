@@ -23,6 +23,8 @@ pub(crate) struct SendBuffer {
     /// The length of the longest piece that the link carries, and of the next ones.
     max_piece: usize,
     piece_len: usize,
+    /// The length of a piece that makes other messages wait only briefly.
+    link_piece: usize,
     /// Pieces that were never sent, each behind room for its head.
     unsent: VecDeque<BytesMut>,
     in_flight: VecDeque<Piece>,
@@ -35,6 +37,8 @@ pub(crate) struct SendBuffer {
     sent: u64,
     acked: u64,
     limit: u64,
+    /// The position at which the window was last given back.
+    released_at: Option<u64>,
     /// The end of the last piece that has asked for an ack.
     asked: u64,
     /// What the pieces in flight count for in the congestion window.
@@ -64,6 +68,7 @@ impl SendBuffer {
             stream,
             max_piece,
             piece_len: max_piece,
+            link_piece: max_piece,
             unsent: VecDeque::new(),
             in_flight: VecDeque::new(),
             spare: Vec::new(),
@@ -72,11 +77,18 @@ impl SendBuffer {
             sent: 0,
             acked: 0,
             limit: INITIAL_WINDOW,
+            released_at: None,
             asked: 0,
             unacked: 0,
             is_shut_down: false,
             round_trip: INITIAL_ROUND_TRIP,
         }
+    }
+
+    /// Limits the next pieces to what suits the speed of the link.
+    pub(crate) fn set_link_piece(&mut self, len: usize) {
+        self.link_piece = self.max_piece.min(len);
+        self.piece_len = self.piece_len.min(len);
     }
 
     /// Takes as many bytes as fit the window and one piece. Returns their number.
@@ -161,7 +173,7 @@ impl SendBuffer {
         data.is_end = self.is_shut_down && self.unsent.is_empty();
         self.sent += u64::from(data.is_end);
         let ack_interval = congestion.ack_interval();
-        self.piece_len = self.max_piece.min(ack_interval as usize);
+        self.piece_len = self.link_piece.min(ack_interval as usize);
         let is_alone = congestion.in_flight() == self.unacked;
         let is_followed = !self.unsent.is_empty();
         data.needs_no_ack = is_alone && is_followed && self.sent - self.asked < ack_interval;
@@ -186,8 +198,17 @@ impl SendBuffer {
 
     /// Returns a piece without bytes at the present position. Its ack shows what is missing, so bytes
     /// that are merely slow are never sent twice.
-    pub(crate) fn probe(&self) -> Data {
-        Data::empty(self.sent)
+    pub(crate) fn probe(&mut self) -> Data {
+        if self.has_unused_window() {
+            self.released_at = Some(self.sent);
+            self.limit = self.sent + INITIAL_WINDOW;
+        }
+        Data { is_idle: self.released_at == Some(self.sent), ..Data::empty(self.sent) }
+    }
+
+    /// Whether all is acked, and the peer keeps memory for a window that has grown.
+    pub(crate) fn has_unused_window(&self) -> bool {
+        self.acked == self.written && !self.is_shut_down && self.limit > self.sent + INITIAL_WINDOW
     }
 
     /// How long an ack may take before a probe asks for it.
@@ -199,7 +220,10 @@ impl SendBuffer {
     pub(super) fn on_ack(&mut self, ack: Ack, now: Instant) -> (bool, Option<Sample>) {
         let before = (self.acked, self.limit);
         self.acked = self.acked.max(ack.received.min(self.sent));
-        self.limit = self.limit.max(ack.limit.min(self.acked + MAX_WINDOW));
+        // An ack from before the release may still grant the former window.
+        if self.released_at.is_none_or(|at| ack.received > at) {
+            self.limit = self.limit.max(ack.limit.min(self.acked + MAX_WINDOW));
+        }
         let count = self.in_flight.partition_point(|piece| piece.end <= self.acked);
         // Pieces behind a gap were acked late, so they say nothing of the round trip.
         let is_timely = self.in_flight.iter().take(count).all(|piece| !piece.was_retransmitted);

@@ -15,7 +15,7 @@ use crate::{
     peer::{
         conns::{ConnRole, Lanes},
         outbox::{
-            Queued, Room,
+            Passing, Queued, Room,
             long::{Carrier, Pieces, Turn},
         },
     },
@@ -26,13 +26,14 @@ use crate::{
 impl WriteLoop<'_> {
     /// Takes messages for one frame out of the outbox, or a piece of one. Returns their lane.
     pub(super) fn fill(&mut self, now: Instant) -> Option<Lane> {
-        let ConnContext { peer, .. } = self.context;
+        let ConnContext { endpoint, peer, .. } = self.context;
         if self.is_full() {
             return None;
         }
         let lanes = self.fitting_lanes();
-        let (carrier, bytes) = self.capacity(now);
-        for lane in lanes.iter() {
+        let (carrier, bytes, is_window_open) = self.capacity(now);
+        let windowed = self.turns.into_iter().filter(|_| is_window_open);
+        for lane in [Lane::Urgent].into_iter().chain(windowed).filter(|lane| lanes.has(*lane)) {
             // Newer messages must not overtake those that are sent again.
             if peer.retransmits().has_up_to(lane, self.max_retransmit()) {
                 continue;
@@ -46,6 +47,12 @@ impl WriteLoop<'_> {
                 }
             }
             if !self.payloads.is_empty() {
+                if lane == self.turns[0] {
+                    self.turns.reverse();
+                }
+                if lane == Lane::Heavy {
+                    endpoint.gossip_flows.on_taken();
+                }
                 return Some(lane);
             }
         }
@@ -57,7 +64,7 @@ impl WriteLoop<'_> {
         let ConnContext { endpoint, peer, .. } = self.context;
         let is_urgent = lane == Lane::Urgent;
         let max_len = if is_urgent { carrier.max_short } else { carrier.max_whole };
-        let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, may_pass: false };
+        let room = Room { bytes, count: MAX_PAYLOADS - 4, max_len, passing: Passing::None };
         let mut taken = Vec::new();
         if peer.outbox.take(lane, room, &mut taken) && taken.is_empty() {
             if is_urgent {
@@ -74,8 +81,8 @@ impl WriteLoop<'_> {
                     self.piece = Some(sent);
                     return true;
                 }
-                Turn::Whole(max_len) => {
-                    peer.outbox.take(lane, Room { max_len, may_pass: true, ..room }, &mut taken);
+                Turn::Whole(max_len, passing) => {
+                    peer.outbox.take(lane, Room { max_len, passing, ..room }, &mut taken);
                 }
                 Turn::Withdrawn(request) => {
                     peer.drop_payload(&request, Dropped::Displaced);
@@ -85,12 +92,16 @@ impl WriteLoop<'_> {
             }
         }
         let has_taken = !taken.is_empty();
+        if lane == Lane::Heavy {
+            self.watched.extend(taken.iter().filter_map(Queued::single).cloned());
+        }
         self.add(taken);
         has_taken
     }
 
-    /// Returns what the conn carries now, and the room for payloads in the next frame.
-    fn capacity(&self, now: Instant) -> (Carrier, usize) {
+    /// Returns what the conn carries now, the room for payloads in the next frame, and whether the window
+    /// is open.
+    fn capacity(&self, now: Instant) -> (Carrier, usize, bool) {
         let ConnContext { session, link, info, offer, .. } = self.context;
         let room = |frame: usize| frame.min(self.max_frame).saturating_sub(HEAD + SIGNATURE_LEN);
         let carrier = |max_short, max_whole, pieces| Carrier {
@@ -102,24 +113,28 @@ impl WriteLoop<'_> {
             pieces,
         };
         let fitting = self.max_message();
+        let mut sent_frames = link.sent_frames();
+        // A conn that closes waits for no ack.
+        let is_closing = link.state() != OPEN;
+        let is_open = is_closing || !sent_frames.is_window_full();
+        let pacer = sent_frames.pacer_at(now);
         if self.is_lossy() {
-            return (carrier(fitting, fitting, Pieces::NeedStream), room(info.caps.packet));
+            return (
+                carrier(fitting, fitting, Pieces::NeedStream),
+                room(info.caps.packet),
+                is_open,
+            );
         }
-        let sent_frames = link.sent_frames();
-        let pacer = sent_frames.pacer();
-        let max_frame = self.budget.max_frame();
-        let bytes = room(max_frame.min(pacer.max_frame()));
-        let max_piece = room(max_frame).saturating_sub(PIECE_HEAD + MAX_ACK_BYTES);
+        let max_frame = room(self.budget.max_frame());
+        let least = if is_closing { MIN_CLOSING_FRAME } else { 0 };
+        let bytes = max_frame.min(pacer.max_frame().max(least));
+        let max_piece = max_frame.saturating_sub(PIECE_HEAD + MAX_ACK_BYTES).min(bytes);
         if !offer.features.contains(Features::PIECES) || max_piece == 0 {
-            return (carrier(usize::MAX, usize::MAX, Pieces::Unsupported), bytes);
+            return (carrier(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
         }
         let max_short = MAX_SHORT_MESSAGE.min(fitting);
-        // A conn that closes waits for no ack.
-        let (max_whole, piece) = match link.state() {
-            OPEN => (pacer.max_whole().min(fitting), pacer.piece_len(now).min(max_piece)),
-            _ => (max_short, max_piece.min(pacer.max_frame())),
-        };
-        (carrier(max_short, max_whole, Pieces::Room(piece)), bytes)
+        let max_whole = if is_closing { max_short } else { pacer.max_whole().min(fitting) };
+        (carrier(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
     }
 
     /// Returns the lanes that the conn carries now, except those whose next message or frame is too
@@ -251,6 +266,9 @@ impl WriteLoop<'_> {
         }
     }
 }
+
+/// The length of the frames of a closing conn, so that a full outbox needs no more of them than are kept.
+const MIN_CLOSING_FRAME: usize = 32 << 10;
 
 /// How much longer messages wait for a stream if a part of them was sent already.
 const BEGUN_WAIT_FACTOR: u32 = 8;

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 
 use tokio::time::{Duration, Instant};
 
-use super::{Outbox, Queue, QueueLimits, queues_of};
+use super::{Outbox, Passing, Queue, QueueLimits, queues_of};
 use crate::{
+    flow::Flow,
     frame::{Lane, Payload, piece::PieceOf},
     inbox::reassembly::STALL_TIMEOUT,
 };
@@ -28,6 +29,7 @@ pub(super) struct LongMessages {
 #[derive(Debug)]
 struct LongMessage {
     payload: Payload,
+    flow: Flow,
     id: u64,
     total: usize,
     sent: usize,
@@ -61,7 +63,7 @@ pub(crate) enum Pieces {
     Unsupported,
     /// The conn carries datagrams; long messages wait for a stream.
     NeedStream,
-    /// The next piece may have so many bytes; 0 until an ack arrives.
+    /// The next piece may have so many bytes.
     Room(usize),
 }
 
@@ -70,7 +72,7 @@ pub(crate) enum Pieces {
 pub(crate) enum Turn {
     Piece(PieceOf, SentPiece),
     /// Whole messages of at most this length.
-    Whole(usize),
+    Whole(usize, Passing),
     /// Nothing yet. This request was next, and is removed since its caller has stopped waiting.
     Withdrawn(Payload),
     Wait,
@@ -112,7 +114,7 @@ impl Outbox {
             Scheduler { queue, carrier, limits, new_id: &new_id, claim: &claim, given_up };
         let turn = scheduler.next_turn(now);
         let given_up = scheduler.given_up;
-        self.on_taken(&queues);
+        self.on_taken(lane);
         (turn, given_up)
     }
 
@@ -131,7 +133,7 @@ impl Outbox {
         }
         let complete = long.messages.pop_front();
         slot.take_if(|long| long.messages.is_empty());
-        self.on_taken(&queues);
+        self.on_taken(lane);
         complete.map(|message| message.payload)
     }
 
@@ -144,7 +146,7 @@ impl Outbox {
     pub(crate) fn take_long(&self, lane: Lane) -> GivenUp {
         let mut queues = self.lock();
         let given_up = queues[queues_of(lane)[0]].take_long();
-        self.on_taken(&queues);
+        self.on_taken(lane);
         given_up
     }
 }
@@ -153,6 +155,26 @@ impl Queue {
     /// Returns the number of long messages, and the bytes of them that are not sent yet.
     pub(super) fn long_size(&self) -> (usize, usize) {
         self.long.as_ref().map_or((0, 0), |long| (long.messages.len(), long.unsent))
+    }
+
+    /// Returns the bytes of a flow's long messages that are not sent yet.
+    pub(super) fn unsent_long(&self, flow: Flow) -> usize {
+        self.long_of(flow).map(|message| message.total - message.sent).sum()
+    }
+
+    /// Whether the next message may be sent before the long ones are acked.
+    pub(super) fn may_pass(&self, passing: Passing) -> bool {
+        match passing {
+            Passing::None => self.long.is_none(),
+            Passing::OtherFlows => {
+                self.first_flow().is_some_and(|flow| self.long_of(flow).next().is_none())
+            }
+            Passing::All => true,
+        }
+    }
+
+    fn long_of(&self, flow: Flow) -> impl Iterator<Item = &LongMessage> {
+        self.long.iter().flat_map(|long| &long.messages).filter(move |message| message.flow == flow)
     }
 
     fn take_long(&mut self) -> GivenUp {
@@ -184,10 +206,10 @@ impl Scheduler<'_> {
             self.begin_again();
         }
         match pieces {
-            Pieces::Unsupported => Turn::Whole(max_whole),
+            Pieces::Unsupported => Turn::Whole(max_whole, Passing::All),
             Pieces::NeedStream => {
                 while self.queue.first_len() > max_whole && self.promote() {}
-                Turn::Whole(max_whole)
+                Turn::Whole(max_whole, Passing::All)
             }
             Pieces::Room(room) => self.turn_of_stream(room, now),
         }
@@ -200,10 +222,10 @@ impl Scheduler<'_> {
         }
         while self.queue.long_size().1 == 0 {
             match (self.queue.first_len(), &mut self.queue.long) {
-                (len, None) if len <= max_whole => return Turn::Whole(max_whole),
+                (len, None) if len <= max_whole => return Turn::Whole(max_whole, Passing::All),
                 (len, Some(long)) if len <= max_short => {
                     long.busy = if len == 0 { long.busy } else { Duration::ZERO };
-                    return Turn::Whole(max_short);
+                    return Turn::Whole(max_short, Passing::All);
                 }
                 // It would overtake the pieces before it if they had to be sent again.
                 (len, Some(_)) if len <= max_whole => return Turn::Wait,
@@ -215,15 +237,16 @@ impl Scheduler<'_> {
         }
         let is_slow = self.queue.long.as_ref().is_some_and(|long| long.busy >= MAX_BUSY);
         while is_slow && self.queue.first_len() > max_short && self.promote() {}
-        let may_pass = is_slow && self.queue.len > 0 && self.queue.first_len() <= max_short;
+        let passing = if is_slow { Passing::All } else { Passing::OtherFlows };
+        let may_pass = self.queue.may_pass(passing)
+            && self.queue.len > 0
+            && self.queue.first_len() <= max_short;
         let Some(long) = &mut self.queue.long else { return Turn::Wait };
-        if may_pass && (room == 0 || long.is_shorts_turn) {
+        if may_pass && long.is_shorts_turn {
             long.is_shorts_turn = false;
-            return Turn::Whole(max_short);
+            return Turn::Whole(max_short, passing);
         }
-        if room > 0
-            && let Some(request) = long.take_withdrawn(self.claim)
-        {
+        if let Some(request) = long.take_withdrawn(self.claim) {
             self.queue.long.take_if(|long| long.messages.is_empty());
             return Turn::Withdrawn(request);
         }
@@ -237,6 +260,7 @@ impl Scheduler<'_> {
         if count > 0 && (count >= self.limits.messages || unsent >= self.limits.bytes) {
             return false;
         }
+        let Some(flow) = self.queue.first_flow() else { return false };
         let Some(payload) = self.queue.pop() else { return false };
         if payload.bytes.len() > self.carrier.max_message {
             self.given_up.dropped.push(payload);
@@ -248,6 +272,7 @@ impl Scheduler<'_> {
         long.unsent += total;
         long.messages.push_back(LongMessage {
             payload,
+            flow,
             id,
             total,
             sent: 0,
@@ -261,9 +286,13 @@ impl Scheduler<'_> {
     /// Queues the long messages again for a session that has none of their pieces, and may not know
     /// pieces at all. Those that the session before may have received are not sent twice.
     fn begin_again(&mut self) {
-        let GivenUp { dropped, uncertain } = self.queue.take_long();
-        self.given_up.uncertain.extend(uncertain);
-        dropped.into_iter().rev().for_each(|payload| self.queue.push_front(payload));
+        for message in self.queue.long.take().into_iter().flat_map(|long| long.messages).rev() {
+            if message.has_left {
+                self.given_up.uncertain.push(message.payload);
+            } else {
+                self.queue.push_front(message.flow, message.payload);
+            }
+        }
     }
 }
 
@@ -296,7 +325,7 @@ impl LongMessages {
 
     /// Returns the next piece, of at most `room` bytes.
     fn cut(&mut self, carrier: &Carrier, room: usize, now: Instant) -> Option<Turn> {
-        let message = self.messages.iter_mut().find(|it| it.sent < it.total && room > 0)?;
+        let message = self.messages.iter_mut().find(|it| it.sent < it.total)?;
         let id = message.id;
         let end = message.total.min(message.sent + room);
         let range = message.sent..end;

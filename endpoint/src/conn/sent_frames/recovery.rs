@@ -1,0 +1,118 @@
+//! Decides which datagrams are lost, and sends them again.
+//!
+//! As in RFC 9002, time alone proves no loss. A frame is lost once the peer has acked one that was sent after
+//! it. If acks stop, a short probe asks for one, so a frame that is only late is never sent twice.
+
+use std::mem::take;
+
+use bytes::Bytes;
+use tokio::time::{Duration, Instant};
+
+use super::{AckTimeouts, SentFrame, SentFrames};
+use crate::{ack::MAX_ACK_DELAY, frame::Lane};
+
+impl SentFrames {
+    /// Marks the frames that are lost. Removes and returns those that are not sent again.
+    pub(crate) fn take_lost(&mut self, timeouts: &AckTimeouts, now: Instant) -> Vec<SentFrame> {
+        let mut given_up = Vec::new();
+        if timeouts.probe.is_none() {
+            return given_up;
+        }
+        for index in (0..self.overtaken().count()).rev() {
+            if self.lost_at(&self.frames[index], timeouts).is_none_or(|due| due > now) {
+                continue;
+            }
+            let frame = &mut self.frames[index];
+            frame.is_lost = true;
+            let is_urgent = frame.lane == Lane::Urgent;
+            if !is_urgent {
+                self.pacer.on_removed(take(&mut frame.flight));
+                self.pacer.on_lost(frame.last_sent, now);
+            }
+            let is_hopeless =
+                frame.retransmits >= MIN_RETRANSMITS && now - frame.sent >= timeouts.silence;
+            if is_urgent || is_hopeless || frame.bytes.is_none() {
+                given_up.extend(self.frames.remove(index).inspect(|frame| self.on_removed(frame)));
+            }
+        }
+        given_up
+    }
+
+    /// Returns the lost frames for which the window has room. A probe has to follow them.
+    pub(crate) fn take_retransmits(&mut self, now: Instant) -> Vec<Bytes> {
+        let mut frames = Vec::new();
+        for frame in self.frames.iter_mut().filter(|frame| frame.is_lost) {
+            if self.pacer.is_full() {
+                break;
+            }
+            frame.flight = self.pacer.on_sent(frame.len(), true, now);
+            frame.is_lost = false;
+            frame.is_retransmit = true;
+            frame.retransmits = frame.retransmits.saturating_add(1);
+            frame.last_sent = now;
+            frame.last_number = self.sent;
+            frames.extend(frame.bytes.clone());
+        }
+        frames
+    }
+
+    /// Whether a frame of `lane` is missing that this conn will send again.
+    pub(crate) fn is_recovering(&self, lane: Lane) -> bool {
+        self.overtaken().any(|frame| frame.lane == lane)
+    }
+
+    pub(super) fn may_retransmit(&self) -> bool {
+        !self.pacer.is_full() && self.overtaken().any(|frame| frame.is_lost)
+    }
+
+    /// Whether another frame would move the oldest one out of the range on which an ack reports.
+    pub(super) fn is_ack_range_full(&self) -> bool {
+        let is_far_back = |frame: &SentFrame| {
+            frame.lane != Lane::Urgent
+                && self.highest[frame.lane as usize] - frame.counter >= u64::from(u64::BITS)
+        };
+        self.pacer.has_losses() && self.frames.iter().any(is_far_back)
+    }
+
+    /// Returns when the next frame counts as lost.
+    pub(super) fn loss_time(&self, timeouts: &AckTimeouts) -> Option<Instant> {
+        self.overtaken().filter_map(|frame| self.lost_at(frame, timeouts)).min()
+    }
+
+    /// Returns how long an ack may take before a probe asks for it. That doubles up to `max`.
+    pub(super) fn probe_timeout(&self, max: Duration) -> Duration {
+        if self.pacer.unacked() == 0 {
+            return max;
+        }
+        let is_prompt = self.pacer.has_asked() || self.probes > 0;
+        let ack_delay = if is_prompt { Duration::ZERO } else { MAX_ACK_DELAY };
+        (backed_off(2 * self.pacer.round_trip(), self.probes) + ack_delay).min(max)
+    }
+
+    /// The unacked frames that were first sent before one that is acked.
+    fn overtaken(&self) -> impl Iterator<Item = &SentFrame> {
+        self.frames.iter().take_while(|frame| frame.number < self.largest_acked)
+    }
+
+    /// Returns from when on a frame is not merely out of order; `None` unless a later one is acked.
+    fn lost_at(&self, frame: &SentFrame, timeouts: &AckTimeouts) -> Option<Instant> {
+        let max = timeouts.probe?;
+        let wait = match frame.lane {
+            Lane::Urgent => timeouts.silence,
+            Lane::Bulk | Lane::Heavy => {
+                backed_off(self.pacer.round_trip() * 5 / 4, frame.retransmits).min(max)
+            }
+        };
+        (!frame.is_lost && frame.last_number < self.largest_acked).then(|| frame.last_sent + wait)
+    }
+}
+
+fn backed_off(wait: Duration, attempts: u8) -> Duration {
+    (wait + GRANULARITY).saturating_mul(1 << attempts.min(16))
+}
+
+/// How often a frame is sent again before it may be given up, however long that takes.
+const MIN_RETRANSMITS: u8 = 3;
+
+/// What timers and busy threads add to the shortest round trip.
+const GRANULARITY: Duration = Duration::from_millis(2);

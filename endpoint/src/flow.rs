@@ -1,0 +1,149 @@
+//! Flows of messages to a peer, and what the layers above learn of their progress.
+//!
+//! Only the endpoint knows whether a message is queued, in flight, acked or given up. A layer that guessed
+//! that by a timer would send a second copy just when the link is full.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rumormill_transport_api::{NodeId, sync::Mutex};
+use tokio::{sync::Notify, time::Instant};
+
+use crate::{
+    conn::pacer::MIN_BYTES_PER_SECOND,
+    endpoint::{Endpoint, error::SendError},
+    frame::{Class, Lane, Payload},
+    peer::Peer,
+};
+
+/// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Flow(u64);
+
+/// The state of a flow, and of the conn that carries it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct FlowStatus {
+    /// The bytes of the flow that are not sent yet.
+    pub queued: usize,
+    /// The bytes of all flows that are sent and not acked.
+    pub in_flight: usize,
+    /// The bytes that may be in flight.
+    pub window: usize,
+    /// The length of a message that makes others wait only briefly.
+    pub max_piece: usize,
+    /// The bytes per second that the flow gets at most; `None` unless the conn is saturated.
+    pub capacity: Option<f64>,
+    /// Whether no ack is overdue.
+    pub has_progress: bool,
+    /// Whether a frame is missing that the endpoint will send again.
+    pub is_recovering: bool,
+}
+
+/// What peers have under way to this node, beyond what the link carries at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// Complete: a frame has whole messages or a piece.
+pub enum Arriving {
+    /// Whole messages, each of which shows progress.
+    Messages,
+    /// The pieces of a long message.
+    Pieces,
+}
+
+/// What gossip learns of its long messages, for all peers together.
+#[derive(Debug, Default)]
+pub(crate) struct GossipFlows {
+    taken: Notify,
+    /// Until when further frames of a peer's backlog are expected, for each kind of [`Arriving`].
+    backlog_until: Mutex<[Option<Instant>; 2]>,
+}
+
+impl Flow {
+    /// The flow of all messages that name no other.
+    pub const DEFAULT: Self = Self(0);
+
+    /// Returns the flow with this name, by its FNV-1a hash.
+    pub const fn named(mut name: &[u8]) -> Self {
+        let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+        while let [byte, rest @ ..] = name {
+            hash = (hash ^ *byte as u64).wrapping_mul(0x100_0000_01b3);
+            name = rest;
+        }
+        Self(hash)
+    }
+}
+
+impl Endpoint {
+    /// Queues a message of gossip as [`send_over_stream`](Self::send_over_stream) does.
+    ///
+    /// The endpoint keeps `message` until the peer has acked it or it is given up. So its sender can watch
+    /// whether it is under way, by the [owner](Bytes::from_owner) of its bytes.
+    ///
+    /// # Errors
+    /// [`SendError`]; the message was not queued.
+    #[doc(hidden)]
+    pub fn send_in_flow(&self, to: NodeId, flow: Flow, message: Bytes) -> Result<(), SendError> {
+        let peer = self.inner.peer(to).ok_or(SendError::UnknownPeer)?;
+        self.inner.queue(&peer, Lane::Heavy, Class::Gossip, message.len(), |outbox| {
+            outbox.push_in(Lane::Heavy, flow, Payload::message(Class::Gossip, message), false)
+        })
+    }
+
+    /// Returns the state of a flow of gossip; `None` if no conn carries it.
+    #[doc(hidden)]
+    pub fn gossip_status(&self, to: NodeId, flow: Flow) -> Option<FlowStatus> {
+        self.inner.peer(to)?.flow_status(Lane::Heavy, flow)
+    }
+
+    /// Waits until a conn has taken a message of such a flow. Only one task may wait. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn gossip_taken(&self) {
+        self.inner.gossip_flows.taken.notified().await;
+    }
+
+    /// Returns what is under way to this node in such flows; `None` if no peer shows a backlog.
+    #[doc(hidden)]
+    pub fn gossip_arriving(&self) -> Option<Arriving> {
+        let until = *self.inner.gossip_flows.backlog_until.lock();
+        let now = Some(Instant::now());
+        [Arriving::Pieces, Arriving::Messages].into_iter().find(|kind| until[*kind as usize] > now)
+    }
+}
+
+impl GossipFlows {
+    pub(crate) fn on_taken(&self) {
+        self.taken.notify_one();
+    }
+
+    /// Notes a frame that others follow, and the pause before it. The next one may take as long.
+    pub(crate) fn on_backlog(&self, kind: Arriving, len: usize, pause: Duration) {
+        let transfer_time = pause.min(Duration::from_secs_f64(len as f64 / MIN_BYTES_PER_SECOND));
+        let until = &mut self.backlog_until.lock()[kind as usize];
+        *until = (*until).max(Some(Instant::now() + transfer_time + PROGRESS_TIMEOUT));
+    }
+}
+
+impl Peer {
+    pub(crate) fn flow_status(&self, lane: Lane, flow: Flow) -> Option<FlowStatus> {
+        let link = self.with_conns(|conns| conns.link_for(lane).cloned())?;
+        let has_retransmits = self.retransmits().has(lane);
+        let now = Instant::now();
+        let mut sent_frames = link.sent_frames();
+        let has_progress = sent_frames.next_ack_at().is_none_or(|at| now < at + PROGRESS_TIMEOUT);
+        let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
+        let pacer = sent_frames.pacer_at(now);
+        let (queued, rivals) = self.outbox.backlog(lane, flow, pacer.window() / 2);
+        Some(FlowStatus {
+            queued,
+            in_flight: pacer.unacked(),
+            window: pacer.window(),
+            max_piece: pacer.max_frame(),
+            capacity: pacer.capacity().map(|capacity| capacity / (1 + rivals) as f64),
+            has_progress,
+            is_recovering,
+        })
+    }
+}
+
+/// How much later than its length explains a frame or its ack may come, on a conn that makes progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,0 +1,351 @@
+//! One queue of an outbox, in which flows take turns. Pure.
+//!
+//! The flow that was served the fewest bytes goes next, as in start-time fair queueing. So a message of an
+//! idle flow passes the backlog of the others.
+
+use std::{collections::VecDeque, mem::take};
+
+use bytes::Bytes;
+
+use super::{OVERHEAD, QueueLimits, Room, cost, long::LongMessages};
+use crate::{
+    flow::Flow,
+    frame::{
+        Class, Kind, NAMED_MESSAGE, PAYLOAD_HEAD, Payload, encoded_payloads::EncodedPayloads,
+        piece::MAX_SHORT_MESSAGE,
+    },
+};
+
+/// The messages of one class.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// None of them is empty.
+    flows: Vec<FlowQueue>,
+    /// The memory of the last flow that has run empty.
+    spare: VecDeque<Entry>,
+    /// The bytes that a new flow counts as served.
+    clock: u64,
+    /// The number of messages.
+    pub(super) len: usize,
+    pub(super) cost: usize,
+    /// The number of messages that were taken out so far.
+    pub(super) taken: u64,
+    /// Long messages that were taken out of their flows, and are not acked yet.
+    pub(super) long: Option<Box<LongMessages>>,
+}
+
+/// One or several messages that follow each other in a queue.
+#[derive(Debug)]
+pub(crate) enum Queued {
+    /// Short bulk messages.
+    Encoded(EncodedPayloads),
+    Single(Payload),
+}
+
+#[derive(Debug)]
+struct FlowQueue {
+    flow: Flow,
+    waiting: VecDeque<Entry>,
+    len: usize,
+    cost: usize,
+    served: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    queued: Queued,
+    /// The number of messages that were pushed before its first one, at least.
+    position: u64,
+    ends_frame: bool,
+}
+
+impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.len == 0 && self.long.is_none()
+    }
+
+    /// Returns the position behind the last message.
+    pub(super) fn end(&self) -> u64 {
+        self.taken + self.len as u64
+    }
+
+    /// Whether a message may be added. Nothing gives way to a bulk message, so a named flow has room for one
+    /// short message even if another has filled the queue.
+    pub(super) fn admits(&self, flow: Flow, class: Class, len: usize, limits: QueueLimits) -> bool {
+        let is_entitled = class == Class::Bulk && flow != Flow::DEFAULT && len <= MAX_SHORT_MESSAGE;
+        self.has_room(len + OVERHEAD, limits)
+            || (is_entitled && self.flows.len() < MAX_EXTRA_FLOWS && self.index_of(flow).is_none())
+    }
+
+    pub(super) fn has_room(&self, cost: usize, limits: QueueLimits) -> bool {
+        self.has_room_for(1, cost, limits)
+    }
+
+    pub(super) fn has_room_for(&self, count: usize, cost: usize, limits: QueueLimits) -> bool {
+        let (long_count, unsent) = self.long_size();
+        // A long message whose last piece is sent makes room, as one that is sent whole does.
+        let long_count = if unsent == 0 { 0 } else { long_count };
+        self.len + long_count + count <= limits.messages
+            && self.cost + unsent + cost <= limits.bytes
+    }
+
+    /// Returns the number of the messages of a flow, and their cost.
+    pub(super) fn size_of(&self, flow: Flow) -> (usize, usize) {
+        self.index_of(flow).map_or((0, 0), |index| (self.flows[index].len, self.flows[index].cost))
+    }
+
+    /// Returns how many other flows have at least this much queued.
+    pub(super) fn rivals_of(&self, flow: Flow, min_cost: usize) -> usize {
+        self.flows.iter().filter(|other| other.flow != flow && other.cost >= min_cost).count()
+    }
+
+    pub(super) fn push_front(&mut self, flow: Flow, payload: Payload) {
+        self.taken = self.taken.saturating_sub(1);
+        self.add(flow, 1, cost(&payload)).push_front(Entry::new(Queued::Single(payload), 0));
+    }
+
+    pub(super) fn push(&mut self, flow: Flow, payload: Payload, ends_frame: bool) {
+        let Payload { class, kind, bytes } = &payload;
+        if *class == Class::Bulk && bytes.len() <= MAX_COPIED_MESSAGE && !ends_frame {
+            return self.push_encoded(flow, *kind, bytes.len(), [&bytes[..]]);
+        }
+        let position = self.end();
+        let waiting = self.add(flow, 1, cost(&payload));
+        waiting.push_back(Entry { queued: Queued::Single(payload), position, ends_frame });
+    }
+
+    /// Adds a copy of a bulk message.
+    pub(super) fn push_encoded<'a>(
+        &mut self,
+        flow: Flow,
+        kind: Kind,
+        len: usize,
+        contents: impl IntoIterator<Item = &'a [u8]>,
+    ) {
+        let position = self.end();
+        let waiting = self.add(flow, 1, len + OVERHEAD);
+        let mut capacity = PAYLOAD_HEAD + len;
+        if let Some(Entry { queued: Queued::Encoded(last), .. }) = waiting.back_mut() {
+            if last.len() + capacity <= MAX_ENCODED_BYTES {
+                return last.push_slices(Class::Bulk, kind, len, contents);
+            }
+            // Many messages are queued, so there will be more.
+            capacity = capacity.max(MAX_ENCODED_BYTES);
+        }
+        let mut encoded = EncodedPayloads::with_capacity(capacity);
+        encoded.push_slices(Class::Bulk, kind, len, contents);
+        waiting.push_back(Entry::new(Queued::Encoded(encoded), position));
+    }
+
+    /// Adds bulk messages, whose number and cost are known. None is longer than a buffer, or it gets
+    /// one of its own.
+    pub(super) fn push_copies<'a>(
+        &mut self,
+        mut messages: impl Iterator<Item = &'a [u8]>,
+        count: usize,
+        cost: usize,
+    ) {
+        let position = self.end();
+        let waiting = self.add(Flow::DEFAULT, count, cost);
+        let mut next = match waiting.back_mut() {
+            Some(Entry { queued: Queued::Encoded(last), .. }) => {
+                last.push_messages(&mut messages, MAX_ENCODED_BYTES, cost)
+            }
+            _ => messages.next(),
+        };
+        while let Some(message) = next {
+            let max = MAX_ENCODED_BYTES.max(PAYLOAD_HEAD + message.len());
+            let mut encoded = EncodedPayloads::with_capacity(max.min(cost));
+            encoded.push(Class::Bulk, Kind::Message, message);
+            next = encoded.push_messages(&mut messages, MAX_ENCODED_BYTES, cost);
+            waiting.push_back(Entry::new(Queued::Encoded(encoded), position));
+        }
+    }
+
+    /// Removes the next message.
+    pub(super) fn pop(&mut self) -> Option<Payload> {
+        let index = self.next()?;
+        self.serve(index, self.first_len() + OVERHEAD, 1);
+        self.pop_at(index)
+    }
+
+    /// Removes the oldest message of the flow that has most queued.
+    pub(super) fn pop_of_longest(&mut self) -> Option<Payload> {
+        self.pop_at((0..self.flows.len()).max_by_key(|index| self.flows[*index].cost)?)
+    }
+
+    /// Removes a message that was pushed before the queue had this [end](Self::end).
+    pub(super) fn pop_before(&mut self, end: u64) -> Option<Payload> {
+        self.pop_at(self.flows.iter().position(|flow| flow.waiting[0].position < end)?)
+    }
+
+    /// Removes the next messages if they fit, or if at least one is wanted. Returns them with the bytes that
+    /// their frame gathers from there on.
+    pub(super) fn take(&mut self, room: Room, must_take: bool) -> Option<(Queued, usize)> {
+        let Room { bytes, count, max_len, .. } = room;
+        let index = self.next()?;
+        let waiting = &mut self.flows[index].waiting;
+        let Entry { queued, position, ends_frame } = waiting.front_mut()?;
+        let max_gathered = if *ends_frame { 0 } else { queued.max_gathered() };
+        let fits = queued.len() <= bytes && queued.count() <= count;
+        let may_exceed = must_take && count > 0;
+        let next = match queued {
+            Queued::Encoded(encoded)
+                if encoded.count() > 1 && (!fits || encoded.largest() > max_len) =>
+            {
+                // A later message of the buffer may be too long.
+                let count = if encoded.largest() > max_len { 1 } else { count };
+                let first = may_exceed.then(|| encoded.take(bytes, count))?;
+                *position += first.count() as u64;
+                Queued::Encoded(first)
+            }
+            _ if fits || may_exceed => waiting.pop_front()?.queued,
+            _ => return None,
+        };
+        self.serve(index, next.cost(), next.count());
+        self.remove(index, next.count(), next.cost());
+        Some((next, max_gathered))
+    }
+
+    /// Returns the length of the next message; 0 if there is none.
+    pub(super) fn first_len(&self) -> usize {
+        match self.next().map(|index| &self.flows[index].waiting[0].queued) {
+            None => 0,
+            Some(Queued::Encoded(encoded)) => encoded.first_len(),
+            Some(Queued::Single(payload)) => payload.bytes.len(),
+        }
+    }
+
+    /// Returns the flow of the next message.
+    pub(super) fn first_flow(&self) -> Option<Flow> {
+        self.next().map(|index| self.flows[index].flow)
+    }
+
+    fn next(&self) -> Option<usize> {
+        (0..self.flows.len()).min_by_key(|index| self.flows[*index].served)
+    }
+
+    fn index_of(&self, flow: Flow) -> Option<usize> {
+        self.flows.iter().position(|queued| queued.flow == flow)
+    }
+
+    fn pop_at(&mut self, index: usize) -> Option<Payload> {
+        let waiting = &mut self.flows[index].waiting;
+        let Entry { queued, position, .. } = waiting.pop_front()?;
+        let payload = match queued {
+            Queued::Single(payload) => payload,
+            Queued::Encoded(mut encoded) => {
+                let payload = encoded.pop()?;
+                if !encoded.is_empty() {
+                    waiting.push_front(Entry::new(Queued::Encoded(encoded), position + 1));
+                }
+                payload
+            }
+        };
+        self.remove(index, 1, cost(&payload));
+        Some(payload)
+    }
+
+    /// Counts messages, and returns the queue to which the caller has to add them.
+    fn add(&mut self, flow: Flow, count: usize, cost: usize) -> &mut VecDeque<Entry> {
+        debug_assert!(count > 0, "a flow would stay empty");
+        let index = self.index_of(flow).unwrap_or_else(|| {
+            let waiting = take(&mut self.spare);
+            self.flows.reserve_exact(1);
+            self.flows.push(FlowQueue { flow, waiting, len: 0, cost: 0, served: self.clock });
+            self.flows.len() - 1
+        });
+        self.len += count;
+        self.cost += cost;
+        let queue = &mut self.flows[index];
+        queue.len += count;
+        queue.cost += cost;
+        &mut queue.waiting
+    }
+
+    /// Counts the turn of a flow, before its messages are removed.
+    fn serve(&mut self, index: usize, cost: usize, count: usize) {
+        let queue = &mut self.flows[index];
+        let start = queue.served;
+        // Other flows pass the pieces of a long message, so it counts no more than a short one.
+        queue.served += cost.min(MAX_SHORT_MESSAGE) as u64;
+        // An empty flow is forgotten. The clock keeps its bytes, or it could return to the front each time.
+        self.clock = self.clock.max(if queue.len == count { queue.served } else { start });
+    }
+
+    fn remove(&mut self, index: usize, count: usize, cost: usize) {
+        self.len -= count;
+        self.cost -= cost;
+        self.taken += count as u64;
+        let queue = &mut self.flows[index];
+        queue.len -= count;
+        queue.cost -= cost;
+        debug_assert_eq!(queue.len == 0, queue.waiting.is_empty());
+        if queue.len == 0 {
+            self.spare = self.flows.remove(index).waiting;
+        }
+    }
+}
+
+impl Entry {
+    fn new(queued: Queued, position: u64) -> Self {
+        Self { queued, position, ends_frame: false }
+    }
+}
+
+impl Queued {
+    /// Returns the message, if it was not copied.
+    pub(crate) fn single(&self) -> Option<&Bytes> {
+        match self {
+            Self::Encoded(_) => None,
+            Self::Single(payload) => Some(&payload.bytes),
+        }
+    }
+
+    /// Returns the bytes that a frame gathers from here on, at most.
+    fn max_gathered(&self) -> usize {
+        match self {
+            // Their frame is made in place, and copying many more to it would cost too much.
+            Self::Encoded(_) => MAX_ENCODED_BYTES,
+            Self::Single(payload) => match payload.kind {
+                Kind::Reply(NAMED_MESSAGE) => usize::MAX,
+                Kind::Reply(_) | Kind::Request(_) => MAX_CALL_BYTES,
+                _ => usize::MAX,
+            },
+        }
+    }
+
+    /// Returns the number of messages.
+    pub(super) fn count(&self) -> usize {
+        match self {
+            Self::Encoded(encoded) => encoded.count(),
+            Self::Single(_) => 1,
+        }
+    }
+
+    /// Returns the length of the messages with their heads, in bytes.
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Encoded(encoded) => encoded.len(),
+            Self::Single(payload) => PAYLOAD_HEAD + payload.bytes.len(),
+        }
+    }
+
+    fn cost(&self) -> usize {
+        match self {
+            Self::Encoded(encoded) => encoded.contents_len() + encoded.count() * OVERHEAD,
+            Self::Single(payload) => cost(payload),
+        }
+    }
+}
+
+/// The length up to which a bulk message is copied when it is queued. Longer ones are copied once,
+/// too, but when their frame is made.
+pub(super) const MAX_COPIED_MESSAGE: usize = 4 << 10;
+/// The length up to which messages are gathered in one buffer, which is a frame if the link is fast.
+const MAX_ENCODED_BYTES: usize = 64 << 10;
+/// The length up to which requests and replies share a frame. If one frame has most of the calls in flight, the
+/// two nodes work in turns.
+const MAX_CALL_BYTES: usize = 240 << 10;
+/// The flows up to which a full queue takes a message of a new one. Further ones wait for room.
+const MAX_EXTRA_FLOWS: usize = 64;

@@ -1,0 +1,126 @@
+//! Decides whether a call may join a queue: that for a handler, or that for the link. Pure.
+//!
+//! As in CoDel, a queue may absorb a burst, but must not stand. A call may wait for most of the time that it
+//! can spare, until one has to be refused. From then on waiting gains no throughput, and only delays the
+//! recovery, so the queue is kept short until the refusals end.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::debug;
+
+/// Whether a queue has had to refuse calls of late.
+#[derive(Debug, Default)]
+pub(crate) struct Overload {
+    /// The timeout that the queue could not meet, and until when it is kept short.
+    refused: Option<(Duration, Instant)>,
+}
+
+/// What a call has to expect.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Forecast {
+    /// The time until its turn.
+    pub(crate) wait: Duration,
+    /// The time from its turn to its end.
+    pub(crate) work: Duration,
+    /// The time between two turns.
+    pub(crate) step: Duration,
+}
+
+impl Overload {
+    /// Decides on a call that arrives.
+    pub(crate) fn admits(&mut self, forecast: Forecast, timeout: Duration, now: Instant) -> bool {
+        self.refused.take_if(|(_, until)| *until <= now);
+        let spare = forecast.spare(timeout);
+        if forecast.wait > spare * 2 / 3 {
+            self.on_refused(forecast, timeout, now);
+            return false;
+        }
+        // Hasty callers do not shorten the queue for patient ones.
+        let Some((missed, _)) = self.refused.filter(|(missed, _)| timeout <= *missed * 2) else {
+            return true;
+        };
+        let is_short = forecast.wait <= (spare / 10).min(MAX_STANDING_WAIT).max(forecast.step);
+        if !is_short {
+            self.on_refused(forecast, timeout.min(missed), now);
+        }
+        is_short
+    }
+
+    /// Decides on a call that has waited since `arrival`. It may have come before there was a forecast.
+    pub(crate) fn keeps(
+        &mut self,
+        forecast: Forecast,
+        arrival: Instant,
+        deadline: Instant,
+        now: Instant,
+    ) -> bool {
+        let timeout = deadline - arrival;
+        // The rest is for the way there and back, and for work that takes longer than most.
+        let is_in_time = now - arrival + forecast.wait <= forecast.spare(timeout) * 9 / 10;
+        if !is_in_time {
+            self.on_refused(forecast, timeout, now);
+        }
+        is_in_time
+    }
+
+    pub(crate) fn is_over(&self, now: Instant) -> bool {
+        self.refused.is_none_or(|(_, until)| until <= now)
+    }
+
+    fn on_refused(&mut self, forecast: Forecast, timeout: Duration, now: Instant) {
+        let missed = self.refused.filter(|_| !self.is_over(now)).map(|(missed, _)| missed);
+        if missed.is_none() {
+            debug!(
+                ?forecast,
+                ?timeout,
+                "a queue is too long for a call, and is kept short from now on"
+            );
+        }
+        let missed = missed.unwrap_or_default();
+        if timeout >= missed / 2 {
+            let until = now + MAX_STANDING_WAIT + forecast.work.min(timeout) * 2;
+            self.refused = Some((missed.max(timeout), until));
+        }
+    }
+}
+
+impl Forecast {
+    /// Returns how long a call can wait. Work that takes longer than its whole timeout is that of other
+    /// calls, such as long polls.
+    fn spare(self, timeout: Duration) -> Duration {
+        timeout.checked_sub(self.work).unwrap_or(timeout / 2)
+    }
+}
+
+/// How long calls wait while others are refused, unless a single one takes longer.
+const MAX_STANDING_WAIT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn wait(millis: u64) -> Forecast {
+        Forecast { wait: Duration::from_millis(millis), ..Forecast::default() }
+    }
+
+    #[test]
+    fn a_burst_may_wait_and_a_standing_queue_is_short() {
+        let now = Instant::now();
+        let mut overload = Overload::default();
+        let admitted =
+            [6000, 7000, 2000, 900].map(|millis| overload.admits(wait(millis), 10 * SECOND, now));
+        assert_eq!(admitted, [true, false, false, true]);
+        assert!(overload.admits(wait(6000), 10 * SECOND, now + SECOND));
+    }
+
+    #[test]
+    fn a_short_deadline_refuses_no_patient_call() {
+        let now = Instant::now();
+        let mut overload = Overload::default();
+        assert!(!overload.admits(wait(3000), SECOND, now));
+        assert!(overload.admits(wait(3000), 10 * SECOND, now));
+    }
+}
