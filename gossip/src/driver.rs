@@ -56,6 +56,7 @@ use crate::{
     },
     ordered_watch,
     relay::{Relay, RelayHandle},
+    signed::signer::Traffic,
 };
 
 #[cfg(feature = "stream")]
@@ -166,6 +167,10 @@ impl Signer for EndpointSigner {
 
     fn ticket(&self) -> Bytes {
         self.0.ticket()
+    }
+
+    fn traffic(&self) -> Option<&dyn Traffic> {
+        Some(&*self.0)
     }
 }
 
@@ -565,6 +570,7 @@ impl Driver {
                 // Last, since each turn takes what is there.
                 () = hub.queue.wake.notified() => continue,
                 () = held => continue,
+                () = self.endpoint.gossip_taken(), if self.broadcasts.is_uplink_full => continue,
             };
             if input.is_none() {
                 self.take_arrived(&mut control, &mut rng).await;

@@ -477,6 +477,20 @@ impl Topics {
         vec![(if is_late { highest } else { promised }, highest)]
     }
 
+    /// The highest number of a start that has arrived.
+    pub(crate) fn received(&self, node: NodeId, epoch: u64) -> u64 {
+        self.start(node, epoch).map_or(0, |start| start.received)
+    }
+
+    /// Notes that a missing message of a start may be arriving, so that it is not given up.
+    pub(crate) fn note_progress(&mut self, node: NodeId, epoch: u64, now: Time) {
+        if self.start(node, epoch).is_some() {
+            self.update(node, now, |_, origin| {
+                origin.start_mut(epoch).into_iter().for_each(|start| start.last_progress = now);
+            });
+        }
+    }
+
     /// Notes that a member says it has messages of an origin, so that their start does not end without
     /// them or a gap. Returns whether no member has claimed as many before.
     pub(crate) fn note_claim(

@@ -18,8 +18,10 @@
 //! - **Digests and watermarks** cause requests, as those of [rumors](crate::broadcast::rumors) do. Those of
 //!   [topics](crate::broadcast::topics) can also cause a gap, but those of one member hide none.
 
+pub(crate) mod copies;
 pub(crate) mod direct;
 pub(crate) mod forwards;
+mod missing;
 pub(crate) mod ring;
 pub(crate) mod store;
 pub(crate) mod wire;
@@ -37,8 +39,10 @@ use crate::{
         quota::BATCHES_PER_SECOND,
         topics::Topics,
         tree::{
+            copies::Copies,
             direct::Direct,
             forwards::Forwards,
+            missing::Missing,
             ring::{Range, Ring},
             store::BatchStore,
             zones::{Scope, Zones},
@@ -62,6 +66,8 @@ pub(crate) struct Tree {
     pub(crate) store: BatchStore,
     pub(crate) forwards: Forwards,
     pub(crate) claims: Claims,
+    pub(crate) copies: Copies,
+    pub(crate) missing: Missing,
     pub(crate) topics: Topics,
     /// When the next digest is sent, if batches are kept.
     pub(crate) repair_at: Time,
@@ -114,6 +120,8 @@ impl Tree {
             store: BatchStore::new(config.rumors.kept_bytes),
             forwards: Forwards::new(config),
             claims: Claims::default(),
+            copies: Copies::default(),
+            missing: Missing::default(),
             topics: Topics::new(config, own, epoch),
             repair_at: now,
 

@@ -30,6 +30,8 @@ pub(super) struct BroadcastRequest {
 pub(super) struct Broadcasts {
     pub(super) hub: Arc<TopicHub>,
     hold: Hold,
+    /// Whether publishers wait for the uplink.
+    pub(super) is_uplink_full: bool,
     requests: u64,
     /// How many messages were delivered when the task last yielded to the subscribers.
     yielded_at: u64,
@@ -82,6 +84,9 @@ impl Driver {
 
     /// Sends the topic messages of the program, unless they are held. Returns until when they are.
     pub(super) async fn send_topics(&mut self) -> Option<Instant> {
+        if self.broadcasts.is_uplink_full {
+            self.check_uplink();
+        }
         if self.broadcasts.hub.queue.may_be_held() {
             let time_left = self.broadcasts.hold.time_left(now(&self.clock));
             if !time_left.is_zero() {
@@ -89,6 +94,7 @@ impl Driver {
             }
         }
         if self.take_from_hub() {
+            self.check_uplink();
             let sent = now(&self.clock);
             if self.broadcasts.hold.on_sent(sent) {
                 yield_now().await;
@@ -98,6 +104,13 @@ impl Driver {
             }
         }
         None
+    }
+
+    /// Lets publishers queue as much as the uplink takes.
+    fn check_uplink(&mut self) {
+        let room = self.swim.as_dyn().uplink_room();
+        self.broadcasts.is_uplink_full = room == 0;
+        self.broadcasts.hub.queue.set_room(room);
     }
 
     /// Takes the zone and the topic messages that the program has left in the hub, and sends them. Returns
@@ -140,7 +153,7 @@ impl Driver {
 impl Broadcasts {
     pub(super) fn new(config: &Dissemination, clock: Clock) -> Self {
         let hub = Arc::new(TopicHub::new(PublishQueue::new(config, clock)));
-        Self { hub, hold: Hold::default(), requests: 0, yielded_at: 0 }
+        Self { hub, hold: Hold::default(), is_uplink_full: false, requests: 0, yielded_at: 0 }
     }
 
     /// Counts a request. Returns whether the driver may go on without its other work.

@@ -3,17 +3,21 @@
 use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
-use rumormill_endpoint::{Class, Features};
+use rumormill_endpoint::{
+    Class, Endpoint, Features,
+    flow::{Arriving, FlowStatus},
+};
 use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
 
 use crate::{
     Event, Member, MemberStatus, Output, Via,
-    broadcast::tree::wire::required_feature,
+    broadcast::tree::wire::{FORWARDS, flow_of, required_feature},
     driver::{
         Driver, KeyConflict, RumorEvent,
         member_list::{unpack_all, update_own},
     },
+    signed::signer::Traffic,
     swim::message::{is_check, is_crash_alert},
 };
 
@@ -103,7 +107,7 @@ impl Driver {
         }
         let sent = match via {
             Via::Packet => self.endpoint.send(to, Class::Control, bytes),
-            Via::Stream | Via::Anew => self.endpoint.send_over_stream(to, Class::Gossip, bytes),
+            Via::Stream | Via::Anew => self.endpoint.send_in_flow(to, flow_of(&bytes), bytes),
         };
         if let Err(error) = sent {
             trace!(%to, ?via, %error, "the endpoint did not accept a message");
@@ -116,5 +120,15 @@ impl Driver {
             Ok(excluded) => self.report_excluded(node, &excluded),
             Err(error) => warn!(%node, %error, "a member cannot be reached"),
         }
+    }
+}
+
+impl Traffic for Endpoint {
+    fn forwards_to(&self, node: NodeId) -> Option<FlowStatus> {
+        self.gossip_status(node, FORWARDS)
+    }
+
+    fn arriving(&self) -> Option<Arriving> {
+        self.gossip_arriving()
     }
 }

@@ -35,6 +35,8 @@ pub(super) struct PublishQueue {
 struct Queued {
     entries: Vec<Entry>,
     bytes: usize,
+    /// The bytes that the uplink takes at once.
+    room: usize,
     usage: QuotaUsage,
     /// The number of all messages that were accepted.
     accepted: u64,
@@ -59,6 +61,8 @@ const TOPIC_OVERHEAD: usize = 128;
 /// The messages and bytes in the queue at which publishers wait for the driver.
 const MAX_QUEUED: usize = 1024;
 const MAX_QUEUED_BYTES: usize = 256 << 10;
+/// The bytes that are taken before anything is known of the uplink: one batch.
+const INITIAL_ROOM: usize = 32 << 10;
 /// How long a publisher waits for the driver before it looks again.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest time between two messages that counts as a pause.
@@ -70,7 +74,7 @@ impl PublishQueue {
             clock,
             max_len: config.longest.min(MAX_RUMOR).saturating_sub(TOPIC_OVERHEAD),
             quota: Quota::new(config, 1),
-            queued: Mutex::default(),
+            queued: Mutex::new(Queued { room: INITIAL_ROOM, ..Queued::default() }),
             turn: tokio::sync::Mutex::default(),
             emptied: Notify::new(),
             wake: Notify::new(),
@@ -109,7 +113,7 @@ impl PublishQueue {
     /// Takes all messages.
     pub(super) fn take(&self) -> Vec<Entry> {
         let mut queued = self.queued.lock();
-        let was_full = queued.is_full();
+        let was_full = queued.is_full() && queued.room > 0;
         let entries = std::mem::take(&mut queued.entries);
         queued.bytes = 0;
         drop(queued);
@@ -117,6 +121,16 @@ impl PublishQueue {
             self.emptied.notify_one();
         }
         entries
+    }
+
+    /// Sets how many bytes may be queued. At 0, publishers wait.
+    pub(super) fn set_room(&self, room: usize) {
+        let mut queued = self.queued.lock();
+        let was_full = queued.is_full();
+        queued.room = room;
+        if was_full && !queued.is_full() {
+            self.emptied.notify_one();
+        }
     }
 
     /// Refuses all further messages. Those in the queue can still be taken.
@@ -156,6 +170,6 @@ impl PublishQueue {
 
 impl Queued {
     fn is_full(&self) -> bool {
-        self.entries.len() >= MAX_QUEUED || self.bytes >= MAX_QUEUED_BYTES
+        self.entries.len() >= MAX_QUEUED || self.bytes >= self.room.min(MAX_QUEUED_BYTES)
     }
 }

@@ -114,8 +114,9 @@ impl Topic {
         str::from_utf8(&self.name).expect("invariant: the name is ASCII")
     }
 
-    /// Publishes a message. Waits while the node has used up its quota, which all its topics share;
-    /// it never waits for a subscriber.
+    /// Publishes a message. Waits while the node has used up its quota, which all its topics share, and
+    /// while its uplink is full: the links to all members that it sends to have a backlog. It never waits for
+    /// a subscriber, nor for a slow member beside a quick one.
     ///
     /// # Errors
     /// [`TopicError::Ended`] and [`TopicError::TooLong`].

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use blake3::Hasher;
 use bytes::Bytes;
+use rumormill_endpoint::flow::{Arriving, FlowStatus};
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN, SecretKey};
 use rumormill_transport_api::NodeId;
 
@@ -61,6 +62,22 @@ pub trait Signer {
     fn ticket(&self) -> Bytes {
         Bytes::new()
     }
+
+    /// What the network knows of messages that are under way; nothing by default.
+    #[doc(hidden)]
+    fn traffic(&self) -> Option<&dyn Traffic> {
+        None
+    }
+}
+
+/// A network that keeps each message for a stream until it is acked or given up, and reports its queues.
+#[doc(hidden)]
+pub trait Traffic {
+    /// The state of the forwards to a member; `None` without a conn.
+    fn forwards_to(&self, node: NodeId) -> Option<FlowStatus>;
+
+    /// What members have queued for this node.
+    fn arriving(&self) -> Option<Arriving>;
 }
 
 /// Whether a node may be a member.
@@ -85,6 +102,10 @@ impl Signer for SecretKey {
 }
 
 impl<S: Signer + ?Sized> Signer for Box<S> {
+    fn traffic(&self) -> Option<&dyn Traffic> {
+        (**self).traffic()
+    }
+
     fn node(&self) -> NodeId {
         (**self).node()
     }
@@ -204,6 +225,10 @@ impl<S: Signer + ?Sized> ClusterSigner<S> {
 
     pub(crate) fn silence(&self, node: NodeId) -> Option<Duration> {
         self.signer.silence(node)
+    }
+
+    pub(crate) fn traffic(&self) -> Option<&dyn Traffic> {
+        self.signer.traffic()
     }
 
     pub(crate) fn ticket(&self) -> Bytes {

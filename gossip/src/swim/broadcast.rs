@@ -3,6 +3,7 @@
 
 mod forwarder;
 mod origin;
+mod uplink;
 mod zones;
 
 mod batch_repair;

@@ -124,6 +124,23 @@ impl Forwards {
         self.due.first().map(|(deadline, _)| *deadline)
     }
 
+    /// Returns the forward that [`take_overdue`](Self::take_overdue) would.
+    pub(crate) fn first_overdue(&self, now: Time) -> Option<&Forward> {
+        let (_, token) = self.due.first().filter(|(deadline, _)| *deadline <= now)?;
+        self.unacked.get(token).map(|unacked| &unacked.forward)
+    }
+
+    /// Gives that forward another timeout, without holding it against its member.
+    pub(crate) fn postpone_first(&mut self, now: Time) {
+        let deadline = now + self.timeout();
+        if let Some((_, token)) = self.due.pop_first()
+            && let Some(unacked) = self.unacked.get_mut(&token)
+        {
+            unacked.deadline = deadline;
+            self.due.insert((deadline, token));
+        }
+    }
+
     /// Returns a forward whose ack is overdue, with the token to send it again, and how often that has happened.
     pub(crate) fn take_overdue(&mut self, now: Time) -> Option<(Forward, u32, u32)> {
         self.next_due().filter(|deadline| *deadline <= now)?;

@@ -2,7 +2,7 @@
 //! with the feature.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use rumormill_endpoint::Features;
+use rumormill_endpoint::{Features, flow::Flow};
 use rumormill_transport_api::cursor::array;
 
 use crate::{
@@ -52,6 +52,9 @@ pub(crate) struct WantedRange {
     pub(crate) to: u64,
 }
 
+pub(crate) const FORWARDS: Flow = Flow::named(b"forwards");
+const REPAIR: Flow = Flow::named(b"repair");
+
 const FORMAT: u8 = 1;
 const FORWARD: u8 = 48;
 const ACK: u8 = 49;
@@ -72,6 +75,15 @@ pub(crate) fn required_feature(whole: &[u8]) -> Option<Features> {
     match whole {
         [FORMAT, ZONE_FORWARD, ..] => Some(Features::FAN_OUT),
         _ => is_tree_message(whole).then_some(Features::TREE),
+    }
+}
+
+/// The flow of a message. Membership and acks do not wait behind batches, nor repair behind new ones.
+pub(crate) fn flow_of(whole: &[u8]) -> Flow {
+    match whole {
+        [FORMAT, FORWARD | ZONE_FORWARD, ..] => FORWARDS,
+        [FORMAT, BATCHES, ..] => REPAIR,
+        _ => Flow::DEFAULT,
     }
 }
 

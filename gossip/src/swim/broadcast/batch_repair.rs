@@ -1,17 +1,19 @@
 //! Repair among members with the tree: requests for ranges of numbers, and the digests of topics.
 //! The digests of rumors are those that older members send, too.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, mem::take, time::Duration};
 
-use bytes::Bytes;
 use rand::{Rng, seq::IndexedRandom};
+use rumormill_endpoint::flow::Arriving;
 use rumormill_transport_api::NodeId;
+use tracing::debug;
 
 use crate::{
     broadcast::{
         rumors::{delivery_window::NumberRange, digest::choose_entries},
         tree::{
             Claim,
+            copies::Reason,
             wire::{TreeMessage, WantedRange},
         },
         wire::{DigestEntry, ListItem},
@@ -19,7 +21,7 @@ use crate::{
     signed::{
         accusation::short_id,
         batch::{Batch, BatchId, Sequence},
-        signer::Signer,
+        signer::{Signer, Traffic},
     },
     swim::{
         EXPIRE_EVERY, Swim,
@@ -52,13 +54,15 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     pub(super) fn on_batch_repair_timer(&mut self, now: Time, rng: &mut dyn Rng) {
         while let Some(claim) = self.tree.claims.take_due(now) {
-            self.request_batches(claim);
+            self.request_batches(claim, now);
         }
         if !self.tree.is_repairing() || now < self.tree.repair_at {
             return;
         }
         self.tree.repair_at = next_tick(self.tree.repair_at, self.batch_repair_interval(), now);
         self.tree.store.expire(now, self.config.rumors.kept);
+        self.tree.missing.expire(now, self.config.rumors.kept);
+        self.tree.copies.expire();
         self.tree.topics.expire_catch_ups(now);
         if self.config.rumors.repair_interval.is_some() {
             self.send_digests(now, rng);
@@ -142,8 +146,48 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    fn request_batches(&mut self, claim: Claim) {
+    /// Returns what is missing of a claim and not merely late. If all is late, the claim waits again.
+    fn lost_ranges(&mut self, claim: Claim, now: Time) -> Vec<NumberRange> {
+        let Claim { sequence, origin, epoch, .. } = claim;
         let mut ranges = self.missing_ranges(claim);
+        let Some(&(number, _)) = ranges.first() else { return ranges };
+        // The last messages of a running origin may be queued behind much else. One that later messages have
+        // passed is lost, or has taken another path.
+        let is_running = self.is_live(origin)
+            && self.standing(origin).is_some_and(|standing| standing.epoch == epoch);
+        let is_topics = sequence == Sequence::Topics;
+        let received = if is_topics && is_running {
+            self.tree.topics.received(origin, epoch)
+        } else {
+            u64::MAX
+        };
+        let arriving = self.signer.traffic().and_then(Traffic::arriving);
+        let max_late = self.config.rumors.kept / 4;
+        let late_for = arriving.map(|arriving| match arriving {
+            Arriving::Messages if number < received => self.config.rumors.pull_timeout,
+            Arriving::Messages | Arriving::Pieces => max_late,
+        });
+
+        let timeout = self.tree.forwards.timeout();
+        let first = self.tree.missing.note(claim, number, now);
+        if !first.try_request(late_for, timeout, now) {
+            if is_topics && arriving == Some(Arriving::Pieces) && now.since(first.since) < max_late
+            {
+                self.tree.topics.note_progress(origin, epoch, now);
+            }
+            self.tree.claims.insert(claim, now + timeout);
+            return Vec::new();
+        }
+        if arriving.is_some() && number < received {
+            ranges.retain(|(from, _)| *from < received);
+            ranges.truncate(WantedRange::MAX_COUNT);
+        }
+        debug!(peer = %claim.peer, %origin, ?sequence, number, ?arriving, "requesting missing messages");
+        ranges
+    }
+
+    fn request_batches(&mut self, claim: Claim, now: Time) {
+        let mut ranges = self.lost_ranges(claim, now);
         let Some((_, end)) = ranges.last().copied().filter(|_| self.has_tree(claim.peer)) else {
             return;
         };
@@ -157,25 +201,40 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.send_tree(peer, Via::Stream, &request);
     }
 
-    /// Sends the requested batches, as far as the limit for this peer allows. Short ones share a message.
+    /// Sends the requested batches that are not under way, as far as the limit for this peer allows. Short
+    /// ones share a message.
     pub(super) fn serve_batches(&mut self, now: Time, peer: NodeId, ranges: &[WantedRange]) {
-        let mut page: Vec<Bytes> = Vec::new();
+        let under_way = self.tree.copies.under_way(peer);
+        let found: Vec<Batch> =
+            ranges.iter().flat_map(|range| self.requested(now, peer, *range, &under_way)).collect();
+        let mut page = Vec::new();
         let mut len: usize = 0;
-        for whole in ranges.iter().flat_map(|it| self.requested(now, peer, *it)).collect::<Vec<_>>()
-        {
-            if !page.is_empty() && len + whole.len() > self.config.rumors.max_batch() {
-                self.send_tree(peer, Via::Stream, &TreeMessage::Batches(std::mem::take(&mut page)));
+        for batch in found {
+            if !page.is_empty() && len + batch.whole.len() > self.config.rumors.max_batch() {
+                self.send_repair(peer, take(&mut page), now);
                 len = 0;
             }
-            len += whole.len();
-            page.push(whole);
+            len += batch.whole.len();
+            page.push(batch);
         }
         if !page.is_empty() {
-            self.send_tree(peer, Via::Stream, &TreeMessage::Batches(page));
+            self.send_repair(peer, page, now);
         }
     }
 
-    fn requested(&mut self, now: Time, peer: NodeId, range: WantedRange) -> Vec<Bytes> {
+    fn send_repair(&mut self, to: NodeId, page: Vec<Batch>, now: Time) {
+        let (ids, batches): (Vec<_>, _) =
+            page.into_iter().map(|batch| (batch.id, batch.whole)).unzip();
+        self.send_batches(to, Reason::Repair, &ids, &TreeMessage::Batches(batches), now);
+    }
+
+    fn requested(
+        &mut self,
+        now: Time,
+        peer: NodeId,
+        range: WantedRange,
+        under_way: &BTreeSet<BatchId>,
+    ) -> Vec<Batch> {
         let WantedRange { sequence, by, epoch, from, to } = range;
         let mut found = Vec::new();
         if !self.may_serve_batches(peer, LOOKUP_COST, now) {
@@ -187,7 +246,12 @@ impl<S: Signer + ?Sized> Swim<S> {
             let mut next = self.tree.store.covering(first, to).next().cloned();
             while let Some(batch) = next {
                 let after = BatchId { first: batch.last + 1, ..first };
-                if !self.give_out(batch, peer, now, &mut found) {
+                let may_go_on = if under_way.contains(&batch.id) {
+                    self.may_serve_batches(peer, LOOKUP_COST, now)
+                } else {
+                    self.give_out(batch, peer, now, &mut found)
+                };
+                if !may_go_on {
                     return found;
                 }
                 let kept = self.tree.store.covering(after, to).next();
@@ -195,7 +259,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
             let last = self.tree.topics.last_batch(origin, epoch).filter(|batch| {
                 let is_wanted = batch.id.sequence == sequence && batch.last >= from;
-                is_wanted && !self.tree.store.contains(batch.id)
+                is_wanted && !self.tree.store.contains(batch.id) && !under_way.contains(&batch.id)
             });
             if let Some(batch) = last.cloned() {
                 self.give_out(batch, peer, now, &mut found);
@@ -206,10 +270,10 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Adds a batch to a reply, unless it is forged or the peer has reached its limit. Returns whether it
     /// was added.
-    fn give_out(&mut self, batch: Batch, peer: NodeId, now: Time, into: &mut Vec<Bytes>) -> bool {
+    fn give_out(&mut self, batch: Batch, peer: NodeId, now: Time, into: &mut Vec<Batch>) -> bool {
         let is_given = self.may_serve_batches(peer, LOOKUP_COST + batch.whole.len(), now)
             && self.verify_for(&batch, peer, now);
-        into.extend(is_given.then_some(batch.whole));
+        into.extend(is_given.then_some(batch));
         is_given
     }
 

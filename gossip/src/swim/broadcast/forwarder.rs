@@ -3,7 +3,8 @@
 //! | fault | what happens |
 //! |---|---|
 //! | a forwarder has crashed, or is slow | Its ack is overdue after three round trips, and at least a fifth of the probe timeout. The next member of its range takes over. The forwarder gets no range until it has acked again, nor does a suspected member |
-//! | a forward is lost | A short one is sent again. Members with an empty range are asked for acks only while the network counts as lossy |
+//! | the uplink of a forwarder is full | It neither passes the batch on nor acks it, so the next member takes over. Its own forwards get the time that they are queued |
+//! | a forward is lost | A short one is sent again, unless it is still under way. Members with an empty range are asked for acks only while the network counts as lossy |
 //! | a forwarder acks and withholds, or a view lacks a member | A later batch or a digest shows what is missing. The node waits for one ack timeout, and requests the ranges of numbers from that peer |
 
 use rumormill_transport_api::NodeId;
@@ -14,6 +15,7 @@ use crate::{
         rumors::RumorPrecheck,
         tree::{
             Claim,
+            copies::Reason,
             forwards::{Forward, MAX_TIMEOUTS},
             ring::Range,
             wire::TreeMessage,
@@ -58,6 +60,10 @@ impl<S: Signer + ?Sized> Swim<S> {
                 let ring = &self.tree.ring;
                 let before = |node| ring.distance(node).saturating_sub(1);
                 let reach = reach.min(before(id.origin)).min(before(from));
+                if reach > 0 && token != 0 && self.uplink_delay(now) > self.config.probe_timeout {
+                    debug!(%from, "the uplink is full; a range is left to the next member");
+                    return;
+                }
                 if reach > 0 && self.verify_kept(id, from, now) {
                     self.pass_on(id, scope, reach, now);
                 }
@@ -107,7 +113,19 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     pub(super) fn on_forward_timer(&mut self, now: Time) {
-        while let Some((forward, token, timeouts)) = self.tree.forwards.take_overdue(now) {
+        while let Some(forward) = self.tree.forwards.first_overdue(now) {
+            let queued_at = self.tree.copies.forwarded_at(forward.to, forward.batch.id);
+            let uplink_delay = self.uplink_delay(now);
+            // A copy for the next member would only wait in the same queue.
+            if !uplink_delay.is_zero()
+                && queued_at.is_some_and(|at| now.since(at) < self.max_lag(now))
+            {
+                self.tree.forwards.postpone_first(now);
+                continue;
+            }
+            let Some((forward, token, timeouts)) = self.tree.forwards.take_overdue(now) else {
+                return;
+            };
             let Forward { to, batch, scope, reach, skipped } = forward;
             self.refresh_scope(scope);
             let after = self.tree.ring.distance(to);
@@ -117,16 +135,18 @@ impl<S: Signer + ?Sized> Swim<S> {
                 self.tree.counters.takeovers += 1;
                 self.delegate(&batch, scope, rest, skipped + 1, now);
             }
-            let is_repeated = timeouts < MAX_TIMEOUTS && batch.whole.len() <= MAX_RETRANSMITTED;
+            let is_repeated = queued_at.is_none()
+                && timeouts < MAX_TIMEOUTS
+                && batch.whole.len() <= MAX_RETRANSMITTED;
             if is_repeated && self.tree.ring.contains(to) && self.is_alive(to) {
                 let bound = self.tree.ring.bound(after);
-                let batch = batch.whole;
-                self.send_tree(to, Via::Stream, &TreeMessage::Forward { token, bound, batch });
+                let forward = TreeMessage::Forward { token, bound, batch: batch.whole };
+                self.send_batches(to, Reason::Forward, &[batch.id], &forward, now);
             }
         }
     }
 
-    /// Gives a range to its first member that is neither suspected nor silent. Those before it get the
+    /// Gives a range to its first member that is neither suspected, silent nor slow. Those before it get the
     /// batch for themselves.
     pub(super) fn delegate(
         &mut self,
@@ -139,7 +159,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         while let [to, rest @ ..] = self.tree.within(scope, range) {
             let to = *to;
             let is_last = rest.is_empty();
-            let is_fit = self.is_alive(to) && !self.tree.forwards.is_silent(to);
+            let is_fit = self.is_alive(to)
+                && !self.tree.forwards.is_silent(to)
+                && (is_last || !self.is_slow(to, now));
             let is_forwarder = is_fit || is_last || skipped >= MAX_SKIPPED;
             range.after = self.tree.ring.distance(to);
             let reach = if is_forwarder { range.reach } else { range.after };
@@ -151,12 +173,16 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
             self.tree.counters.forwarded += 1;
             let bound = self.tree.ring.bound(reach);
+            let id = batch.id;
+            if id.sequence == Sequence::Topics && id.origin == self.node() {
+                self.tree.copies.add_own_receiver(to, id);
+            }
             let batch = batch.whole.clone();
             let forward = match scope {
                 Scope::All => TreeMessage::Forward { token, bound, batch },
                 Scope::Zone(_) => TreeMessage::ZoneForward { token, bound, batch },
             };
-            self.send_tree(to, Via::Stream, &forward);
+            self.send_batches(to, Reason::Forward, &[id], &forward, now);
             if is_forwarder {
                 return;
             }

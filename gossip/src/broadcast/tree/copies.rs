@@ -1,0 +1,155 @@
+//! The copies of batches that are under way to members.
+//!
+//! The endpoint keeps a message until it is acked or given up. So a copy is under way for as long as its bytes
+//! exist, and the queues of the endpoint bound what is listed here.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rumormill_transport_api::NodeId;
+
+use crate::{signed::batch::BatchId, time::Time};
+
+/// What this node has sent to each member.
+#[derive(Debug, Default)]
+pub(crate) struct Copies {
+    members: BTreeMap<NodeId, Sent>,
+    /// When the last forward was sent.
+    last_forward: Time,
+    /// The members that have got the last batch of this node from it.
+    own_receivers: Vec<NodeId>,
+    last_own: Option<BatchId>,
+}
+
+/// Why a member gets a copy. The copies for one reason arrive in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    Forward,
+    Repair,
+}
+
+#[derive(Debug, Default)]
+struct Sent {
+    /// For each [`Reason`], the oldest first.
+    copies: [VecDeque<SentCopy>; 2],
+    last_forward: Option<Time>,
+}
+
+#[derive(Debug)]
+struct SentCopy {
+    id: BatchId,
+    sent: Time,
+    message: Weak<Bytes>,
+}
+
+/// The owner of the bytes of a message.
+struct Watched(Arc<Bytes>);
+
+impl Copies {
+    /// Lists a message with these batches. Returns the bytes to send.
+    pub(crate) fn watch(
+        &mut self,
+        to: NodeId,
+        reason: Reason,
+        ids: &[BatchId],
+        message: Bytes,
+        now: Time,
+    ) -> Bytes {
+        let message = Arc::new(message);
+        let sent = self.members.entry(to).or_default();
+        if reason == Reason::Forward {
+            sent.last_forward = Some(now);
+            self.last_forward = now;
+        }
+        let copies = &mut sent.copies[reason as usize];
+        while copies.front().is_some_and(|copy| !copy.is_under_way()) {
+            copies.pop_front();
+        }
+        copies.extend(ids.iter().map(|&id| SentCopy {
+            id,
+            sent: now,
+            message: Arc::downgrade(&message),
+        }));
+        Bytes::from_owner(Watched(message))
+    }
+
+    /// Notes that a member gets a batch of this node from it.
+    pub(crate) fn add_own_receiver(&mut self, to: NodeId, id: BatchId) {
+        let order = |id: BatchId| (id.epoch, id.first);
+        if self.last_own.map(order) < Some(order(id)) {
+            self.last_own = Some(id);
+            self.own_receivers.clear();
+        }
+        if self.last_own == Some(id) {
+            self.own_receivers.push(to);
+        }
+    }
+
+    pub(crate) fn own_receivers(&self) -> &[NodeId] {
+        &self.own_receivers
+    }
+
+    /// The members that have got forwards about as recently as any.
+    pub(crate) fn receivers(&self) -> impl Iterator<Item = NodeId> {
+        self.members
+            .iter()
+            .filter(|(_, sent)| sent.is_recent(self.last_forward))
+            .map(|(node, _)| *node)
+    }
+
+    /// The batches that are under way to a member.
+    pub(crate) fn under_way(&self, to: NodeId) -> BTreeSet<BatchId> {
+        self.of(to, Reason::Forward)
+            .chain(self.of(to, Reason::Repair))
+            .map(|copy| copy.id)
+            .collect()
+    }
+
+    /// Returns when the forward of a batch was queued, if it is under way.
+    pub(crate) fn forwarded_at(&self, to: NodeId, id: BatchId) -> Option<Time> {
+        self.of(to, Reason::Forward).rfind(|copy| copy.id == id).map(|copy| copy.sent)
+    }
+
+    /// Returns the age of the oldest forward that is under way to a member.
+    pub(crate) fn lag(&self, to: NodeId, now: Time) -> Duration {
+        self.of(to, Reason::Forward).next().map_or(Duration::ZERO, |copy| now.since(copy.sent))
+    }
+
+    /// Forgets what has arrived or was given up.
+    pub(crate) fn expire(&mut self) {
+        self.members.retain(|_, sent| {
+            sent.copies.iter_mut().for_each(|copies| copies.retain(SentCopy::is_under_way));
+            sent.copies.iter().any(|copies| !copies.is_empty()) || sent.is_recent(self.last_forward)
+        });
+    }
+
+    fn of(&self, to: NodeId, reason: Reason) -> impl DoubleEndedIterator<Item = &SentCopy> {
+        let copies = self.members.get(&to).map(|sent| &sent.copies[reason as usize]);
+        copies.into_iter().flatten().filter(|copy| copy.is_under_way())
+    }
+}
+
+impl Sent {
+    fn is_recent(&self, latest: Time) -> bool {
+        self.last_forward.is_some_and(|last| latest.since(last) <= MAX_RECEIVER_AGE)
+    }
+}
+
+impl SentCopy {
+    fn is_under_way(&self) -> bool {
+        self.message.strong_count() > 0
+    }
+}
+
+impl AsRef<[u8]> for Watched {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// How long before the last forward another one may lie, for its queue to say something of the uplink.
+const MAX_RECEIVER_AGE: Duration = Duration::from_secs(1);

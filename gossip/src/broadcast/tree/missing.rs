@@ -1,0 +1,75 @@
+//! Decides when missing messages are requested. Pure.
+//!
+//! A member sends no second copy of what it has under way itself, but it cannot know what others have. So while
+//! members show a backlog for this node, missing messages count as late, until they stop making progress.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rumormill_transport_api::NodeId;
+
+use super::{Claim, MAX_CLAIMS};
+use crate::{signed::batch::Sequence, time::Time};
+
+/// The first missing message of each sequence that has one.
+#[derive(Debug, Default)]
+pub(crate) struct Missing(BTreeMap<(Sequence, NodeId, u64), FirstMissing>);
+
+/// The message for which all later ones of an origin wait.
+#[derive(Debug)]
+pub(crate) struct FirstMissing {
+    number: u64,
+    /// When it became the first one.
+    pub(crate) since: Time,
+    /// When it was last requested, and how often.
+    requested_at: Option<Time>,
+    requests: u32,
+}
+
+impl Missing {
+    /// Notes the first missing number of a claim's sequence. If the table is full, another entry gives way,
+    /// and its wait begins again.
+    pub(crate) fn note(&mut self, claim: Claim, number: u64, now: Time) -> &mut FirstMissing {
+        if self.0.len() >= MAX_CLAIMS {
+            self.0.pop_first();
+        }
+        let new = || FirstMissing { number, since: now, requested_at: None, requests: 0 };
+        let first = self.0.entry((claim.sequence, claim.origin, claim.epoch)).or_insert_with(new);
+        if first.number != number {
+            *first = new();
+        }
+        first
+    }
+
+    /// Forgets the messages that no member keeps any more.
+    pub(crate) fn expire(&mut self, now: Time, age: Duration) {
+        self.0.retain(|_, first| now.since(first.since) < age);
+    }
+}
+
+impl FirstMissing {
+    /// Returns whether it is to be requested now, and notes that. `late_for` is how long it may be merely late;
+    /// `None` if nothing is under way. One member is asked at a time, and has `reply_timeout` to begin.
+    pub(crate) fn try_request(
+        &mut self,
+        late_for: Option<Duration>,
+        reply_timeout: Duration,
+        now: Time,
+    ) -> bool {
+        let due = match (late_for, self.requested_at) {
+            (None, None) => now,
+            (None, Some(requested)) => requested + reply_timeout,
+            (Some(late_for), None) => self.since + late_for,
+            (Some(late_for), Some(requested)) => {
+                requested + late_for.saturating_mul(self.requests.min(MAX_BACK_OFF))
+            }
+        };
+        if due <= now {
+            self.requested_at = Some(now);
+            self.requests = self.requests.saturating_add(1);
+        }
+        due <= now
+    }
+}
+
+/// The factor by which requests that bring nothing lengthen the wait, at most.
+const MAX_BACK_OFF: u32 = 3;

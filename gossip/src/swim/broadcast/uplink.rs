@@ -1,0 +1,83 @@
+//! Tells a full uplink of this node from a slow member, by the queues to the members that get its batches.
+//!
+//! If all of them have a backlog, the uplink is the cause: publishers wait, and late acks mean nothing. If only
+//! some have, those are slow: they get no range, and delay no other. A conn without progress shows neither.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rumormill_endpoint::flow::FlowStatus;
+use rumormill_transport_api::NodeId;
+
+use crate::{
+    broadcast::tree::{copies::Reason, wire::TreeMessage},
+    signed::{batch::BatchId, signer::Signer},
+    swim::{Swim, output::Via},
+    time::Time,
+};
+
+impl<S: Signer + ?Sized> Swim<S> {
+    /// Returns how many bytes of topic messages the uplink takes now.
+    pub(crate) fn uplink_room(&self) -> usize {
+        let mut room = usize::MAX;
+        for status in self.tree.copies.own_receivers().iter().filter_map(|to| self.progress_to(*to))
+        {
+            if status.queued < status.window {
+                return status.window;
+            }
+            room = 0;
+        }
+        room
+    }
+
+    /// Returns how long forwards are queued for the quickest member.
+    pub(super) fn uplink_delay(&self, now: Time) -> Duration {
+        let mut least = None;
+        for to in self.tree.copies.receivers() {
+            let Some(status) = self.progress_to(to) else { continue };
+            if !is_loaded(status) {
+                return Duration::ZERO;
+            }
+            least = least.into_iter().chain([self.tree.copies.lag(to, now)]).min();
+        }
+        least.unwrap_or_default()
+    }
+
+    /// Returns how long a forward may be under way before its member counts as slow.
+    pub(super) fn max_lag(&self, now: Time) -> Duration {
+        self.tree.forwards.timeout() + 2 * self.uplink_delay(now)
+    }
+
+    /// Whether the forwards to a member are queued for much longer than those to others.
+    pub(super) fn is_slow(&self, node: NodeId, now: Time) -> bool {
+        let lag = self.tree.copies.lag(node, now);
+        lag > self.tree.forwards.timeout()
+            && self.progress_to(node).is_some_and(is_loaded)
+            && lag > self.max_lag(now)
+    }
+
+    /// Sends a message with these batches, and lists them as under way.
+    pub(super) fn send_batches(
+        &mut self,
+        to: NodeId,
+        reason: Reason,
+        ids: &[BatchId],
+        message: &TreeMessage<Bytes>,
+        now: Time,
+    ) {
+        let mut bytes = message.encode();
+        if self.signer.traffic().is_some() {
+            bytes = self.tree.copies.watch(to, reason, ids, bytes, now);
+        }
+        self.push(to, Via::Stream, bytes);
+    }
+
+    fn progress_to(&self, node: NodeId) -> Option<FlowStatus> {
+        self.signer.traffic()?.forwards_to(node).filter(|status| status.has_progress)
+    }
+}
+
+/// Whether acks come at once. Those of a conn with less in flight are delayed, which looks like a lag.
+fn is_loaded(status: FlowStatus) -> bool {
+    status.in_flight >= status.window / 2
+}
