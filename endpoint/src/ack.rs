@@ -9,7 +9,10 @@
 use bytes::{Buf, Bytes};
 use tokio::time::{Duration, Instant};
 
-use crate::frame::{ACK_LEN, Class, Kind, Lane, Malformed, encoded_payloads::EncodedPayloads};
+use crate::{
+    features::Features,
+    frame::{ACK_LEN, Class, Kind, Lane, Malformed, encoded_payloads::EncodedPayloads},
+};
 
 /// Which frames of one lane have arrived over a conn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +50,16 @@ impl Ack {
             seen: rest.try_get_u64()?,
         };
         if rest.is_empty() { Ok(ack) } else { Err(Malformed::Unknown) }
+    }
+
+    /// Reads an ack that may be followed by the time at which its highest frame has arrived.
+    pub(crate) fn parse_timed(bytes: &[u8]) -> Result<(Self, Option<u32>), Malformed> {
+        match bytes.split_last_chunk() {
+            Some((ack, time)) if ack.len() == ACK_LEN => {
+                Ok((Self::parse(ack)?, Some(u32::from_be_bytes(*time))))
+            }
+            _ => Ok((Self::parse(bytes)?, None)),
+        }
     }
 
     /// Whether the frame with this counter has arrived. Counters too far below the highest one
@@ -107,6 +120,9 @@ pub(crate) enum AckUrgency {
 #[derive(Debug)]
 pub(crate) struct PendingAcks {
     lanes: [Option<Ack>; 3],
+    /// When the conn was opened, and when the highest frame of each lane has arrived.
+    opened: Instant,
+    arrived: [Instant; 3],
     is_pending: [bool; 3],
     since: Option<Instant>,
     frames: usize,
@@ -124,6 +140,8 @@ impl PendingAcks {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             lanes: [None; 3],
+            opened: now,
+            arrived: [now; 3],
             is_pending: [false; 3],
             since: None,
             frames: 0,
@@ -147,6 +165,9 @@ impl PendingAcks {
     ) -> bool {
         let ack = self.lanes[lane as usize].get_or_insert(Ack { lane, highest: counter, seen: 0 });
         ack.mark(counter);
+        if ack.highest == counter {
+            self.arrived[lane as usize] = now;
+        }
         if urgency != AckUrgency::Again {
             let is_following = now - self.last_received < MAX_BUSY_INTERVAL;
             self.burst = len.saturating_add(if is_following { self.burst } else { 0 });
@@ -236,11 +257,25 @@ impl PendingAcks {
 
     /// Appends the pending acks to a frame with payloads of `class`. Returns whether there were
     /// any.
-    pub(crate) fn take(&mut self, class: Class, into: &mut EncodedPayloads) -> bool {
+    pub(crate) fn take(
+        &mut self,
+        class: Class,
+        features: Features,
+        into: &mut EncodedPayloads,
+    ) -> bool {
         let before = into.count();
         for (lane, is_pending) in self.lanes.iter().zip(&mut self.is_pending) {
             if let Some(ack) = lane.filter(|_| std::mem::take(is_pending)) {
-                into.push(class, Kind::Echo, &ack.to_bytes());
+                let millis = ((self.arrived[ack.lane as usize] - self.opened).as_millis() as u32)
+                    .to_be_bytes();
+                let is_timed = ack.lane != Lane::Urgent && features.contains(Features::WINDOWS);
+                let time = if is_timed { &millis[..] } else { &[] };
+                into.push_slices(
+                    class,
+                    Kind::Echo,
+                    ACK_LEN + time.len(),
+                    [&ack.to_bytes()[..], time],
+                );
             }
         }
         self.since = None;
@@ -323,7 +358,7 @@ mod tests {
         assert!(pending.on_received(Lane::Bulk, 3, 10, AckUrgency::Now, now), "at once");
         assert!(!pending.on_received(Lane::Bulk, 4, 10, AckUrgency::Now, now), "it is due already");
         let mut payloads = EncodedPayloads::default();
-        pending.take(Class::Bulk, &mut payloads);
+        pending.take(Class::Bulk, Features::NONE, &mut payloads);
         assert_eq!(payloads.count(), 1, "frames of one lane have arrived");
         let ack = Ack::parse(&payloads.pop().unwrap().bytes).unwrap();
         assert_eq!(ack, Ack { lane: Lane::Bulk, highest: 4, seen: 7 });
@@ -335,7 +370,7 @@ mod tests {
             "it goes with the next message,"
         );
         assert!(pending.make_due(), "or with the close");
-        pending.take(Class::Bulk, &mut payloads);
+        pending.take(Class::Bulk, Features::NONE, &mut payloads);
         let more =
             (5..).take_while(|at| !pending.on_received(Lane::Bulk, *at, 1, AckUrgency::Soon, now));
         assert_eq!(more.count() + 1, MAX_UNACKED_FRAMES);

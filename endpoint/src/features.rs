@@ -66,6 +66,8 @@ impl Features {
     pub const CLIENTS: Self = Self(1 << 13);
     /// States beyond 56 KiB: their changes are pushed with a signed summary, or pulled.
     pub const LARGE_STATE: Self = Self(1 << 14);
+    /// Acks say when their latest frame has arrived, and idle streams give their window back.
+    pub const WINDOWS: Self = Self(1 << 15);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT);
     const KNOWN: Self = {
@@ -141,6 +143,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::IS_CLIENT, "is-client"),
     (Features::CLIENTS, "clients"),
     (Features::LARGE_STATE, "large-state"),
+    (Features::WINDOWS, "windows"),
 ];
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::{
     conn::pacer::MIN_BYTES_PER_SECOND,
     endpoint::{Endpoint, error::SendError},
     frame::{Class, Lane, Payload},
-    peer::Peer,
+    peer::{Peer, conns::ConnRole},
 };
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.
@@ -32,6 +32,8 @@ pub struct FlowStatus {
     pub window: usize,
     /// The length of a message that makes others wait only briefly.
     pub max_piece: usize,
+    /// Whether the conn carries datagrams. It cannot cut a longer message, and loses it with any fragment.
+    pub has_datagrams: bool,
     /// The bytes per second that the flow gets at most; `None` unless the conn is saturated.
     pub capacity: Option<f64>,
     /// Whether no ack is overdue.
@@ -42,9 +44,9 @@ pub struct FlowStatus {
 
 /// What peers have under way to this node, beyond what the link carries at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// Complete: a frame has whole messages or a piece.
+// Complete: a message is short or long.
 pub enum Arriving {
-    /// Whole messages, each of which shows progress.
+    /// Short messages, each of which shows progress.
     Messages,
     /// The pieces of a long message.
     Pieces,
@@ -70,6 +72,11 @@ impl Flow {
             name = rest;
         }
         Self(hash)
+    }
+
+    /// Returns another flow that belongs to the same name.
+    pub(crate) fn counterpart(self) -> Self {
+        Self(!self.0)
     }
 }
 
@@ -125,7 +132,10 @@ impl GossipFlows {
 
 impl Peer {
     pub(crate) fn flow_status(&self, lane: Lane, flow: Flow) -> Option<FlowStatus> {
-        let link = self.with_conns(|conns| conns.link_for(lane).cloned())?;
+        let (role, link) = self.with_conns(|conns| {
+            let role = conns.role_for(lane)?;
+            Some((role, conns.link(role)?.clone()))
+        })?;
         let has_retransmits = self.retransmits().has(lane);
         let now = Instant::now();
         let mut sent_frames = link.sent_frames();
@@ -138,6 +148,7 @@ impl Peer {
             in_flight: pacer.unacked(),
             window: pacer.window(),
             max_piece: pacer.max_frame(),
+            has_datagrams: role == ConnRole::Packets,
             capacity: pacer.capacity().map(|capacity| capacity / (1 + rivals) as f64),
             has_progress,
             is_recovering,

@@ -93,6 +93,12 @@ impl NamedSender {
         Self { flow: Flow::named(name), ..self }
     }
 
+    /// Returns a sender for the replies of a protocol, which do not wait behind this node's own requests.
+    #[must_use]
+    pub fn for_replies(self, name: &[u8]) -> Self {
+        Self { flow: Flow::named(name).counterpart(), ..self }
+    }
+
     /// Returns a sender for refusals and cancellations, which wait behind the payloads of no protocol.
     #[must_use]
     pub fn for_signals(self) -> Self {

@@ -282,7 +282,7 @@ impl NamedReceiver for Dispatcher {
     fn on_request(&self, from: NodeId, session: u64, request: Bytes) {
         match (Request::decode(request), self.link(from)) {
             (Some(request), Ok(Link::Remote(sender))) => {
-                let reply_to = ReplyTo::Remote(sender.for_protocol(&request.name), request.id);
+                let reply_to = ReplyTo::Remote(sender.for_replies(&request.name), request.id);
                 self.dispatch(Origin { session, node: from }, request, reply_to);
             }
             (Some(_), _) => (),

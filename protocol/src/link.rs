@@ -97,6 +97,11 @@ impl Link {
         matches!(self, Self::Remote(sender) if sender.lacks(Features::METADATA))
     }
 
+    /// Whether the other node may take back the window of an idle stream.
+    pub(crate) fn takes_windows_back(&self) -> bool {
+        !matches!(self, Self::Remote(sender) if sender.lacks(Features::WINDOWS))
+    }
+
     /// The length of the longest message.
     pub(crate) fn max_message(&self) -> usize {
         match self {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use rumormill_endpoint::{
     SendError,
     flow::Flow,
-    frame::piece::MAX_SHORT_MESSAGE,
+    frame::{PAYLOAD_HEAD, piece::MAX_SHORT_MESSAGE},
     named::{NamedKind, NamedSender},
 };
 use rumormill_transport_api::{NodeId, long_buffers, sync::Mutex};
@@ -220,18 +220,20 @@ impl SendQueue {
             let len = waiting.message.len();
             let is_kept =
                 waiting.is_in_time(&mut self.overload, backlog.forecast(self.bytes, len), now);
-            self.bytes += if is_kept { len } else { 0 };
+            self.bytes += if is_kept { PAYLOAD_HEAD + len } else { 0 };
             is_kept
         });
     }
 
     fn insert(&mut self, number: u64, waiting: Waiting) {
-        self.bytes += waiting.message.len();
+        self.bytes += PAYLOAD_HEAD + waiting.message.len();
         self.waiting.insert(number, waiting);
     }
 
     fn remove(&mut self, number: u64) -> Option<Waiting> {
-        self.waiting.remove(&number).inspect(|waiting| self.bytes -= waiting.message.len())
+        self.waiting
+            .remove(&number)
+            .inspect(|waiting| self.bytes -= PAYLOAD_HEAD + waiting.message.len())
     }
 }
 

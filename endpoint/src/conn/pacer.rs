@@ -1,12 +1,13 @@
 //! The measured speed of a conn, and how much may be sent over it at once. Pure.
 
+mod ack_delay;
 mod base_delay;
 mod capacity;
 
 use tokio::time::{Duration, Instant};
 use tracing::debug;
 
-use self::{base_delay::BaseDelay, capacity::Capacity};
+use self::{ack_delay::AckDelay, base_delay::BaseDelay, capacity::Capacity};
 use crate::frame::piece::MAX_SHORT_MESSAGE;
 
 /// Measures a conn by its acks, and sizes its window, its frames and their deadlines by the result.
@@ -19,6 +20,8 @@ use crate::frame::piece::MAX_SHORT_MESSAGE;
 pub(crate) struct Pacer {
     /// The bytes per second that the conn has carried with a long flight; 0 until that is measured.
     rate: f64,
+    /// The length of the longest short message that is sent whole.
+    max_uncut: usize,
     /// The highest bytes per second of this period and of the last one, and when this one has begun.
     peaks: [f64; 2],
     period: Instant,
@@ -27,6 +30,7 @@ pub(crate) struct Pacer {
     /// The same going by losses, and when it was last halved; `None` if they are no limit.
     loss_window: Option<(usize, Instant)>,
     base: BaseDelay,
+    ack_delay: AckDelay,
     /// The latest round trip of a frame with the queue before it.
     latest: Duration,
     capacity: Capacity,
@@ -48,11 +52,13 @@ impl Pacer {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             rate: 0.0,
+            max_uncut: INITIAL_WINDOW + MIN_WINDOW,
             peaks: [0.0; 2],
             period: now,
             window: INITIAL_WINDOW,
             loss_window: None,
             base: BaseDelay::default(),
+            ack_delay: AckDelay::default(),
             latest: Duration::ZERO,
             capacity: Capacity::new(now),
             unacked: 0,
@@ -64,7 +70,7 @@ impl Pacer {
     /// Begins with a small window again after a pause, since the link may be another one.
     pub(crate) fn resume(&mut self, now: Instant) {
         if self.unacked == 0 && now - self.last_busy > MAX_PAUSE {
-            self.window = self.window().min(INITIAL_WINDOW);
+            self.window = self.window().min(RESTART_WINDOW);
             self.loss_window = None;
             self.capacity = Capacity::new(now);
         }
@@ -112,9 +118,20 @@ impl Pacer {
         flight: Flight,
         round_trip: Duration,
         is_prompt: bool,
+        arrival: Option<u32>,
         now: Instant,
     ) {
-        self.base.on_sample(round_trip, now);
+        // A long path is no slow link, so this leaves out the shortest of the earlier round trips.
+        let queued = self.base.beyond_shortest(round_trip);
+        let ack_delay =
+            arrival.map_or(Duration::ZERO, |arrival| self.ack_delay.measure(arrival, queued, now));
+        let sending = (queued - ack_delay).max(MIN_ROUND_TRIP);
+        if is_prompt {
+            self.ack_delay.add(ack_delay);
+        }
+        // The round trip as it would be without a queue on the way back.
+        let own = round_trip - ack_delay.min(self.ack_delay.smoothed());
+        self.base.on_sample(round_trip - ack_delay, now);
         if flight.len == 0 {
             self.latest = if self.unacked == 0 { self.latest.min(round_trip) } else { self.latest };
             return;
@@ -125,20 +142,24 @@ impl Pacer {
         let rate = flight.unacked as f64 / round_trip.max(MIN_ROUND_TRIP).as_secs_f64();
         if flight.unacked >= MIN_SAMPLE_BYTES.min(self.window / 2) {
             self.rate = if is_exact { rate } else { self.rate.max(rate) };
+
+            let uncut = (flight.unacked as f64 * MAX_WHOLE_TIME.div_duration_f64(sending)) as usize;
+            let least = if is_exact { MIN_WINDOW } else { self.max_uncut };
+            self.max_uncut = uncut.clamp(least, MAX_SHORT_MESSAGE);
         }
         if is_exact {
             let is_least = flight.unacked < flight.len + MIN_WINDOW;
-            self.base.judge(flight.unacked, is_least, round_trip, now);
+            self.base.judge(flight.unacked, is_least, round_trip - ack_delay, now);
             self.expire_peaks(now);
         }
         self.peaks[0] = self.peaks[0].max(rate);
 
         let target = self.base.target();
         let doubled = self.window.max(2 * flight.unacked + MIN_WINDOW);
-        let carried = self.bytes_at_peak(target).min(doubled);
+        let carried = self.bytes_at_peak(target + self.ack_delay.smoothed()).min(doubled);
         let window = if self.base.shows_no_queue(round_trip) {
             doubled
-        } else if is_exact && round_trip > target {
+        } else if is_exact && own > target {
             carried
         } else {
             self.window.max(carried)
@@ -189,6 +210,9 @@ impl Pacer {
 
     /// Returns the length of the longest message that is not worth cutting into pieces.
     pub(crate) fn max_whole(&self) -> usize {
+        if self.max_uncut < MAX_SHORT_MESSAGE {
+            return self.max_uncut;
+        }
         ((self.rate * MAX_WHOLE_TIME.as_secs_f64()) as usize).clamp(MAX_SHORT_MESSAGE, MAX_WHOLE)
     }
 
@@ -222,7 +246,9 @@ impl Pacer {
     }
 }
 
-const INITIAL_WINDOW: usize = 32 << 10;
+/// About that of TCP (RFC 6928).
+const INITIAL_WINDOW: usize = 16 << 10;
+const RESTART_WINDOW: usize = 32 << 10;
 const MIN_WINDOW: usize = 4 << 10;
 const MAX_WINDOW: usize = 32 << 20;
 const FRAMES_PER_WINDOW: usize = 8;
@@ -279,7 +305,7 @@ mod tests {
             let (flight, sent, acked) = flights.pop_front().expect("the window is full");
             now = acked;
             pacer.on_removed(flight);
-            pacer.on_sample(flight, acked - sent, true, now);
+            pacer.on_sample(flight, acked - sent, true, None, now);
             carried += flight.len;
         }
         (carried as f64 / bytes_per_second / 60.0, longest)

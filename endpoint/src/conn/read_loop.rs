@@ -245,7 +245,7 @@ impl ConnContext<'_> {
                 }
                 ack(frame.ack_urgency(self.is_lossy()));
                 self.abort_dead_conn(lane);
-                frame.acks().for_each(|ack| self.on_ack(ack));
+                frame.acks().for_each(|ack| self.on_ack(ack, frame.arrivals[ack.lane as usize]));
             }
             // The frame has arrived, over this conn or another, and its sender has to know.
             Err(Rejected::Replayed) => ack(AckUrgency::Again),
@@ -293,10 +293,10 @@ impl ConnContext<'_> {
         }
     }
 
-    fn on_ack(&self, ack: &Ack) {
+    fn on_ack(&self, ack: &Ack, arrival: Option<u32>) {
         let mut sent_frames = self.link.sent_frames();
         let was_full = sent_frames.is_full() || sent_frames.is_window_full();
-        let outcome = sent_frames.on_ack(ack, &self.ack_timeouts, Instant::now());
+        let outcome = sent_frames.on_ack(ack, arrival, &self.ack_timeouts, Instant::now());
         if ack.lane == Lane::Bulk {
             self.peer.outbox.follow(Some(sent_frames.pacer()));
         }

@@ -371,8 +371,14 @@ impl SentFrames {
         messages
     }
 
-    /// Handles an ack.
-    pub(crate) fn on_ack(&mut self, ack: &Ack, timeouts: &AckTimeouts, now: Instant) -> AckOutcome {
+    /// Handles an ack, with the time at which the peer got its highest frame.
+    pub(crate) fn on_ack(
+        &mut self,
+        ack: &Ack,
+        arrival: Option<u32>,
+        timeouts: &AckTimeouts,
+        now: Instant,
+    ) -> AckOutcome {
         let has_arrived = |frame: &SentFrame| {
             let is_acked = frame.lane == ack.lane && ack.acks(frame.counter);
             // A frame that was reported missing has not arrived, even if it is below the range of
@@ -386,7 +392,7 @@ impl SentFrames {
         let was_blocked = self.is_window_full() || self.is_full() || self.fresh > 0;
         if self.largest_acked < latest.unwrap_or_default() {
             let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
-            self.measure_round_trip(latest, is_prompt, now);
+            self.measure_round_trip(latest, is_prompt, arrival, now);
         }
         self.largest_acked = self.largest_acked.max(latest.unwrap_or_default());
         let mut carried = [0; 3];
@@ -429,12 +435,18 @@ impl SentFrames {
 
     /// Measures the time from the frame with this number to its ack. The peer may have delayed the
     /// ack, so that a longer time replaces a shorter one only if that is old.
-    fn measure_round_trip(&mut self, number: Option<u64>, is_prompt: bool, now: Instant) {
+    fn measure_round_trip(
+        &mut self,
+        number: Option<u64>,
+        is_prompt: bool,
+        arrival: Option<u32>,
+        now: Instant,
+    ) {
         // After a retransmit, it is unknown which of the frames was acked (Karn's algorithm).
         let is_sample = |frame: &&SentFrame| Some(frame.number) == number && !frame.is_retransmit;
         let Some(frame) = self.frames.iter().rfind(is_sample) else { return };
         let sample = now - frame.sent;
-        self.pacer.on_sample(frame.flight, sample, is_prompt, now);
+        self.pacer.on_sample(frame.flight, sample, is_prompt, arrival, now);
         let is_better = |(known, measured): (Duration, Instant)| {
             sample <= known || MAX_ROUND_TRIP_AGE <= now - measured
         };
@@ -648,7 +660,7 @@ mod tests {
         assert_eq!(sent_frames.carried(), [0, 0, 0], "counted once");
         now += Duration::from_secs(4);
         sent_frames.on_sent(frame(4, now));
-        let outcome = sent_frames.on_ack(&ack(4, 0b111), &timeouts, now);
+        let outcome = sent_frames.on_ack(&ack(4, 0b111), None, &timeouts, now);
         assert_eq!((outcome.carried, outcome.lost.len()), ([0, 1, 0], 0));
         assert_eq!(sent_frames.next_action(&timeouts, now), NextAction::Wait(None));
         assert!(sent_frames.take_unacked(&timeouts, now).retransmits.is_empty());
@@ -663,7 +675,7 @@ mod tests {
         let at = |seconds: u64| start + Duration::from_millis(seconds * 1000 + 10);
         assert!(matches!(sent_frames.next_action(&timeouts, at(4)), NextAction::Wait(Some(_))));
         assert_eq!(sent_frames.next_action(&timeouts, at(5)), NextAction::Silent);
-        sent_frames.on_ack(&ack(1, 0), &timeouts, at(5));
+        sent_frames.on_ack(&ack(1, 0), None, &timeouts, at(5));
         assert!(
             matches!(sent_frames.next_action(&timeouts, at(9)), NextAction::Wait(Some(_))),
             "it lives"
@@ -704,7 +716,7 @@ mod tests {
         sent_frames.take_lost(&timeouts, half);
         assert_eq!(sent_frames.next_action(&timeouts, half), NextAction::Probe, "late is not lost");
         let acked = start + Duration::from_millis(40);
-        sent_frames.on_ack(&Ack { lane: Lane::Bulk, highest: 3, seen: 0 }, &timeouts, acked);
+        sent_frames.on_ack(&Ack { lane: Lane::Bulk, highest: 3, seen: 0 }, None, &timeouts, acked);
         let due = start + Duration::from_millis(52);
         assert_eq!(sent_frames.next_action(&timeouts, acked), NextAction::Wait(Some(due)));
         let window = sent_frames.pacer.window();
@@ -731,7 +743,7 @@ mod tests {
         let later = start + Duration::from_secs(3);
         sent_frames.on_sent(frame(2, later));
         sent_frames.carried();
-        let outcome = sent_frames.on_ack(&ack(2, 0), &timeouts, later);
+        let outcome = sent_frames.on_ack(&ack(2, 0), None, &timeouts, later);
         assert_eq!((outcome.carried, sent_frames.take_lost(&timeouts, later).len()), ([0; 3], 1));
         assert_eq!(sent_frames.next_action(&timeouts, later), NextAction::Wait(None));
     }
@@ -744,10 +756,12 @@ mod tests {
             let mut sent_frames = SentFrames::new(start);
             (1..=2).for_each(|counter| sent_frames.on_sent(frame(counter, start)));
             sent_frames.carried();
-            sent_frames.on_ack(&ack(2, 0), &timeouts, start);
+            sent_frames.on_ack(&ack(2, 0), None, &timeouts, start);
             let lost = match follow_up {
                 FollowUp::Nothing => sent_frames.take_unacked(&timeouts, later).lost,
-                FollowUp::FarBack => sent_frames.on_ack(&ack(99, u64::MAX), &timeouts, start).lost,
+                FollowUp::FarBack => {
+                    sent_frames.on_ack(&ack(99, u64::MAX), None, &timeouts, start).lost
+                }
             };
             let counters: Vec<u64> = lost.iter().map(|frame| frame.counter).collect();
             assert_eq!(counters, [1], "{follow_up:?}");
@@ -767,7 +781,10 @@ mod tests {
         let mut sent_frames = SentFrames::new(start);
         sent_frames.on_sent(frame(1, start));
         sent_frames.on_sent(frame(2, start));
-        assert!(sent_frames.on_ack(&ack(2, 0), &timeouts, start).lost.is_empty(), "it may be late");
+        assert!(
+            sent_frames.on_ack(&ack(2, 0), None, &timeouts, start).lost.is_empty(),
+            "it may be late"
+        );
         let due = start + timeouts.silence;
         assert_eq!(sent_frames.next_action(&timeouts, start), NextAction::Wait(Some(due)));
         assert_eq!(sent_frames.take_lost(&timeouts, due).len(), 1);

@@ -322,7 +322,8 @@ impl<'a> WriteLoop<'a> {
 
     /// Adds the pending acks to a frame of `lane`. Returns whether there were any.
     fn add_acks(&mut self, lane: Lane) -> bool {
-        self.context.link.pending_acks().take(lane.classes()[0], &mut self.payloads)
+        let ConnContext { link, offer, .. } = self.context;
+        link.pending_acks().take(lane.classes()[0], offer.features, &mut self.payloads)
     }
 
     /// Adds a probe to a frame of messages if the window needs its ack. Returns whether the peer acks the

@@ -10,7 +10,8 @@ use crate::{
     flow::Arriving,
     frame::{
         Class, Kind, Lane, MAX_PAYLOADS, Malformed, Payload, PayloadHead, Payloads,
-        encoded_payloads::EncodedPayloads, piece::Piece,
+        encoded_payloads::EncodedPayloads,
+        piece::{MAX_SHORT_MESSAGE, Piece},
     },
     inbox::message_batch::MessageBatch,
 };
@@ -26,6 +27,8 @@ pub(crate) struct OpenedFrame {
     messages: [(usize, usize); 3],
     replies: Vec<(u64, Range<usize>)>,
     acks: [Option<Ack>; Lane::ALL.len()],
+    /// For each lane, when the highest frame of its ack has arrived, in milliseconds of the peer's clock.
+    pub(crate) arrivals: [Option<u32>; Lane::ALL.len()],
     pub(crate) has_probe: bool,
     pub(crate) piece: Option<Piece>,
 }
@@ -53,7 +56,7 @@ impl OpenedFrame {
                 }
                 Kind::Request(_) => frame.count_messages(class, 1, len),
                 Kind::Reply(id) => frame.replies.push((id, begin..begin + len)),
-                Kind::Echo => frame.add_ack(Ack::parse(contents)?)?,
+                Kind::Echo => frame.add_ack(contents)?,
                 Kind::Probe => frame.has_probe = true,
                 Kind::Confirm => (),
             }
@@ -69,7 +72,9 @@ impl OpenedFrame {
 
     /// Adds an ack. There is at most one for each lane, since each costs a search through all
     /// unacked frames.
-    fn add_ack(&mut self, ack: Ack) -> Result<(), Malformed> {
+    fn add_ack(&mut self, contents: &[u8]) -> Result<(), Malformed> {
+        let (ack, arrival) = Ack::parse_timed(contents)?;
+        self.arrivals[ack.lane as usize] = arrival;
         let free = self.acks.iter_mut().find(|place| place.is_none());
         *free.ok_or(Malformed::Crowded)? = Some(ack);
         Ok(())
@@ -86,8 +91,9 @@ impl OpenedFrame {
 
     /// Returns what else its sender has under way. It asks for the ack of messages only if its window fills.
     pub(crate) fn backlog(&self) -> Option<Arriving> {
-        match self.piece {
-            Some(_) => Some(Arriving::Pieces),
+        match &self.piece {
+            Some(piece) if piece.total > MAX_SHORT_MESSAGE => Some(Arriving::Pieces),
+            Some(_) => Some(Arriving::Messages),
             None => (self.has_probe && self.has_messages()).then_some(Arriving::Messages),
         }
     }

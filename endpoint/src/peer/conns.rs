@@ -123,7 +123,7 @@ impl Lanes {
 impl PeerConns {
     /// Returns the role whose conn carries `lane` now: its own, or a substitute. Urgent and bulk
     /// messages share a stream only if there is no other conn.
-    fn role_for(&self, lane: Lane) -> Option<ConnRole> {
+    pub(crate) fn role_for(&self, lane: Lane) -> Option<ConnRole> {
         let own = ConnRole::of(lane);
         let has_link = |role: &ConnRole| self.link(*role).is_some();
         if has_link(&own) {
@@ -143,11 +143,6 @@ impl PeerConns {
         substitutes.into_iter().find(has_link)
     }
 
-    /// Returns the conn that carries `lane` now.
-    pub(crate) fn link_for(&self, lane: Lane) -> Option<&Arc<Link>> {
-        self.link(self.role_for(lane)?)
-    }
-
     /// Whether any conn carries `lane` now.
     pub(crate) fn carries(&self, lane: Lane) -> bool {
         self.role_for(lane).is_some()
@@ -157,7 +152,7 @@ impl PeerConns {
     pub(crate) fn served_by(&self, link: &Arc<Link>) -> Lanes {
         let mut lanes = Lanes::default();
         for lane in Lane::ALL {
-            let current = self.link_for(lane);
+            let current = self.role_for(lane).and_then(|role| self.link(role));
             lanes.0[lane as usize] = current.is_some_and(|current| Arc::ptr_eq(current, link));
         }
         lanes

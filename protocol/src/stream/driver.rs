@@ -56,7 +56,7 @@ pub(super) struct State {
 impl Driver {
     pub(crate) fn new(link: Link, remote_id: u64, peer: Arc<PeerStreams>) -> Self {
         let now = Instant::now();
-        let mut send = SendBuffer::new(remote_id, link.max_message());
+        let mut send = SendBuffer::new(remote_id, link.max_message(), link.takes_windows_back());
         if matches!(link, Link::Remote(_)) {
             send.set_link_piece(link.status().map_or(INITIAL_PIECE, |status| status.max_piece));
         }

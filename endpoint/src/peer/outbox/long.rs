@@ -1,4 +1,6 @@
 //! The long messages of a queue: they leave in pieces, or wait for a stream, and short ones pass them.
+//!
+//! On a slow link, short messages leave in pieces, too. Those of their own flow never pass them.
 
 use std::collections::VecDeque;
 
@@ -208,6 +210,7 @@ impl Scheduler<'_> {
         match pieces {
             Pieces::Unsupported => Turn::Whole(max_whole, Passing::All),
             Pieces::NeedStream => {
+                self.requeue_fitting();
                 while self.queue.first_len() > max_whole && self.promote() {}
                 Turn::Whole(max_whole, Passing::All)
             }
@@ -223,9 +226,9 @@ impl Scheduler<'_> {
         while self.queue.long_size().1 == 0 {
             match (self.queue.first_len(), &mut self.queue.long) {
                 (len, None) if len <= max_whole => return Turn::Whole(max_whole, Passing::All),
-                (len, Some(long)) if len <= max_short => {
+                (len, Some(long)) if len <= max_short.min(max_whole) => {
                     long.busy = if len == 0 { long.busy } else { Duration::ZERO };
-                    return Turn::Whole(max_short, Passing::All);
+                    return Turn::Whole(max_short.min(max_whole), Passing::All);
                 }
                 // It would overtake the pieces before it if they had to be sent again.
                 (len, Some(_)) if len <= max_whole => return Turn::Wait,
@@ -235,7 +238,12 @@ impl Scheduler<'_> {
                 return Turn::Wait;
             }
         }
-        let is_slow = self.queue.long.as_ref().is_some_and(|long| long.busy >= MAX_BUSY);
+        // A short message in pieces is soon over, so those that would need pieces themselves wait for it.
+        let is_cutting_short =
+            self.queue.long.as_ref().is_some_and(|long| long.next_len() <= max_short);
+        let max_short = if is_cutting_short { max_short.min(max_whole) } else { max_short };
+        let is_slow =
+            !is_cutting_short && self.queue.long.as_ref().is_some_and(|long| long.busy >= MAX_BUSY);
         while is_slow && self.queue.first_len() > max_short && self.promote() {}
         let passing = if is_slow { Passing::All } else { Passing::OtherFlows };
         let may_pass = self.queue.may_pass(passing)
@@ -283,6 +291,20 @@ impl Scheduler<'_> {
         true
     }
 
+    /// Queues the last messages again if they fit a datagram, and cannot have arrived.
+    fn requeue_fitting(&mut self) {
+        while let Some(long) = &mut self.queue.long
+            && long.messages.back().is_some_and(|last| {
+                !last.has_left && last.payload.bytes.len() <= self.carrier.max_whole
+            })
+            && let Some(last) = long.messages.pop_back()
+        {
+            long.unsent -= last.total - last.sent;
+            self.queue.long.take_if(|long| long.messages.is_empty());
+            self.queue.push_front(last.flow, last.payload);
+        }
+    }
+
     /// Queues the long messages again for a session that has none of their pieces, and may not know
     /// pieces at all. Those that the session before may have received are not sent twice.
     fn begin_again(&mut self) {
@@ -297,6 +319,12 @@ impl Scheduler<'_> {
 }
 
 impl LongMessages {
+    /// Returns the length of the message whose piece is next; 0 if all are sent.
+    fn next_len(&self) -> usize {
+        let next = self.messages.iter().find(|message| message.sent < message.total);
+        next.map_or(0, |message| message.payload.bytes.len())
+    }
+
     /// Goes back to the last ack if the conn is another one.
     fn resume(&mut self, carrier: &Carrier, now: Instant) {
         if self.carrier.is_none_or(|(_, conn)| conn == carrier.conn) {

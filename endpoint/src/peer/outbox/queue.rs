@@ -165,7 +165,7 @@ impl Queue {
     /// Removes the next message.
     pub(super) fn pop(&mut self) -> Option<Payload> {
         let index = self.next()?;
-        self.serve(index, self.first_len() + OVERHEAD, 1);
+        self.serve(index, PAYLOAD_HEAD + self.first_len(), 1);
         self.pop_at(index)
     }
 
@@ -202,7 +202,7 @@ impl Queue {
             _ if fits || may_exceed => waiting.pop_front()?.queued,
             _ => return None,
         };
-        self.serve(index, next.cost(), next.count());
+        self.serve(index, next.len(), next.count());
         self.remove(index, next.count(), next.cost());
         Some((next, max_gathered))
     }
@@ -222,7 +222,14 @@ impl Queue {
     }
 
     fn next(&self) -> Option<usize> {
-        (0..self.flows.len()).min_by_key(|index| self.flows[*index].served)
+        // A message that would wait for the pieces before it must not hide one that can pass them.
+        let is_cutting = self.flows.len() > 1 && self.long_size().1 > 0;
+        (0..self.flows.len()).min_by_key(|index| {
+            let FlowQueue { flow, waiting, served, .. } = &self.flows[*index];
+            let is_little =
+                waiting[0].queued.single().is_none_or(|bytes| bytes.len() <= MAX_COPIED_MESSAGE);
+            (is_cutting && self.unsent_long(*flow) > 0, is_cutting && !is_little, *served)
+        })
     }
 
     fn index_of(&self, flow: Flow) -> Option<usize> {
@@ -264,11 +271,11 @@ impl Queue {
     }
 
     /// Counts the turn of a flow, before its messages are removed.
-    fn serve(&mut self, index: usize, cost: usize, count: usize) {
+    fn serve(&mut self, index: usize, bytes: usize, count: usize) {
         let queue = &mut self.flows[index];
         let start = queue.served;
         // Other flows pass the pieces of a long message, so it counts no more than a short one.
-        queue.served += cost.min(MAX_SHORT_MESSAGE) as u64;
+        queue.served += bytes.min(MAX_SHORT_MESSAGE) as u64;
         // An empty flow is forgotten. The clock keeps its bytes, or it could return to the front each time.
         self.clock = self.clock.max(if queue.len == count { queue.served } else { start });
     }

@@ -207,10 +207,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         let under_way = self.tree.copies.under_way(peer);
         let found: Vec<Batch> =
             ranges.iter().flat_map(|range| self.requested(now, peer, *range, &under_way)).collect();
+        let max_page = self.max_batch_for(&[peer]);
         let mut page = Vec::new();
         let mut len: usize = 0;
         for batch in found {
-            if !page.is_empty() && len + batch.whole.len() > self.config.rumors.max_batch() {
+            if !page.is_empty() && len + batch.whole.len() > max_page {
                 self.send_repair(peer, take(&mut page), now);
                 len = 0;
             }

@@ -33,10 +33,11 @@ impl<S: Signer + ?Sized> Swim<S> {
             return Err(BroadcastError::Over);
         }
         self.handle_pause(now);
+        let max_bytes = self.max_batch_for(self.tree.copies.own_receivers());
         for entry in entries {
             let id = self.tree.topics.next_number();
             self.tree.counters.topic_published += 1;
-            self.enqueue(Sequence::Topics, entry, id, now);
+            self.enqueue(Sequence::Topics, entry, id, max_bytes, now);
         }
         self.sign_if_due(Sequence::Topics, now);
         Ok(())
@@ -52,7 +53,13 @@ impl<S: Signer + ?Sized> Swim<S> {
         let (epoch, number) = self.rumors.reserve_number(payload.len(), lowered, now)?;
         if self.is_tree_enough() {
             let entry = Entry { topic: Bytes::new(), payload };
-            self.enqueue(Sequence::Rumors, entry, (epoch, number), now);
+            self.enqueue(
+                Sequence::Rumors,
+                entry,
+                (epoch, number),
+                self.config.rumors.max_batch(),
+                now,
+            );
             self.sign_if_due(Sequence::Rumors, now);
         } else {
             self.sign_pending(Sequence::Rumors, now);
@@ -110,8 +117,14 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    fn enqueue(&mut self, sequence: Sequence, entry: Entry, id: (u64, u64), now: Time) {
-        let max_bytes = self.config.rumors.max_batch();
+    fn enqueue(
+        &mut self,
+        sequence: Sequence,
+        entry: Entry,
+        id: (u64, u64),
+        max_bytes: usize,
+        now: Time,
+    ) {
         if !self.tree.pending(sequence).has_room(&entry, max_bytes) {
             self.sign_pending(sequence, now);
         }
