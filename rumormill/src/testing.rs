@@ -26,6 +26,7 @@ mod transports;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
@@ -206,6 +207,14 @@ impl Cluster {
     /// Ends all partitions.
     pub fn heal(&self) {
         self.partitions.lock().heal();
+    }
+
+    /// Gives the host `name` an uplink and a downlink of so many bytes per second each, which all its
+    /// connections share. `None` lifts the limit. The node may start later, and keeps the limit when it
+    /// restarts. [`Network::set_uplink`] has the details, and limits one direction.
+    pub fn set_bandwidth(&self, name: &str, bandwidth: Option<NonZeroU64>) {
+        self.network.set_uplink(name, bandwidth);
+        self.network.set_downlink(name, bandwidth);
     }
 
     /// The network, on which [`Network::set_default_link`] sets loss, delay and bandwidth.

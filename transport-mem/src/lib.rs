@@ -75,6 +75,7 @@ mod mem_addr;
 
 mod link_model;
 mod pipe;
+mod shaper;
 mod shared_link;
 
 mod event;

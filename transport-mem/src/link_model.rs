@@ -107,6 +107,12 @@ impl LinkModel {
 }
 
 impl DatagramTransit {
+    /// Returns the transit of the same datagram if it also waits in a queue.
+    pub(crate) fn after(self, wait: Duration) -> Self {
+        let copy = self.copy.map(|copy| later(copy, wait));
+        Self { arrival: later(self.arrival, wait), copy, ..self }
+    }
+
     /// Returns the arrival of the datagram, and that of its copy if there is one.
     pub(crate) fn arrivals(self) -> impl Iterator<Item = Instant> {
         [Some(self.arrival), self.copy].into_iter().flatten()

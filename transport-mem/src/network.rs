@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
+    num::NonZeroU64,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -13,8 +14,14 @@ use rumormill_transport_api::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::{
-    Event, Link, bindings::Bindings, event::Log, link_model::LinkModel, mem_addr::MemAddr,
-    rng::LinkRng, shared_link::SharedLink,
+    Event, Link,
+    bindings::Bindings,
+    event::Log,
+    link_model::LinkModel,
+    mem_addr::MemAddr,
+    rng::LinkRng,
+    shaper::{Ports, Shaper},
+    shared_link::SharedLink,
 };
 
 /// A network within the process. Clones are the same network.
@@ -22,6 +29,9 @@ use crate::{
 /// It consists of named hosts, and of one link for each direction between two of them, including
 /// one from a host to itself. At first all links are perfect. They can be changed at any time, but
 /// messages in flight still arrive as was decided when they were sent.
+///
+/// A host can also have one [uplink](Self::set_uplink) and one [downlink](Self::set_downlink), which
+/// all its conns share.
 ///
 /// A network keeps a few hundred bytes for each pair of hosts that had a conn or whose link was
 /// set, until the network is dropped.
@@ -42,6 +52,7 @@ struct Inner {
     seed: u64,
     log: Arc<Log>,
     links: Mutex<Links>,
+    shaper: Arc<Mutex<Shaper>>,
     bindings: Mutex<Bindings>,
     conns: AtomicU64,
     instances: AtomicU64,
@@ -67,6 +78,7 @@ impl Network {
             seed,
             log: Arc::default(),
             links: Mutex::default(),
+            shaper: Arc::default(),
             bindings: Mutex::default(),
             conns: AtomicU64::new(0),
             instances: AtomicU64::new(0),
@@ -107,6 +119,26 @@ impl Network {
         drop(links);
         let now = Instant::now();
         default.iter().for_each(|shared_link| shared_link.change(now, |model| model.link = link));
+    }
+
+    /// Limits what a host sends to all other hosts together, in bytes of messages per second. `None`
+    /// lifts the limit. The [`Link`] to each host applies in addition.
+    ///
+    /// Streams get equal shares, and what one cannot use goes to the others. So a short message waits
+    /// only behind those of its own conn. Datagrams get at least half of the rate. They share one queue
+    /// of 100 ms, at least 15 kB, and are lost when that is full.
+    ///
+    /// From the first limit on, each of these conns holds 16 MiB more than its
+    /// [window](crate::Settings::window). So the window neither slows a long link down, nor keeps a
+    /// sender from building up a queue.
+    pub fn set_uplink(&self, host: &str, bandwidth: Option<NonZeroU64>) {
+        self.set_limit(host, |ports| ports.up, bandwidth);
+    }
+
+    /// Limits what a host receives from all other hosts together, like
+    /// [`set_uplink`](Self::set_uplink).
+    pub fn set_downlink(&self, host: &str, bandwidth: Option<NonZeroU64>) {
+        self.set_limit(host, |ports| ports.down, bandwidth);
     }
 
     /// Blocks all messages from one host to another, until [`heal`](Self::heal).
@@ -171,6 +203,18 @@ impl Network {
         self.0.instances.fetch_add(1, Relaxed)
     }
 
+    fn set_limit(&self, host: &str, port: fn(Ports) -> usize, bandwidth: Option<NonZeroU64>) {
+        let links = self.links();
+        let mut shaper = self.0.shaper.lock();
+        shaper.advance(Instant::now());
+        let port = port(shaper.host(host));
+        shaper.set_limit(port, bandwidth);
+        drop(shaper);
+        let outgoing = links.by_sender.get(host).into_iter().flat_map(BTreeMap::values);
+        let incoming = links.by_sender.values().filter_map(|by_receiver| by_receiver.get(host));
+        outgoing.chain(incoming).for_each(|entry| entry.link.shape(&self.0.shaper));
+    }
+
     fn link_entry<'a>(&self, links: &'a mut Links, from: &str, to: &str) -> &'a mut LinkEntry {
         let is_known =
             links.by_sender.get(from).is_some_and(|by_receiver| by_receiver.contains_key(to));
@@ -185,6 +229,7 @@ impl Network {
     fn new_link_entry(&self, link: Link, from: Arc<str>, to: Arc<str>) -> LinkEntry {
         let model = LinkModel::new(link, LinkRng::new(self.0.seed, &from, &to));
         let shared_link = Arc::new(SharedLink::new(from, to, self.0.log.clone(), model));
+        shared_link.shape(&self.0.shaper);
         LinkEntry { link: shared_link, is_default: true }
     }
 

@@ -22,6 +22,7 @@ use tokio::{sync::Notify, time::Instant};
 use crate::{
     EventKind,
     link_model::{Arrival, LinkModel},
+    shaper::{BUFFER_BYTES, SendBuffer},
     shared_link::{LinkState, SharedLink, Stallable, Stalled},
     wait::Due,
 };
@@ -40,6 +41,8 @@ pub(crate) struct Pipe {
 
 #[derive(Debug, Default)]
 struct PipeState {
+    /// What waits for the uplink or the downlink of a host.
+    unsent: VecDeque<Payload>,
     queue: VecDeque<InTransit>,
     /// The used bytes of the window.
     used: usize,
@@ -89,11 +92,12 @@ impl Pipe {
 
     /// Moves messages that have arrived to `into`, or returns how long to wait for one.
     pub(crate) fn take(&self, now: Instant, into: &mut Vec<Bytes>) -> Result<Due<()>> {
+        let next_send = self.link.shaper(now).and_then(|(shaper, _)| shaper.earliest(self));
         let mut state = self.lock();
         let before = into.len();
         into.extend(iter::from_fn(|| state.pop(now)).take(MAX_RECV));
         if into.len() == before {
-            return state.next_wait(now);
+            return state.next_wait(now, next_send);
         }
         state.shrink();
         drop(state);
@@ -111,29 +115,29 @@ impl Pipe {
         next: &mut usize,
         now: Instant,
     ) -> Result<Due<()>> {
-        let mut link_state = self.link.lock();
-        let mut state = self.lock();
-        while let Some(message) = backlog.get(*next) {
-            match state.reader_gone {
-                Some(Arrival::At(at)) if at <= now => return Err(cut(io::ErrorKind::BrokenPipe)),
-                _ if state.has_room(message.len(), self.window) => (),
-                Some(Arrival::At(at)) => return Ok(Due::Later(Some(at))),
-                Some(Arrival::Held) | None => return Ok(Due::Later(None)),
+        self.write(now, |state| {
+            while let Some(message) = backlog.get(*next) {
+                match state.reader_gone {
+                    Some(Arrival::At(at)) if at <= now => {
+                        return Err(cut(io::ErrorKind::BrokenPipe));
+                    }
+                    _ if state.has_room(message.len(), self.window()) => (),
+                    Some(Arrival::At(at)) => return Ok(Due::Later(Some(at))),
+                    Some(Arrival::Held) | None => return Ok(Due::Later(None)),
+                }
+                state.buffer(Payload::Message(message.to_bytes()));
+                *next += 1;
             }
-            self.note(now, EventKind::Sent { len: message.len() });
-            self.transmit(&mut link_state, &mut state, Payload::Message(message.to_bytes()), now);
-            *next += 1;
-        }
-        Ok(Due::Now(()))
+            Ok(Due::Now(()))
+        })
     }
 
     /// Ends a stream after all messages in flight.
     pub(crate) fn end(self: &Arc<Self>, reason: CloseReason, now: Instant) {
-        let mut link_state = self.link.lock();
-        let mut state = self.lock();
-        state.is_ended = true;
-        self.note(now, reason.event());
-        self.transmit(&mut link_state, &mut state, Payload::End(reason), now);
+        self.write(now, |state| {
+            state.is_ended = true;
+            state.buffer(Payload::End(reason));
+        });
     }
 
     /// Queues a datagram that arrives at `at`.
@@ -142,9 +146,10 @@ impl Pipe {
         if state.reader_gone.is_some() {
             return DeliveryOutcome::Gone;
         }
-        if !state.has_room(message.len(), self.window) {
+        if !state.has_room(message.len(), self.window()) {
             return DeliveryOutcome::Full;
         }
+        state.used += cost(message.len());
         if state.insert(InTransit { arrival: Arrival::At(at), payload: Payload::Message(message) })
         {
             self.readable.notify_one();
@@ -158,8 +163,13 @@ impl Pipe {
     /// The used window is not released: a writer that has not learnt of the drop yet is blocked as
     /// by a reader that has stopped.
     pub(crate) fn drop_stream_reader(self: &Arc<Self>, back: &SharedLink, now: Instant) {
+        let mut shaper = self.link.shaper(now);
+        if let Some((shaper, _)) = &mut shaper {
+            shaper.remove(&**self);
+        }
         let mut link_state = back.lock();
         let mut state = self.lock();
+        state.unsent = VecDeque::new();
         state.queue = VecDeque::new();
         if state.is_ended {
             return;
@@ -186,6 +196,29 @@ impl Pipe {
         self.link.note(self.conn, now, kind);
     }
 
+    fn window(&self) -> usize {
+        if self.link.is_shaped() { self.window.saturating_add(BUFFER_BYTES) } else { self.window }
+    }
+
+    /// Sends what `fill` buffers: at once, or as the shaper lets it pass.
+    fn write<T>(self: &Arc<Self>, now: Instant, fill: impl FnOnce(&mut PipeState) -> T) -> T {
+        let shaper = self.link.shaper(now);
+        let mut link_state = self.link.lock();
+        let mut state = self.lock();
+        let was_idle = state.unsent.is_empty();
+        let result = fill(&mut state);
+        if let Some((mut shaper, ports)) = shaper.filter(|_| state.reader_gone.is_none()) {
+            let first = state.unsent.front().filter(|_| was_idle).map(Payload::len);
+            drop((state, link_state));
+            first.into_iter().for_each(|len| shaper.add(self.clone(), ports, len));
+        } else {
+            while let Some(payload) = state.unsent.pop_front() {
+                self.transmit(&mut link_state, &mut state, payload, now);
+            }
+        }
+        result
+    }
+
     /// Sends one message of a stream, or its end.
     fn transmit(
         self: &Arc<Self>,
@@ -194,8 +227,8 @@ impl Pipe {
         payload: Payload,
         now: Instant,
     ) {
+        self.note(now, payload.event());
         if state.reader_gone.is_some() {
-            state.used += cost(payload.len());
             return;
         }
         let before = state.arrival_before(state.queue.len(), now);
@@ -241,7 +274,30 @@ impl Stallable for Pipe {
     }
 }
 
+impl SendBuffer for Pipe {
+    fn send_first(self: Arc<Self>, at: Instant) -> Option<usize> {
+        let mut link_state = self.link.lock();
+        let mut state = self.lock();
+        let payload = state.unsent.pop_front()?;
+        self.transmit(&mut link_state, &mut state, payload, at);
+        state.unsent.front().map(Payload::len)
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.link.lock().model.is_blocked()
+    }
+
+    fn wake(&self) {
+        self.readable.notify_one();
+    }
+}
+
 impl PipeState {
+    fn buffer(&mut self, payload: Payload) {
+        self.used += cost(payload.len());
+        self.unsent.push_back(payload);
+    }
+
     /// Removes and returns the first message, if it has arrived.
     fn pop(&mut self, now: Instant) -> Option<Bytes> {
         let front = self.queue.front()?;
@@ -254,9 +310,10 @@ impl PipeState {
     }
 
     /// Returns how long to wait if no message has arrived, or the end of the conn.
-    fn next_wait(&self, now: Instant) -> Result<Due<()>> {
+    fn next_wait(&self, now: Instant, next_send: Option<Instant>) -> Result<Due<()>> {
         match self.queue.front() {
-            None | Some(InTransit { arrival: Arrival::Held, .. }) => Ok(Due::Later(None)),
+            None => Ok(Due::Later(next_send)),
+            Some(InTransit { arrival: Arrival::Held, .. }) => Ok(Due::Later(None)),
             Some(InTransit { arrival: Arrival::At(at), .. }) if now < *at => {
                 Ok(Due::Later(Some(*at)))
             }
@@ -274,7 +331,6 @@ impl PipeState {
     /// Inserts an entry after all that arrive earlier or at the same time. Returns whether it is
     /// the first one.
     fn insert(&mut self, entry: InTransit) -> bool {
-        self.used += cost(entry.payload.len());
         let at = self.queue.partition_point(|other| other.arrival <= entry.arrival);
         self.queue.insert(at, entry);
         at == 0
@@ -291,6 +347,9 @@ impl PipeState {
         if self.queue.is_empty() && MAX_IDLE_CAPACITY < self.queue.capacity() {
             self.queue = VecDeque::new();
         }
+        if self.unsent.is_empty() && self.unsent.capacity() > MAX_IDLE_CAPACITY {
+            self.unsent = VecDeque::new();
+        }
     }
 }
 
@@ -301,13 +360,12 @@ impl Payload {
             Self::End(_) => 0,
         }
     }
-}
 
-impl CloseReason {
-    fn event(self) -> EventKind {
+    fn event(&self) -> EventKind {
         match self {
-            Self::Closed => EventKind::Closed,
-            Self::Cut => EventKind::Cut,
+            Self::Message(message) => EventKind::Sent { len: message.len() },
+            Self::End(CloseReason::Closed) => EventKind::Closed,
+            Self::End(CloseReason::Cut) => EventKind::Cut,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     fmt, mem,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use rumormill_transport_api::sync::{Mutex, MutexGuard};
@@ -15,17 +15,20 @@ use crate::{
     Event, EventKind,
     event::Log,
     link_model::{Arrival, LinkModel},
+    shaper::{Ports, Shaper},
 };
 
 /// A link model behind a lock, with the conns that wait for it.
 ///
-/// Lock order: this lock comes after those of the network's tables, and before those of pipes and
-/// of the log.
+/// Lock order: this lock comes after those of the network's tables and of the shaper, and before those
+/// of pipes and of the log.
 #[derive(Debug)]
 pub(crate) struct SharedLink {
     pub(crate) from: Arc<str>,
     pub(crate) to: Arc<str>,
     log: Arc<Log>,
+    /// Set for good once the uplink of `from` or the downlink of `to` has a limit.
+    shaping: OnceLock<(Arc<Mutex<Shaper>>, Ports)>,
     state: Mutex<LinkState>,
     /// Wakes dialers when the link is open again.
     opened: Notify,
@@ -57,7 +60,26 @@ pub(crate) trait Stallable: fmt::Debug + Send + Sync {
 impl SharedLink {
     pub(crate) fn new(from: Arc<str>, to: Arc<str>, log: Arc<Log>, model: LinkModel) -> Self {
         let state = Mutex::new(LinkState { model, stalled: Vec::new() });
-        Self { from, to, log, state, opened: Notify::new() }
+        Self { from, to, log, shaping: OnceLock::new(), state, opened: Notify::new() }
+    }
+
+    /// Leads the link through the shaper from now on, if one of its hosts has a limit.
+    pub(crate) fn shape(&self, shaper: &Arc<Mutex<Shaper>>) {
+        if let Some(ports) = shaper.lock().between(&self.from, &self.to) {
+            self.shaping.get_or_init(|| (shaper.clone(), ports));
+        }
+    }
+
+    pub(crate) fn is_shaped(&self) -> bool {
+        self.shaping.get().is_some()
+    }
+
+    /// Locks the shaper and advances it to `now`, if the link leads through it.
+    pub(crate) fn shaper(&self, now: Instant) -> Option<(MutexGuard<'_, Shaper>, Ports)> {
+        let (shaper, ports) = self.shaping.get()?;
+        let mut shaper = shaper.lock();
+        shaper.advance(now);
+        Some((shaper, *ports))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, LinkState> {
@@ -66,6 +88,14 @@ impl SharedLink {
 
     /// Changes the model, and releases stalled streams if the link is open.
     pub(crate) fn change(&self, now: Instant, change: impl FnOnce(&mut LinkModel)) {
+        let shaper = self.shaper(now);
+        self.change_model(now, change);
+        if let Some((mut shaper, _)) = shaper {
+            shaper.refresh();
+        }
+    }
+
+    fn change_model(&self, now: Instant, change: impl FnOnce(&mut LinkModel)) {
         let mut state = self.lock();
         change(&mut state.model);
         if state.model.is_blocked() {

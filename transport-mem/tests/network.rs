@@ -11,3 +11,4 @@ mod listeners;
 mod options;
 mod partitions;
 mod streams;
+mod uplinks;

@@ -75,11 +75,21 @@ impl DatagramWriter {
 
     /// Sends all messages over the link. Returns those that are not lost.
     fn transmit_all(&self, batch: &Batch, now: Instant) -> Vec<(DatagramTransit, Bytes)> {
+        let mut shaper = self.out.shaper(now);
         let mut link = self.out.lock();
+        let mut transmit = |len| {
+            let Some((shaper, ports)) = &mut shaper else {
+                return link.model.send_datagram(now, len);
+            };
+            let up = shaper.queue_datagram(ports.up, len)?;
+            let transit = link.model.send_datagram(now, len)?;
+            let down = shaper.queue_datagram(ports.down, len)?;
+            Some(transit.after(up.max(down)))
+        };
         let messages = batch.iter().filter_map(|message| {
             let len = message.len();
             self.note(now, EventKind::Sent { len });
-            let transit = link.model.send_datagram(now, len);
+            let transit = transmit(len);
             self.note_transit(transit, len, now);
             Some((transit?, message.to_bytes()))
         });
