@@ -174,6 +174,23 @@ impl Protocol {
         dispatcher.add(Served { name, allow, handler })
     }
 
+    /// Serves calls with a handler that does not wait, and that fails a call by returning `None`. In place
+    /// of a reply beyond `max_reply` bytes, the caller gets [`InvalidReply`](crate::ErrorKind::InvalidReply).
+    #[doc(hidden)]
+    pub fn short_calls(
+        name: &str,
+        max_reply: usize,
+        handler: impl Fn(NodeId, Bytes) -> Option<Bytes> + Send + Sync + 'static,
+    ) -> Self {
+        Self::encoded(name, move |caller, body| {
+            std::future::ready(match handler(caller.node(), body) {
+                Some(reply) if reply.len() <= max_reply => Status::Ok.with_body(&reply),
+                Some(_) => Status::InvalidReply.with_body(b"the reply needs a stream"),
+                None => Status::Failed.with_body(&[]),
+            })
+        })
+    }
+
     fn new(name: &str, handler: Unstarted) -> Self {
         Self {
             name: name.into(),
