@@ -14,6 +14,9 @@ use tracing::debug;
 pub(crate) struct Overload {
     /// The timeout that the queue could not meet, and until when it is kept short.
     refused: Option<(Duration, Instant)>,
+    /// When these refusals began, and whether they have gone on for longer than a burst does.
+    since: Option<Instant>,
+    is_lasting: bool,
 }
 
 /// What a call has to expect.
@@ -30,16 +33,12 @@ pub(crate) struct Forecast {
 impl Overload {
     /// Decides on a call that arrives.
     pub(crate) fn admits(&mut self, forecast: Forecast, timeout: Duration, now: Instant) -> bool {
-        self.refused.take_if(|(_, until)| *until <= now);
         let spare = forecast.spare(timeout);
         if forecast.wait > spare * 2 / 3 {
             self.on_refused(forecast, timeout, now);
             return false;
         }
-        // Hasty callers do not shorten the queue for patient ones.
-        let Some((missed, _)) = self.refused.filter(|(missed, _)| timeout <= *missed * 2) else {
-            return true;
-        };
+        let Some(missed) = self.missed(timeout, now) else { return true };
         let is_short = forecast.wait <= (spare / 10).min(MAX_STANDING_WAIT).max(forecast.step);
         if !is_short {
             self.on_refused(forecast, timeout.min(missed), now);
@@ -56,8 +55,13 @@ impl Overload {
         now: Instant,
     ) -> bool {
         let timeout = deadline - arrival;
-        // The rest is for the way there and back, and for work that takes longer than most.
-        let is_in_time = now - arrival + forecast.wait <= forecast.spare(timeout) * 9 / 10;
+        let is_standing = self.is_lasting && self.missed(timeout, now).is_some();
+        // The last tenth is for the way there and back, and for work that takes longer than most. What was taken
+        // for a burst must not hold up the recovery from a lasting overload.
+        let tenths = if is_standing { 4 } else { 9 };
+        let spare = forecast.spare(timeout);
+        let max_wait = (spare * tenths / 10).max(forecast.step.min(spare * 9 / 10));
+        let is_in_time = now - arrival + forecast.wait <= max_wait;
         if !is_in_time {
             self.on_refused(forecast, timeout, now);
         }
@@ -68,9 +72,17 @@ impl Overload {
         self.refused.is_none_or(|(_, until)| until <= now)
     }
 
+    /// Returns the timeout that the queue could not meet, if that concerns a call with this one. Hasty callers
+    /// do not shorten the queue for patient ones.
+    fn missed(&self, timeout: Duration, now: Instant) -> Option<Duration> {
+        let (missed, until) = self.refused?;
+        (now < until && timeout <= missed * 2).then_some(missed)
+    }
+
     fn on_refused(&mut self, forecast: Forecast, timeout: Duration, now: Instant) {
         let missed = self.refused.filter(|_| !self.is_over(now)).map(|(missed, _)| missed);
         if missed.is_none() {
+            self.since = Some(now);
             debug!(
                 ?forecast,
                 ?timeout,
@@ -79,6 +91,7 @@ impl Overload {
         }
         let missed = missed.unwrap_or_default();
         if timeout >= missed / 2 {
+            self.is_lasting = self.since.is_some_and(|since| now - since >= MAX_STANDING_WAIT);
             let until = now + MAX_STANDING_WAIT + forecast.work.min(timeout) * 2;
             self.refused = Some((missed.max(timeout), until));
         }
@@ -114,6 +127,18 @@ mod tests {
             [6000, 7000, 2000, 900].map(|millis| overload.admits(wait(millis), 10 * SECOND, now));
         assert_eq!(admitted, [true, false, false, true]);
         assert!(overload.admits(wait(6000), 10 * SECOND, now + SECOND));
+    }
+
+    #[test]
+    fn only_a_lasting_overload_takes_back_what_was_admitted() {
+        let start = Instant::now();
+        let mut overload = Overload::default();
+        let kept = [0, 1, 2].map(|halves| {
+            let now = start + SECOND * halves / 2;
+            assert!(!overload.admits(wait(7000), 10 * SECOND, now));
+            overload.keeps(wait(5000), start, start + 10 * SECOND, now)
+        });
+        assert_eq!(kept, [true, true, false]);
     }
 
     #[test]

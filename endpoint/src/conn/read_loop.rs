@@ -407,9 +407,13 @@ impl Arrivals {
 
     fn has_progress(&mut self) -> bool {
         let count = self.waker.count.load(Relaxed);
-        count > 0
-            && self.since.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_INTERVAL
-            && count >= MIN_WAKE_UPS
+        if count == 0 {
+            return false;
+        }
+        let passed = self.since.get_or_insert_with(Instant::now).elapsed();
+        // A conn that shares a slow link gets few packets, but pings come at longer intervals.
+        let least = if passed < 2 * PROGRESS_INTERVAL { 2 } else { MIN_WAKE_UPS };
+        passed >= PROGRESS_INTERVAL && count >= least
     }
 
     fn reset(&mut self) {

@@ -104,7 +104,14 @@ impl<'a> WriteLoop<'a> {
             }
             let mut next = link.sent_frames().next_action(&self.context.ack_timeouts, now);
             if next == NextAction::Silent {
-                return CloseReason::Broken(ConnFailure::Silent);
+                // The ack may be queued behind frames that keep arriving. If only this direction is dead,
+                // the peer's window ends them.
+                let busy_until =
+                    link.pending_acks().last_busy() + self.context.ack_timeouts.silence();
+                if busy_until <= now {
+                    return CloseReason::Broken(ConnFailure::Silent);
+                }
+                next = NextAction::Wait(Some(busy_until));
             }
             if matches!(next, NextAction::Wait(_))
                 && self.is_timer_over
@@ -411,6 +418,10 @@ impl<'a> WriteLoop<'a> {
         }
         if count == MAX_RETRANSMITS {
             link.wake();
+        } else if count > 0 && link.sent_frames().is_window_full() && peer.retransmits().is_empty()
+        {
+            // These frames were sealed for a larger window, and may not ask for their ack.
+            link.probe();
         }
     }
 

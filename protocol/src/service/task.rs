@@ -140,6 +140,11 @@ impl Service {
     /// Polls a handler to its end, each time in its turn.
     async fn resume(self: &Arc<Self>, mut handling: Boxed<Bytes>) -> Bytes {
         loop {
+            if self.turns.are_needed() {
+                self.turns.add_runnable();
+                self.turns.take().await;
+                self.start_queued(self.state.lock());
+            }
             let poll = |cx: &mut Context<'_>| {
                 let start = Instant::now();
                 let polled = without_panic(&self.name, || handling.as_mut().poll(cx));
@@ -153,11 +158,6 @@ impl Service {
             let mut is_woken = false;
             poll_fn(|_| if replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending })
                 .await;
-            if self.turns.are_needed() {
-                self.turns.add_runnable();
-                self.turns.take().await;
-                self.start_queued(self.state.lock());
-            }
         }
     }
 
