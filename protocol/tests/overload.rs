@@ -1,11 +1,17 @@
 //! Protocols under more load than they manage.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_protocol::{CallError, ErrorKind, Protocol};
 use tokio::{
-    task::JoinSet,
+    task::{JoinSet, yield_now},
     time::{Instant, timeout},
 };
 
@@ -111,4 +117,34 @@ async fn long_replies_wait_for_room() {
     }
     assert!(calls.join_all().await.into_iter().all(|reply| reply.unwrap().len() == 1_000_000));
     assert!(start.elapsed() < 10 * SECOND);
+}
+
+/// A task that has yielded runs when tokio has looked at its sockets, as the task of a probe does.
+#[tokio::test]
+async fn handlers_that_hold_their_thread_let_other_tasks_run_between_them() {
+    for wait in [Duration::ZERO, 20 * MS] {
+        let node = Peer::start(&network(), 1, "stream").await;
+        let ran = Arc::new(AtomicUsize::new(0));
+        let handler = move |ran: Arc<AtomicUsize>, _, bytes| async move {
+            if !wait.is_zero() {
+                pause(wait).await;
+            }
+            let start = Instant::now();
+            while start.elapsed() < 2 * MS {}
+            ran.fetch_add(1, Relaxed);
+            Ok(bytes)
+        };
+        node.serve(Protocol::bytes("work/1", ran.clone(), handler));
+        let call = |_| node.protocols.call_bytes(node.id, "work/1", "").timeout(600 * SECOND);
+        let mut calls: JoinSet<_> = (0..100).map(call).map(IntoFuture::into_future).collect();
+        let mut most = 0;
+        while !calls.is_empty() {
+            yield_now().await;
+            most = most.max(ran.swap(0, Relaxed));
+            while let Some(reply) = calls.try_join_next() {
+                reply.unwrap().unwrap();
+            }
+        }
+        assert!(most <= 5, "{most} handlers ran in a row after waiting for {wait:?}");
+    }
 }

@@ -238,3 +238,27 @@ async fn streams_beyond_the_limit_are_refused_and_one_peer_gets_not_all() {
     pause(SECOND).await;
     a.protocols.open(b.id, "few/1").await.unwrap();
 }
+
+/// Together, the windows of these streams would take all the memory that a peer's streams get.
+#[tokio::test(start_paused = true)]
+async fn idle_streams_give_their_windows_back() {
+    let network = network();
+    network.set_default_link(Link { latency: 50 * MS, ..Link::default() });
+    let (client, server) = pair(&network, "stream").await;
+    server.serve(Protocol::streams("sink/1", (), async |(), mut stream: Stream| {
+        let mut buffer = vec![0; 1 << 20];
+        while stream.read(&mut buffer).await.is_ok_and(|len| len > 0) {}
+    }));
+    let bytes = vec![0; 16 << 20];
+    let mut streams = Vec::new();
+    for _ in 0..12 {
+        streams.push(client.protocols.open(server.id, "sink/1").await.unwrap());
+    }
+    for index in (0..12).chain([0]) {
+        let start = Instant::now();
+        streams[index].write_all(&bytes).await.unwrap();
+        // The initial window would need 6.4 s.
+        assert!(start.elapsed() < 3 * SECOND, "stream {index}: {:?}", start.elapsed());
+        pause(3 * SECOND).await;
+    }
+}

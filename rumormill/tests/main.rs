@@ -15,6 +15,7 @@ mod identity;
 mod leave;
 mod node;
 mod one_machine;
+mod overload;
 #[cfg(feature = "default")]
 mod program;
 mod relay;

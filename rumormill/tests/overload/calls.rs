@@ -1,0 +1,146 @@
+//! More calls than a link or the handlers can serve.
+
+use std::time::Duration;
+
+use rumormill::{Protocol, protocol::ErrorKind};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+
+use super::{MS, Net, Path, SECOND, pause};
+
+/// The lengths of a call's request and reply, and the time of its handler.
+#[derive(Clone, Copy, Debug, Default)]
+struct Work {
+    request: usize,
+    reply: usize,
+    time: Duration,
+}
+
+/// When a call began and ended, from the beginning of the load.
+#[derive(Debug)]
+struct Outcome {
+    began: Duration,
+    ended: Duration,
+    error: Option<ErrorKind>,
+}
+
+const CONCURRENCY: usize = 32;
+
+fn protocol(name: &str, work: Work) -> Protocol {
+    let handler = async |work: Work, _, _| {
+        pause(work.time).await;
+        Ok(vec![0; work.reply].into())
+    };
+    Protocol::bytes(name, work, handler).concurrency(CONCURRENCY)
+}
+
+/// Offers a multiple of the capacity for 36 s, of which the last 21 count, and then half of the capacity.
+async fn overload(path: Path, work: Work, load: f64) {
+    let net = Net::start(3, path, |node| node.serve(protocol("work/1", work))).await;
+    let len = work.request.max(work.reply);
+    let transfer = Duration::from_secs_f64(len as f64 / path.bytes_per_second());
+    let step = transfer.max(work.time / CONCURRENCY as u32);
+    let measured = 15 * SECOND..36 * SECOND;
+    let start = Instant::now();
+    let mut calls = JoinSet::new();
+    let mut began = Duration::ZERO;
+    while began < measured.end + 10 * SECOND {
+        sleep_until(start + began).await;
+        let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; work.request]);
+        calls.spawn(async move {
+            let error = call.await.err().map(|error| error.kind().unwrap());
+            Outcome { began, ended: start.elapsed(), error }
+        });
+        began += step.div_f64(if began < measured.end { load } else { 0.5 });
+    }
+    let calls = calls.join_all().await;
+
+    let succeeded =
+        calls.iter().filter(|call| call.error.is_none() && measured.contains(&call.ended));
+    let share = (step * succeeded.count() as u32).div_duration_f64(measured.end - measured.start);
+    let normal = work.time + transfer * 5 / 2 + path.round_trip + 200 * MS;
+    let abnormal =
+        calls.iter().filter(|call| call.error.is_some() || call.ended - call.began > normal);
+    let recovery = abnormal.map(|call| call.began).max().unwrap().saturating_sub(measured.end);
+    eprintln!(
+        "{path:?} {work:?} at {load}: share={share:.2} recovery={:.1}",
+        recovery.as_secs_f64()
+    );
+    assert!(share >= 0.8 && recovery <= 5 * SECOND);
+    for call in calls.iter().filter(|call| call.error.is_some() && call.began >= measured.start) {
+        assert!(
+            call.error == Some(ErrorKind::Busy) && call.ended - call.began < SECOND,
+            "{call:?}"
+        );
+    }
+    net.assert_no_member_was_dropped();
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_beyond_the_link_are_refused_early() {
+    for (kbit, request, load) in
+        [(2000, 16_000, 10.0), (10_000, 1_000_000, 2.0), (500, 60_000, 2.0)]
+    {
+        overload(Path::new(kbit, 30), Work { request, ..Work::default() }, load).await;
+    }
+    let work = Work { request: 4000, ..Work::default() };
+    overload(Path::new(1000, 30).with_datagrams(), work, 2.0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_whose_replies_exceed_the_link_are_refused_early() {
+    for (kbit, reply, millis, load) in
+        [(2000, 16_000, 0, 10.0), (10_000, 1_000_000, 0, 2.0), (2000, 16_000, 1000, 2.0)]
+    {
+        overload(Path::new(kbit, 30), Work { reply, time: millis * MS, request: 0 }, load).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_beyond_the_handlers_are_refused_early() {
+    for (millis, load) in [(1000, 2.0), (3500, 2.0), (3500, 10.0)] {
+        overload(Path::new(100_000, 2), Work { time: millis * MS, ..Work::default() }, load).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_that_can_meet_its_deadline_is_not_refused() {
+    for (path, count) in [(Path::new(10_000, 30), 75), (Path::new(100_000, 250), 400)] {
+        let net = Net::start(2, path, |node| node.serve(protocol("work/1", Work::default()))).await;
+        let call = |_| {
+            net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; 120_000]).into_future()
+        };
+        for reply in (0..count).map(call).collect::<JoinSet<_>>().join_all().await {
+            reply.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_call_passes_the_backlog_of_another_protocol() {
+    for (kbit, callers, len) in [(10_000, 64, 60_000), (10_000, 4, 960_000), (2000, 16, 60_000)] {
+        let path = Path::new(kbit, 30);
+        let serve = |name| protocol(name, Work::default());
+        let net =
+            Net::start(2, path, |node| node.serve(serve("bulk/1")).serve(serve("vote/1"))).await;
+        let server = net.nodes[0].id();
+        let mut bulk = JoinSet::new();
+        for caller in vec![net.nodes[1].clone(); callers] {
+            bulk.spawn(async move {
+                while caller.call_bytes(server, "bulk/1", vec![0; len]).await.is_ok() {}
+            });
+        }
+        let mut longest = Duration::ZERO;
+        for _ in 0..8 {
+            pause(SECOND).await;
+            let start = Instant::now();
+            net.nodes[1].call_bytes(server, "vote/1", "").await.unwrap();
+            longest = longest.max(start.elapsed() - path.round_trip);
+        }
+        eprintln!("{path:?} beside {callers} of {len}: lag_ms={}", longest.as_millis());
+        assert!(longest <= 200 * MS);
+        assert!(bulk.try_join_next().is_none(), "a bulk call has failed");
+    }
+}

@@ -1,0 +1,123 @@
+//! Topics behind a full link.
+
+use std::time::Duration;
+
+use rumormill::TopicEvent;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::{MS, Net, Path, SECOND, pause};
+
+/// What one node publishes.
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    origin: usize,
+    len: usize,
+    count: u32,
+    interval: Duration,
+}
+
+/// Returns for each node when each message has arrived, and before them when each was published.
+async fn publish(net: &Net, load: Load) -> (Vec<Duration>, Vec<Vec<Duration>>) {
+    let start = Instant::now();
+    let mut subscribers = JoinSet::new();
+    for (index, node) in net.nodes.iter().enumerate() {
+        let mut events = node.topic("t").unwrap().subscribe();
+        subscribers.spawn(async move {
+            let mut arrivals = Vec::new();
+            for _ in 0..load.count {
+                let event = timeout(60 * SECOND, events.recv()).await.unwrap().unwrap();
+                assert!(matches!(event, TopicEvent::Message(_)), "n{index}: {event:?}");
+                arrivals.push(start.elapsed());
+            }
+            (index, arrivals)
+        });
+    }
+    let topic = net.nodes[load.origin].topic("t").unwrap();
+    let mut published = Vec::new();
+    for number in 0..load.count {
+        sleep_until(start + load.interval * number).await;
+        topic.publish(vec![0; load.len]).await.unwrap();
+        published.push(start.elapsed());
+    }
+    let mut arrivals = subscribers.join_all().await;
+    arrivals.sort();
+    (published, arrivals.into_iter().map(|(_, arrivals)| arrivals).collect())
+}
+
+impl Load {
+    /// Returns by how much each message is behind the schedule.
+    fn lags(self, arrivals: &[Duration]) -> impl Iterator<Item = Duration> {
+        (0..).zip(arrivals).map(move |(number, at)| *at - self.interval * number)
+    }
+
+    fn bytes(self) -> f64 {
+        self.len as f64 * f64::from(self.count)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_catches_up_after_an_outage() {
+    for size in [2, 4] {
+        let net = Net::start(size, Path::new(10_000, 30), |node| node).await;
+        let load = Load { origin: 1, len: 16_000, count: 720, interval: 25 * MS };
+        let outage = async {
+            pause(2 * SECOND).await;
+            net.cluster.partition(&["n0"]);
+            pause(3 * SECOND).await;
+            net.cluster.heal();
+        };
+        let ((_, arrivals), ()) = tokio::join!(publish(&net, load), outage);
+        let late = load.lags(&arrivals[0]).zip(&arrivals[0]).filter(|(lag, _)| *lag > 200 * MS);
+        let recovery = *late.last().unwrap().1 - 5 * SECOND;
+        eprintln!("an outage among {size}: recovery={:.1}", recovery.as_secs_f64());
+        assert!(recovery <= 10 * SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_member_gets_one_copy_and_delays_no_other() {
+    // Long messages take the tree, and short ones do not.
+    for (size, len, count) in [(5, 4000, 400), (12, 30_000, 60), (8, 200_000, 12)] {
+        let path = Path::new(1000, 30);
+        let net = Net::start(size, path, |node| node).await;
+        let interval = Duration::from_secs_f64(len as f64 / path.bytes_per_second() / 2.0);
+        let load = Load { origin: 1, len, count, interval };
+        let before = net.bytes("in");
+        let (_, arrivals) = publish(&net, load).await;
+        pause(5 * SECOND).await;
+        let copies = (net.bytes("in") - before) / load.bytes();
+        let lag = arrivals[1..].iter().flat_map(|arrivals| load.lags(arrivals)).max().unwrap();
+        eprintln!(
+            "a slow member among {size}, {len} B: copies={copies:.2} lag_ms={}",
+            lag.as_millis()
+        );
+        assert!(copies <= 1.2 && lag < 2 * SECOND);
+        net.assert_no_member_was_dropped();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publish_waits_for_a_full_uplink() {
+    let path = Path::new(2000, 30);
+    for (size, path) in [(2, path), (5, path), (2, path.with_datagrams())] {
+        let net = Net::start(size, path, |node| node).await;
+        let receivers = size as u32 - 1;
+        let load = Load { origin: 0, len: 2000, count: 2400 / receivers, interval: Duration::ZERO };
+        let before = net.bytes("out");
+        let (published, arrivals) = publish(&net, load).await;
+        let end = *arrivals.iter().flatten().max().unwrap();
+        let lag = end - *published.last().unwrap();
+        let bytes = load.bytes() * f64::from(receivers);
+        let share = bytes / path.bytes_per_second() / end.as_secs_f64();
+        let copies = (net.bytes("out") - before) / bytes;
+        eprintln!(
+            "a topic among {size} over {path:?}: share={share:.2} copies={copies:.2} lag_ms={}",
+            lag.as_millis()
+        );
+        assert!(share >= 0.8 && copies <= 1.2 && lag < 3 * SECOND);
+        net.assert_no_member_was_dropped();
+    }
+}
