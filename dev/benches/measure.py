@@ -46,6 +46,10 @@ def program(name: str) -> list[str | Path]:
     """Builds what a command of the page needs, and returns the words that start it."""
     if name == "hosts.py":
         return [sys.executable, "dev/benches/hosts.py", build("-p", "rumormill") / "rumormill"]
+    if name == "links.py":
+        return [sys.executable, "dev/benches/links.py", *program("link")]
+    if name == "overload.py":
+        return [sys.executable, "dev/benches/overload.py"]
     if name in SIMULATIONS:
         return [build("-p", "rumormill-simulator", *(f"--bin={it}" for it in SIMULATIONS)) / name]
     return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", "tarpc") / name]

@@ -1,0 +1,147 @@
+"""Loads two nodes beyond their link or their handlers, beside plain TCP, and prints Markdown tables.
+
+    python3 dev/benches/links.py PATH_OF_THE_PROGRAM_link
+
+Each node has a network namespace of its own with a tun device, and this script carries the packets between the two: at
+a rate, with a delay, and behind a queue of 100 ms or one round trip that drops its tail. It needs Linux, iproute2 and
+util-linux, changes nothing outside of its namespaces, and takes about four minutes.
+"""
+
+import ctypes
+import fcntl
+import os
+import select
+import struct
+import subprocess
+import sys
+import threading
+import time
+from collections import deque
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+
+INSIDE = "RUMORMILL_LINKS_INSIDE"
+CLONE_NEWNET = 0x4000_0000
+TUNSETIFF = 0x4004_54CA
+TUN_WITHOUT_HEADER = 0x1001
+# Seconds after the beginning of the load.
+OUTAGE = (3, 6)
+TIMEOUT = 90
+
+
+@dataclass(frozen=True)
+class Cell:
+    """A work of the program `link`, over one link."""
+
+    work: str
+    schemes: str
+    mbit: int
+    round_trip_ms: int
+
+    def plain(self) -> "Cell":
+        return replace(self, work="plain", schemes="tcp")
+
+    def __str__(self) -> str:
+        return f"{self.schemes} | {self.mbit} | {self.round_trip_ms}"
+
+
+SHARES = [
+    ("requests of 16 kB, 10 times the link", Cell("requests", "tcp+udp", 10, 30)),
+    ("replies of 16 kB, 10 times the link", Cell("replies", "tcp+udp", 10, 30)),
+    ("a topic, twice the link", Cell("topic", "tcp+udp", 10, 30)),
+    ("a topic, twice the link", Cell("topic", "quic", 1, 100)),
+    ("a stream", Cell("stream", "tcp+udp", 10, 30)),
+    ("a stream", Cell("stream", "tcp+udp", 100, 250)),
+    ("a stream", Cell("stream", "quic", 100, 250)),
+    ("a stream", Cell("stream", "udp", 1, 100)),
+    ("plain TCP beside a stream", Cell("rival", "udp", 1, 100)),
+]
+OTHERS = [
+    ("handlers that hold their thread for 10 ms, 10 times too many: share", Cell("handlers", "tcp+udp", 10, 30)),
+    ("a small call beside 64 callers of 60 kB: seconds", Cell("small", "tcp+udp", 10, 30)),
+    ("a topic at half of the link: seconds to catch up after an outage of 3 s", Cell("outage", "tcp+udp", 10, 30)),
+]
+
+
+def enter_new_host(address: str) -> int:
+    """Moves this thread and its later children to a new namespace, and returns the device there."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), "no network namespace")
+    device = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"wire", TUN_WITHOUT_HEADER))
+    commands = [
+        "link set lo up",
+        "link set wire up txqueuelen 20000",
+        f"address add {address}/32 dev wire",
+        "route add 10.78.0.0/24 dev wire congctl cubic",
+    ]
+    subprocess.run(["ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
+    return device
+
+
+def carry(devices: list[int], cell: Cell, is_cut: threading.Event) -> None:
+    """Carries the packets of both directions."""
+    max_queue = max(0.1, cell.round_trip_ms / 1000)
+    free_at = dict.fromkeys(devices, 0.0)
+    under_way: dict[int, deque[tuple[float, bytes]]] = {device: deque() for device in devices}
+    while True:
+        due = min((packets[0][0] for packets in under_way.values() if packets), default=time.monotonic() + 1)
+        readable, _, _ = select.select(devices, [], [], max(due - time.monotonic(), 0.0005))
+        now = time.monotonic()
+        for device in readable:
+            packet = os.read(device, 2048)
+            if free_at[device] <= now + max_queue and not is_cut.is_set():
+                free_at[device] = max(free_at[device], now) + len(packet) / (cell.mbit * 125_000)
+                under_way[device].append((free_at[device] + cell.round_trip_ms / 2000, packet))
+        for packets, to in zip(under_way.values(), reversed(devices), strict=True):
+            while packets and packets[0][0] <= now:
+                os.write(to, packets.popleft()[1])
+
+
+def measure(cell: Cell) -> float:
+    """Returns the figure of a cell. It needs a process of its own."""
+    with ExitStack() as stack:
+
+        def start(work: str) -> subprocess.Popen[bytes]:
+            command = ["timeout", str(TIMEOUT), sys.argv[1], work, cell.schemes, str(cell.mbit * 125_000)]
+            process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=0))
+            stack.callback(process.terminate)
+            assert process.stdout and process.stdout.readline(), f"{work} has not started"
+            return process
+
+        devices = [enter_new_host("10.78.0.1")]
+        start("serve")
+        devices.append(enter_new_host("10.78.0.2"))
+        is_cut = threading.Event()
+        threading.Thread(target=carry, args=(devices, cell, is_cut), daemon=True).start()
+        client = start(cell.work)
+        if cell.work != "outage":
+            return float(client.communicate()[0])
+        threading.Timer(OUTAGE[0], is_cut.set).start()
+        threading.Timer(OUTAGE[1], is_cut.clear).start()
+        return float(client.communicate()[0]) - OUTAGE[1]
+
+
+def main() -> None:
+    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
+        sys.exit(__doc__)
+    if INSIDE not in os.environ:
+        os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
+    cells = dict.fromkeys([cell for _, cell in SHARES + OTHERS] + [cell.plain() for _, cell in SHARES])
+    figures: dict[Cell, float] = {}
+    # The packets of a quick link need a processor of their own.
+    for jobs, is_quick in [(3, False), (1, True)]:
+        some = [cell for cell in cells if (cell.mbit > 10) == is_quick]
+        with ProcessPoolExecutor(jobs, max_tasks_per_child=1) as pool:
+            figures.update(zip(some, pool.map(measure, some), strict=True))
+    print("| useful bytes | transports | Mbit/s | round trip, ms | ÷ link | ÷ plain TCP |\n|---|---|---|---|---|---|")
+    for name, cell in SHARES:
+        print(f"| {name} | {cell} | {figures[cell]:.2f} | {figures[cell] / figures[cell.plain()]:.2f} |")
+    print("\n| other loads | transports | Mbit/s | round trip, ms | figure |\n|---|---|---|---|---|")
+    for name, cell in OTHERS:
+        print(f"| {name} | {cell} | {figures[cell]:.2f} |")
+
+
+if __name__ == "__main__":
+    main()
