@@ -92,7 +92,7 @@ impl Pipe {
 
     /// Moves messages that have arrived to `into`, or returns how long to wait for one.
     pub(crate) fn take(&self, now: Instant, into: &mut Vec<Bytes>) -> Result<Due<()>> {
-        let next_send = self.link.shaper(now).and_then(|(shaper, _)| shaper.earliest(self));
+        let next_send = self.link.shaper(now).and_then(|(shaper, _)| shaper.next_wake(self));
         let mut state = self.lock();
         let before = into.len();
         into.extend(iter::from_fn(|| state.pop(now)).take(MAX_RECV));

@@ -107,11 +107,13 @@ impl Shaper {
         self.assign_rates();
     }
 
-    /// Returns when the first message of a stream would have passed if it had its ports to itself.
-    pub(crate) fn earliest(&self, buffer: &dyn SendBuffer) -> Option<Instant> {
-        let flow = self.flows.iter().find(|flow| flow.is_of(buffer) && flow.rate.is_some())?;
+    /// Returns when the reader of a stream wakes next: when its first message would have passed if it had its
+    /// ports to itself, or with the next packet. A socket shows the progress of a long message that way.
+    pub(crate) fn next_wake(&self, buffer: &dyn SendBuffer) -> Option<Instant> {
+        let flow = self.flows.iter().find(|flow| flow.is_of(buffer))?;
+        let packet = duration(PACKET_BYTES / flow.rate?).max(MIN_PACKET_INTERVAL);
         let rate = self.ports[flow.ports.up].rate().min(self.ports[flow.ports.down].rate());
-        Some(self.clock? + duration(flow.remaining / rate).max(Duration::from_nanos(1)))
+        Some(self.clock? + duration(flow.remaining / rate).clamp(Duration::from_nanos(1), packet))
     }
 
     /// Queues a datagram at a port. Returns how long it takes to pass, or `None` if the queue is full.
@@ -241,6 +243,9 @@ fn duration(seconds: f64) -> Duration {
 
 /// What a conn through a port holds beyond its window, as sockets do whose buffers grow with the link.
 pub(crate) const BUFFER_BYTES: usize = 16 << 20;
+const PACKET_BYTES: f64 = 1448.0;
+/// More frequent wake-ups would only cost time.
+const MIN_PACKET_INTERVAL: Duration = Duration::from_millis(50);
 /// The share of a port that datagrams get even if streams want all of it.
 const DATAGRAM_SHARE: f64 = 0.5;
 /// A datagram is dropped if those before it need the whole port for longer than this.

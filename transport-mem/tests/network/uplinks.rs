@@ -1,6 +1,6 @@
 //! The uplink and the downlink that all conns of a host share.
 
-use std::{num::NonZeroU64, time::Duration};
+use std::{future::poll_fn, num::NonZeroU64, pin::pin, time::Duration};
 
 use rumormill_transport_api::{Delivery, Listener, Target, Transport, Writer};
 use rumormill_transport_mem::Network;
@@ -90,6 +90,22 @@ async fn a_stream_without_a_reader_frees_the_uplink() {
     drop(accepted);
     assert_takes(transfer(&network, "a", "c", 100).await, 1000).await;
     assert_cut(send(&mut dialed, ["more"]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_is_woken_while_a_long_message_arrives() {
+    let network = Network::new(1);
+    let (mut dialed, mut accepted) = streams(&network).await;
+    network.set_uplink("a", NonZeroU64::new(16_000));
+    send(&mut dialed, [vec![0; 30_000]]).await.unwrap();
+    let mut receiving = pin!(recv(&mut accepted));
+    let mut polls = 0;
+    let counting = poll_fn(|context| {
+        polls += 1;
+        receiving.as_mut().poll(context)
+    });
+    counting.await.unwrap();
+    assert!((20..25).contains(&polls), "{polls}");
 }
 
 #[tokio::test(start_paused = true)]
