@@ -60,7 +60,7 @@ impl Overload {
         // for a burst must not hold up the recovery from a lasting overload.
         let tenths = if is_standing { 4 } else { 9 };
         let spare = forecast.spare(timeout);
-        let max_wait = (spare * tenths / 10).max(forecast.step.min(spare * 9 / 10));
+        let max_wait = (spare * tenths / 10).max(forecast.work.min(spare * 9 / 10));
         let is_in_time = now - arrival + forecast.wait <= max_wait;
         if !is_in_time {
             self.on_refused(forecast, timeout, now);

@@ -132,12 +132,17 @@ impl Pacer {
         // The round trip as it would be without a queue on the way back.
         let own = round_trip - ack_delay.min(self.ack_delay.smoothed());
         self.base.on_sample(round_trip - ack_delay, now);
+        // The peer delays most acks, so only a very late one shows a slower link.
+        let is_late = round_trip > self.base.get() + MAX_PROMPT_ACK;
         if flight.len == 0 {
-            self.latest = if self.unacked == 0 { self.latest.min(round_trip) } else { self.latest };
+            if is_late {
+                self.latest = round_trip;
+            } else if self.unacked == 0 {
+                self.latest = self.latest.min(round_trip);
+            }
             return;
         }
-        // The peer delays other acks, so only a very late one shows a slower link.
-        let is_exact = is_prompt || round_trip > self.base.get() + MAX_PROMPT_ACK;
+        let is_exact = is_prompt || is_late;
         self.latest = if is_exact { round_trip } else { self.latest.min(round_trip) };
         let rate = flight.unacked as f64 / round_trip.max(MIN_ROUND_TRIP).as_secs_f64();
         if flight.unacked >= MIN_SAMPLE_BYTES.min(self.window / 2) {

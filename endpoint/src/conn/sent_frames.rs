@@ -446,7 +446,10 @@ impl SentFrames {
         let is_sample = |frame: &&SentFrame| Some(frame.number) == number && !frame.is_retransmit;
         let Some(frame) = self.frames.iter().rfind(is_sample) else { return };
         let sample = now - frame.sent;
-        self.pacer.on_sample(frame.flight, sample, is_prompt, arrival, now);
+        // The ack of another frame waits for the next message, however long that takes.
+        if frame.is_ack_eliciting {
+            self.pacer.on_sample(frame.flight, sample, is_prompt, arrival, now);
+        }
         let is_better = |(known, measured): (Duration, Instant)| {
             sample <= known || MAX_ROUND_TRIP_AGE <= now - measured
         };

@@ -108,7 +108,7 @@ impl Driver {
 
     /// Lets publishers queue as much as the uplink takes.
     fn check_uplink(&mut self) {
-        let room = self.swim.as_dyn().uplink_room();
+        let room = self.swim.as_dyn().uplink_room(now(&self.clock));
         self.broadcasts.is_uplink_full = room == 0;
         self.broadcasts.hub.queue.set_room(room);
     }

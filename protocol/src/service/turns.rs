@@ -71,7 +71,8 @@ impl Turns {
         let is_needed = self.are_needed();
         if is_needed {
             let _permit = self.yielding.acquire().await;
-            yield_now().await;
+            // In a task of its own, since a second poll of this one would end a yield early.
+            _ = tokio::spawn(yield_now()).await;
         }
         is_needed
     }

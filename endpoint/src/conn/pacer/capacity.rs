@@ -39,8 +39,11 @@ impl Capacity {
     pub(super) fn get(&self) -> Option<f64> {
         let [Some(last), Some(earlier)] = self.rates else { return None };
         // One slow period may be an outage. A rate that grows is in its slow start, and will grow on.
-        Some(earlier.max(last * (last / earlier).powi(2)))
+        (last < earlier * MIN_GROWTH).then(|| earlier.max(last * last / earlier))
     }
 }
 
 const MIN_PERIOD: Duration = Duration::from_millis(400);
+
+/// The least by which a slow start raises the rate from one period to the next.
+const MIN_GROWTH: f64 = 1.5;

@@ -41,7 +41,7 @@ use crate::{
 const MAX_SKIPPED: usize = 6;
 /// Bytes of a batch that is sent again if its ack is overdue, at most. A longer one would add to the
 /// load of a member that is only slow.
-const MAX_RETRANSMITTED: usize = 4096;
+pub(super) const MAX_RETRANSMITTED: usize = 4096;
 
 impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn handle_forward(
@@ -115,11 +115,8 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn on_forward_timer(&mut self, now: Time) {
         while let Some(forward) = self.tree.forwards.first_overdue(now) {
             let queued_at = self.tree.copies.forwarded_at(forward.to, forward.batch.id);
-            let uplink_delay = self.uplink_delay(now);
-            // A copy for the next member would only wait in the same queue.
-            if !uplink_delay.is_zero()
-                && queued_at.is_some_and(|at| now.since(at) < self.max_lag(now))
-            {
+            // If the next member took over, the whole range would get the batch twice.
+            if queued_at.is_some_and(|at| self.is_merely_late(forward.to, at, now)) {
                 self.tree.forwards.postpone_first(now);
                 continue;
             }

@@ -12,17 +12,23 @@ use rumormill_transport_api::NodeId;
 use crate::{
     broadcast::tree::{copies::Reason, wire::TreeMessage},
     signed::{batch::BatchId, signer::Signer},
-    swim::{Swim, output::Via},
+    swim::{Swim, broadcast::forwarder::MAX_RETRANSMITTED, output::Via},
     time::Time,
 };
 
 impl<S: Signer + ?Sized> Swim<S> {
     /// Returns how many bytes of topic messages the uplink takes now.
-    pub(crate) fn uplink_room(&self) -> usize {
+    pub(crate) fn uplink_room(&self, now: Time) -> usize {
+        let copies = &self.tree.copies;
         let mut room = usize::MAX;
-        for status in self.tree.copies.own_receivers().iter().filter_map(|to| self.progress_to(*to))
-        {
-            if status.queued < status.window {
+        for &to in copies.own_receivers() {
+            let Some(status) = self.progress_to(to) else { continue };
+            // A window that has had no time to grow says nothing of the uplink.
+            let is_burst = || {
+                copies.lag(to, now) < MAX_BURST_TIME
+                    && status.queued < MAX_BURST_BYTES / copies.own_receivers().len()
+            };
+            if status.queued < status.window || is_burst() {
                 return status.window;
             }
             room = 0;
@@ -58,8 +64,15 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Returns how long a forward may be under way before its member counts as slow.
-    pub(super) fn max_lag(&self, now: Time) -> Duration {
-        self.tree.forwards.timeout() + 2 * self.uplink_delay(now)
+    fn max_lag(&self, now: Time) -> Duration {
+        self.config.probe_timeout.max(self.tree.forwards.timeout()) + 2 * self.uplink_delay(now)
+    }
+
+    /// Whether the load of its conn explains why a forward that is under way has no ack yet.
+    pub(super) fn is_merely_late(&self, to: NodeId, queued_at: Time, now: Time) -> bool {
+        let is_busy =
+            |status: FlowStatus| is_loaded(status) || status.in_flight > MAX_RETRANSMITTED;
+        self.progress_to(to).is_some_and(is_busy) && now.since(queued_at) < self.max_lag(now)
     }
 
     /// Whether the forwards to a member are queued for much longer than those to others.
@@ -95,3 +108,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 fn is_loaded(status: FlowStatus) -> bool {
     status.in_flight >= status.window / 2
 }
+
+/// How much publishers may queue at once, for all members together, before they wait for the uplink.
+const MAX_BURST_BYTES: usize = 384 << 10;
+const MAX_BURST_TIME: Duration = Duration::from_millis(50);
