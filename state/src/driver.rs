@@ -28,7 +28,7 @@ use tokio::{
 use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::{
-    exchange::{Exchange, MAX_SHORT},
+    exchange::{Callee, Exchange, MAX_SHORT},
     replica::{Call, Replica, Step},
     signal::Signal,
     view::View,
@@ -39,7 +39,7 @@ use crate::{
 pub(crate) struct Driver {
     pub(crate) node: NodeId,
     pub(crate) protocols: Protocols,
-    /// How long a member has to reply to a short request.
+    /// How long a request waits for a member that the endpoint does not reach.
     pub(crate) timeout: Duration,
     pub(crate) zone: ZoneSetter,
     /// Weak, so that handles do not keep a node running.
@@ -85,8 +85,6 @@ pub(crate) struct ViewReceiver {
 struct Locked {
     replica: Replica,
     is_active: bool,
-    /// Until when states are fetched over streams, because a call for them was too slow.
-    slow_until: Duration,
     membership: Membership,
 }
 
@@ -125,13 +123,12 @@ impl Driver {
             timeout,
             zone: gossip.zone_setter(),
             endpoint: Arc::downgrade(endpoint),
-            exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE),
+            exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
             large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)
                 .with_max_streams(MAX_LARGE_STREAMS),
             locked: Mutex::new(Locked {
                 replica,
                 is_active: false,
-                slow_until: Duration::ZERO,
                 membership: membership.clone(),
             }),
             values: Mutex::default(),
@@ -203,6 +200,12 @@ impl Driver {
     /// Waits until the node has left.
     pub(crate) async fn closed(&self) {
         self.ended.until(|| self.has_ended().then_some(())).await;
+    }
+
+    pub(crate) fn callee(&self, node: NodeId) -> Callee<'_> {
+        let is_serving = self.peek(|replica| replica.last_summary(node).is_some());
+        let Self { protocols, endpoint, timeout, .. } = self;
+        Callee { node, protocols, endpoint, timeout: *timeout, is_serving }
     }
 
     /// The time on the clock of the replica.
@@ -297,7 +300,7 @@ impl Driver {
             let driver = self.clone();
             let inquiry = inquiry.clone();
             let asking = async move {
-                while driver.pull(member, &inquiry, MAX_SHORT, driver.timeout).await
+                while driver.pull(driver.callee(member), &inquiry, MAX_SHORT).await
                     == Ok(Message::Behind.encode())
                 {
                     sleep_until(Instant::now() + INQUIRY_INTERVAL).await;
@@ -316,6 +319,10 @@ impl Driver {
         let now = self.now();
         self.apply_membership(locked, now);
         let replica = &mut locked.replica;
+        replica.retain_pushes(|from, agreed_at| {
+            let begun_by = agreed_at + self.timeout;
+            now < begun_by || self.exchange.is_arriving(from, self.start + begun_by)
+        });
         let result = change(replica, now);
         if replica.take_view_change() {
             self.view_changes.fetch_add(1, SeqCst);
@@ -341,6 +348,10 @@ impl Driver {
     fn has_feature(&self, node: NodeId, feature: Features) -> bool {
         let endpoint = self.endpoint.upgrade();
         endpoint.is_some_and(|endpoint| endpoint.require_features(node, feature).is_ok())
+    }
+
+    fn is_connected(&self, node: NodeId) -> bool {
+        self.endpoint.upgrade().is_some_and(|endpoint| endpoint.live_session(node).is_some())
     }
 
     fn on_request(&self, from: NodeId, request: Bytes) -> Option<Bytes> {
@@ -401,11 +412,13 @@ impl Driver {
     /// Wakes the replica and starts its calls. Returns when it has to be woken again.
     fn start_calls(self: &Arc<Self>, calls: &mut Calls) -> Option<Instant> {
         self.step(&mut self.locked.lock(), |replica, now| {
+            replica.fetch_first(now, |node| self.is_connected(node));
             replica.wake(now);
             for (call, request) in replica.take_calls() {
                 let is_forward = matches!(call.step, Step::Push(push) if push.origin != self.node);
                 if is_forward && calls.len() >= MAX_CALLS {
                     replica.count_overflow();
+                    replica.on_reply(now, call, Some(Message::Done));
                     continue;
                 }
                 let driver = self.clone();
@@ -417,11 +430,11 @@ impl Driver {
     }
 
     async fn request(&self, call: Call, mut request: &Message) -> Result<Bytes, ErrorKind> {
-        let Self { exchange, large_exchange, protocols, .. } = self;
+        let mut to = self.callee(call.to);
         if let Message::LargePush { push, .. } = request {
             if self.has_feature(call.to, Features::LARGE_STATE) {
                 let request = request.encode();
-                match large_exchange.request(protocols, call.to, &request, self.timeout).await {
+                match self.large_exchange.request(to, &request).await {
                     // It was rolled back, or its streams are taken by pulls. The summary must not wait.
                     Err(ErrorKind::Unsupported | ErrorKind::Busy) => (),
                     reply => return reply,
@@ -430,46 +443,39 @@ impl Driver {
             request = push;
         }
         let request = &request.encode();
-        let limit = match call.step {
-            Step::Push(_) | Step::Sum => {
-                return exchange.request(protocols, call.to, request, self.timeout).await;
-            }
-            Step::Pull { max_len, .. } => {
-                return self
-                    .pull(call.to, request, max_len as usize, self.timeout * PAGE_TIMEOUTS)
-                    .await;
-            }
-            Step::Ask => self.timeout,
-            Step::Versions | Step::Fetch => self.timeout * PAGE_TIMEOUTS,
+        let is_long = match call.step {
+            Step::Pull { max_len, .. } => return self.pull(to, request, max_len as usize).await,
+            Step::Push(push) => push.is_long(),
+            Step::Sum => false,
+            Step::Versions | Step::Fetch | Step::Ask => self.peek(Replica::expects_long_states),
         };
-        let start = self.now();
-        let is_slow = start < self.locked.lock().slow_until;
-        let reply = if is_slow {
-            exchange.transfer(protocols, call.to, request, limit).await
+        // These follow a message of the member, unless it is the first fetch, which uses a stream.
+        to.is_serving |= match call.step {
+            Step::Push(_) => is_long,
+            Step::Fetch => !is_long,
+            step => step == Step::Versions,
+        };
+        if is_long {
+            self.exchange.transfer(to, request).await
         } else {
-            exchange.request(protocols, call.to, request, limit).await
-        };
-        if self.now() >= start + limit {
-            self.locked.lock().slow_until = self.now() + SLOW_PERIOD;
+            self.exchange.request(to, request).await
         }
-        reply
     }
 
     async fn pull(
         &self,
-        to: NodeId,
+        to: Callee<'_>,
         request: &[u8],
         max_len: usize,
-        limit: Duration,
     ) -> Result<Bytes, ErrorKind> {
-        if !self.has_feature(to, Features::LARGE_STATE) {
+        if !self.has_feature(to.node, Features::LARGE_STATE) {
             return Err(ErrorKind::Unsupported);
         }
         let exchange = Exchange::new(LARGE_CALLS, LARGE_STREAMS, max_len);
         if max_len > MAX_SHORT {
-            exchange.transfer(&self.protocols, to, request, limit).await
+            exchange.transfer(to, request).await
         } else {
-            exchange.request(&self.protocols, to, request, limit).await
+            exchange.request(to, request).await
         }
     }
 }
@@ -510,6 +516,8 @@ const CALLS: &str = "rumormill/state/1";
 const STREAMS: &str = "rumormill/state-long/1";
 const LARGE_CALLS: &str = "rumormill/large-state/1";
 const LARGE_STREAMS: &str = "rumormill/large-state-long/1";
+/// The long pushes and pages that a node serves at a time. Repair makes up for those that it refuses.
+const MAX_STREAMS: usize = 128;
 /// The long pulls that a node serves at a time, each with a copy of a state. Further ones are refused, and
 /// their senders try other members.
 const MAX_LARGE_STREAMS: usize = 8;
@@ -521,7 +529,3 @@ const MAX_MESSAGE: usize = 512 << 10;
 /// The open calls, beyond which pushes for other members are dropped and counted. Repair has a few dozen
 /// at most, and the quota for signing bounds the pushes of this node.
 const MAX_CALLS: usize = 1024;
-/// How many times as long as a short request the call for a page of states may take.
-const PAGE_TIMEOUTS: u32 = 5;
-/// How long states are fetched over streams after a request for them has exceeded its time.
-const SLOW_PERIOD: Duration = Duration::from_secs(60);

@@ -1,17 +1,22 @@
 //! A request and its reply, of any length and over any route.
 //!
-//! They travel as a call. If either is too long for that, as it is over a route that has only datagrams,
-//! the request is repeated over a stream. So handlers have to be idempotent. A stream has no fixed
-//! deadline: it goes on for as long as it makes progress.
+//! They travel as a call if both are short. Otherwise the request is sent, or repeated, over a stream, so
+//! handlers have to be idempotent. A call waits for as long as the endpoint reaches the member, and a stream
+//! for as long as it makes progress. So no caller has to guess whether a link is slow.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use rumormill_protocol::{Caller, ErrorKind, Protocol, Protocols, ServeError, Stream};
+use rumormill_endpoint::Endpoint;
+use rumormill_protocol::{ErrorKind, Protocol, Protocols, ServeError, Stream};
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep_until, timeout, timeout_at},
 };
 use tracing::debug;
 
@@ -24,14 +29,27 @@ pub(crate) struct Exchange {
     max_len: usize,
     /// The streams that are served at a time. Further ones are refused.
     max_streams: usize,
-    /// When each stream began whose request is being read, the oldest first.
-    arriving: Arc<Mutex<Vec<Instant>>>,
+    /// The sender and the start of each stream whose request is being read, the oldest first.
+    arriving: Arc<Mutex<Vec<(NodeId, Instant)>>>,
+}
+
+/// The member that gets a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Callee<'a> {
+    pub(crate) node: NodeId,
+    pub(crate) protocols: &'a Protocols,
+    pub(crate) endpoint: &'a Weak<Endpoint>,
+    /// How long a request waits even if the endpoint does not reach the member.
+    pub(crate) timeout: Duration,
+    /// Whether it is known to reply. A member that runs gossip alone acks requests and drops them, so a
+    /// request to any other gets only the timeout.
+    pub(crate) is_serving: bool,
 }
 
 /// Lists a stream as arriving until it is dropped.
 struct Arrival<'a> {
-    arriving: &'a Mutex<Vec<Instant>>,
-    since: Instant,
+    arriving: &'a Mutex<Vec<(NodeId, Instant)>>,
+    entry: (NodeId, Instant),
 }
 
 impl Exchange {
@@ -57,11 +75,11 @@ impl Exchange {
     ) -> Result<(), ServeError> {
         let of_calls = handler.clone();
         let max_len = self.max_len;
-        let on_call = move |(), caller: Caller, request: Bytes| {
-            let reply = (request.len() <= max_len).then(|| of_calls(caller.node(), request));
-            std::future::ready(reply.flatten().ok_or_else(Bytes::new))
+        let on_call = move |from, request: Bytes| {
+            (request.len() <= max_len).then(|| of_calls(from, request))?
         };
-        protocols.serve(Protocol::bytes(&self.calls, (), on_call).reserved())?;
+        // Callers of all releases fetch a longer reply over a stream, where it has no time to exceed.
+        protocols.serve(Protocol::short_calls(&self.calls, MAX_SHORT, on_call).reserved())?;
         let on_stream = move |exchange: Self, mut stream: Stream| {
             let handler = handler.clone();
             async move {
@@ -78,40 +96,37 @@ impl Exchange {
     #[cfg(feature = "typed")]
     pub(crate) fn arriving(&self) -> (usize, Duration) {
         let arriving = self.arriving.lock();
-        (arriving.len(), arriving.first().map(Instant::elapsed).unwrap_or_default())
+        (arriving.len(), arriving.first().map(|(_, since)| since.elapsed()).unwrap_or_default())
     }
 
-    /// Sends a request, and returns its reply. `limit` is how long a short call may take.
-    pub(crate) async fn request(
-        &self,
-        protocols: &Protocols,
-        to: NodeId,
-        request: &[u8],
-        limit: Duration,
-    ) -> Result<Bytes, ErrorKind> {
-        if request.len() <= MAX_CALL {
-            let limit = limit * (1 + request.len() / MAX_SHORT) as u32;
-            let reply = protocols.call_bytes(to, &self.calls, request).timeout(limit).await;
+    /// Whether a request of a member is arriving on a stream that has begun by then.
+    pub(crate) fn is_arriving(&self, from: NodeId, begun_by: Instant) -> bool {
+        self.arriving.lock().iter().any(|(sender, since)| *sender == from && *since <= begun_by)
+    }
+
+    /// Sends a request, and returns its reply.
+    pub(crate) async fn request(&self, to: Callee<'_>, request: &[u8]) -> Result<Bytes, ErrorKind> {
+        if request.len() <= MAX_SHORT {
+            let call = to.protocols.call_bytes(to.node, &self.calls, request);
+            let reply = to.while_reached(call.timeout(to.max_wait(request.len()))).await?;
             match reply.map_err(|error| error.kind().unwrap_or(ErrorKind::InvalidRequest)) {
                 Err(ErrorKind::TooLarge | ErrorKind::InvalidReply) => (),
                 Ok(reply) if reply.len() > self.max_len => return Err(ErrorKind::InvalidReply),
                 reply => return reply,
             }
         }
-        self.transfer(protocols, to, request, limit).await
+        self.transfer(to, request).await
     }
 
-    /// Sends a request over a stream, and returns its reply. `limit` is how long the open may take. The
-    /// error is [`ErrorKind::Reset`] only if the other node has dropped the stream.
+    /// Sends a request over a stream at once, which saves a round trip if its reply is long. The error is
+    /// [`ErrorKind::Reset`] only if the other node has dropped the stream.
     pub(crate) async fn transfer(
         &self,
-        protocols: &Protocols,
-        to: NodeId,
+        to: Callee<'_>,
         request: &[u8],
-        limit: Duration,
     ) -> Result<Bytes, ErrorKind> {
-        let stream = protocols.open(to, &self.streams).timeout(limit).await;
-        let mut stream = stream.map_err(|error| error.kind())?;
+        let open = to.protocols.open(to.node, &self.streams).timeout(to.max_wait(0));
+        let mut stream = to.while_reached(open).await?.map_err(|error| error.kind())?;
         let exchanging = async {
             write(&mut stream, request).await?;
             read(&mut stream, self.max_len).await
@@ -129,7 +144,7 @@ impl Exchange {
         stream: &mut Stream,
         handler: impl Fn(NodeId, Bytes) -> Option<Bytes>,
     ) -> io::Result<()> {
-        let arrival = Arrival::new(&self.arriving);
+        let arrival = Arrival::new(&self.arriving, stream.peer());
         let request = read(&mut *stream, self.max_len).await?;
         // Until a change is merged, repair must not take it for lost.
         let reply = handler(stream.peer(), request).ok_or(io::ErrorKind::InvalidData)?;
@@ -138,18 +153,44 @@ impl Exchange {
     }
 }
 
+impl Callee<'_> {
+    fn max_wait(&self, len: usize) -> Duration {
+        if self.is_serving { allowance(len).max(self.timeout) } else { self.timeout }
+    }
+
+    /// Waits for a reply, unless the endpoint has no route to the member that works.
+    async fn while_reached<R: IntoFuture>(&self, reply: R) -> Result<R::Output, ErrorKind> {
+        let unreached = async {
+            sleep_until(Instant::now() + self.timeout).await;
+            while self.is_reached() {
+                sleep_until(Instant::now() + self.timeout / 4).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            reply = reply => Ok(reply),
+            () = unreached => Err(ErrorKind::Timeout),
+        }
+    }
+
+    fn is_reached(&self) -> bool {
+        let status = self.endpoint.upgrade().and_then(|endpoint| endpoint.peer_status(self.node));
+        status.is_some_and(|status| status.route.is_some() && !status.is_stalled)
+    }
+}
+
 impl<'a> Arrival<'a> {
-    fn new(arriving: &'a Mutex<Vec<Instant>>) -> Self {
-        let since = Instant::now();
-        arriving.lock().push(since);
-        Self { arriving, since }
+    fn new(arriving: &'a Mutex<Vec<(NodeId, Instant)>>, from: NodeId) -> Self {
+        let entry = (from, Instant::now());
+        arriving.lock().push(entry);
+        Self { arriving, entry }
     }
 }
 
 impl Drop for Arrival<'_> {
     fn drop(&mut self) {
         let mut arriving = self.arriving.lock();
-        if let Some(index) = arriving.iter().position(|since| *since == self.since) {
+        if let Some(index) = arriving.iter().position(|entry| *entry == self.entry) {
             arriving.remove(index);
         }
     }
@@ -181,13 +222,16 @@ async fn write(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
 
 /// Returns how long the transfer of so many bytes may take.
 fn allowance(len: usize) -> Duration {
-    IDLE_TIMEOUT + Duration::from_secs((len / MIN_BYTES_PER_SECOND) as u64)
+    IDLE_TIMEOUT + slowest_time(len)
 }
 
-/// The bytes that a call carries within its limit of time. A longer one gets as much again for each.
+/// Returns the whole seconds that so many bytes take at the lowest rate that counts as progress.
+pub(crate) fn slowest_time(len: usize) -> Duration {
+    Duration::from_secs((len / MIN_BYTES_PER_SECOND) as u64)
+}
+
+/// The longest request or reply of a call. It travels as one frame, which shows no progress.
 pub(crate) const MAX_SHORT: usize = 16 << 10;
-/// The longest request that is tried as a call.
-const MAX_CALL: usize = 64 << 10;
 /// The streams that a node serves at a time by default. The senders of further ones try again later.
 const MAX_STREAMS: usize = 32;
 /// A transfer fails if nothing arrives for this long.
@@ -197,7 +241,7 @@ const MIN_BYTES_PER_SECOND: usize = 512;
 
 #[cfg(test)]
 mod tests {
-    use tokio::{io::duplex, time::sleep_until};
+    use tokio::io::duplex;
 
     use super::*;
 

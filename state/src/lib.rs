@@ -46,6 +46,7 @@ mod observer;
 mod pages;
 mod replica;
 mod ring;
+mod schedule;
 mod signal;
 mod wire;
 

@@ -13,6 +13,7 @@ mod push;
 mod repair;
 
 mod entry;
+mod incoming;
 mod store;
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
@@ -28,7 +29,9 @@ use crate::{
     member_state::{MAX_STATE, MemberState},
     replica::{
         entry::{Large, Whole},
+        incoming::Incoming,
         pull::Pull,
+        push::OpenPushes,
         repair::Repair,
         store::Store,
     },
@@ -74,6 +77,10 @@ pub(crate) struct Replica {
     number: u64,
     /// How many pushes of its own state are open, by the number of the version with which they began.
     own_pushes: BTreeMap<u64, usize>,
+    /// The open pushes, by origin, receiver and bound.
+    open_pushes: BTreeMap<[NodeId; 3], OpenPushes>,
+    /// Whether another member has taken a push of this node's state.
+    has_delivered: bool,
     signing_quota: RateUsage<Duration>,
     /// Whether the program reads states, so that members are asked for those that are missing.
     is_wanted: bool,
@@ -87,6 +94,7 @@ pub(crate) struct Replica {
     pulls: BTreeMap<NodeId, Pull>,
     store: Store,
     repair: Repair,
+    incoming: Incoming,
     calls: Vec<(Call, Message)>,
     stats: Stats,
 }
@@ -124,6 +132,15 @@ pub(crate) struct Push {
     number: u64,
     hop: Hop,
     is_delta: bool,
+    /// The bytes of the state, the delta and the changes that it carries.
+    len: usize,
+}
+
+impl Push {
+    /// Whether it has to travel over a stream, so that its receiver sees it arrive.
+    pub(crate) fn is_long(self) -> bool {
+        !self.is_delta && self.len > entry::MAX_DELTA
+    }
 }
 
 impl Replica {
@@ -138,6 +155,8 @@ impl Replica {
             has_unsigned: false,
             number: 0,
             own_pushes: BTreeMap::new(),
+            open_pushes: BTreeMap::new(),
+            has_delivered: false,
             signing_quota: RateUsage::default(),
             is_wanted: false,
             view: View::default(),
@@ -148,6 +167,7 @@ impl Replica {
             pulls: BTreeMap::new(),
             store: Store::new(MAX_ALL_STATES),
             repair: Repair::default(),
+            incoming: Incoming::default(),
             calls: Vec::new(),
             stats: Stats::default(),
         }
@@ -252,6 +272,12 @@ impl Replica {
         }
     }
 
+    /// Lets repair bring the states whose agreed push cannot arrive any more. `can_arrive` gets the sender
+    /// and the time of the agreement.
+    pub(crate) fn retain_pushes(&mut self, can_arrive: impl Fn(NodeId, Duration) -> bool) {
+        self.incoming.retain_pushes(can_arrive);
+    }
+
     /// When [`wake`](Self::wake) has something to do.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let calls = (!self.calls.is_empty()).then_some(Duration::ZERO);
@@ -272,7 +298,7 @@ impl Replica {
             self.start_round();
         }
         if self.asks_due().is_some_and(|due| due <= now) {
-            self.ask_members();
+            self.ask_members(now);
         }
         self.start_pulls(now);
     }
@@ -286,18 +312,18 @@ impl Replica {
     ) -> Option<Message> {
         match request {
             Message::Push { bound, head, contents } => {
-                Some(self.on_push(now, bound, head, contents, None))
+                Some(self.on_push(now, from, bound, head, contents, None))
             }
             Message::LargePush { changes, push } => {
                 let Message::Push { bound, head, contents } = *push else { return None };
-                Some(self.on_push(now, bound, head, contents, Some(&changes)))
+                Some(self.on_push(now, from, bound, head, contents, Some(&changes)))
             }
             Message::Pull { node, oldest, since, max_len } => {
                 Some(self.on_pull(node, oldest, since, max_len))
             }
             Message::Sum(sum) => Some(self.on_sum(sum)),
             Message::Versions { ranges, versions } => {
-                Some(self.on_versions(from, ranges, &versions))
+                Some(self.on_versions(now, from, ranges, &versions))
             }
             Message::Fetch(nodes) => Some(self.on_fetch(now, nodes)),
             _ => None,
@@ -345,9 +371,10 @@ impl Replica {
     /// Stores a version that is genuine and newer than the known one.
     fn keep(&mut self, now: Duration, head: Head, state: MemberState, delta: Option<Bytes>) {
         let node = head.node;
+        self.incoming.end_push(&head);
         let displaced = self.store.insert(head, state, delta, self.own);
         displaced.into_iter().chain([node]).for_each(|node| self.reconcile(now, node));
-        self.repair.hurry(now);
+        self.repair.schedule.on_change(now);
     }
 
     /// Puts the state and the summary of a live member into the view.

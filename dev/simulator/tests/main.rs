@@ -5,4 +5,5 @@ mod nodes;
 mod peers;
 mod scale;
 mod services;
+mod slow_links;
 mod soak;

@@ -186,5 +186,5 @@ impl Whole {
     }
 }
 
-/// The length from which a change is pushed as all that the head describes.
-const MAX_DELTA: usize = 4096;
+/// The length from which a change is pushed as all that the head describes, and that is offered first.
+pub(super) const MAX_DELTA: usize = 4096;

@@ -129,7 +129,7 @@ impl Replica {
         if was_alone {
             self.push_to_children(self.own, self.own);
         }
-        self.repair.hurry(now);
+        self.repair.schedule.on_change(now);
     }
 
     fn new_member(&self, info: &MemberInfo, has_feature: impl Fn(NodeId) -> bool) -> Member {

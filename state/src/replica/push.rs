@@ -1,4 +1,7 @@
 //! Takes new versions, and passes them on over the tree. Only what was verified is passed on.
+//!
+//! A long state is offered first, as an empty delta, and follows only if the receiver is behind. While much is
+//! on its way to a receiver, later versions wait, and only the latest of them is sent.
 
 use std::{cmp::Ordering, collections::btree_map::Entry, time::Duration};
 
@@ -6,8 +9,13 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    member_state::{MemberState, decode_entries},
-    replica::{ACCEPTED_RATE, Call, Push, Replica, Step, entry::Held, members::Relation},
+    exchange::MAX_SHORT,
+    member_state::{MemberState, Readiness, decode_entries},
+    replica::{
+        ACCEPTED_RATE, Call, Push, Replica, Step,
+        entry::{Held, MAX_DELTA},
+        members::Relation,
+    },
     wire::{Changes, Contents, Head, Message},
 };
 
@@ -23,10 +31,28 @@ pub(super) enum Refusal {
     Unwanted,
 }
 
+/// The open pushes of one member's state to one receiver.
+#[derive(Debug, Default)]
+pub(super) struct OpenPushes {
+    bytes: usize,
+    has_long: bool,
+    /// The state to which the latest of them leads.
+    sent: MemberState,
+    waiting: Option<Push>,
+}
+
+impl OpenPushes {
+    /// Whether a further push would only queue, or would overtake one that travels over a stream.
+    fn is_full(&self) -> bool {
+        self.has_long || self.bytes > MAX_SHORT
+    }
+}
+
 impl Replica {
     pub(super) fn on_push(
         &mut self,
         now: Duration,
+        from: NodeId,
         bound: NodeId,
         head: Head,
         contents: Contents,
@@ -39,11 +65,11 @@ impl Replica {
             self.stats.over_quota += 1;
             return Message::Done;
         }
-        match self.take(now, head, contents) {
+        match self.take(now, head.clone(), contents.clone()) {
             // Only genuine versions count, or any member could use up the quota of another.
             Ok(()) => self.store.get_mut(origin).into_iter().for_each(|entry| entry.quota = quota),
             Err(Refusal::Known) => (),
-            Err(Refusal::Behind) => return Message::Behind,
+            Err(Refusal::Behind) => return self.on_behind(now, from, head, &contents),
             Err(Refusal::Forged | Refusal::Unwanted) => return Message::Done,
         }
         if let Some(changes) = changes {
@@ -86,13 +112,116 @@ impl Replica {
             return;
         };
         for hop in self.ring.hops(bound, &self.view) {
-            self.send_push(Push { origin, number, hop, is_delta: true });
+            self.send_push(Push { origin, number, hop, is_delta: true, len: 0 }, None);
         }
+    }
+
+    /// Whether the first copies of this node's state are still on their way.
+    pub(super) fn is_first_push_open(&self) -> bool {
+        let mut all = self.open_pushes.iter();
+        !self.has_delivered && all.any(|([origin, ..], open)| *origin == self.own && open.has_long)
     }
 
     /// Sends the whole state to a member that is behind, and lets the next member of the range take over
     /// from one that has declined or has not replied.
     pub(super) fn on_pushed(&mut self, push: Push, reply: Option<&Message>) {
+        let waiting = self.close_push(push);
+        let is_own = push.origin == self.own;
+        // Repair would come too late for a node that leaves.
+        let is_last = is_own && self.local.readiness() == Readiness::Draining;
+        let whole = Push { is_delta: false, ..push };
+        match reply {
+            Some(Message::Done) => self.has_delivered |= is_own,
+            Some(Message::Behind) if push.is_delta => self.send_push(whole, None),
+            Some(Message::Declined) if push.is_delta && is_last => self.send_push(whole, None),
+            _ => {
+                if let Some(hop) = self.ring.takeover(push.hop) {
+                    self.send_push(Push { hop, is_delta: true, ..push }, None);
+                }
+            }
+        }
+        if let Some((waiting, sent)) = waiting {
+            self.uncount(waiting);
+            self.send_push(Push { is_delta: true, ..waiting }, Some(&sent));
+        }
+    }
+
+    /// Asks for the whole state in place of a delta, unless that is long and repair may be bringing it.
+    fn on_behind(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        head: Head,
+        contents: &Contents,
+    ) -> Message {
+        let (Contents::Delta(delta) | Contents::Whole(delta)) = contents;
+        if usize::from(head.len) <= MAX_DELTA || delta.len() > MAX_DELTA {
+            Message::Behind
+        } else if self.incoming.is_requested(head.node) {
+            self.incoming.keep_delta(head, delta);
+            Message::Declined
+        } else {
+            // The head keeps repair from fetching the state.
+            if head.is_genuine(&self.cluster) {
+                self.incoming.start_push(now, from, &head);
+            }
+            Message::Behind
+        }
+    }
+
+    /// Sends the latest version, or lets it wait. `base` is what the receiver has, if that is not the
+    /// version before.
+    fn send_push(&mut self, mut push: Push, base: Option<&MemberState>) {
+        let Some(entry) = self.store.get(push.origin) else { return };
+        let Some(state) = entry.state() else { return };
+        if push.origin == self.own {
+            *self.own_pushes.entry(push.number).or_default() += 1;
+        }
+        let open = self.open_pushes.entry(key(push)).or_default();
+        if open.is_full() {
+            // The earlier of two stands for both.
+            if let Some(other) = open.waiting.replace(push) {
+                open.waiting = Some(Push { number: other.number.min(push.number), ..push });
+                self.uncount(Push { number: other.number.max(push.number), ..push });
+            }
+            return;
+        }
+        let delta = base.map(|base| base.delta_to(state).into()).or_else(|| entry.delta.clone());
+        let delta = delta.filter(|delta| delta.len() < state.encoded_len().min(MAX_DELTA));
+        let offer = (state.encoded_len() > MAX_DELTA).then(Bytes::new);
+        let delta = delta.or(offer).filter(|_| push.is_delta);
+        let changes = entry.large.as_ref().and_then(|large| large.changes.clone());
+        push.is_delta = delta.is_some();
+        push.len = delta.as_ref().map_or_else(|| state.encoded_len(), Bytes::len)
+            + changes.as_ref().map_or(0, Changes::len);
+        open.bytes += push.len + PUSH_OVERHEAD;
+        open.has_long = push.is_long();
+        open.sent = state.clone();
+        let contents =
+            delta.map_or_else(|| Contents::Whole(state.encoded().into()), Contents::Delta);
+        let message = Message::Push { bound: push.hop.bound, head: entry.head.clone(), contents };
+        let message = match changes {
+            Some(changes) => Message::LargePush { changes, push: message.into() },
+            None => message,
+        };
+        self.calls.push((Call { to: push.hop.to, step: Step::Push(push) }, message));
+    }
+
+    /// Notes the end of a push. Returns the one that waits behind it, and the state that was sent last.
+    fn close_push(&mut self, push: Push) -> Option<(Push, MemberState)> {
+        self.uncount(push);
+        let open = self.open_pushes.get_mut(&key(push))?;
+        open.bytes -= push.len + PUSH_OVERHEAD;
+        open.has_long &= !push.is_long();
+        let waiting = open.waiting.take().map(|waiting| (waiting, open.sent.clone()));
+        if open.bytes == 0 {
+            self.open_pushes.remove(&key(push));
+        }
+        waiting
+    }
+
+    /// Lets a leave no longer wait for a push.
+    fn uncount(&mut self, push: Push) {
         if push.origin == self.own
             && let Entry::Occupied(mut open) = self.own_pushes.entry(push.number)
         {
@@ -101,37 +230,6 @@ impl Replica {
                 open.remove();
             }
         }
-        match reply {
-            Some(Message::Done) => (),
-            Some(Message::Behind) if push.is_delta => {
-                self.send_push(Push { is_delta: false, ..push })
-            }
-            _ => {
-                if let Some(hop) = self.ring.takeover(push.hop) {
-                    self.send_push(Push { hop, is_delta: true, ..push });
-                }
-            }
-        }
-    }
-
-    /// Sends the latest version, as a delta if the push allows that and there is one.
-    fn send_push(&mut self, push: Push) {
-        let Some(entry) = self.store.get(push.origin) else { return };
-        let contents = match (entry.delta.clone().filter(|_| push.is_delta), entry.state()) {
-            (Some(delta), _) => Contents::Delta(delta),
-            (None, Some(state)) => Contents::Whole(state.encoded().into()),
-            (None, None) => return,
-        };
-        if push.origin == self.own {
-            *self.own_pushes.entry(push.number).or_default() += 1;
-        }
-        let step = Step::Push(Push { is_delta: matches!(contents, Contents::Delta(_)), ..push });
-        let message = Message::Push { bound: push.hop.bound, head: entry.head.clone(), contents };
-        let message = match entry.large.as_ref().and_then(|large| large.changes.clone()) {
-            Some(changes) => Message::LargePush { changes, push: message.into() },
-            None => message,
-        };
-        self.calls.push((Call { to: push.hop.to, step }, message));
     }
 
     /// Passes the known version on, even if repair has brought it first.
@@ -167,3 +265,10 @@ impl Replica {
         Some(self.store.state(node)?.edited(&decode_entries(delta)?))
     }
 }
+
+fn key(push: Push) -> [NodeId; 3] {
+    [push.origin, push.hop.to, push.hop.bound]
+}
+
+/// About the bytes of a push without its contents.
+const PUSH_OVERHEAD: usize = 256;

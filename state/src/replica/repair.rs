@@ -1,11 +1,11 @@
 //! Brings what pushes have missed.
 //!
 //! A round sends a child the sum of all heads. If that differs, the two compare the sums of 64 ranges,
-//! and then the versions in the ranges that differ. Rounds follow a change after a second, and then become
-//! rare. A node that holds no state and misses none starts no round. It is brought up to date by the
-//! member before it in the ring, which starts a round whenever it has a new successor.
+//! and then the versions in the ranges that differ. A node that holds no state and misses none starts no
+//! round. It is brought up to date by the member before it in the ring, which starts a round whenever it has a
+//! new successor. No request covers a state that is on its way already.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rand::{
@@ -15,32 +15,38 @@ use rand::{
 use rumormill_transport_api::NodeId;
 use tracing::warn;
 
-use super::{Call, Replica, Step, entry::Held, push::Refusal};
-use crate::wire::{Contents, Head, MAX_STATES, MAX_VERSIONS, Message, RANGES, Version, range_of};
+use super::{
+    Call, Replica, Step,
+    entry::{Held, MAX_DELTA},
+    incoming::is_in,
+    push::Refusal,
+};
+use crate::{
+    exchange::MAX_SHORT,
+    schedule::{MAX_INTERVAL, MIN_INTERVAL, Schedule},
+    wire::{Contents, Head, MAX_STATES, MAX_VERSIONS, Message, RANGES, Version, range_of},
+};
 
 /// When rounds and requests for missing states are due.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
     is_round_open: bool,
-    next_round: Duration,
+    pub(super) schedule: Schedule,
     /// When a round with a new successor may begin.
     earliest_round: Duration,
-    /// The time from the end of the next round to the one after it.
-    interval: Duration,
     /// The last successor with which a round was started, and its epoch.
     successor: Option<(NodeId, u64)>,
-    /// The members that were asked for their own state, and have not replied yet.
-    asked: BTreeSet<NodeId>,
     next_asks: Option<Duration>,
-    is_fetch_open: bool,
+    /// How many members are asked at a time besides one. It grows while replies come quickly.
+    further_asks: usize,
+    /// Whether the last reply with states was too long for a call, or has not arrived.
+    expects_long: bool,
+    has_fetched_first: bool,
 }
 
 impl Repair {
-    /// Notes a change, which other nodes may have missed, or may have been followed by one that this
-    /// node has missed.
-    pub(super) fn hurry(&mut self, now: Duration) {
-        self.interval = MIN_INTERVAL;
-        self.next_round = self.next_round.min(now + MIN_INTERVAL);
+    fn widen_asks(&mut self) {
+        self.further_asks = (self.further_asks * 4 + 3).min(MAX_ASKS - 1);
     }
 
     #[cfg(test)]
@@ -50,11 +56,31 @@ impl Repair {
 }
 
 impl Replica {
+    /// Whether requests for states should use a stream at once. Members of older releases would otherwise
+    /// send a long reply as one frame, again and again.
+    pub(crate) fn expects_long_states(&self) -> bool {
+        self.repair.expects_long
+    }
+
+    /// Fetches the first states of a joiner from a member to which it has a conn. A round would need a dial
+    /// and a comparison first.
+    pub(crate) fn fetch_first(&mut self, now: Duration, is_connected: impl Fn(NodeId) -> bool) {
+        if !self.is_wanted || self.missing.len() < 2 || self.repair.has_fetched_first {
+            return;
+        }
+        self.repair.has_fetched_first = true;
+        let connected = self.missing.keys().copied().filter(|node| is_connected(*node));
+        if let Some(from) = connected.choose(&mut self.rng) {
+            self.repair.expects_long = true;
+            self.fetch(now, from, self.missing.keys().copied().collect());
+        }
+    }
+
     pub(super) fn round_due(&self) -> Option<Duration> {
         let has_reason = self.store.bytes() > 0 || (self.is_wanted && !self.is_synced());
         let successor = self.successor().filter(|_| has_reason && !self.repair.is_round_open)?;
         let is_new = self.repair.successor != Some(successor);
-        Some(if is_new { self.repair.earliest_round } else { self.repair.next_round })
+        Some(if is_new { self.repair.earliest_round } else { self.repair.schedule.due() })
     }
 
     pub(super) fn start_round(&mut self) {
@@ -79,11 +105,14 @@ impl Replica {
         let mut counts = [0; RANGES];
         self.store.listed().for_each(|entry| counts[range_of(entry.head.node)] += 1);
         let first = self.rng.random_range(0..RANGES);
+        let busy = self.incoming.busy_ranges();
         let mut ranges = 0_u64;
         let mut room = MAX_VERSIONS;
         for range in (first..RANGES).chain(0..first).filter(|range| ours[*range] != theirs[*range])
         {
-            if counts[range] <= room || ranges == 0 {
+            if busy >> range & 1 == 1 {
+                self.repair.schedule.on_incomplete();
+            } else if counts[range] <= room || ranges == 0 {
                 ranges |= 1 << range;
                 room = room.saturating_sub(counts[range]);
             }
@@ -92,7 +121,8 @@ impl Replica {
             return self.end_round(now);
         }
         let heads = self.store.listed().map(|entry| (entry.head.node, entry.head.version));
-        let versions = heads.filter(|(node, _)| has(ranges, *node)).take(MAX_VERSIONS).collect();
+        let versions = heads.filter(|(node, _)| is_in(ranges, *node)).take(MAX_VERSIONS).collect();
+        self.incoming.start_ranges(now, ranges);
         self.calls
             .push((Call { to, step: Step::Versions }, Message::Versions { ranges, versions }));
     }
@@ -100,27 +130,29 @@ impl Replica {
     /// Returns the states that the other node lacks, and fetches those that this one lacks.
     pub(super) fn on_versions(
         &mut self,
+        now: Duration,
         from: NodeId,
         ranges: u64,
         versions: &[(NodeId, Version)],
     ) -> Message {
         let newer = versions.iter().filter(|(node, version)| self.lacks(*node, *version));
-        let nodes: Vec<_> = newer.map(|(node, _)| *node).take(MAX_STATES).collect();
-        if !nodes.is_empty() && !std::mem::replace(&mut self.repair.is_fetch_open, true) {
-            self.calls.push((Call { to: from, step: Step::Fetch }, Message::Fetch(nodes)));
-        }
+        self.fetch(now, from, newer.map(|(node, _)| *node).collect());
         let is_known = |head: &Head| {
             let index = versions.binary_search_by_key(&head.node, |(node, _)| *node);
             index.is_ok_and(|index| versions[index].1 >= head.version)
         };
         let heads = self.store.listed().map(|entry| &entry.head);
         self.page(
-            heads.filter(|head| has(ranges, head.node) && !is_known(head)).map(|head| head.node),
+            heads.filter(|head| is_in(ranges, head.node) && !is_known(head)).map(|head| head.node),
         )
     }
 
     /// Returns states. A node that is asked for its own signs it, even if it is empty.
     pub(super) fn on_fetch(&mut self, now: Duration, nodes: Vec<NodeId>) -> Message {
+        if nodes == [self.own] && self.is_first_push_open() {
+            // All members ask a slow joiner, whose uplink would then carry a copy for each.
+            return Message::States { has_more: true, states: Vec::new() };
+        }
         if nodes.contains(&self.own) {
             self.has_unsigned |= self.store.get(self.own).is_none();
             self.sign_if_due(now);
@@ -135,6 +167,18 @@ impl Replica {
         has_more: bool,
         states: Vec<(Head, Bytes)>,
     ) {
+        let count = states.len();
+        let bytes: usize = states.iter().map(|(_, state)| state.len()).sum();
+        let is_slow = self.incoming.end(call).is_some_and(|start| now > start + MIN_INTERVAL)
+            && bytes > MAX_DELTA;
+        self.repair.expects_long = has_more || bytes > MAX_SHORT;
+        if is_slow {
+            self.repair.further_asks = 0;
+        } else if bytes > MAX_DELTA || has_more {
+            self.repair.widen_asks();
+        } else {
+            self.repair.further_asks = MAX_ASKS - 1;
+        }
         let mut has_news = false;
         for (head, state) in states {
             let is_live = self.view.get(head.node).is_some();
@@ -144,32 +188,36 @@ impl Replica {
                 Err(_) => (),
             }
         }
-        self.on_no_states(now, call, true);
-        if has_news && has_more && !self.repair.is_round_open {
+        self.end_request(now, call, has_more);
+        if !has_news || call.step == Step::Ask {
+            return;
+        }
+        self.repair.schedule.on_news(now);
+        // After a slow reply, the next round may find a member with a quicker link.
+        if is_slow {
+            return;
+        }
+        if has_more && !self.repair.is_round_open {
             self.send_sum(call.to);
-        } else if has_news && call.step != Step::Ask {
-            // Other children probably lack the same.
-            self.repair.next_round = self.repair.next_round.min(now + INTERVAL_AFTER_NEWS);
+        }
+        if count == MAX_STATES {
+            self.fetch(now, call.to, self.missing.keys().copied().collect());
+        } else if has_more && self.asks_due().is_some() {
+            self.ask_members(now);
         }
     }
 
-    /// Ends a step of repair.
+    /// Ends a step of repair that has brought no states.
     pub(super) fn on_no_states(&mut self, now: Duration, call: Call, has_reply: bool) {
-        match call.step {
-            Step::Sum | Step::Versions => {
-                if !has_reply {
-                    self.repair.interval = self.repair.interval.min(INTERVAL_AFTER_FAILURE);
-                }
-                self.end_round(now);
-            }
-            Step::Fetch => self.repair.is_fetch_open = false,
-            Step::Ask => {
-                self.repair.asked.remove(&call.to);
-                let pause = self.count_failed_ask(call.to);
-                self.repair.next_asks = self.repair.next_asks.max(Some(now + pause));
-            }
-            Step::Push(_) | Step::Pull { .. } => (),
+        self.repair.expects_long |= self.incoming.end(call).is_some();
+        if has_reply {
+            self.repair.further_asks = MAX_ASKS - 1;
+        } else if call.step == Step::Ask {
+            self.repair.widen_asks();
+        } else {
+            self.repair.schedule.on_incomplete();
         }
+        self.end_request(now, call, false);
     }
 
     /// Waits a random time before members are asked, since a push usually brings the state first. It
@@ -182,30 +230,64 @@ impl Replica {
     }
 
     pub(super) fn asks_due(&self) -> Option<Duration> {
-        let Repair { asked, next_asks, .. } = &self.repair;
-        let due =
-            next_asks.filter(|_| self.is_wanted && !self.missing.is_empty() && asked.is_empty());
+        let can_ask = self.is_wanted
+            && !self.incoming.is_asking()
+            && self.missing.keys().any(|node| !self.incoming.has(*node));
+        let due = self.repair.next_asks.filter(|_| can_ask);
         // An open round may bring them all.
         due.map(|due| if self.repair.is_round_open { due + ASK_RETRY } else { due })
     }
 
-    pub(super) fn ask_members(&mut self) {
-        for to in self.missing.keys().copied().sample(&mut self.rng, MAX_ASKS) {
-            self.repair.asked.insert(to);
+    pub(super) fn ask_members(&mut self, now: Duration) {
+        let missing = self.missing.keys().copied().filter(|node| !self.incoming.has(*node));
+        for to in missing.sample(&mut self.rng, 1 + self.repair.further_asks) {
+            self.incoming.start_ask(now, to);
             self.calls.push((Call { to, step: Step::Ask }, Message::Fetch(vec![to])));
         }
     }
 
+    /// Fetches those of these states that are not on their way, unless a fetch is open.
+    fn fetch(&mut self, now: Duration, from: NodeId, mut nodes: Vec<NodeId>) {
+        let lacking = nodes.len();
+        nodes.retain(|node| !self.incoming.is_fetching() && !self.incoming.has(*node));
+        if nodes.len() < lacking {
+            self.repair.schedule.on_change(now);
+        }
+        nodes.truncate(MAX_STATES);
+        if !nodes.is_empty() {
+            self.incoming.start_fetch(now, &nodes);
+            self.calls.push((Call { to: from, step: Step::Fetch }, Message::Fetch(nodes)));
+        }
+    }
+
+    fn end_request(&mut self, now: Duration, call: Call, has_more: bool) {
+        match call.step {
+            Step::Sum | Step::Versions => self.end_round(now),
+            Step::Ask => {
+                let pause = self.count_failed_ask(call.to, has_more);
+                self.repair.next_asks = self.repair.next_asks.max(Some(now + pause));
+            }
+            Step::Fetch | Step::Push(_) | Step::Pull { .. } => (),
+        }
+        for (head, delta) in self.incoming.take_deltas() {
+            if self.take(now, head, Contents::Delta(delta)) == Err(Refusal::Behind) {
+                self.repair.schedule.on_change(now);
+                self.repair.schedule.on_news(now);
+            }
+        }
+    }
+
     /// Counts a request that has not brought the member's state, if it is one. Returns the pause before the
-    /// next requests.
-    fn count_failed_ask(&mut self, member: NodeId) -> Duration {
+    /// next requests, which grows if the member is busy pushing its state.
+    fn count_failed_ask(&mut self, member: NodeId, is_pushing: bool) -> Duration {
         let Some(failures) = self.missing.get_mut(&member) else { return Duration::ZERO };
+        let pause = if is_pushing { ASK_RETRY * (1 << (*failures).min(5)) } else { ASK_RETRY };
         *failures = failures.saturating_add(1);
         if *failures == MAX_FAILED_ASKS {
             warn!(%member, "a live member does not send its state; it counts as not ready");
             self.has_view_changed = true;
         }
-        if self.is_synced() { MAX_INTERVAL } else { ASK_RETRY }
+        if self.is_synced() { MAX_INTERVAL } else { pause }
     }
 
     fn send_sum(&mut self, to: NodeId) {
@@ -214,12 +296,10 @@ impl Replica {
     }
 
     fn end_round(&mut self, now: Duration) {
-        let max = MAX_INTERVAL + MAX_INTERVAL_PER_MEMBER * self.ring.len().min(2000) as u32;
         let repair = &mut self.repair;
         repair.is_round_open = false;
         repair.earliest_round = now + MIN_ROUND_GAP;
-        repair.next_round = now + repair.interval.mul_f64(self.rng.random_range(0.75..1.25));
-        repair.interval = (repair.interval * 4).clamp(MIN_INTERVAL, max);
+        repair.schedule.end_round(now, self.ring.len(), &mut self.rng);
         self.store.unskip().into_iter().for_each(|node| self.reconcile(now, node));
     }
 
@@ -259,17 +339,6 @@ fn total(sums: &[u64; RANGES]) -> u64 {
     sums.iter().fold(0, |total, sum| total.wrapping_add(*sum))
 }
 
-fn has(ranges: u64, node: NodeId) -> bool {
-    ranges >> range_of(node) & 1 == 1
-}
-
-/// The time between rounds after a change. It then grows fourfold with each round.
-const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between rounds at rest: 30 s in a small cluster, and 130 s among 1,000 members.
-const MAX_INTERVAL: Duration = Duration::from_secs(30);
-const MAX_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
-const INTERVAL_AFTER_NEWS: Duration = Duration::from_millis(200);
-const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(4);
 /// The least time before a round with a new successor.
 const MIN_ROUND_GAP: Duration = Duration::from_millis(20);
 const MIN_ASK_DELAY: Duration = Duration::from_millis(20);
@@ -278,7 +347,7 @@ const ASK_RETRY: Duration = Duration::from_millis(500);
 /// How often a member is asked before it no longer keeps this node from being synced. It may run gossip
 /// without a node around it.
 pub(super) const MAX_FAILED_ASKS: u8 = 10;
-/// The members that are asked at a time.
+/// The most members that are asked at a time.
 const MAX_ASKS: usize = 32;
 /// The bytes of states from which a reply takes no further one.
 const MAX_PAGE: usize = 256 << 10;

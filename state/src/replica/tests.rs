@@ -145,6 +145,7 @@ impl Network {
     }
 
     fn wake(&mut self, from: usize) {
+        self.nodes[from].retain_pushes(|_, agreed_at| self.now < agreed_at + SECOND);
         self.nodes[from].wake(self.now);
         for (call, message) in self.nodes[from].take_calls() {
             let is_older = self.older.iter().any(|at| *at == from || self.id(*at) == call.to);

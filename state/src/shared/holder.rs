@@ -41,7 +41,7 @@ use crate::{
     driver::{Driver, Flush},
     edit::Edit,
     error::StateError,
-    exchange::{Exchange, MAX_SHORT},
+    exchange::Exchange,
     signal::Signal,
 };
 
@@ -59,8 +59,6 @@ pub(super) struct Holder<T> {
     offers: Mutex<Offers>,
     /// Each open pull or fetch has a clone of this.
     pulls: Arc<()>,
-    /// Each open long request has a clone of this.
-    sends: Arc<()>,
     /// The changes that the latest pull or fetch was made for.
     pulled: Mutex<Summary>,
     /// The result of the first sync, once that has ended.
@@ -91,7 +89,6 @@ impl<T: Merge> Holder<T> {
             forwards,
             offers: Mutex::default(),
             pulls: Arc::default(),
-            sends: Arc::default(),
             pulled: Mutex::default(),
             sync: Mutex::default(),
             sync_ended: Signal::default(),
@@ -217,11 +214,16 @@ impl<T: Merge> Holder<T> {
 
     fn status(&self, digest: [u8; 32]) -> Status {
         let is_syncing = self.sync.lock().is_none();
+        let summary = Some(self.summary()).filter(|summary| summary.digest() != digest);
+        let now = self.driver.now();
+        let awaits_pushes = self.offers(|offers| {
+            offers.wanted() > 0 || (summary.is_some() && offers.may_be_queued(now))
+        });
         Status {
             is_synced: self.is_synced(),
-            is_busy: is_syncing || self.is_receiving() || self.offers(|offers| offers.wanted()) > 0,
+            is_busy: is_syncing || self.is_receiving() || awaits_pushes,
             is_leaving: self.is_leaving.load(Relaxed),
-            summary: Some(self.summary()).filter(|summary| summary.digest() != digest),
+            summary,
         }
     }
 
@@ -281,17 +283,13 @@ impl<T: Merge> Holder<T> {
     }
 
     async fn request_bytes(&self, to: NodeId, request: &Message) -> Result<Bytes, Failure> {
-        let Driver { protocols, timeout, .. } = &*self.driver;
         let is_pull = matches!(request, Message::Compare(_) | Message::Pull(_) | Message::Fetch);
         let request = request.encode();
-        let long_timeout = *timeout * OPEN_TIMEOUTS;
-        let reply = if is_pull || request.len() > MAX_SHORT {
-            let _open = if is_pull { self.pulls.clone() } else { self.sends.clone() };
-            self.exchange.transfer(protocols, to, &request, long_timeout).await
+        let reply = if is_pull {
+            let _open = self.pulls.clone();
+            self.exchange.transfer(self.driver.callee(to), &request).await
         } else {
-            // On a slow link, the request or its reply queues behind the transfers.
-            let limit = if self.has_transfers() { long_timeout } else { *timeout };
-            self.exchange.request(protocols, to, &request, limit).await
+            self.exchange.request(self.driver.callee(to), &request).await
         };
         reply.map_err(|error| {
             debug!(%to, value = self.key(), %error, "a request has failed");
@@ -327,11 +325,6 @@ impl<T: Merge> Holder<T> {
         Arc::strong_count(&self.pulls) > 1
     }
 
-    fn has_transfers(&self) -> bool {
-        let (arriving, _) = self.exchange.arriving();
-        arriving > 0 || self.is_pulling() || Arc::strong_count(&self.sends) > 1
-    }
-
     /// Whether something long is arriving that was not offered, and so may have any change.
     fn is_receiving(&self) -> bool {
         let (arriving, _) = self.exchange.arriving();
@@ -343,7 +336,7 @@ impl<T: Merge> Holder<T> {
         let now = self.driver.now();
         let (_, oldest) = self.exchange.arriving();
         let mut offers = self.offers.lock();
-        offers.expire(now, now.saturating_sub(oldest), self.driver.timeout * OPEN_TIMEOUTS);
+        offers.expire(now, now.saturating_sub(oldest), self.driver.timeout * OFFER_TIMEOUTS);
         work(&mut offers)
     }
 }
@@ -365,8 +358,8 @@ fn new_source(driver: &Driver) -> u64 {
 
 /// A snapshot with a full summary is shorter.
 const MAX_MESSAGE: usize = MAX_MERGED + (128 << 10);
-/// How many times as long as a short request the open of a stream may take, or a request beside one.
-const OPEN_TIMEOUTS: u32 = 5;
+/// For how many timeouts of a request an offer holds without a transfer.
+const OFFER_TIMEOUTS: u32 = 5;
 /// How long a released value waits for its node to join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause before the first sync or a hand-over asks again.

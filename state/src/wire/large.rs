@@ -77,6 +77,10 @@ impl Changes {
         (Digest::of(&state) == *digest).then_some(state)
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.encoded.len()
+    }
+
     /// Returns a copy that does not keep the frame in which the changes have arrived.
     pub(crate) fn detached(&self) -> Self {
         Self { since: self.since, encoded: Bytes::copy_from_slice(&self.encoded) }

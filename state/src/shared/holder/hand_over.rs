@@ -81,7 +81,7 @@ impl<T: Merge> Holder<T> {
         let needs_whole = match &status.summary {
             _ if status.is_leaving => return Ok(Gift::Leaving),
             _ if !status.is_synced => return Ok(Gift::Unsynced),
-            Some(theirs) => !self.send_changes(peer, theirs).await?,
+            Some(theirs) => !self.send_changes(peer, &self.summary(), theirs).await?,
             None => self.differs(to).await == Ok(true),
         };
         if needs_whole {

@@ -10,13 +10,16 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use super::{Failure, Holder, MAX_DEFERRAL, OPEN_TIMEOUTS, RETRY_PAUSE, push::is_long};
-use crate::shared::{
-    Merge, SharedError,
-    first_sync::FirstSync,
-    holders::Peer,
-    journal::Summary,
-    wire::{DIFFERS, Message, SYNCED, Status},
+use super::{Failure, Holder, MAX_DEFERRAL, OFFER_TIMEOUTS, RETRY_PAUSE, push::is_long};
+use crate::{
+    schedule::{MIN_INTERVAL, Schedule},
+    shared::{
+        Merge, SharedError,
+        first_sync::FirstSync,
+        holders::Peer,
+        journal::Summary,
+        wire::{DIFFERS, Message, SYNCED, Status},
+    },
 };
 
 /// How long rounds leave out a holder whose value cannot be used, which grows with each refusal.
@@ -59,30 +62,33 @@ impl<T: Merge> Holder<T> {
         pending().await
     }
 
-    /// Starts rounds: a second after a change of the value or of the holders, and from then on more and
-    /// more rarely. Returns once the node has left.
+    /// Starts rounds, soon after a change of the value or of the holders. Returns once the node has left.
     async fn rounds(&self) {
         let mut views = self.driver.views();
         let mut peers = self.holders().peers;
         let mut back_offs = BTreeMap::new();
         let mut last_round = Instant::now();
-        let mut due = last_round + MIN_INTERVAL;
-        let mut interval = MIN_INTERVAL;
+        let end_round = |schedule: &mut Schedule, holders| {
+            self.driver.with(|replica, now| schedule.end_round(now, holders, replica.rng()));
+        };
+        // The first sync counts as a round that has brought a change.
+        let mut schedule = Schedule::default();
+        schedule.on_change(self.driver.now());
+        end_round(&mut schedule, peers.len());
         loop {
+            let wait = schedule.due().saturating_sub(self.driver.now());
             tokio::select! {
                 biased;
-                () = sleep_until(due) => {
-                    let mut max = MAX_INTERVAL + MAX_INTERVAL_PER_HOLDER * peers.len().min(2000) as u32;
+                () = sleep_until(Instant::now() + wait) => {
                     if self.is_receiving() && last_round.elapsed() < MAX_DEFERRAL {
-                        interval = MIN_INTERVAL;
+                        schedule.on_change(self.driver.now());
                     } else {
                         if !self.round(&mut back_offs).await {
-                            max = INTERVAL_AFTER_FAILURE;
+                            schedule.on_incomplete();
                         }
                         last_round = Instant::now();
                     }
-                    due = Instant::now() + interval.min(max);
-                    interval = (interval * 4).min(max);
+                    end_round(&mut schedule, peers.len());
                     continue;
                 }
                 view = views.changed() => {
@@ -97,8 +103,7 @@ impl<T: Merge> Holder<T> {
                 }
                 () = self.has_changed.notified() => (),
             }
-            due = due.min(Instant::now() + MIN_INTERVAL);
-            interval = MIN_INTERVAL;
+            schedule.on_change(self.driver.now());
         }
     }
 
@@ -124,7 +129,7 @@ impl<T: Merge> Holder<T> {
         if !peer.has_journal {
             return self.compare(peer.node).await;
         }
-        // The probe only saves copies. On a slow link it can fail where a transfer does not.
+        // The probe only saves copies, so the fetch does not depend on it.
         let status = self.probe(peer.node, &self.summary()).await;
         let theirs = status.ok().and_then(|status| status.summary);
         self.fetch(peer.node, theirs.unwrap_or_default()).await
@@ -160,7 +165,7 @@ impl<T: Merge> Holder<T> {
         let lost =
             if self.is_receiving() { Summary::default() } else { self.pull(to, theirs).await? };
         let is_behind = || !self.lost(&lost).0.is_empty();
-        let needs_whole = !status.is_busy && !self.send_changes(peer, theirs).await?;
+        let needs_whole = !status.is_busy && !self.send_changes(peer, &ours, theirs).await?;
         if needs_whole || is_behind() {
             // A holder can have a change from a whole value while the push is still on its way to others.
             sleep_until(Instant::now() + self.driver.timeout).await;
@@ -196,7 +201,7 @@ impl<T: Merge> Holder<T> {
     fn lost(&self, theirs: &Summary) -> Summary {
         let ours = self.summary();
         let now = self.driver.now();
-        let timeout = self.driver.timeout * OPEN_TIMEOUTS;
+        let timeout = self.driver.timeout * OFFER_TIMEOUTS;
         self.offers(|offers| ours.lost(theirs, |id| offers.is_on_its_way(now, id, timeout)))
     }
 
@@ -254,9 +259,16 @@ impl<T: Merge> Holder<T> {
         }
     }
 
-    /// Sends a holder the changes that it lacks. Returns whether the journal had all of them.
-    pub(super) async fn send_changes(&self, to: Peer, theirs: &Summary) -> Result<bool, Failure> {
-        let missing = self.value.lock().journal.missing(self.driver.now(), theirs);
+    /// Sends a holder the changes of `ours` that it lacks. Later ones are being pushed. Returns whether the
+    /// journal had all of them.
+    pub(super) async fn send_changes(
+        &self,
+        to: Peer,
+        ours: &Summary,
+        theirs: &Summary,
+    ) -> Result<bool, Failure> {
+        let mut missing = self.value.lock().journal.missing(self.driver.now(), theirs);
+        missing.changes.retain(|change| change.id.is_some_and(|id| ours.has(id)));
         let (long, short): (Vec<_>, Vec<_>) =
             missing.changes.into_iter().partition(|change| is_long(&change.bytes));
         if !short.is_empty() {
@@ -324,8 +336,4 @@ fn id_after(mut node: NodeId) -> NodeId {
     node
 }
 
-const MIN_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_INTERVAL: Duration = Duration::from_secs(30);
-const MAX_INTERVAL_PER_HOLDER: Duration = Duration::from_millis(100);
-const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(4);
 const MAX_BACK_OFF: Duration = Duration::from_secs(600);
