@@ -48,7 +48,9 @@ pub use random_scenario::random_scenario;
 pub use report::{RunReport, StatusHistory};
 pub use rumormill::{Preset, testing::Transports};
 pub use runner::run;
-pub use scenario::{CrashKind, NodeIndex, RestartAddr, Scenario, Step};
+pub use scenario::{
+    Bandwidth, CrashKind, Flood, FloodKind, NodeIndex, RestartAddr, Scenario, Step,
+};
 pub use summary::summary;
 
 /// Returns the scenario of a seed.

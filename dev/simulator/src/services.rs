@@ -6,7 +6,11 @@
 //! succeed. [`violations`] checks the [`History`] of all that. The same scenario has the same history.
 //!
 //! A scenario whose nodes only join, leave and restart one at a time is *orderly*. In it no operation on a
-//! ready member may fail, and nothing that a node has accepted may be missing, even with a gap.
+//! ready member may fail, nothing that a node has accepted may be missing, and no gap may occur.
+//!
+//! A scenario that has only slow links, floods and joins is *loaded*. In it no member may be dropped, and the
+//! nodes have to recover while the links are still slow. It runs a second time on quick links, which shows
+//! the bytes and the time that its work needs.
 
 mod runner;
 

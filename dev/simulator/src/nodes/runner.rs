@@ -183,6 +183,8 @@ impl Runner {
             | Step::Drain(_)
             | Step::Replace(_)
             | Step::Forget(_)
+            | Step::SetBandwidth(..)
+            | Step::Flood(_)
             | Step::Idle => false,
         }
     }

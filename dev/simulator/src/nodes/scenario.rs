@@ -1,6 +1,6 @@
 //! Scenarios: the steps of a run, as data.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{Preset, testing::Transports};
 use rumormill_transport_mem::Link;
@@ -118,8 +118,49 @@ pub enum Step {
     Replace(NodeIndex),
     /// A node forgets all members that have failed or left.
     Forget(NodeIndex),
+    /// All conns of a node share this uplink and downlink from now on.
+    SetBandwidth(NodeIndex, Bandwidth),
+    /// A node begins to offer more work than can be done.
+    Flood(Flood),
     /// The nodes begin no further operation.
     Idle,
+}
+
+/// The bytes per second that a node can send and receive. `None` means no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Bandwidth {
+    /// Of its uplink.
+    pub up: Option<NonZeroU64>,
+    /// Of its downlink.
+    pub down: Option<NonZeroU64>,
+}
+
+/// Operations at a fixed rate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Flood {
+    /// The node that makes them.
+    pub from: NodeIndex,
+    /// The node that it calls.
+    pub to: NodeIndex,
+    /// The operation.
+    pub kind: FloodKind,
+    /// The time between two operations.
+    pub interval: Duration,
+    /// How long they go on.
+    pub duration: Duration,
+}
+
+/// What a flood consists of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FloodKind {
+    /// Short calls whose handlers wait.
+    Handlers,
+    /// Calls with requests of so many bytes.
+    Requests(usize),
+    /// Calls with replies of so many bytes.
+    Replies(usize),
+    /// Topic messages of so many bytes.
+    Topic(usize),
 }
 
 /// How a node crashes.

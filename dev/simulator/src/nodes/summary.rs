@@ -135,6 +135,8 @@ fn describe(step: &Step) -> Option<String> {
         | Step::Drain(_)
         | Step::Replace(_)
         | Step::Forget(_)
+        | Step::SetBandwidth(..)
+        | Step::Flood(_)
         | Step::Idle => return None,
     })
 }

@@ -8,6 +8,7 @@ mod state;
 mod store;
 mod streams;
 mod topics;
+mod waste;
 
 #[cfg(test)]
 mod tests;
@@ -101,6 +102,11 @@ const ALWAYS: &[Check] = &[
     ("owners have different names", store::owners_have_different_names),
     ("a drained store is empty", store::drained_is_empty),
     ("writes succeed in calm", store::succeed_in_calm),
+    ("no needless gap", waste::no_needless_gap),
+    ("load drops no member", waste::load_drops_no_member),
+    ("slow links cost no more bytes", waste::slow_links_cost_no_more),
+    ("calls recover from a flood", waste::calls_recover),
+    ("the cluster recovers", waste::cluster_recovers),
 ];
 
 /// These hold some time after the faults have ended.

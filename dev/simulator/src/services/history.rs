@@ -10,13 +10,18 @@ use rumormill::{protocol::ErrorKind, state::Removal};
 
 use crate::{
     Counts,
-    nodes::{NodeIndex, ProcessId},
+    nodes::{Bandwidth, Flood, NodeIndex, ProcessId},
 };
 
 /// What the processes of a run did and saw.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
     pub(super) is_orderly: bool,
+    /// `None` unless the scenario is loaded.
+    pub(super) load: Option<Load>,
+    /// The traffic of the running nodes up to the last operations.
+    pub(super) traffic: BTreeMap<NodeIndex, Traffic>,
+    pub(super) recoveries: Vec<Recovery>,
     /// The nodes whose clock was set back.
     pub(super) set_back: BTreeSet<NodeIndex>,
     pub(super) processes: BTreeMap<ProcessId, Lifetime>,
@@ -40,6 +45,31 @@ pub struct History {
     pub(super) panics: usize,
     /// The name of a span that had too many ancestors.
     pub(super) nested_span: Option<&'static str>,
+}
+
+/// The links of a loaded run, and what its work has needed on quick ones.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Load {
+    /// Whether all nodes listen for streams.
+    pub(super) is_reliable: bool,
+    pub(super) bandwidths: BTreeMap<NodeIndex, Bandwidth>,
+    pub(super) quick_traffic: BTreeMap<NodeIndex, Traffic>,
+    pub(super) quick_calm_at: Duration,
+}
+
+/// The bytes of one node on all transports.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Traffic {
+    pub(super) sent: u64,
+    pub(super) received: u64,
+}
+
+/// The short call that follows a flood.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Recovery {
+    pub(super) flood: Flood,
+    pub(super) at: Duration,
+    pub(super) error: Option<ErrorKind>,
 }
 
 /// What one process did and saw.
@@ -251,6 +281,8 @@ impl History {
                 add(if matches!(received, Received::Gap { .. }) { "gaps" } else { "messages" }, 1);
             }
         }
+        add("floods", self.recoveries.len());
+        add("loaded runs", usize::from(self.load.is_some()));
         add("seconds", self.observed_at.as_secs() as usize);
         counts
     }

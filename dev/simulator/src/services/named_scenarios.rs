@@ -1,19 +1,22 @@
 //! Scenarios with fixed steps, in which something begins or ends while the service works.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use rumormill::{
     Preset,
     testing::{Link, Transports},
 };
 
-use crate::nodes::{CrashKind, NodeIndex, RestartAddr, Scenario, Step};
+use crate::nodes::{
+    Bandwidth, CrashKind, Flood, FloodKind, NodeIndex, RestartAddr, Scenario, Step,
+};
 
 /// The names and descriptions of all scenarios, in alphabetical order.
 pub const SCENARIOS: &[(&str, &str)] = &[
     ("clock-set-back", "a node restarts with a clock that is an hour behind"),
     ("drained-joiners", "three nodes join, and are drained while they get their shards"),
     ("fresh-key", "a node crashes, and starts again with its name and another key"),
+    ("full-uplink", "a node behind 1 Mbit/s makes calls of four times as much"),
     ("rolling-restart", "each node in turn leaves and starts again"),
     ("suspended-among-60", "nodes leave, and are forgotten, while another one is suspended"),
     ("unseen-restart", "nodes crash, leave and restart while another one is cut off"),
@@ -33,6 +36,7 @@ pub fn named_scenario(name: &str) -> Option<Scenario> {
             .then(3_000, Step::Crash(1, CrashKind::Machine))
             .then(3_100, Step::Replace(1))
             .then(8_000, Step::Idle),
+        "full-uplink" => full_uplink(),
         "rolling-restart" => rolling_restart(),
         "suspended-among-60" => suspended_among_60(),
         "unseen-restart" => base(4)
@@ -68,6 +72,21 @@ fn drained_joiners() -> Scenario {
     let scenario =
         (3..6).fold(scenario, |scenario, index| scenario.then(7_000, Step::Drain(index)));
     scenario.then(10_000, Step::Idle)
+}
+
+fn full_uplink() -> Scenario {
+    let rate = NonZeroU64::new(125_000);
+    let flood = Flood {
+        from: 1,
+        to: 0,
+        kind: FloodKind::Requests(10_000),
+        interval: Duration::from_millis(20),
+        duration: Duration::from_secs(12),
+    };
+    Scenario { preset: Preset::Lan, ..base(3) }
+        .then(2_000, Step::SetBandwidth(1, Bandwidth { up: rate, down: rate }))
+        .then(2_000, Step::Flood(flood))
+        .then(14_000, Step::Idle)
 }
 
 fn rolling_restart() -> Scenario {

@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 use crate::{
     nodes::NodeIndex,
     services::{
-        history::{Ending, Keys, Snapshot, TOPICS},
+        history::{Ending, Keys, Snapshot, TOPICS, Traffic},
         random::fork,
         recorder::Recorder,
-        workload::{Workload, calls, items, service_calls, state, store, streams, topics},
+        workload::{Workload, calls, flood, items, service_calls, state, store, streams, topics},
     },
 };
 
@@ -35,7 +35,7 @@ impl Process {
     ) -> Self {
         let builder = builder.readiness(Readiness::Starting).tag(state::SERVICE, "yes");
         let builder = calls::set_up(builder, &recorder).serve(items::protocol(&recorder));
-        let builder = builder.serve(service_calls::protocol(&recorder));
+        let builder = builder.serve(service_calls::protocol(&recorder)).serve(flood::protocol());
         let builder = streams::protocols(&recorder, rng.random()).fold(builder, NodeBuilder::serve);
         let node = Box::pin(builder.start()).await.expect("invariant: the addresses are free");
         let node = Arc::new(node);
@@ -97,6 +97,14 @@ impl Process {
         }
         let ending = if has_failed { Ending::Left } else { how };
         self.workload.recorder.with(|lifetime| _ = lifetime.ending.get_or_insert(ending));
+    }
+
+    pub(super) fn traffic(&self) -> Traffic {
+        let transports = self.node.endpoint().snapshot().carriers;
+        Traffic {
+            sent: transports.iter().map(|transport| transport.bytes_out).sum(),
+            received: transports.iter().map(|transport| transport.bytes_in).sum(),
+        }
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {

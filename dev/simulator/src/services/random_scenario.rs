@@ -9,20 +9,27 @@ use rumormill::{
 };
 
 use crate::{
-    nodes::{CrashKind, NodeIndex, RestartAddr, Scenario, Step, random_clocks::set_clock},
+    nodes::{
+        Bandwidth, CrashKind, Flood, FloodKind, NodeIndex, RestartAddr, Scenario, Step,
+        random_clocks::set_clock,
+    },
     services::{
         named_scenarios::base,
         random::{millis, scaled},
+        workload::flood::HANDLER_INTERVAL,
     },
 };
 
-/// Returns the scenario of a seed. Most have 3 to 8 nodes and some up to 40. One of eight is orderly.
+/// Returns the scenario of a seed. Most have 3 to 8 nodes and some up to 60. One of eight is loaded, and another one
+/// has such a load besides its other steps. Of the rest, one of eight is orderly.
 #[must_use]
 pub fn random_scenario(seed: u64) -> Scenario {
     let mut rng = StdRng::seed_from_u64(seed);
     let sizes = match rng.random_range(0..16) {
         // One of these takes as long as forty small ones.
         0 if seed % 4 == 1 => 34..=40,
+        // From 49 members on, topics take the tree.
+        0 if matches!(seed % 8, 2 | 7) => 49..=60,
         1 => 9..=20,
         2 => 9..=12,
         _ => 3..=8,
@@ -35,15 +42,57 @@ pub fn random_scenario(seed: u64) -> Scenario {
         preset: if rng.random() { Preset::Local } else { Preset::Lan },
         ..base(rng.random_range(sizes))
     };
+    if seed % 8 == 2 {
+        let mut steps = load(scenario.nodes, &mut rng);
+        steps.push((WARM_UP + LOAD_TIME, Step::Idle));
+        let link = Link { latency: millis(&mut rng, 1, 125), ..Link::default() };
+        // The timeouts of `local` are not meant for such links.
+        return Scenario { preset: Preset::Lan, link, steps, ..scenario };
+    }
     scenario.steps = if rng.random_bool(0.125) {
         rolling_restart(scenario.nodes, &mut rng)
     } else {
         faults(&scenario, &mut rng)
     };
+    if seed % 8 == 7 {
+        scenario.steps.extend(load(scenario.nodes, &mut rng));
+        scenario.steps.sort_by_key(|(at, _)| *at);
+    }
     scenario
 }
 
 type Steps = Vec<(Duration, Step)>;
+
+/// Puts a node behind 128 kbit/s to 10 Mbit/s. A flood of 2 to 10 times the capacity may follow, and a joiner
+/// behind such a link.
+fn load(nodes: NodeIndex, rng: &mut StdRng) -> Steps {
+    let slow = rng.random_range(0..nodes);
+    let other = (slow + rng.random_range(1..nodes)) % nodes;
+    let rate = scaled(rng, 16_000, 1_250_000);
+    let up = NonZeroU64::new(rate);
+    let bandwidth = Bandwidth { up, down: up.filter(|_| rng.random_bool(0.75)) };
+    let mut steps = vec![(WARM_UP, Step::SetBandwidth(slow, bandwidth))];
+    if rng.random_bool(0.6) {
+        let len = scaled(rng, rate / 40, (rate / 2).min(60_000)) as usize;
+        let on_link = Duration::from_secs_f64(len as f64 / rate as f64);
+        let (kind, at_capacity) = match rng.random_range(0..4) {
+            0 => (FloodKind::Handlers, HANDLER_INTERVAL),
+            1 => (FloodKind::Requests(len), on_link),
+            2 => (FloodKind::Replies(len), on_link),
+            _ => (FloodKind::Topic(len), on_link * u32::from(nodes - 1)),
+        };
+        // A subscriber whose own link is too slow for a topic rightly gets gaps.
+        let is_from_slow = matches!(kind, FloodKind::Topic(_)) || rng.random();
+        let (from, to) = if is_from_slow { (slow, other) } else { (other, slow) };
+        let interval = at_capacity / rng.random_range(2..=10);
+        steps.push((WARM_UP, Step::Flood(Flood { from, to, kind, interval, duration: LOAD_TIME })));
+    }
+    if rng.random_bool(0.3) {
+        let at = time_between(WARM_UP, WARM_UP + LOAD_TIME, rng);
+        steps.extend([(at, Step::SetBandwidth(nodes, bandwidth)), (at, Step::Join)]);
+    }
+    steps
+}
 
 fn rolling_restart(nodes: NodeIndex, rng: &mut StdRng) -> Steps {
     let mut steps = Vec::new();
@@ -160,5 +209,7 @@ fn time_between(from: Duration, to: Duration, rng: &mut StdRng) -> Duration {
 
 /// The time before the first fault.
 const WARM_UP: Duration = Duration::from_secs(3);
+/// Longer than the timeout of a call, and than a suspicion.
+const LOAD_TIME: Duration = Duration::from_secs(15);
 /// Partitions have a side for so many nodes that join later. Further ones can relay across them.
 const MAX_BLOCKED_JOINERS: NodeIndex = 4;

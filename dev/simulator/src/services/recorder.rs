@@ -28,10 +28,19 @@ pub(super) struct Run {
     pub(super) names: Vec<String>,
     /// Whether all nodes listen for streams. Without one, a long message cannot be sent.
     pub(super) has_streams: bool,
+    pub(super) is_loaded: bool,
     pub(super) is_idle: AtomicBool,
     history: Mutex<History>,
     began: Instant,
     numbers: AtomicU64,
+}
+
+/// What a scenario does to its nodes, which decides what they have to achieve.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    Faulty,
+    Loaded,
+    Orderly,
 }
 
 /// Writes the history for one process.
@@ -42,13 +51,15 @@ pub(super) struct Recorder {
 }
 
 impl Run {
-    pub(super) fn new(names: Vec<String>, transports: &[Transports], is_orderly: bool) -> Self {
+    pub(super) fn new(names: Vec<String>, transports: &[Transports], kind: Kind) -> Self {
+        let is_orderly = kind == Kind::Orderly;
         let ids = (0..names.len()).map(|index| key(index as NodeIndex).node()).collect();
         let history = Mutex::new(History { is_orderly, ..History::default() });
         Self {
             ids,
             names,
             has_streams: !transports.contains(&Transports::Datagram),
+            is_loaded: kind == Kind::Loaded,
             is_idle: false.into(),
             history,
             began: Instant::now(),

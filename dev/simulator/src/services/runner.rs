@@ -15,27 +15,27 @@ use rumormill::{
 use rumormill_kv::Store;
 use tokio::{
     runtime::{Builder, Handle},
-    task::JoinHandle,
+    task::{JoinHandle, JoinSet},
     time::{Instant, sleep_until, timeout},
 };
 
 use crate::{
     nodes::{
-        CrashKind, NodeIndex, ProcessId, RestartAddr, Scenario, Step,
+        Bandwidth, CrashKind, NodeIndex, ProcessId, RestartAddr, Scenario, Step,
         clocks::Clocks,
         node::{key, name},
         partitions::{Partition, Partitions},
     },
     services::{
         check,
-        history::{Ending, History},
+        history::{Ending, History, Load},
         links::Links,
         panics,
         process::Process,
         random::{fork, pause},
-        recorder::{Recorder, Run},
+        recorder::{Kind, Recorder, Run},
         spans,
-        workload::store,
+        workload::{flood, store},
     },
 };
 
@@ -46,6 +46,29 @@ use crate::{
 /// If no runtime can be created, or if a node does not release its addresses.
 #[must_use]
 pub fn run(scenario: &Scenario) -> History {
+    let history = run_once(scenario);
+    if kind(scenario) != Kind::Loaded {
+        return history;
+    }
+    let mut quick = scenario.clone();
+    let mut bandwidths = BTreeMap::new();
+    for (_, step) in &mut quick.steps {
+        if let Step::SetBandwidth(index, bandwidth) = step {
+            bandwidths.insert(*index, mem::take(bandwidth));
+        }
+    }
+    let quick = run_once(&quick);
+    let has_streams = |index: &NodeIndex| transports(scenario, *index) != Transports::Datagram;
+    let load = Load {
+        is_reliable: history.traffic.keys().all(has_streams),
+        bandwidths,
+        quick_traffic: quick.traffic,
+        quick_calm_at: quick.calm_at.unwrap_or_default(),
+    };
+    History { load: Some(load), ..history }
+}
+
+fn run_once(scenario: &Scenario) -> History {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
     let panics_before = panics::count();
     let runtime = runtime.expect("a runtime needs nothing but memory");
@@ -74,6 +97,7 @@ struct Runner<'a> {
     starts: BTreeMap<NodeIndex, (u16, Addr)>,
     running: BTreeMap<NodeIndex, Process>,
     leaving: BTreeMap<NodeIndex, Leaving>,
+    floods: JoinSet<()>,
     /// The stores of all processes. One that has ended keeps what it had.
     stores: Vec<(Recorder, Store)>,
 }
@@ -93,16 +117,17 @@ impl<'a> Runner<'a> {
         cluster.network().set_default_link(scenario.link);
         Self {
             scenario,
-            run: Arc::new(Run::new(names, &transports, is_orderly(scenario))),
+            run: Arc::new(Run::new(names, &transports, kind(scenario))),
             rng: StdRng::seed_from_u64(scenario.seed),
             partitions: Partitions::new(cluster.network().clone()),
             cluster,
-            links: Links { all: scenario.link, of_nodes: BTreeMap::new() },
+            links: Links::new(scenario.link),
             clocks: Clocks::new(),
             began: Instant::now(),
             starts: BTreeMap::new(),
             running: BTreeMap::new(),
             leaving: BTreeMap::new(),
+            floods: JoinSet::new(),
             stores: Vec::new(),
         }
     }
@@ -148,6 +173,11 @@ impl<'a> Runner<'a> {
                 self.clocks.set(*node, *by_seconds);
                 self.run.history().set_back.extend((*by_seconds < 0).then_some(*node));
             }
+            Step::Flood(flood) => {
+                if let Some(process) = self.running.get(&flood.from) {
+                    self.floods.spawn(flood::run(process.workload.clone(), *flood));
+                }
+            }
             Step::Idle => self.run.is_idle.store(true, Relaxed),
             _ => self.change_network(step),
         }
@@ -174,6 +204,7 @@ impl<'a> Runner<'a> {
             Step::SetLinks(link) => self.links.all = *link,
             Step::SetLinksOf(index, Some(link)) => _ = self.links.of_nodes.insert(*index, *link),
             Step::SetLinksOf(index, None) => _ = self.links.of_nodes.remove(index),
+            Step::SetBandwidth(index, limit) => _ = self.links.bandwidths.insert(*index, *limit),
             _ => return,
         }
         self.links.apply(self.cluster.network(), self.partitions.hosts());
@@ -258,17 +289,30 @@ impl<'a> Runner<'a> {
         self.partitions.heal(|partition| !matches!(partition, Partition::Dead(_)));
         self.running.values().for_each(Process::resume);
         let Link { latency, jitter, .. } = self.scenario.link;
-        let all = Link { latency, jitter, ..Link::default() };
-        self.links = Links { all, of_nodes: BTreeMap::new() };
+        self.links.all = Link { latency, jitter, ..Link::default() };
+        self.links.of_nodes.clear();
+        if !self.run.is_loaded {
+            self.lift_bandwidths();
+        }
         self.links.apply(self.cluster.network(), self.partitions.hosts());
         self.restart(0, RestartAddr::Same).await;
+        while self.floods.join_next().await.is_some() {}
+    }
+
+    fn lift_bandwidths(&mut self) {
+        self.links.bandwidths.values_mut().for_each(|limit| *limit = Bandwidth::default());
+        self.links.apply(self.cluster.network(), self.partitions.hosts());
     }
 
     /// Waits until the nodes agree, makes the last operations, and waits for their effects.
     async fn settle(&mut self) {
-        if !self.observe_until(check::has_converged, AGREEMENT_TIME).await {
+        let has_converged = self.observe_until(check::has_converged, AGREEMENT_TIME).await;
+        let traffic = self.running.iter().map(|(index, process)| (*index, process.traffic()));
+        self.run.history().traffic = traffic.collect();
+        if !has_converged {
             return;
         }
+        self.lift_bandwidths();
         self.run.history().calm_at = Some(self.run.now());
         let indexes: Vec<NodeIndex> = self.running.keys().copied().collect();
         for process in self.running.values() {
@@ -340,6 +384,24 @@ fn names(scenario: &Scenario) -> Vec<String> {
     names
 }
 
+fn kind(scenario: &Scenario) -> Kind {
+    let is_load = |(_, step): &(Duration, Step)| {
+        matches!(step, Step::SetBandwidth(..) | Step::Flood(_) | Step::Join | Step::Idle)
+    };
+    if is_orderly(scenario) {
+        Kind::Orderly
+    } else if has_good_links(scenario) && scenario.steps.iter().all(is_load) {
+        Kind::Loaded
+    } else {
+        Kind::Faulty
+    }
+}
+
+fn has_good_links(scenario: &Scenario) -> bool {
+    let Link { latency, jitter, .. } = scenario.link;
+    scenario.link == Link { latency, jitter, ..Link::default() }
+}
+
 /// Whether the links are good, and nodes only join, or leave and restart one at a time.
 fn is_orderly(scenario: &Scenario) -> bool {
     let mut away = None;
@@ -348,9 +410,7 @@ fn is_orderly(scenario: &Scenario) -> bool {
         Step::Restart(index, _) => away.take() == Some(*index),
         _ => matches!(step, Step::Join | Step::Idle),
     };
-    let Link { latency, jitter, .. } = scenario.link;
-    scenario.link == Link { latency, jitter, ..Link::default() }
-        && scenario.steps.iter().all(is_orderly)
+    has_good_links(scenario) && scenario.steps.iter().all(is_orderly)
 }
 
 /// Returns the transports of a node. With both and an odd seed, some nodes listen on only one of them.

@@ -1,6 +1,7 @@
 //! What each process does until it stops: operations of each kind, at random times.
 
 pub(super) mod calls;
+pub(super) mod flood;
 pub(super) mod items;
 pub(super) mod service_calls;
 pub(super) mod state;
@@ -60,7 +61,12 @@ impl Workload {
     /// Starts a task for each kind of operation.
     pub(super) fn start(&self, rng: &mut StdRng) {
         for (operation, in_small, in_large) in RATES {
-            let per_second = if self.is_large() { in_large } else { in_small };
+            let per_second = match operation {
+                // Their bytes would hide what the other operations waste.
+                Operation::Stream if self.recorder.run.is_loaded => 1,
+                _ if self.is_large() => in_large,
+                _ => in_small,
+            };
             tokio::spawn(self.clone().repeat(operation, per_second, fork(rng)));
         }
     }

@@ -11,7 +11,7 @@ use crate::{
         history::{
             Call, Change, Ending, History, Lifetime, Read, Received, ServiceCall, Shown, Snapshot,
         },
-        named_scenarios::base,
+        named_scenarios::{base, named_scenario},
         run,
     },
 };
@@ -31,7 +31,7 @@ fn each_check_finds_its_planted_defects() {
         let found = violations(&history);
         assert!(found.iter().any(|found| found.check == *check), "{number}, {check}: {found:?}");
     }
-    let planted: BTreeSet<_> = defects().map(|(check, _)| *check).collect();
+    let planted: BTreeSet<_> = defects().chain(OF_LOAD).map(|(check, _)| *check).collect();
     assert_eq!(planted, checks().map(|(check, _)| check).collect());
 
     let mut history = real.clone();
@@ -47,6 +47,18 @@ fn each_check_finds_its_planted_defects() {
         lifetime.selected_changes.push(Change { at: Duration::ZERO, node: 1, new: None, ..first });
     }
     assert_eq!(topics::each_message_or_a_gap(&history), Ok(()), "no member hears of it again");
+}
+
+#[test]
+fn each_check_of_a_loaded_run_finds_its_planted_defects() {
+    let real = run(&named_scenario("full-uplink").unwrap());
+    assert_eq!(violations(&real), []);
+    for (check, plant) in OF_LOAD {
+        let mut history = real.clone();
+        plant(&mut history);
+        let found = violations(&history);
+        assert!(found.iter().any(|found| found.check == *check), "{check}: {found:?}");
+    }
 }
 
 type Defect = (&'static str, fn(&mut History));
@@ -112,6 +124,19 @@ const OF_TOPICS: &[Defect] = &[
         history.is_orderly = false;
     }),
     ("each message or a gap", |history| replace_by_gap(history, 1)),
+    ("no needless gap", add_gap),
+];
+
+const OF_LOAD: &[Defect] = &[
+    ("no needless gap", add_gap),
+    ("load drops no member", |history| {
+        lifetime(history).selected_changes[0].removal = Some(Removal::Failed);
+    }),
+    // At the slow node, and at another one.
+    ("slow links cost no more bytes", |history| waste_bytes(history, 1, 25)),
+    ("slow links cost no more bytes", |history| waste_bytes(history, 0, 100)),
+    ("calls recover from a flood", |history| history.recoveries[0].error = Some(ErrorKind::Busy)),
+    ("the cluster recovers", |history| history.calm_at = Some(Duration::from_secs(120))),
 ];
 
 const OF_STATE: &[Defect] = &[
@@ -212,6 +237,17 @@ fn read(history: &mut History) -> &mut Read {
 
 fn received(history: &mut History) -> &mut Vec<(Duration, Received)> {
     &mut lifetime(history).received[0]
+}
+
+fn add_gap(history: &mut History) {
+    received(history).push((Duration::ZERO, Received::Gap { origin: Some(1), count: None }));
+}
+
+/// Gives all nodes their traffic of the quick links, and one of them so many percent more.
+fn waste_bytes(history: &mut History, node: u16, percent: u64) {
+    history.traffic = history.load.as_ref().unwrap().quick_traffic.clone();
+    let traffic = history.traffic.get_mut(&node).unwrap();
+    traffic.sent += (traffic.sent + traffic.received) * percent / 100;
 }
 
 fn last_of_leaver(history: &mut History) -> usize {
