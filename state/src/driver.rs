@@ -25,7 +25,7 @@ use tokio::{
     task::{JoinHandle, JoinSet},
     time::{Instant, sleep_until},
 };
-use tracing::{Instrument, Span, debug, debug_span};
+use tracing::{Instrument, Span, debug, debug_span, trace};
 
 use crate::{
     exchange::{Callee, Exchange, MAX_SHORT},
@@ -203,7 +203,7 @@ impl Driver {
     }
 
     pub(crate) fn callee(&self, node: NodeId) -> Callee<'_> {
-        let is_serving = self.peek(|replica| replica.last_summary(node).is_some());
+        let is_serving = self.peek(|replica| replica.has_signed(node));
         let Self { protocols, endpoint, timeout, .. } = self;
         Callee { node, protocols, endpoint, timeout: *timeout, is_serving }
     }
@@ -455,6 +455,7 @@ impl Driver {
             Step::Fetch => !is_long,
             step => step == Step::Versions,
         };
+        trace!(from = %self.node, to = %call.to, step = ?call.step, is_long, "sending a request");
         if is_long {
             self.exchange.transfer(to, request).await
         } else {

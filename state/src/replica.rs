@@ -3,7 +3,7 @@
 //! A member signs a *head*: its version and the hash of its whole state. A change is pushed over the tree
 //! of `ring.rs` as the head and an unsigned delta, and a receiver takes the result only if it has the
 //! hash. A key that is missing from the state is deleted, so there are no tombstones. Repair compares
-//! sums of heads with a child, and fetches whole states. Beyond 56 KiB all that applies to a summary of
+//! sums of heads with a child, and fetches what is missing. Beyond 56 KiB all that applies to a summary of
 //! the state, and `pull.rs` brings the rest.
 
 mod degraded;
@@ -79,8 +79,8 @@ pub(crate) struct Replica {
     own_pushes: BTreeMap<u64, usize>,
     /// The open pushes, by origin, receiver and bound.
     open_pushes: BTreeMap<[NodeId; 3], OpenPushes>,
-    /// Whether another member has taken a push of this node's state.
-    has_delivered: bool,
+    /// Whether the first pushes of this node's state have ended.
+    has_pushed_first: bool,
     signing_quota: RateUsage<Duration>,
     /// Whether the program reads states, so that members are asked for those that are missing.
     is_wanted: bool,
@@ -156,7 +156,7 @@ impl Replica {
             number: 0,
             own_pushes: BTreeMap::new(),
             open_pushes: BTreeMap::new(),
-            has_delivered: false,
+            has_pushed_first: false,
             signing_quota: RateUsage::default(),
             is_wanted: false,
             view: View::default(),
@@ -188,6 +188,11 @@ impl Replica {
             Some(member) => member.summary.as_ref(),
             None => self.store.get(node)?.summary.as_ref(),
         }
+    }
+
+    /// Whether a member is known to have signed a state, and so replies to requests.
+    pub(crate) fn has_signed(&self, node: NodeId) -> bool {
+        self.last_summary(node).is_some() || self.incoming.is_pushed(node)
     }
 
     pub(crate) fn local(&self) -> &MemberState {

@@ -94,6 +94,13 @@ impl Ring {
     }
 }
 
+impl Hop {
+    /// Returns a push that its receiver does not pass on.
+    pub(crate) fn only(to: NodeId) -> Self {
+        Self { to, bound: id_after(to), takeovers: 0 }
+    }
+}
+
 impl Forwarded {
     /// Returns whether a copy of the change has to be passed on up to `bound`, and notes that it is. Bounds
     /// are not signed, so a wider one is served once more, and a replay causes nothing beyond that.
@@ -108,6 +115,17 @@ impl Forwarded {
         self.0 = Some((bound, count));
         true
     }
+}
+
+/// Returns the next id in the ring, which is the bound of a push that `node` does not pass on.
+pub(crate) fn id_after(mut node: NodeId) -> NodeId {
+    for byte in node.0.iter_mut().rev() {
+        *byte = byte.wrapping_add(1);
+        if *byte != 0 {
+            break;
+        }
+    }
+    node
 }
 
 /// How many further members of a range are tried. If they fail too, the sender is probably at fault.

@@ -8,10 +8,11 @@ use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
 use rumormill::{
     MemberChange, Node, NodeBuilder, Preset,
+    protocol::ErrorKind,
     state::{Merge, Shared},
     testing::{Cluster, Link, Transports},
 };
-use rumormill_simulator::requested_seeds;
+use rumormill_simulator::{requested_seeds, seed_factor};
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::Builder,
@@ -52,6 +53,19 @@ fn a_joiner_gets_a_shared_value_once() {
 #[test]
 fn a_change_of_a_shared_value_reaches_each_holder_once() {
     check(Work::SharedChanges, &[(7, 16_000, 3000), (4, 20_000, 14_000), (7, 100_000, 40_000)]);
+}
+
+/// Members of 0.3 and 0.4 repeat a call whose reply is late, but use a stream after this error.
+#[tokio::test(start_paused = true)]
+async fn a_call_for_long_states_is_referred_to_a_stream() {
+    let mut cluster = Cluster::new(1);
+    let old = cluster.start("old").await.unwrap();
+    let new = cluster.start("new").await.unwrap();
+    new.state().set("key", [0; 50_000]).unwrap();
+    pause(REST).await;
+    let fetch = [&[4][..], &new.id().0].concat();
+    let error = old.call_bytes(new.id(), "rumormill/state/1", fetch).await.unwrap_err();
+    assert_eq!(error.kind(), Some(ErrorKind::InvalidReply));
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -103,8 +117,8 @@ impl Merge for Texts {
 /// Each row has the number of nodes, the bytes per second of the slow one, and a length.
 fn check(work: Work, rows: &[(usize, u64, usize)]) {
     let mut failed = Vec::new();
-    for &(nodes, rate, len) in rows {
-        for seed in requested_seeds().unwrap_or_else(|| vec![1, 2]) {
+    for (row, &(nodes, rate, len)) in (1..).zip(rows) {
+        for seed in requested_seeds().unwrap_or_else(|| (row..row + seed_factor()).collect()) {
             let case = Case { work, nodes, len, seed };
             let slow = case.run(NonZeroU64::new(rate), Duration::ZERO);
             let quick = case.run(None, slow.time);
@@ -232,13 +246,10 @@ impl Service {
 
     /// Returns what all nodes have sent, and what one has sent and received.
     fn bytes(&self, own: usize) -> (u64, u64) {
-        let of = |node: &Node, label: &str| -> u64 {
-            let page = node.prometheus();
-            let lines = page.lines().filter(|line| line.starts_with(BYTES) && line.contains(label));
-            lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
-        };
-        let total = self.nodes.iter().map(|node| of(node, "\"out\"")).sum();
-        (total, self.nodes.get(own).map_or(0, |node| of(node, "")))
+        let transports = |node: &Node| node.endpoint().snapshot().carriers;
+        let total = self.nodes.iter().flat_map(transports).map(|transport| transport.bytes_out);
+        let own = self.nodes.get(own).into_iter().flat_map(transports);
+        (total.sum(), own.map(|transport| transport.bytes_out + transport.bytes_in).sum())
     }
 }
 
@@ -246,7 +257,6 @@ async fn pause(duration: Duration) {
     sleep_until(Instant::now() + duration).await;
 }
 
-const BYTES: &str = "rumormill_transport_bytes_total";
 const SECOND: Duration = Duration::from_secs(1);
 const LATENCY: Duration = Duration::from_millis(15);
 /// How often each node adds to the shared value.

@@ -1,12 +1,15 @@
 //! What a node holds of one member: its latest head, its summary, and its state if there is room.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::RateUsage;
 
 use crate::{
-    member_state::MemberState,
+    member_state::{MemberState, decode_entries, encode_entry},
     ring::Forwarded,
     wire::{Changes, Digest, Head, Version},
 };
@@ -16,8 +19,8 @@ pub(super) struct Entry {
     pub(super) head: Head,
     /// What the head describes: a small state, or the summary of a large one with its digest.
     pub(super) held: Held,
-    /// The changes of that since the previous version, if they are short.
-    pub(super) delta: Option<Bytes>,
+    /// The latest changes of that, as far as they are short together, each with the version that it follows.
+    deltas: VecDeque<(Version, Bytes)>,
     /// The tags and the reserved keys, which stay when the state finds no room.
     pub(super) summary: Option<MemberState>,
     pub(super) large: Option<Large>,
@@ -72,8 +75,21 @@ impl Entry {
         previous: Option<Self>,
     ) -> Self {
         let quota = previous.as_ref().map(|previous| previous.quota).unwrap_or_default();
-        let previous =
+        let mut previous =
             previous.filter(|previous| previous.head.version.epoch == head.version.epoch);
+        let mut deltas = VecDeque::new();
+        if let Some((previous, delta)) = previous.as_mut().zip(delta) {
+            deltas = std::mem::take(&mut previous.deltas);
+            deltas.push_back((previous.head.version, delta));
+        }
+        let len = usize::from(head.len);
+        let max_deltas = if len > MAX_DELTA { MAX_DELTAS } else { 1 };
+        let mut bytes: usize = deltas.iter().map(|(_, delta)| delta.len()).sum();
+        while (deltas.len() > max_deltas || bytes >= len.min(MAX_DELTA))
+            && let Some((_, oldest)) = deltas.pop_front()
+        {
+            bytes -= oldest.len();
+        }
         let large = Digest::find(&signed).map(|digest| match previous {
             Some(Self { large: Some(large), .. }) => Large { digest, changes: None, ..large },
             previous => Large {
@@ -85,7 +101,7 @@ impl Entry {
             },
         });
         Self {
-            delta: delta.filter(|delta| delta.len() < usize::from(head.len).min(MAX_DELTA)),
+            deltas,
             summary: Some(head.version.restore(&signed).summary()),
             held: Held::State(signed),
             large,
@@ -104,6 +120,27 @@ impl Entry {
             Held::State(state) => Some(state),
             Held::Skipped | Held::Dropped => None,
         }
+    }
+
+    /// Whether what the head describes is worth a round trip to avoid a copy of it.
+    pub(super) fn is_long(&self) -> bool {
+        self.state().is_some_and(|state| state.encoded_len() > MAX_DELTA)
+    }
+
+    pub(super) fn last_delta(&self) -> Option<Bytes> {
+        self.deltas.back().map(|(_, delta)| delta.clone())
+    }
+
+    /// Returns the changes since a version, if they are kept.
+    pub(super) fn delta_since(&self, version: Version) -> Option<Bytes> {
+        let first = self.deltas.iter().position(|(before, _)| *before == version)?;
+        let mut entries = BTreeMap::new();
+        for (_, delta) in self.deltas.range(first..) {
+            entries.extend(decode_entries(delta)?);
+        }
+        let mut delta = Vec::new();
+        entries.into_iter().for_each(|entry| encode_entry(entry, &mut delta));
+        Some(delta.into())
     }
 
     /// Returns the latest whole state, as a program sees it.
@@ -139,14 +176,14 @@ impl Entry {
             large.is_skipped = true;
         } else {
             self.held = Held::Skipped;
-            self.delta = None;
+            self.deltas.clear();
         }
     }
 
     /// Lets go of all but the head.
     pub(super) fn drop_state(&mut self) {
         self.held = Held::Dropped;
-        self.delta = None;
+        self.deltas.clear();
         self.summary = None;
         self.large = None;
     }
@@ -188,3 +225,5 @@ impl Whole {
 
 /// The length from which a change is pushed as all that the head describes, and that is offered first.
 pub(super) const MAX_DELTA: usize = 4096;
+/// The deltas that are kept of a long state. A member that is further behind gets the whole state.
+const MAX_DELTAS: usize = 128;

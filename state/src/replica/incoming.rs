@@ -21,8 +21,8 @@ pub(super) struct Incoming {
     asked: BTreeMap<NodeId, Duration>,
     /// The long pushes that this node has agreed to, by origin.
     pushes: BTreeMap<NodeId, AgreedPush>,
-    /// The deltas that have overtaken a requested state, in the order of their arrival.
-    deltas: Vec<(Head, Bytes)>,
+    /// The deltas that have overtaken a requested state, with their senders, in the order of their arrival.
+    deltas: Vec<(NodeId, Head, Bytes)>,
 }
 
 #[derive(Debug)]
@@ -35,13 +35,21 @@ struct AgreedPush {
 impl Incoming {
     /// Whether a reply or a push may bring the state of a member.
     pub(super) fn has(&self, node: NodeId) -> bool {
-        self.is_requested(node) || self.pushes.contains_key(&node)
+        self.is_requested(node) || self.is_pushed(node)
+    }
+
+    pub(super) fn is_pushed(&self, node: NodeId) -> bool {
+        self.pushes.contains_key(&node)
     }
 
     pub(super) fn is_requested(&self, node: NodeId) -> bool {
         self.ranges.is_some_and(|(ranges, _)| is_in(ranges, node))
             || self.fetched.as_ref().is_some_and(|(nodes, _)| nodes.contains(&node))
-            || self.asked.contains_key(&node)
+            || self.is_asked(node)
+    }
+
+    pub(super) fn is_asked(&self, node: NodeId) -> bool {
+        self.asked.contains_key(&node)
     }
 
     /// Returns a bit for each range in which a state is fetched, asked for or pushed.
@@ -99,17 +107,17 @@ impl Incoming {
         self.pushes.retain(|_, push| can_arrive(push.from, push.at));
     }
 
-    pub(super) fn keep_delta(&mut self, head: Head, delta: &[u8]) {
+    pub(super) fn keep_delta(&mut self, from: NodeId, head: Head, delta: &[u8]) {
         if self.deltas.len() < MAX_DELTAS {
             // Copied, or the delta would keep the whole frame in which it arrived.
-            self.deltas.push((head, Bytes::copy_from_slice(delta)));
+            self.deltas.push((from, head, Bytes::copy_from_slice(delta)));
         }
     }
 
     /// Returns the deltas for whose state no request is open any more.
-    pub(super) fn take_deltas(&mut self) -> Vec<(Head, Bytes)> {
+    pub(super) fn take_deltas(&mut self) -> Vec<(NodeId, Head, Bytes)> {
         let all = std::mem::take(&mut self.deltas).into_iter();
-        let (waiting, due) = all.partition(|(head, _)| self.is_requested(head.node));
+        let (waiting, due) = all.partition(|(_, head, _)| self.is_requested(head.node));
         self.deltas = waiting;
         due
     }

@@ -16,7 +16,8 @@ use crate::{
         entry::{Held, MAX_DELTA},
         members::Relation,
     },
-    wire::{Changes, Contents, Head, Message},
+    ring::Hop,
+    wire::{Changes, Contents, Head, Message, Version},
 };
 
 /// Why a version was not taken.
@@ -36,8 +37,8 @@ pub(super) enum Refusal {
 pub(super) struct OpenPushes {
     bytes: usize,
     has_long: bool,
-    /// The state to which the latest of them leads.
-    sent: MemberState,
+    /// The version of the latest of them.
+    sent: Option<Version>,
     waiting: Option<Push>,
 }
 
@@ -116,24 +117,42 @@ impl Replica {
         }
     }
 
-    /// Whether the first copies of this node's state are still on their way.
-    pub(super) fn is_first_push_open(&self) -> bool {
-        let mut all = self.open_pushes.iter();
-        !self.has_delivered && all.any(|([origin, ..], open)| *origin == self.own && open.has_long)
+    /// Pushes the changes of a long state to a member that has the version `since`. Returns false if they
+    /// are not kept.
+    pub(super) fn push_changes(&mut self, to: NodeId, origin: NodeId, since: Version) -> bool {
+        let entry = self.store.get(origin).filter(|entry| entry.is_long());
+        let Some(entry) = entry.filter(|entry| entry.delta_since(since).is_some()) else {
+            return false;
+        };
+        let number = entry.head.version.number;
+        self.send_push(
+            Push { origin, number, hop: Hop::only(to), is_delta: true, len: 0 },
+            Some(since),
+        );
+        true
+    }
+
+    /// Whether this node's state is long, and its first copies are still on their way. All members ask a
+    /// joiner for its state, and a slow uplink would carry a copy for each.
+    pub(super) fn is_withholding(&self) -> bool {
+        !self.has_pushed_first
+            && !self.own_pushes.is_empty()
+            && self.store.get(self.own).is_some_and(|entry| entry.is_long())
     }
 
     /// Sends the whole state to a member that is behind, and lets the next member of the range take over
     /// from one that has declined or has not replied.
     pub(super) fn on_pushed(&mut self, push: Push, reply: Option<&Message>) {
-        let waiting = self.close_push(push);
         let is_own = push.origin == self.own;
-        // Repair would come too late for a node that leaves.
-        let is_last = is_own && self.local.readiness() == Readiness::Draining;
+        // Repair does not bring a state that is withheld, and would come too late for a node that leaves.
+        let insists =
+            is_own && (self.is_withholding() || self.local.readiness() == Readiness::Draining);
+        let waiting = self.close_push(push);
         let whole = Push { is_delta: false, ..push };
         match reply {
-            Some(Message::Done) => self.has_delivered |= is_own,
+            Some(Message::Done) => (),
             Some(Message::Behind) if push.is_delta => self.send_push(whole, None),
-            Some(Message::Declined) if push.is_delta && is_last => self.send_push(whole, None),
+            Some(Message::Declined) if push.is_delta && insists => self.send_push(whole, None),
             _ => {
                 if let Some(hop) = self.ring.takeover(push.hop) {
                     self.send_push(Push { hop, is_delta: true, ..push }, None);
@@ -142,8 +161,9 @@ impl Replica {
         }
         if let Some((waiting, sent)) = waiting {
             self.uncount(waiting);
-            self.send_push(Push { is_delta: true, ..waiting }, Some(&sent));
+            self.send_push(Push { is_delta: true, ..waiting }, Some(sent));
         }
+        self.has_pushed_first |= is_own && self.has_pushed(push.number);
     }
 
     /// Asks for the whole state in place of a delta, unless that is long and repair may be bringing it.
@@ -156,22 +176,26 @@ impl Replica {
     ) -> Message {
         let (Contents::Delta(delta) | Contents::Whole(delta)) = contents;
         if usize::from(head.len) <= MAX_DELTA || delta.len() > MAX_DELTA {
-            Message::Behind
-        } else if self.incoming.is_requested(head.node) {
-            self.incoming.keep_delta(head, delta);
+            return Message::Behind;
+        }
+        let is_requested = self.incoming.is_requested(head.node);
+        // A member sends its first state even if that is declined.
+        let is_first = from == head.node && self.incoming.is_asked(from);
+        // A forged head would keep repair from fetching the state.
+        if (is_first || !is_requested) && head.is_genuine(&self.cluster) {
+            self.incoming.start_push(now, from, &head);
+        }
+        if is_requested {
+            self.incoming.keep_delta(from, head, delta);
             Message::Declined
         } else {
-            // The head keeps repair from fetching the state.
-            if head.is_genuine(&self.cluster) {
-                self.incoming.start_push(now, from, &head);
-            }
             Message::Behind
         }
     }
 
     /// Sends the latest version, or lets it wait. `base` is what the receiver has, if that is not the
     /// version before.
-    fn send_push(&mut self, mut push: Push, base: Option<&MemberState>) {
+    fn send_push(&mut self, mut push: Push, base: Option<Version>) {
         let Some(entry) = self.store.get(push.origin) else { return };
         let Some(state) = entry.state() else { return };
         if push.origin == self.own {
@@ -186,9 +210,8 @@ impl Replica {
             }
             return;
         }
-        let delta = base.map(|base| base.delta_to(state).into()).or_else(|| entry.delta.clone());
-        let delta = delta.filter(|delta| delta.len() < state.encoded_len().min(MAX_DELTA));
-        let offer = (state.encoded_len() > MAX_DELTA).then(Bytes::new);
+        let delta = base.map_or_else(|| entry.last_delta(), |base| entry.delta_since(base));
+        let offer = entry.is_long().then(Bytes::new);
         let delta = delta.or(offer).filter(|_| push.is_delta);
         let changes = entry.large.as_ref().and_then(|large| large.changes.clone());
         push.is_delta = delta.is_some();
@@ -196,7 +219,7 @@ impl Replica {
             + changes.as_ref().map_or(0, Changes::len);
         open.bytes += push.len + PUSH_OVERHEAD;
         open.has_long = push.is_long();
-        open.sent = state.clone();
+        open.sent = Some(entry.head.version);
         let contents =
             delta.map_or_else(|| Contents::Whole(state.encoded().into()), Contents::Delta);
         let message = Message::Push { bound: push.hop.bound, head: entry.head.clone(), contents };
@@ -207,13 +230,13 @@ impl Replica {
         self.calls.push((Call { to: push.hop.to, step: Step::Push(push) }, message));
     }
 
-    /// Notes the end of a push. Returns the one that waits behind it, and the state that was sent last.
-    fn close_push(&mut self, push: Push) -> Option<(Push, MemberState)> {
+    /// Notes the end of a push. Returns the one that waits behind it, and the version that was sent last.
+    fn close_push(&mut self, push: Push) -> Option<(Push, Version)> {
         self.uncount(push);
         let open = self.open_pushes.get_mut(&key(push))?;
         open.bytes -= push.len + PUSH_OVERHEAD;
         open.has_long &= !push.is_long();
-        let waiting = open.waiting.take().map(|waiting| (waiting, open.sent.clone()));
+        let waiting = open.waiting.take().zip(open.sent);
         if open.bytes == 0 {
             self.open_pushes.remove(&key(push));
         }

@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::{
     Call, Replica, Step,
-    entry::{Held, MAX_DELTA},
+    entry::{Entry, Held, MAX_DELTA},
     incoming::is_in,
     push::Refusal,
 };
@@ -36,6 +36,8 @@ pub(super) struct Repair {
     earliest_round: Duration,
     /// The last successor with which a round was started, and its epoch.
     successor: Option<(NodeId, u64)>,
+    /// A member that has shown newer versions of long states, and is the partner of the next round.
+    partner: Option<NodeId>,
     next_asks: Option<Duration>,
     /// How many members are asked at a time besides one. It grows while replies come quickly.
     further_asks: usize,
@@ -62,8 +64,8 @@ impl Replica {
         self.repair.expects_long
     }
 
-    /// Fetches the first states of a joiner from a member to which it has a conn. A round would need a dial
-    /// and a comparison first.
+    /// Fetches the first states of a joiner from a member that it is known to reach. That takes no longer over
+    /// a stream than the comparison of a round and a call would.
     pub(crate) fn fetch_first(&mut self, now: Duration, is_connected: impl Fn(NodeId) -> bool) {
         if !self.is_wanted || self.missing.len() < 2 || self.repair.has_fetched_first {
             return;
@@ -89,8 +91,9 @@ impl Replica {
         // Children only, since this node has conns to them already.
         let children = self.ring.children(self.own);
         let child = if is_new { children.first() } else { children.choose(&mut self.rng) };
-        if let Some((to, _)) = child {
-            self.send_sum(*to);
+        let partner = self.repair.partner.take_if(|_| !is_new);
+        if let Some(to) = partner.or_else(|| Some(child?.0)) {
+            self.send_sum(to);
         }
     }
 
@@ -136,28 +139,35 @@ impl Replica {
         versions: &[(NodeId, Version)],
     ) -> Message {
         let newer = versions.iter().filter(|(node, version)| self.lacks(*node, *version));
-        self.fetch(now, from, newer.map(|(node, _)| *node).collect());
-        let is_known = |head: &Head| {
-            let index = versions.binary_search_by_key(&head.node, |(node, _)| *node);
-            index.is_ok_and(|index| versions[index].1 >= head.version)
+        let has_long = |node: &NodeId| self.store.get(*node).is_some_and(Entry::is_long);
+        let (long, others): (Vec<_>, Vec<_>) = newer.map(|(node, _)| *node).partition(has_long);
+        self.fetch(now, from, others);
+        if !long.is_empty() {
+            // A fetch would bring them whole, and a round only their changes.
+            self.repair.partner = Some(from);
+            self.repair.schedule.on_change(now);
+        }
+        let theirs = |node| {
+            let index = versions.binary_search_by_key(&node, |(node, _)| *node).ok()?;
+            Some(versions[index].1)
         };
         let heads = self.store.listed().map(|entry| &entry.head);
-        self.page(
-            heads.filter(|head| is_in(ranges, head.node) && !is_known(head)).map(|head| head.node),
-        )
+        let lacked =
+            heads.filter(|head| is_in(ranges, head.node) && theirs(head.node) < Some(head.version));
+        let mut nodes: Vec<_> = lacked.map(|head| head.node).collect();
+        nodes.retain(|node| {
+            !theirs(*node).is_some_and(|since| self.push_changes(from, *node, since))
+        });
+        self.page(nodes)
     }
 
     /// Returns states. A node that is asked for its own signs it, even if it is empty.
     pub(super) fn on_fetch(&mut self, now: Duration, nodes: Vec<NodeId>) -> Message {
-        if nodes == [self.own] && self.is_first_push_open() {
-            // All members ask a slow joiner, whose uplink would then carry a copy for each.
-            return Message::States { has_more: true, states: Vec::new() };
-        }
         if nodes.contains(&self.own) {
             self.has_unsigned |= self.store.get(self.own).is_none();
             self.sign_if_due(now);
         }
-        self.page(nodes.into_iter())
+        self.page(nodes)
     }
 
     pub(super) fn on_states(
@@ -171,7 +181,7 @@ impl Replica {
         let bytes: usize = states.iter().map(|(_, state)| state.len()).sum();
         let is_slow = self.incoming.end(call).is_some_and(|start| now > start + MIN_INTERVAL)
             && bytes > MAX_DELTA;
-        self.repair.expects_long = has_more || bytes > MAX_SHORT;
+        self.repair.expects_long = count == MAX_STATES || bytes > MAX_SHORT;
         if is_slow {
             self.repair.further_asks = 0;
         } else if bytes > MAX_DELTA || has_more {
@@ -197,13 +207,14 @@ impl Replica {
         if is_slow {
             return;
         }
-        if has_more && !self.repair.is_round_open {
+        let may_have_more = has_more || count == MAX_STATES || bytes >= MAX_PAGE;
+        if may_have_more && !self.repair.is_round_open {
             self.send_sum(call.to);
         }
-        if count == MAX_STATES {
-            self.fetch(now, call.to, self.missing.keys().copied().collect());
-        } else if has_more && self.asks_due().is_some() {
-            self.ask_members(now);
+        if may_have_more {
+            // About one page, so that the round can bring another one meanwhile.
+            let missing = self.missing.keys().copied().filter(|node| !self.incoming.has(*node));
+            self.fetch(now, call.to, missing.take(count + 1).collect());
         }
     }
 
@@ -269,10 +280,11 @@ impl Replica {
             }
             Step::Fetch | Step::Push(_) | Step::Pull { .. } => (),
         }
-        for (head, delta) in self.incoming.take_deltas() {
+        for (from, head, delta) in self.incoming.take_deltas() {
+            let node = head.node;
             if self.take(now, head, Contents::Delta(delta)) == Err(Refusal::Behind) {
-                self.repair.schedule.on_change(now);
-                self.repair.schedule.on_news(now);
+                // The push was declined in vain.
+                self.fetch(now, from, vec![node]);
             }
         }
     }
@@ -318,9 +330,13 @@ impl Replica {
     }
 
     /// Returns the states of these members, as far as they are held and fit one message.
-    fn page(&self, nodes: impl Iterator<Item = NodeId>) -> Message {
-        let entries =
-            nodes.filter_map(|node| self.store.get(node)).filter(|entry| entry.is_current);
+    fn page(&self, mut nodes: Vec<NodeId>) -> Message {
+        let is_withheld = self.is_withholding() && nodes.contains(&self.own);
+        nodes.retain(|node| !is_withheld || *node != self.own);
+        let entries = nodes
+            .into_iter()
+            .filter_map(|node| self.store.get(node))
+            .filter(|entry| entry.is_current);
         let mut held = entries.filter_map(|entry| Some((&entry.head, entry.state()?)));
         let mut states = Vec::new();
         let mut bytes = 0;
@@ -331,7 +347,7 @@ impl Replica {
             bytes += state.encoded_len();
             states.push((head.clone(), state.encoded().into()));
         }
-        Message::States { has_more: held.next().is_some(), states }
+        Message::States { has_more: is_withheld || held.next().is_some(), states }
     }
 }
 

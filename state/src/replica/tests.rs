@@ -145,7 +145,7 @@ impl Network {
     }
 
     fn wake(&mut self, from: usize) {
-        self.nodes[from].retain_pushes(|_, agreed_at| self.now < agreed_at + SECOND);
+        self.expire_pushes(from);
         self.nodes[from].wake(self.now);
         for (call, message) in self.nodes[from].take_calls() {
             let is_older = self.older.iter().any(|at| *at == from || self.id(*at) == call.to);
@@ -160,6 +160,10 @@ impl Network {
             let (epoch, bytes) = (self.epochs[from], message.encode());
             self.schedule(HOP, Event::Request { from, epoch, call, bytes });
         }
+    }
+
+    fn expire_pushes(&mut self, at: usize) {
+        self.nodes[at].retain_pushes(|_, agreed_at| self.now < agreed_at + SECOND);
     }
 
     fn deliver(&mut self) {
@@ -188,6 +192,7 @@ impl Network {
 
     fn request(&mut self, at: usize, from: usize, request: Message) -> Message {
         let from = self.id(from);
+        self.expire_pushes(at);
         let reply = self.nodes[at].on_request(self.now, from, request).unwrap();
         self.check(at);
         reply
@@ -294,6 +299,48 @@ fn a_joiner_that_asks_for_nothing_gets_all_states_in_pages() {
 }
 
 #[test]
+fn repair_brings_only_the_changes_of_a_long_state() {
+    let mut network = Network::new(1, 2);
+    network.set(0, "long", [0; 50_000]);
+    network.run(100 * SECOND);
+    let before = network.received[1];
+    network.sides[1] = 1;
+    for step in 0..5 {
+        network.update(0, Edit::default().set(&step.to_string(), "1").remove("1"));
+        network.run(SECOND);
+    }
+    network.sides[1] = 0;
+    network.run(10 * SECOND);
+    assert!(network.agrees() && network.received[1] - before < 10_000);
+}
+
+#[test]
+fn repair_brings_a_long_state_whose_push_is_lost_after_its_offer() {
+    let mut network = Network::new(1, 2);
+    network.set(0, "long", [0; 50_000]);
+    network.run(HOP);
+    network.sides[1] = 1;
+    network.run(SECOND);
+    assert!(!network.agrees());
+    network.sides[1] = 0;
+    network.run(10 * SECOND);
+    assert!(network.agrees());
+}
+
+#[test]
+fn a_flush_ends_even_if_versions_were_skipped() {
+    let mut network = Network::new(1, 3);
+    for step in 0..10 {
+        network.set(0, "long", [step; 50_000]);
+        network.run(HOP / 2);
+    }
+    assert!(!network.nodes[0].has_pushed(10));
+    network.run(SECOND / 10);
+    assert!(network.agrees() && network.received[1] < 200_000);
+    assert!(network.nodes[0].has_pushed(10) && network.nodes[0].open_pushes.is_empty());
+}
+
+#[test]
 fn all_agree_after_loss_partitions_and_restarts() {
     for seed in 0..12 {
         let mut network = Network::new(seed, 7);
@@ -301,7 +348,8 @@ fn all_agree_after_loss_partitions_and_restarts() {
         for step in 0..80 {
             let at = network.rng.random_range(0..7);
             let key = format!("key/{}", network.rng.random_range(0..4));
-            match network.rng.random_range(0..20) {
+            match network.rng.random_range(0..22) {
+                20.. => network.set(at, &key, [step; 5000]),
                 0 => network.restart(at),
                 1 | 2 => network.sides[at] ^= 1,
                 3 => network.detect(),

@@ -12,6 +12,7 @@ use tracing::warn;
 
 use super::{Failure, Holder, MAX_DEFERRAL, OFFER_TIMEOUTS, RETRY_PAUSE, push::is_long};
 use crate::{
+    ring::id_after,
     schedule::{MIN_INTERVAL, Schedule},
     shared::{
         Merge, SharedError,
@@ -323,17 +324,6 @@ impl<T: Merge> Holder<T> {
     fn choose(&self, peers: &[Peer]) -> Option<Peer> {
         self.driver.with(|replica, _| peers.choose(replica.rng()).copied())
     }
-}
-
-/// Returns the next id in the ring, which is the bound of a push that `node` does not pass on.
-fn id_after(mut node: NodeId) -> NodeId {
-    for byte in node.0.iter_mut().rev() {
-        *byte = byte.wrapping_add(1);
-        if *byte != 0 {
-            break;
-        }
-    }
-    node
 }
 
 const MAX_BACK_OFF: Duration = Duration::from_secs(600);
