@@ -9,7 +9,10 @@ use tokio::{
     time::{Instant, advance},
 };
 
-use super::support::*;
+use super::support::{
+    MS, assert_closed, assert_cut, datagrams, listen, mem_on, recv, recv_rest, recv_timed, send,
+    slow, soon, streams,
+};
 
 const RATE: Option<NonZeroU64> = NonZeroU64::new(100_000);
 
