@@ -181,7 +181,7 @@ impl Replica {
         let bytes: usize = states.iter().map(|(_, state)| state.len()).sum();
         let is_slow = self.incoming.end(call).is_some_and(|start| now > start + MIN_INTERVAL)
             && bytes > MAX_DELTA;
-        self.repair.expects_long = count == MAX_STATES || bytes > MAX_SHORT;
+        self.repair.expects_long = count >= MIN_FULL_FETCH || bytes > MAX_SHORT;
         if is_slow {
             self.repair.further_asks = 0;
         } else if bytes > MAX_DELTA || has_more {
@@ -207,14 +207,18 @@ impl Replica {
         if is_slow {
             return;
         }
-        let may_have_more = has_more || count == MAX_STATES || bytes >= MAX_PAGE;
+        let may_have_more = has_more || count >= MIN_FULL_FETCH || bytes >= MAX_PAGE;
         if may_have_more && !self.repair.is_round_open {
             self.send_sum(call.to);
         }
         if may_have_more {
             // About one page, so that the round can bring another one meanwhile.
             let missing = self.missing.keys().copied().filter(|node| !self.incoming.has(*node));
-            self.fetch(now, call.to, missing.take(count + 1).collect());
+            self.fetch(
+                now,
+                call.to,
+                missing.take(if bytes < MAX_PAGE { MAX_STATES + 1 } else { count + 1 }).collect(),
+            );
         }
     }
 
@@ -264,7 +268,11 @@ impl Replica {
         if nodes.len() < lacking {
             self.repair.schedule.on_change(now);
         }
-        nodes.truncate(MAX_STATES);
+        if let Some(next) = nodes.get(MAX_STATES) {
+            // It ends with a whole range, since a round leaves out each range that it has a part of.
+            let whole = nodes.partition_point(|node| range_of(*node) < range_of(*next));
+            nodes.truncate(whole.clamp(MIN_FULL_FETCH, MAX_STATES));
+        }
         if !nodes.is_empty() {
             self.incoming.start_fetch(now, &nodes);
             self.calls.push((Call { to: from, step: Step::Fetch }, Message::Fetch(nodes)));
@@ -365,5 +373,7 @@ const ASK_RETRY: Duration = Duration::from_millis(500);
 pub(super) const MAX_FAILED_ASKS: u8 = 10;
 /// The most members that are asked at a time.
 const MAX_ASKS: usize = 32;
+/// The fewest states of a fetch that had no room for all.
+const MIN_FULL_FETCH: usize = MAX_STATES * 3 / 4;
 /// The bytes of states from which a reply takes no further one.
 const MAX_PAGE: usize = 256 << 10;
