@@ -98,6 +98,8 @@ pub(crate) struct EndpointInner {
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
     pub(crate) gossip_flows: GossipFlows,
+    /// How long the last reply in a handshake with any peer has taken.
+    pub(crate) handshake_round_trip: Mutex<Duration>,
     pub(crate) retry_budget: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,
 }
@@ -159,6 +161,7 @@ impl EndpointInner {
             stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             gossip_flows: GossipFlows::default(),
+            handshake_round_trip: Mutex::default(),
             retry_budget: Mutex::default(),
             rng: Mutex::new(rng),
         }

@@ -175,7 +175,11 @@ impl<'a> HandshakeConn<'a> {
         is_reply: impl Fn(&Self, &Bytes) -> HandshakeResult<bool>,
     ) -> HandshakeResult<Bytes> {
         let is_lossy = self.is_lossy();
-        let mut retransmit_timeout = INITIAL_RETRANSMIT_TIMEOUT;
+        let start = Instant::now();
+        // Behind a slow link, all handshakes of a node wait in one queue, and a repetition only adds to it.
+        let first_timeout = (*self.endpoint.handshake_round_trip.lock() * 3)
+            .clamp(MIN_RETRANSMIT_TIMEOUT, MAX_FIRST_RETRANSMIT_TIMEOUT);
+        let mut retransmit_timeout = first_timeout;
         loop {
             self.send(message.clone(), deadline).await?;
             let until =
@@ -187,7 +191,13 @@ impl<'a> HandshakeConn<'a> {
                     whole => whole?,
                 };
                 match is_reply(self, &whole) {
-                    Ok(true) => return Ok(whole),
+                    Ok(true) => {
+                        // After a repetition, the time may be that of a loss (Karn's algorithm).
+                        if !is_lossy || start.elapsed() < first_timeout {
+                            *self.endpoint.handshake_round_trip.lock() = start.elapsed();
+                        }
+                        return Ok(whole);
+                    }
                     // Late duplicates, and frames that arrive early.
                     Ok(false) if is_lossy => self.keep_frame(whole),
                     Ok(false) => return rejected(Rejected::Unexpected),
@@ -365,6 +375,7 @@ pub(crate) fn rejected<T>(why: Rejected) -> HandshakeResult<T> {
 /// more.
 const MAX_HANDSHAKE_BYTES: usize = 64 << 10;
 /// How long to wait for a reply over datagrams before the message is sent again; doubles each time.
-const INITIAL_RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
+const MIN_RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
+const MAX_FIRST_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a refused peer may take to read the reason and to tell its clock.
 pub(crate) const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
