@@ -36,6 +36,10 @@ pub struct FlowStatus {
     pub has_datagrams: bool,
     /// The bytes per second that the flow gets at most; `None` unless the conn is saturated.
     pub capacity: Option<f64>,
+    /// The round trip without a queue.
+    pub round_trip: Duration,
+    /// What the bytes in flight add to that, if the conn is saturated.
+    pub queue_delay: Duration,
     /// Whether no ack is overdue.
     pub has_progress: bool,
     /// Whether a frame is missing that the endpoint will send again.
@@ -143,6 +147,8 @@ impl Peer {
         let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
         let pacer = sent_frames.pacer_at(now);
         let (queued, rivals) = self.outbox.backlog(lane, flow, pacer.window() / 2);
+        let flight_secs =
+            pacer.capacity().map_or(0.0, |capacity| pacer.unacked() as f64 / capacity.max(1.0));
         Some(FlowStatus {
             queued,
             in_flight: pacer.unacked(),
@@ -150,6 +156,8 @@ impl Peer {
             max_piece: pacer.max_frame(),
             has_datagrams: role == ConnRole::Packets,
             capacity: pacer.capacity().map(|capacity| capacity / (1 + rivals) as f64),
+            round_trip: pacer.base_delay(),
+            queue_delay: Duration::from_secs_f64(flight_secs).saturating_sub(pacer.base_delay()),
             has_progress,
             is_recovering,
         })

@@ -99,7 +99,7 @@ impl NamedSender {
         Self { flow: Flow::named(name).counterpart(), ..self }
     }
 
-    /// Returns a sender for refusals and cancellations, which wait behind the payloads of no protocol.
+    /// Returns a sender for refusals, which wait behind the payloads of no protocol.
     #[must_use]
     pub fn for_signals(self) -> Self {
         Self { flow: SIGNALS, ..self }

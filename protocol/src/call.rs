@@ -10,7 +10,7 @@ use rumormill_endpoint::{
 use rumormill_transport_api::NodeId;
 use tokio::{
     sync::oneshot,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 use tracing::{Instrument, Span, field::Empty, info_span};
 
@@ -202,9 +202,9 @@ async fn exchange(
     Span::current().record("call", sent.open.id());
     let replying = async {
         let request = Outgoing::Request(sent.open.id(), request);
-        let queued = dispatcher.tasks.send_queues.send(sender, request, deadline)?;
+        let queued = dispatcher.tasks.send_queues.send(sender, request, deadline).transpose();
         // Boxed, since the future of each call is moved, and few of them wait here.
-        if let Some(waiting) = queued.map(|queued| Box::pin(sent.wait_in_queue(queued))) {
+        if let Some(waiting) = queued.map(|queued| Box::pin(sent.wait_in_queue(queued, deadline))) {
             return waiting.await;
         }
         sent.open.reply().await.map_err(|failure| error_of(sender, failure))
@@ -273,7 +273,16 @@ struct LocalRequest<'a> {
 
 impl SentRequest<'_> {
     /// Waits for the reply to a request that is not in the outbox yet.
-    async fn wait_in_queue(&mut self, mut queued: Queued) -> Result<Bytes, ErrorKind> {
+    async fn wait_in_queue(
+        &mut self,
+        queued: Result<Queued, ErrorKind>,
+        deadline: Instant,
+    ) -> Result<Bytes, ErrorKind> {
+        if matches!(queued, Err(ErrorKind::Busy)) {
+            // A loop that tries again at once would otherwise keep its thread, and the link would never drain.
+            sleep_until(Instant::now() + MAX_REFUSAL_DELAY.min(time_left(deadline)? / 10)).await;
+        }
+        let mut queued = queued?;
         tokio::select! {
             biased;
             reply = self.open.reply() => reply.map_err(|failure| error_of(self.sender, failure)),
@@ -286,7 +295,7 @@ impl Drop for SentRequest<'_> {
     fn drop(&mut self) {
         if !self.has_reply && self.open.withdraw() {
             let cancel = Message::Cancel { id: self.open.id() };
-            self.sender.clone().for_signals().send_or_drop(NamedKind::Message, cancel.encode());
+            self.sender.send_or_drop(NamedKind::Message, cancel.encode());
         }
     }
 }
@@ -322,4 +331,6 @@ impl<T, E> fmt::Debug for PendingCall<T, E> {
 }
 
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A refusal of this node takes about as long as one of its peer.
+const MAX_REFUSAL_DELAY: Duration = Duration::from_millis(50);
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

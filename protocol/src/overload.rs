@@ -1,7 +1,7 @@
 //! Decides whether a call may join a queue: that for a handler, or that for the link. Pure.
 //!
 //! As in CoDel, a queue may absorb a burst, but must not stand. A call may wait for most of the time that it
-//! can spare, until one has to be refused. From then on waiting gains no throughput, and only delays the
+//! can spare, until refusals go on for a second. From then on waiting gains no throughput, and only delays the
 //! recovery, so the queue is kept short until the refusals end.
 
 use std::time::Duration;
@@ -24,6 +24,8 @@ pub(crate) struct Overload {
 pub(crate) struct Forecast {
     /// The time until its turn.
     pub(crate) wait: Duration,
+    /// The time behind what is in flight. Other protocols share that, so this queue cannot keep it short.
+    pub(crate) transit: Duration,
     /// The time from its turn to its end.
     pub(crate) work: Duration,
     /// The time between two turns.
@@ -34,7 +36,7 @@ impl Overload {
     /// Decides on a call that arrives.
     pub(crate) fn admits(&mut self, forecast: Forecast, timeout: Duration, now: Instant) -> bool {
         let spare = forecast.spare(timeout);
-        if forecast.wait > spare * 2 / 3 {
+        if forecast.delay() > spare * 4 / 5 {
             self.on_refused(forecast, timeout, now);
             return false;
         }
@@ -55,17 +57,23 @@ impl Overload {
         now: Instant,
     ) -> bool {
         let timeout = deadline - arrival;
-        let is_standing = self.is_lasting && self.missed(timeout, now).is_some();
+        let is_standing = self.is_standing(timeout, now);
         // The last tenth is for the way there and back, and for work that takes longer than most. What was taken
         // for a burst must not hold up the recovery from a lasting overload.
         let tenths = if is_standing { 4 } else { 9 };
         let spare = forecast.spare(timeout);
         let max_wait = (spare * tenths / 10).max(forecast.work.min(spare * 9 / 10));
-        let is_in_time = now - arrival + forecast.wait <= max_wait;
+        let waited = now - arrival + forecast.wait;
+        let is_in_time = waited <= max_wait && waited + forecast.transit <= spare * 9 / 10;
         if !is_in_time {
             self.on_refused(forecast, timeout, now);
         }
         is_in_time
+    }
+
+    /// Whether the queue is kept short for calls with this timeout.
+    pub(crate) fn is_standing(&self, timeout: Duration, now: Instant) -> bool {
+        self.missed(timeout, now).is_some()
     }
 
     pub(crate) fn is_over(&self, now: Instant) -> bool {
@@ -76,18 +84,14 @@ impl Overload {
     /// do not shorten the queue for patient ones.
     fn missed(&self, timeout: Duration, now: Instant) -> Option<Duration> {
         let (missed, until) = self.refused?;
-        (now < until && timeout <= missed * 2).then_some(missed)
+        (self.is_lasting && now < until && timeout <= missed * 2).then_some(missed)
     }
 
-    fn on_refused(&mut self, forecast: Forecast, timeout: Duration, now: Instant) {
+    pub(crate) fn on_refused(&mut self, forecast: Forecast, timeout: Duration, now: Instant) {
         let missed = self.refused.filter(|_| !self.is_over(now)).map(|(missed, _)| missed);
         if missed.is_none() {
             self.since = Some(now);
-            debug!(
-                ?forecast,
-                ?timeout,
-                "a queue is too long for a call, and is kept short from now on"
-            );
+            debug!(?forecast, ?timeout, "a queue is too long for a call");
         }
         let missed = missed.unwrap_or_default();
         if timeout >= missed / 2 {
@@ -99,6 +103,10 @@ impl Overload {
 }
 
 impl Forecast {
+    pub(crate) fn delay(self) -> Duration {
+        self.wait.saturating_add(self.transit)
+    }
+
     /// Returns how long a call can wait. Work that takes longer than its whole timeout is that of other
     /// calls, such as long polls.
     fn spare(self, timeout: Duration) -> Duration {
@@ -123,10 +131,11 @@ mod tests {
     fn a_burst_may_wait_and_a_standing_queue_is_short() {
         let now = Instant::now();
         let mut overload = Overload::default();
-        let admitted =
-            [6000, 7000, 2000, 900].map(|millis| overload.admits(wait(millis), 10 * SECOND, now));
-        assert_eq!(admitted, [true, false, false, true]);
-        assert!(overload.admits(wait(6000), 10 * SECOND, now + SECOND));
+        let mut admits =
+            |at, millis| overload.admits(wait(millis), 10 * SECOND, now + SECOND * at / 2);
+        assert_eq!([admits(0, 7000), admits(0, 9000), admits(0, 7000)], [true, false, true]);
+        assert_eq!([admits(1, 9000), admits(2, 9000)], [false, false]);
+        assert_eq!([admits(2, 2000), admits(2, 900), admits(4, 7000)], [false, true, true]);
     }
 
     #[test]
@@ -135,7 +144,7 @@ mod tests {
         let mut overload = Overload::default();
         let kept = [0, 1, 2].map(|halves| {
             let now = start + SECOND * halves / 2;
-            assert!(!overload.admits(wait(7000), 10 * SECOND, now));
+            assert!(!overload.admits(wait(9000), 10 * SECOND, now));
             overload.keeps(wait(5000), start, start + 10 * SECOND, now)
         });
         assert_eq!(kept, [true, true, false]);
@@ -145,7 +154,9 @@ mod tests {
     fn a_short_deadline_refuses_no_patient_call() {
         let now = Instant::now();
         let mut overload = Overload::default();
-        assert!(!overload.admits(wait(3000), SECOND, now));
-        assert!(overload.admits(wait(3000), 10 * SECOND, now));
+        for now in (0..5).map(|halves| now + SECOND * halves / 2) {
+            assert!(!overload.admits(wait(3000), SECOND, now));
+            assert!(overload.admits(wait(3000), 10 * SECOND, now));
+        }
     }
 }

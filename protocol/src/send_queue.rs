@@ -56,7 +56,10 @@ pub(crate) struct Queued {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backlog {
     bytes: usize,
-    in_flight: usize,
+    round_trip: Duration,
+    transit: Duration,
+    /// Whether any of the bytes are not in the outbox yet.
+    pub(crate) has_waiting: bool,
     pub(crate) bytes_per_second: f64,
 }
 
@@ -106,6 +109,13 @@ impl SendQueues {
         let len = message.len();
         let key = Key::new(sender, len);
         let has_room = sender.has_room(len).map_err(ErrorKind::of_send)?;
+        // The server has made room for a reply when it admitted the call.
+        if let Outgoing::Request(..) = message
+            && let Some(backlog) = self.backlog(sender, len)
+            && !self.admits(key, backlog.forecast(0, len), deadline)
+        {
+            return Err(ErrorKind::Busy);
+        }
         if has_room && self.bytes(key) == 0 {
             match message.try_send(sender, deadline)? {
                 Some(refused) => message = refused,
@@ -115,20 +125,7 @@ impl SendQueues {
 
         let arrival = Instant::now();
         let State { queues, last_number } = &mut *self.state.lock();
-        if !queues.contains_key(&key) {
-            queues.retain(|_, queue| queue.has_task || !queue.overload.is_over(arrival));
-        }
         let queue = queues.entry(key).or_default();
-        // The server has made room for a reply when it admitted the call.
-        if let (Outgoing::Request(..), Some(backlog)) = (&message, Backlog::of_outbox(sender, len))
-            && !queue.overload.admits(
-                backlog.forecast(queue.bytes, len),
-                deadline - arrival,
-                arrival,
-            )
-        {
-            return Err(ErrorKind::Busy);
-        }
         *last_number += 1;
         let (result, receiver) = oneshot::channel();
         queue.insert(
@@ -145,7 +142,17 @@ impl SendQueues {
     /// Returns what would be sent before a message of this length; `None` unless the link is saturated.
     pub(crate) fn backlog(&self, sender: &NamedSender, len: usize) -> Option<Backlog> {
         let backlog = Backlog::of_outbox(sender, len)?;
-        Some(Backlog { bytes: backlog.bytes + self.bytes(Key::new(sender, len)), ..backlog })
+        let waiting = self.bytes(Key::new(sender, len));
+        Some(Backlog { bytes: backlog.bytes + waiting, has_waiting: waiting > 0, ..backlog })
+    }
+
+    fn admits(&self, key: Key, forecast: Forecast, deadline: Instant) -> bool {
+        let now = Instant::now();
+        let queues = &mut self.state.lock().queues;
+        if !queues.contains_key(&key) {
+            queues.retain(|_, queue| queue.has_task || !queue.overload.is_over(now));
+        }
+        queues.entry(key).or_default().overload.admits(forecast, deadline - now, now)
     }
 
     fn bytes(&self, key: Key) -> usize {
@@ -241,7 +248,7 @@ impl Waiting {
     fn is_in_time(&self, overload: &mut Overload, forecast: Forecast, now: Instant) -> bool {
         match self.message {
             Outgoing::Request(..) => overload.keeps(forecast, self.arrival, self.deadline, now),
-            Outgoing::Reply(..) => now + forecast.wait + forecast.work < self.deadline,
+            Outgoing::Reply(..) => now + forecast.delay() + forecast.work < self.deadline,
         }
     }
 }
@@ -297,7 +304,9 @@ impl Backlog {
             if len > MAX_SHORT_MESSAGE { usize::MAX } else { status.window + MAX_SHORT_MESSAGE };
         Some(Self {
             bytes: status.queued.min(max),
-            in_flight: status.in_flight,
+            round_trip: status.round_trip,
+            transit: status.queue_delay,
+            has_waiting: false,
             bytes_per_second: status.capacity?,
         })
     }
@@ -308,7 +317,8 @@ impl Backlog {
             |bytes: usize| Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1.0));
         Forecast {
             wait: time(self.bytes.saturating_add(ahead)),
-            work: time(self.in_flight + len),
+            transit: self.transit,
+            work: self.round_trip + time(len),
             step: time(len),
         }
     }

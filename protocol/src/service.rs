@@ -146,7 +146,7 @@ impl Service {
         // A call that would wait too long is refused now, while its caller can still try another node.
         // Otherwise an overloaded node would finish each call just too late.
         let forecast = self.forecast(&state, &job, ahead);
-        if !forecast.wait.is_zero()
+        if !forecast.delay().is_zero()
             && !state.overload.admits(forecast, job.deadline - job.arrival, job.arrival)
         {
             return Self::refuse(state, vec![job]);
@@ -165,7 +165,11 @@ impl Service {
             if is_ready { self.limits.concurrency.saturating_sub(state.handlers.len()) } else { 0 };
         state.queue.set_max_len(self.limits.queue.saturating_add(unused));
         let len = job.body.len() + job.metadata.encoded().len();
+        let now = job.arrival;
         let refused = state.queue.push(from, job, len);
+        if let Some(job) = refused.first() {
+            state.overload.on_refused(forecast, job.deadline - job.arrival, now);
+        }
         Self::refuse(state, refused);
         if is_ready {
             self.start_queued(self.state.lock());
@@ -180,7 +184,7 @@ impl Service {
         let replies =
             state.handlers.len_of(job.from) + ahead.min(state.queue.len_of(job.from.node));
         let of_link = state.pace.of_link(backlog, replies);
-        if of_link.wait > of_handlers.wait { of_link } else { of_handlers }
+        if of_link.delay() > of_handlers.wait { of_link } else { of_handlers }
     }
 
     fn backlog(&self, state: &State, reply_to: &ReplyTo) -> Option<Backlog> {
@@ -301,11 +305,15 @@ impl Service {
         {
             let now = Instant::now();
             let forecast = self.forecast(&state, &job, 0);
-            // The work of other calls is only a guess for this one, so it goes if no other could use its place.
-            let is_last = state.queue.len() == 0 && forecast.wait.is_zero();
+            // The time of other handlers is only a guess for this one, so it runs unless others need its place.
+            let is_contended = !forecast.wait.is_zero()
+                || (state.queue.len() > 0
+                    && state.overload.is_standing(job.deadline - job.arrival, now));
             if job.deadline <= now {
                 state.stats.expired += 1;
-            } else if is_last || state.overload.keeps(forecast, job.arrival, job.deadline, now) {
+            } else if !is_contended
+                || state.overload.keeps(forecast, job.arrival, job.deadline, now)
+            {
                 state.handlers.make_room(now);
                 jobs.push((state.handlers.add(job.from, job.id), job));
                 state.pace.on_dequeued(self.turns.are_needed(), now);

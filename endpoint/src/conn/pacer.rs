@@ -208,6 +208,11 @@ impl Pacer {
         self.latest.max(self.base.get())
     }
 
+    /// Returns the round trip without a queue of this conn.
+    pub(crate) fn base_delay(&self) -> Duration {
+        self.base.get()
+    }
+
     /// Returns the bytes per second that the conn carries at most, if it is offered more.
     pub(crate) fn capacity(&self) -> Option<f64> {
         self.capacity.get()

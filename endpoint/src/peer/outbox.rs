@@ -437,7 +437,8 @@ pub(crate) const OVERHEAD: usize = 64;
 mod tests {
     use std::collections::VecDeque;
 
-    use super::{queue::MAX_COPIED_MESSAGE, *};
+    use super::queue::MAX_COPIED_MESSAGE;
+    use super::*;
     use crate::frame::{NAMED_MESSAGE, encoded_payloads::EncodedPayloads};
 
     fn outbox() -> Outbox {

@@ -1,8 +1,8 @@
 //! More calls than a link or the handlers can serve.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::{Protocol, protocol::ErrorKind};
+use rumormill::{Node, Protocol, protocol::ErrorKind};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
@@ -142,5 +142,79 @@ async fn a_small_call_passes_the_backlog_of_another_protocol() {
         eprintln!("{path:?} beside {callers} of {len}: lag_ms={}", longest.as_millis());
         assert!(longest <= 200 * MS);
         assert!(bulk.try_join_next().is_none(), "a bulk call has failed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeouts_shorter_than_the_window_keep_the_link_useful() {
+    for work in [Work { request: 4000, ..Work::default() }, Work { reply: 4000, ..Work::default() }]
+    {
+        let net =
+            Net::start(2, Path::new(3200, 10), |node| node.serve(protocol("work/1", work))).await;
+        let mut calls = JoinSet::new();
+        // The link carries one call in 10 ms.
+        for number in 0..1600 {
+            let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; work.request]);
+            calls.spawn(async move { call.timeout(120 * MS).await.is_ok() && number >= 600 });
+            pause(5 * MS).await;
+        }
+        let share = calls.join_all().await.into_iter().filter(|is_counted| *is_counted).count()
+            as f64
+            / 500.0;
+        eprintln!("{work:?}: share={share:.2}");
+        assert!(share >= 0.8);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_that_retries_at_once_lets_the_link_drain() {
+    let net =
+        Net::start(2, Path::new(1000, 30), |node| node.serve(protocol("work/1", Work::default())))
+            .await;
+    let server = net.nodes[0].id();
+    let retry = |caller: Node| async move {
+        for attempt in 0..1000 {
+            if caller.call_bytes(server, "work/1", vec![0; 40_000]).await.is_ok() {
+                return attempt;
+            }
+        }
+        panic!("the call is always refused");
+    };
+    let callers: JoinSet<_> = vec![net.nodes[1].clone(); 40].into_iter().map(retry).collect();
+    assert!(callers.join_all().await.iter().any(|attempt| *attempt > 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_wait_out_a_short_dip_of_the_link() {
+    let net = Net::start(2, Path::new(10_000, 30), |node| {
+        node.serve(protocol("work/1", Work::default()))
+    })
+    .await;
+    let server = net.nodes[0].id();
+    let work = |caller: Node| async move {
+        for _ in 0..5 {
+            caller.call_bytes(server, "work/1", vec![0; 100_000]).await.unwrap();
+        }
+    };
+    let workers: JoinSet<_> = vec![net.nodes[1].clone(); 16].into_iter().map(work).collect();
+    for bandwidth in [125_000, 1_250_000] {
+        pause(2 * SECOND).await;
+        net.cluster.set_bandwidth("n0", NonZeroU64::new(bandwidth));
+    }
+    workers.join_all().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_of_the_handlers_refuses_no_queued_call() {
+    let net = Net::start(2, Path::new(100_000, 2), |node| node).await;
+    let stalled =
+        Protocol::bytes("work/1", Instant::now() + 6 * SECOND, async |until, _, bytes| {
+            sleep_until(until).await;
+            Ok(bytes)
+        });
+    net.nodes[0].protocols().serve(stalled.concurrency(CONCURRENCY)).unwrap();
+    let call = |_| net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", "").into_future();
+    for reply in (0..200).map(call).collect::<JoinSet<_>>().join_all().await {
+        reply.unwrap();
     }
 }

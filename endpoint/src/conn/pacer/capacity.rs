@@ -9,13 +9,13 @@ pub(super) struct Capacity {
     /// The bytes that were acked in this period, and how long the conn could send no more.
     bytes: usize,
     blocked: Duration,
-    /// The bytes per second of the last period and of the one before, if the conn was saturated in them.
-    rates: [Option<f64>; 2],
+    /// The bytes per second of the last periods, the latest first. They are 0 before the conn was saturated.
+    rates: [f64; PERIODS],
 }
 
 impl Capacity {
     pub(super) fn new(now: Instant) -> Self {
-        Self { since: now, bytes: 0, blocked: Duration::ZERO, rates: [None; 2] }
+        Self { since: now, bytes: 0, blocked: Duration::ZERO, rates: [0.0; PERIODS] }
     }
 
     pub(super) fn on_acked(
@@ -29,20 +29,36 @@ impl Capacity {
         self.blocked += blocked;
         let passed = now - self.since;
         if passed >= MIN_PERIOD.max(2 * round_trip) {
-            let is_saturated = self.blocked >= passed / 2;
-            let rate = is_saturated.then(|| self.bytes as f64 / self.blocked.as_secs_f64());
-            *self = Self { rates: [rate, self.rates[0]], ..Self::new(now) };
+            let carried = self.bytes as f64 / passed.as_secs_f64();
+            let rate = if self.blocked >= passed / 2 {
+                Some(self.bytes as f64 / self.blocked.as_secs_f64())
+            } else {
+                // Refusals may keep the queue shorter than the window, while the link is as full as before.
+                self.get()
+                    .filter(|known| carried >= known * MIN_USED_SHARE)
+                    .map(|known| known.max(carried))
+            };
+            let earlier = self.rates;
+            *self = Self::new(now);
+            if let Some(rate) = rate {
+                self.rates[0] = rate;
+                self.rates[1..].copy_from_slice(&earlier[..PERIODS - 1]);
+            }
         }
     }
 
     /// Returns the bytes per second; `None` unless the conn is saturated.
     pub(super) fn get(&self) -> Option<f64> {
-        let [Some(last), Some(earlier)] = self.rates else { return None };
-        // One slow period may be an outage. A rate that grows is in its slow start, and will grow on.
-        (last < earlier * MIN_GROWTH).then(|| earlier.max(last * last / earlier))
+        let [last, earlier @ ..] = self.rates;
+        let best = earlier.into_iter().fold(0.0, f64::max);
+        // A rate that grows is in its slow start, and will grow on.
+        (last < best * MIN_GROWTH).then(|| best.max(last))
     }
 }
 
+/// A link that is slower for fewer periods has had a short outage, which calls can wait out.
+const PERIODS: usize = 8;
+const MIN_USED_SHARE: f64 = 0.6;
 const MIN_PERIOD: Duration = Duration::from_millis(400);
 
 /// The least by which a slow start raises the rate from one period to the next.

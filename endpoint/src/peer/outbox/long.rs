@@ -320,7 +320,7 @@ impl Scheduler<'_> {
 
 impl LongMessages {
     /// Returns the length of the message whose piece is next; 0 if all are sent.
-    fn next_len(&self) -> usize {
+    pub(super) fn next_len(&self) -> usize {
         let next = self.messages.iter().find(|message| message.sent < message.total);
         next.map_or(0, |message| message.payload.bytes.len())
     }

@@ -223,12 +223,16 @@ impl Queue {
 
     fn next(&self) -> Option<usize> {
         // A message that would wait for the pieces before it must not hide one that can pass them.
-        let is_cutting = self.flows.len() > 1 && self.long_size().1 > 0;
+        let cut_len =
+            self.long.as_ref().filter(|_| self.flows.len() > 1).map_or(0, |long| long.next_len());
+        let is_cutting = cut_len > 0;
+        let max_passing =
+            if cut_len > MAX_SHORT_MESSAGE { MAX_SHORT_MESSAGE } else { MAX_COPIED_MESSAGE };
         (0..self.flows.len()).min_by_key(|index| {
             let FlowQueue { flow, waiting, served, .. } = &self.flows[*index];
-            let is_little =
-                waiting[0].queued.single().is_none_or(|bytes| bytes.len() <= MAX_COPIED_MESSAGE);
-            (is_cutting && self.unsent_long(*flow) > 0, is_cutting && !is_little, *served)
+            let can_pass =
+                waiting[0].queued.single().is_none_or(|bytes| bytes.len() <= max_passing);
+            (is_cutting && self.unsent_long(*flow) > 0, is_cutting && !can_pass, *served)
         })
     }
 
