@@ -34,7 +34,8 @@ impl CodecError {
     }
 
     fn of_depth(cause: fmt::Arguments<'_>) -> Self {
-        let text = format!("{cause}; make it flatter, or raise MAX_DEPTH (of a topic: max_depth)");
+        let text =
+            format!("{cause}; make it flatter, or raise MAX_CODEC_DEPTH (of a topic: max_depth)");
         Self { text: text.into(), is_too_deep: true }
     }
 

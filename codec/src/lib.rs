@@ -24,7 +24,7 @@ pub use limited_codec::LimitedCodec;
 /// stack. Each struct, tuple, list, map and variant with content is a level. With postcard, so is each `Some` and
 /// each newtype. With MessagePack, a variant with several fields or with named ones is two levels.
 ///
-/// The constant `MAX_DEPTH` of a call or a shared value raises the limit, and so does `max_depth` of a topic. A value
+/// The constant `MAX_CODEC_DEPTH` of a call or a shared value raises the limit, and so does `max_depth` of a topic. A value
 /// may take 8 KiB of stack for each allowed level, and at least 1 MiB; beyond that it is refused, too. So give
 /// threads that much, and 1 MiB more. The 2 MiB of tokio's threads suffice for the default. The stack is not
 /// measured inside `flatten`, `tag` and `untagged`, so lower the limit for a wide type that recurses through those.

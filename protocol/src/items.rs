@@ -57,7 +57,7 @@ pub trait StreamCall: Serialize + DeserializeOwned + Send + 'static {
     /// The encoding of the request, the items and the error.
     const CODEC: Codec = Codec::Postcard;
     /// How many [levels](Codec#limits) each of them may have. More levels need a larger stack.
-    const MAX_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
+    const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
     /// What the handler sends.
     type Item: Serialize + DeserializeOwned + Send + 'static;
     /// The error with which the handler can end; [`Never`](crate::Never) if it cannot fail.

@@ -53,7 +53,7 @@ pub trait Call: Serialize + DeserializeOwned + Send + 'static {
     /// The encoding of the request, the reply and the error.
     const CODEC: Codec = Codec::Postcard;
     /// How many [levels](Codec#limits) each of them may have. More levels need a larger stack.
-    const MAX_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
+    const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
     /// What the handler returns.
     type Reply: Serialize + DeserializeOwned + Send + 'static;
     /// The error of the handler; [`Never`] if it cannot fail.
@@ -153,7 +153,7 @@ impl<'de> Deserialize<'de> for Never {
 }
 
 fn codec<C: Call>() -> LimitedCodec {
-    C::CODEC.with_max_depth(C::MAX_DEPTH)
+    C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH)
 }
 
 fn encode_reply<C: Call, T>(status: Status, value: &T) -> Result<Bytes, CodecError>

@@ -37,20 +37,20 @@ impl<const MAX: u16> Filter<MAX> {
 
 impl<const MAX: u16> Call for Filter<MAX> {
     const NAME: &str = "filter/1";
-    const MAX_DEPTH: u16 = MAX;
+    const MAX_CODEC_DEPTH: u16 = MAX;
     type Reply = Self;
     type Error = Self;
 }
 
 impl<const MAX: u16> StreamCall for Filter<MAX> {
     const NAME: &str = "filters/1";
-    const MAX_DEPTH: u16 = MAX;
+    const MAX_CODEC_DEPTH: u16 = MAX;
     type Item = Self;
     type Error = Self;
 }
 
 impl<const MAX: u16> Merge for Filter<MAX> {
-    const MAX_DEPTH: u16 = MAX;
+    const MAX_CODEC_DEPTH: u16 = MAX;
 
     fn merge(&mut self, other: Self) -> bool {
         let is_deeper = other > *self;

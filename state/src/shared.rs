@@ -48,7 +48,7 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
     /// The encoding of the value and of its changes.
     const CODEC: Codec = Codec::Postcard;
     /// How many [levels](Codec#limits) the value may have. More levels need a larger stack.
-    const MAX_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
+    const MAX_CODEC_DEPTH: u16 = Codec::DEFAULT_MAX_DEPTH;
 
     /// Merges `other` into this value, and returns whether that has changed it.
     ///

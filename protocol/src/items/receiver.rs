@@ -55,7 +55,8 @@ impl Protocols {
         to: NodeId,
         request: C,
     ) -> PendingItems<C::Item, C::Error> {
-        let request = match C::CODEC.with_max_depth(C::MAX_DEPTH).encode(&request, Vec::new()) {
+        let request = match C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).encode(&request, Vec::new())
+        {
             Ok(bytes) if bytes.len() > MAX_REQUEST => Err(Failure::new(
                 ErrorKind::TooLarge,
                 format_args!(
@@ -68,8 +69,12 @@ impl Protocols {
             open: self.open(to, C::NAME),
             request,
             decode: (
-                |bytes| C::CODEC.with_max_depth(C::MAX_DEPTH).decode(&bytes).map_err(Cause::new),
-                |bytes| C::CODEC.with_max_depth(C::MAX_DEPTH).decode(&bytes).map_err(Cause::new),
+                |bytes| {
+                    C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).decode(&bytes).map_err(Cause::new)
+                },
+                |bytes| {
+                    C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).decode(&bytes).map_err(Cause::new)
+                },
             ),
         }
     }

@@ -165,7 +165,7 @@ where
     let writer = Arc::new(Mutex::new(Some(writer)));
     let items = ItemSender {
         writer: writer.clone(),
-        codec: C::CODEC.with_max_depth(C::MAX_DEPTH),
+        codec: C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH),
         peer,
         protocol: C::NAME,
         metadata,
@@ -178,7 +178,7 @@ where
         };
         Some(match handler(request, items).await.err()? {
             CallError::Failed(error) => {
-                encode(C::CODEC.with_max_depth(C::MAX_DEPTH), Status::Failed, &error)
+                encode(C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH), Status::Failed, &error)
                     .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause))
             }
             CallError::Other(error) => {
@@ -197,7 +197,10 @@ fn decode_request<C: StreamCall>(bytes: Vec<u8>) -> Result<C, Cause> {
     if bytes.len() > MAX_REQUEST {
         return Err(Cause::new(format_args!("the request is longer than {MAX_REQUEST} bytes")));
     }
-    C::CODEC.with_max_depth(C::MAX_DEPTH).decode(&bytes).map_err(Cause::of_undecodable_request)
+    C::CODEC
+        .with_max_depth(C::MAX_CODEC_DEPTH)
+        .decode(&bytes)
+        .map_err(Cause::of_undecodable_request)
 }
 
 fn encode<T>(codec: LimitedCodec, status: Status, value: &T) -> Result<Vec<u8>, Cause>

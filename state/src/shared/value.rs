@@ -40,7 +40,9 @@ pub(super) enum Fault {
     OtherType,
     #[error("the program's code has panicked while it merged, encoded or decoded the value")]
     Panicked,
-    #[error("the value nests too deeply, so the holders differ; raise MAX_DEPTH on all of them")]
+    #[error(
+        "the value nests too deeply, so the holders differ; raise MAX_CODEC_DEPTH on all of them"
+    )]
     TooDeep,
     #[error("the value has outgrown its limit, so the holders differ; remove entries from it")]
     TooLarge,
@@ -252,7 +254,7 @@ impl<T: Merge> Value<T> {
 }
 
 fn codec<T: Merge>() -> LimitedCodec {
-    T::CODEC.with_max_depth(T::MAX_DEPTH)
+    T::CODEC.with_max_depth(T::MAX_CODEC_DEPTH)
 }
 
 fn encode<T: Merge>(value: &T) -> Result<Bytes, Fault> {
