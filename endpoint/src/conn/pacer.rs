@@ -52,7 +52,7 @@ impl Pacer {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             rate: 0.0,
-            max_uncut: INITIAL_WINDOW + MIN_WINDOW,
+            max_uncut: INITIAL_WINDOW + MIN_UNCUT,
             peaks: [0.0; 2],
             period: now,
             window: INITIAL_WINDOW,
@@ -149,7 +149,7 @@ impl Pacer {
             self.rate = if is_exact { rate } else { self.rate.max(rate) };
 
             let uncut = (flight.unacked as f64 * MAX_WHOLE_TIME.div_duration_f64(sending)) as usize;
-            let least = if is_exact { MIN_WINDOW } else { self.max_uncut };
+            let least = if is_exact { MIN_UNCUT } else { self.max_uncut };
             self.max_uncut = uncut.clamp(least, MAX_SHORT_MESSAGE);
         }
         if is_exact {
@@ -259,7 +259,9 @@ impl Pacer {
 /// About that of TCP (RFC 6928).
 const INITIAL_WINDOW: usize = 16 << 10;
 const RESTART_WINDOW: usize = 32 << 10;
-const MIN_WINDOW: usize = 4 << 10;
+const MIN_WINDOW: usize = 2 * PACKET;
+/// Shorter messages are never cut.
+const MIN_UNCUT: usize = 4 << 10;
 const MAX_WINDOW: usize = 32 << 20;
 const FRAMES_PER_WINDOW: usize = 8;
 const ROUND_TRIPS_PER_PERIOD: u32 = 3;

@@ -98,7 +98,7 @@ pub(crate) struct EndpointInner {
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
     pub(crate) gossip_flows: GossipFlows,
-    /// How long the last reply in a handshake with any peer has taken.
+    /// How long replies in handshakes with any peer have taken of late.
     pub(crate) handshake_round_trip: Mutex<Duration>,
     pub(crate) retry_budget: Mutex<RetryBudget>,
     rng: Mutex<StdRng>,

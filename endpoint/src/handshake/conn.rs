@@ -175,26 +175,39 @@ impl<'a> HandshakeConn<'a> {
         is_reply: impl Fn(&Self, &Bytes) -> HandshakeResult<bool>,
     ) -> HandshakeResult<Bytes> {
         let is_lossy = self.is_lossy();
-        let start = Instant::now();
         // Behind a slow link, all handshakes of a node wait in one queue, and a repetition only adds to it.
-        let first_timeout = (*self.endpoint.handshake_round_trip.lock() * 3)
-            .clamp(MIN_RETRANSMIT_TIMEOUT, MAX_FIRST_RETRANSMIT_TIMEOUT);
-        let mut retransmit_timeout = first_timeout;
+        let endpoint = self.endpoint;
+        let first_timeout = || {
+            (*endpoint.handshake_round_trip.lock() * 3)
+                .clamp(MIN_RETRANSMIT_TIMEOUT, MAX_FIRST_RETRANSMIT_TIMEOUT)
+        };
+        let mut repetitions = 0_u32;
         loop {
             self.send(message.clone(), deadline).await?;
-            let until =
-                if is_lossy { deadline.min(Instant::now() + retransmit_timeout) } else { deadline };
-            retransmit_timeout *= 2;
+            let sent = Instant::now();
+            let repeat_at = move || sent + first_timeout() * (1 << repetitions.min(8));
             loop {
+                let until = if is_lossy { deadline.min(repeat_at()) } else { deadline };
                 let whole = match self.next(until).await {
-                    Err(HandshakeError::Silent) if is_lossy && Instant::now() < deadline => break,
+                    Err(HandshakeError::Silent) if is_lossy && Instant::now() < deadline => {
+                        // Another handshake may have shown meanwhile that replies are slow.
+                        if Instant::now() < repeat_at() {
+                            continue;
+                        }
+                        repetitions += 1;
+                        break;
+                    }
                     whole => whole?,
                 };
                 match is_reply(self, &whole) {
                     Ok(true) => {
                         // After a repetition, the time may be that of a loss (Karn's algorithm).
-                        if !is_lossy || start.elapsed() < first_timeout {
-                            *self.endpoint.handshake_round_trip.lock() = start.elapsed();
+                        if !is_lossy || repetitions == 0 {
+                            let mut known = endpoint.handshake_round_trip.lock();
+                            *known = sent
+                                .elapsed()
+                                .max(*known * 3 / 4)
+                                .min(MAX_FIRST_RETRANSMIT_TIMEOUT);
                         }
                         return Ok(whole);
                     }

@@ -33,8 +33,12 @@ impl Pace {
             return;
         }
         self.samples = SAMPLES.min(self.samples + 1);
-        let samples = self.samples;
-        self.handling_time = (self.handling_time * (samples - 1) + time) / samples;
+        // The first call may fill a cache, so it counts fully only if the second one is as slow.
+        self.handling_time = match self.samples {
+            1 => time / SAMPLES,
+            2 => time.min(self.handling_time * SAMPLES),
+            samples => (self.handling_time * (samples - 1) + time) / samples,
+        };
         if let Some(len) = reply_len {
             self.last_handling_time = time;
             self.on_reply(len);
