@@ -121,6 +121,8 @@ pub enum LogEvent {
         /// The statistics.
         gauge: NodeStats,
     },
+    /// A process has found itself degraded for the first time.
+    Degraded(ProcessId),
     /// An endpoint was closed.
     Closed {
         /// Its process.

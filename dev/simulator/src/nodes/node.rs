@@ -70,6 +70,15 @@ pub(crate) fn key(index: NodeIndex) -> SecretKey {
     SecretKey::from_bytes(&bytes)
 }
 
+async fn log_degradation(process: ProcessId, node: rumormill::Node, log: SharedLog) {
+    let id = node.id();
+    let mut degraded = node.gossip().watch_degraded();
+    drop(node);
+    if degraded.wait_for(|members| members.contains(&id)).await.is_ok() {
+        log.write(LogEvent::Degraded(process));
+    }
+}
+
 /// Returns the name of a node.
 pub(crate) fn name(index: NodeIndex) -> String {
     format!("n{index}")
@@ -135,6 +144,7 @@ impl Node {
         log.write(LogEvent::Started { process, node: node.id(), cluster });
         let (mut tasks, mut receiving) = (JoinSet::new(), JoinSet::new());
         tasks.spawn(log_membership(process, node.clone(), node.events(), log.clone()));
+        tasks.spawn(log_degradation(process, node.clone(), log.clone()));
         tasks.spawn(log_rumors(process, node.rumors(), log.clone()));
         let rng = StdRng::seed_from_u64(seed(context.seed, process));
         tasks.spawn(join_loop(setup.serial, node.clone(), context.join_addrs.clone(), rng));

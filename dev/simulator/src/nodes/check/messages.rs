@@ -52,6 +52,8 @@ pub(crate) struct MessageCounters {
     received: BTreeMap<ProcessId, u64>,
     started: usize,
     closed: usize,
+    /// A degraded node signs that into its state, which all nodes then exchange in bulk messages of their own.
+    has_states: bool,
     outgoing: [u64; 3],
     incoming: [u64; 3],
 }
@@ -64,6 +66,7 @@ impl Check for MessageCounters {
     fn on_entry(&mut self, entry: &LogEntry, _: &GroundTruth) -> Result<(), String> {
         match &entry.event {
             LogEvent::Started { .. } => self.started += 1,
+            LogEvent::Degraded(_) => self.has_states = true,
             LogEvent::Sent(label) => *self.sent.entry(label.from).or_default() += 1,
             LogEvent::Replied(process) => *self.sent.entry(*process).or_default() += 1,
             LogEvent::Received { process, .. } => *self.received.entry(*process).or_default() += 1,
@@ -101,7 +104,8 @@ impl MessageCounters {
         let bulk = snapshot.class(Class::Bulk);
         let count = |of: &BTreeMap<ProcessId, u64>| of.get(&process).copied().unwrap_or_default();
         let (sent, received) = (count(&self.sent), count(&self.received));
-        if (bulk.sent, bulk.delivered) == (sent, received) {
+        let is_sent_right = bulk.sent == sent || (self.has_states && bulk.sent > sent);
+        if is_sent_right && bulk.delivered == received {
             Ok(())
         } else {
             Err(format!("{process:?} took {sent} and handed over {received}: {bulk:?}"))
