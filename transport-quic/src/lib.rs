@@ -97,7 +97,7 @@
 //! and less at the other side. Beyond that it can make this side hold at most `peer_window` bytes
 //! that no reader has taken (64 MiB), which all conns of the connection share, `send_window` bytes
 //! that it does not acknowledge (8 MiB), and the buffers of the framing for each conn. A conn whose
-//! reader has stopped takes up to `conn_window` (4 MiB) of `peer_window`, so 16 of them block the
+//! reader has stopped takes up to `conn_window` (3.5 MiB) of `peer_window`, so 19 of them block the
 //! others of the same connection. Conns that are read need little of this. All peers together are
 //! bounded by `connections` times these values. A program that serves untrusted peers should lower
 //! `peer_window`, `connections`, or both. A socket has a buffer of 3 MiB, of which the system only

@@ -77,7 +77,7 @@ rumormill_transport_api::option_table! {
     pub(crate) const OPTIONS = [
         backlog = "128", Number(1..=65_536), "conns that may wait to be accepted, 1 to 65536";
         ..[Framing::BUFFER];
-        conn_window = "4MiB", Size(16 << 10..=1 << 30),
+        conn_window = "3584KiB", Size(16 << 10..=1 << 30),
             "bytes that a conn brings ahead of its reader";
         connections = "4096", Number(1..=1 << 20),
             "accepted connections, 1 to 1048576; more are refused";
