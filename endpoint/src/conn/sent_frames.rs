@@ -720,8 +720,18 @@ mod tests {
         assert_eq!(sent_frames.next_action(&timeouts, half), NextAction::Probe, "late is not lost");
         let acked = start + Duration::from_millis(40);
         sent_frames.on_ack(&Ack { lane: Lane::Bulk, highest: 3, seen: 0 }, None, &timeouts, acked);
-        let due = start + Duration::from_millis(52);
+        let due = start + Duration::from_millis(77);
         assert_eq!(sent_frames.next_action(&timeouts, acked), NextAction::Wait(Some(due)));
+        sent_frames.take_lost(&timeouts, due);
+        assert_eq!(
+            sent_frames.next_action(&timeouts, due),
+            NextAction::Probe,
+            "it may be out of order"
+        );
+        sent_frames.on_probe_sent(due);
+        sent_frames.on_sent(frame(4, due));
+        let due = due + Duration::from_millis(40);
+        sent_frames.on_ack(&ack(4, u64::MAX), None, &timeouts, due);
         let window = sent_frames.pacer.window();
         assert!(sent_frames.take_lost(&timeouts, due).is_empty());
         assert_eq!(sent_frames.pacer.window(), window / 2);

@@ -23,8 +23,14 @@ impl SentFrames {
                 continue;
             }
             let frame = &mut self.frames[index];
-            frame.is_lost = true;
             let is_urgent = frame.lane == Lane::Urgent;
+            // It may have arrived right behind the frame that passed it, and the peer delays that ack.
+            if !is_urgent && self.worked_at < frame.last_sent + MAX_JITTER {
+                frame.last_number = self.sent;
+                self.is_probe_requested = true;
+                continue;
+            }
+            frame.is_lost = true;
             if !is_urgent {
                 self.pacer.on_removed(take(&mut frame.flight));
                 self.pacer.on_lost(frame.last_sent, now);
@@ -100,7 +106,7 @@ impl SentFrames {
         let wait = match frame.lane {
             Lane::Urgent => timeouts.silence,
             Lane::Bulk | Lane::Heavy => {
-                backed_off(self.pacer.round_trip() * 5 / 4, frame.retransmits).min(max)
+                backed_off(self.pacer.round_trip() * 5 / 4 + MAX_JITTER, frame.retransmits).min(max)
             }
         };
         (!frame.is_lost && frame.last_number < self.largest_acked).then(|| frame.last_sent + wait)
@@ -116,3 +122,6 @@ const MIN_RETRANSMITS: u8 = 3;
 
 /// What timers and busy threads add to the shortest round trip.
 const GRANULARITY: Duration = Duration::from_millis(2);
+
+/// By how much a datagram may fall behind later ones on a path with a short round trip.
+const MAX_JITTER: Duration = Duration::from_millis(25);
