@@ -18,6 +18,9 @@
 //! # }
 //! ```
 //!
+//! A program signs messages of its own with [`SecretKey::sign_message`], and verifies them with
+//! [`SignedMessage::verify`].
+//!
 //! The feature `tls` adds what transports that encrypt need: credentials from the files of a
 //! certificate authority, and the module `tls`, by which both sides of a handshake verify each
 //! other. Without it, nothing of TLS is compiled.
@@ -25,6 +28,7 @@
 
 mod secret_key;
 mod signature;
+mod signed_message;
 mod timestamp;
 
 mod error;
@@ -48,4 +52,5 @@ pub use pki::PkiFiles;
 pub use pki::{SYSTEM_AUTHORITIES, read_authorities, read_certificate_key, read_certificates};
 pub use secret_key::SecretKey;
 pub use signature::{PublicKey, Purpose, SIGNATURE_LEN, Side};
+pub use signed_message::{SignedMessage, VerifyError};
 pub use timestamp::{ClockDifference, Timestamp};

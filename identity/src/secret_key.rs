@@ -17,8 +17,8 @@ use crate::{Error, Result, key_file, private_file::Content};
 
 /// The secret key of a node (Ed25519, RFC 8032).
 ///
-/// It is wiped from memory when dropped, and `Debug` does not show it. It signs only digests for a
-/// [`Purpose`](crate::Purpose).
+/// It is wiped from memory when dropped, and `Debug` does not show it. It signs only digests: for a
+/// [`Purpose`](crate::Purpose), or of [a program's message](Self::sign_message).
 #[derive(Clone)]
 pub struct SecretKey(SigningKey);
 

@@ -160,7 +160,7 @@ impl Side {
 
 /// Returns the 47 bytes to sign. With the prefix that Ed25519 adds, they fill exactly one block of
 /// its hash.
-fn signed_bytes(tag: &[u8; 15], digest: &[u8; 32]) -> [u8; 47] {
+pub(crate) fn signed_bytes(tag: &[u8; 15], digest: &[u8; 32]) -> [u8; 47] {
     let mut message = [0; 47];
     message[..15].copy_from_slice(tag);
     message[15..].copy_from_slice(digest);

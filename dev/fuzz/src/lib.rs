@@ -23,6 +23,7 @@ mod nats_ops;
 mod protocols;
 mod proxy_headers;
 mod relay;
+mod signed_messages;
 mod states;
 mod tickets;
 mod tree;
@@ -49,6 +50,7 @@ pub use nats_ops::nats_ops;
 pub use protocols::protocols;
 pub use proxy_headers::proxy_headers;
 pub use relay::relay;
+pub use signed_messages::signed_messages;
 pub use states::states;
 pub use tickets::tickets;
 pub use tree::tree;
@@ -83,6 +85,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "protocols", run: protocols },
     Target { name: "proxy_headers", run: proxy_headers },
     Target { name: "relay", run: relay },
+    Target { name: "signed_messages", run: signed_messages },
     Target { name: "states", run: states },
     Target { name: "tickets", run: tickets },
     Target { name: "tree", run: tree },

@@ -36,6 +36,9 @@ pub fn seeds() -> Vec<Seed> {
         {
             add(target, name, bytes.clone());
         }
+        if name == "signed message" {
+            add("signed_messages", name, bytes.clone());
+        }
         if name.starts_with("codec ") {
             add("codecs", name, bytes.clone());
         }
