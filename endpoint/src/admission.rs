@@ -2,6 +2,8 @@
 
 pub(crate) mod refusal;
 pub(crate) mod refusal_log;
+pub(crate) mod secret;
+pub mod text;
 pub(crate) mod turns;
 
 use std::{collections::BTreeSet, sync::Arc};

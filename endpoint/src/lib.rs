@@ -84,10 +84,14 @@ pub mod session;
 
 mod deprecated;
 
+#[doc(hidden)]
+pub use admission::text;
 pub use admission::{
     Admission, Denied, MAX_NAME, MAX_REVOKED, Revocations, Ticket, Tickets,
     refusal::{Refusal, RefusalReason},
     refusal_log::RecentRefusal,
+    secret::Secret,
+    text::ParseError,
 };
 pub use config::{Config, Signing};
 pub use deprecated::*;

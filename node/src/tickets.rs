@@ -3,7 +3,6 @@
 //! All of it makes ordinary tickets and lists, so nodes of all versions admit the same members.
 
 mod invitation;
-mod secret;
 mod text;
 
 mod issued;
@@ -28,12 +27,12 @@ pub(crate) use ledger::Entry;
 pub use ledger::Ledger;
 pub use request::IssueRefusal;
 pub(crate) use request::{Redeem, TicketRequest};
-pub use secret::Secret;
+pub use rumormill_endpoint::{ParseError, Secret};
 pub use state_dir::{StateDir, StateError};
 pub(crate) use state_dir::{read_file, replace_file, replace_key};
 pub(crate) use state_lock::StateLock;
-pub use text::{ParseError, hide_secrets, ticket_from_text, ticket_to_text};
 pub(crate) use text::{has_secret, is_ticket_text};
+pub use text::{hide_secrets, ticket_from_text, ticket_to_text};
 
 /// Runs all decoders of this module, for the fuzzer.
 ///

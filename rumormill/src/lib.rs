@@ -216,6 +216,9 @@ use rumormill_discovery_sources as _;
 #[cfg(feature = "endpoint")]
 #[doc(inline)]
 pub use rumormill_endpoint as endpoint;
+#[cfg(feature = "endpoint")]
+#[doc(inline)]
+pub use rumormill_endpoint::Secret;
 #[cfg(feature = "gossip")]
 #[doc(inline)]
 pub use rumormill_gossip as gossip;
@@ -236,7 +239,7 @@ pub use rumormill_node::hub;
 #[doc(inline)]
 pub use rumormill_node::{
     Admission, Client, FollowError, Inbox, Message, Node, NodeBuilder, Preset, Rumor, RumorEvent,
-    Secret, Setup, SetupError, StartError, Topic, TopicEvent, config, node, tickets,
+    Setup, SetupError, StartError, Topic, TopicEvent, config, node, tickets,
 };
 #[cfg(feature = "node")]
 #[doc(inline)]

@@ -3,12 +3,12 @@
 use std::{fmt, str::FromStr};
 
 use bytes::Bytes;
-use rumormill_endpoint::Ticket;
+use rumormill_endpoint::{ParseError, Ticket, text::MAX_BYTES};
 use rumormill_identity::{SecretKey, Timestamp};
 use rumormill_transport_api::{Addr, NodeId};
 use zeroize::Zeroizing;
 
-use super::text::{INVITATION, MAX_BYTES, ParseError};
+use super::text::INVITATION;
 
 /// One line of text with which one machine becomes a member. [`Operator::invite`](crate::node::Operator::invite)
 /// makes

@@ -6,7 +6,7 @@ use rand::{RngExt, rand_core::UnwrapErr, rngs::SysRng};
 use rumormill_identity::SecretKey;
 use zeroize::Zeroizing;
 
-use super::text::{ParseError, SECRET};
+use super::text::{Format, ParseError};
 
 /// The secret of a cluster: a node that has it is a member. `rumormill secret` prints one.
 ///
@@ -15,15 +15,14 @@ use super::text::{ParseError, SECRET};
 /// the secret, and it is wiped from memory when dropped.
 ///
 /// ```
-/// use rumormill::{Admission, Node, Secret};
+/// use rumormill_endpoint::Secret;
 ///
 /// # let text = Secret::generate().reveal();
 /// // The text comes from a variable, a file or a store of secrets.
 /// let secret: Secret = text.parse()?;
-/// let builder = Node::builder("orders", Admission::secret(secret));
 ///
 /// assert!("a password".parse::<Secret>().is_err());
-/// # Ok::<(), rumormill::tickets::ParseError>(())
+/// # Ok::<(), rumormill_endpoint::ParseError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<[u8; 32]>);
@@ -51,7 +50,8 @@ impl Secret {
     }
 
     /// Returns 8 digits that tell secrets apart, and reveal nothing of them.
-    pub(crate) fn fingerprint(&self) -> String {
+    #[doc(hidden)]
+    pub fn fingerprint(&self) -> String {
         let [a, b, c, d, ..] = blake3::derive_key("rumormill 1 fingerprint of a secret", &*self.0);
         format!("{:08x}", u32::from_be_bytes([a, b, c, d]))
     }
@@ -71,6 +71,8 @@ impl fmt::Debug for Secret {
         f.write_str("Secret(..)")
     }
 }
+
+const SECRET: Format = Format::new("secret", "rmsecret", "rumormill secret");
 
 #[cfg(test)]
 mod tests {
