@@ -171,11 +171,16 @@ impl EndpointInner {
         });
     }
 
-    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error) {
+    /// Counts and logs a failed dial.
+    pub(crate) fn count_failed_dial(&self, addr: &Addr, error: &Error) {
         self.counters.links.failed_dials.add(1);
         self.counters.transports.counters(addr.scheme()).failed(error);
+        tracing::debug!(%addr, problem = %dial_problem(error), "a dial has failed");
+    }
+
+    fn dial_failed(&self, peer: &Peer, addr: &Addr, error: &Error) {
+        self.count_failed_dial(addr, error);
         let problem = dial_problem(error);
-        tracing::debug!(%addr, %problem, "a dial has failed");
         // A reached limit of conns says nothing about the route.
         if !matches!(error, Error::Busy { .. }) {
             if peer.with_routes(|routes| routes.works(addr)) && self.is_refusal(addr, error) {

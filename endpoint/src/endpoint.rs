@@ -1,6 +1,7 @@
 //! The public handle of an endpoint.
 
 pub(crate) mod admit;
+pub(crate) mod builder;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod inner;
@@ -150,6 +151,18 @@ impl Endpoint {
         self.inner.key.sign(purpose, digest)
     }
 
+    /// Signs a message of the program with the node's key, as [`SecretKey::sign_message`] does. Use it for
+    /// messages that other nodes pass on.
+    pub fn sign_message(&self, context: &str, bytes: &[u8]) -> Vec<u8> {
+        self.inner.key.sign_message(context, bytes)
+    }
+
+    /// Returns the addresses at which this endpoint listens, with the ports that were bound and without
+    /// options. A wildcard such as `0.0.0.0` stays as it is.
+    pub fn addresses(&self) -> Vec<Addr> {
+        self.inner.listeners().iter().map(Addr::for_peers).collect()
+    }
+
     /// Accepts peers at `addr`, and returns the bound address.
     ///
     /// # Errors
@@ -279,6 +292,7 @@ impl Endpoint {
     /// Starts the task of a conn. Not `async`, so that its code is not compiled in the caller's crate.
     fn run_connected(&self, addr: &Addr, established: Established) -> Result<NodeId, Error> {
         let node = established.peer.node;
+        established.peer.mark_wanted();
         if established.peer.routes().is_empty() {
             established.peer.set_routes(self.inner.routes(self.inner.reached_at(addr)));
         }

@@ -160,9 +160,7 @@ impl HandshakeConn<'_> {
         }
         let peer = match (expected, &self.dialled) {
             (Some(peer), _) => Ok(peer.clone()),
-            (None, Some(addr)) => {
-                self.endpoint.peer_or_new(node, || self.endpoint.reached_at(addr))
-            }
+            (None, Some(addr)) => self.endpoint.found_peer(node, addr),
             (None, None) => self.endpoint.inbound_peer(node),
         };
         let peer = peer.map_err(HandshakeError::NoRoom)?;

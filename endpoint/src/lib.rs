@@ -31,6 +31,9 @@
 //! # }
 //! ```
 //!
+//! A gossip protocol that knows its peers by address starts with [`Endpoint::builder`] instead, and sends
+//! with [`Endpoint::send_to`].
+//!
 //! # Guarantees
 //!
 //! - **Origin:** a message comes from the node that it names, and no other host can read it. Two nodes
@@ -56,6 +59,7 @@ mod config;
 mod endpoint;
 mod features;
 
+mod addressed;
 mod admission;
 mod peer;
 
@@ -84,6 +88,7 @@ pub mod session;
 
 mod deprecated;
 
+pub use addressed::inbox::{AddressedInbox, AddressedMessage};
 #[doc(hidden)]
 pub use admission::text;
 pub use admission::{
@@ -103,8 +108,9 @@ pub use dial::{
 };
 pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
+    builder::{AdmitBy, EndpointBuilder},
     clock::{Clock, SystemClock},
-    error::{Error, RequestError, RequestFailure, SendError},
+    error::{Error, RequestError, RequestFailure, SendError, SendToError},
     inner::Event,
     peer_sender::{PeerSender, TrySendError},
 };

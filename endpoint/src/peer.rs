@@ -350,7 +350,7 @@ impl Peer {
         self.is_inbound_only() && !self.is_connected() && is_idle()
     }
 
-    /// Whether the peer has only connected by itself.
+    /// Whether the peer has only connected by itself, or was only found at an address.
     pub(crate) fn is_inbound_only(&self) -> bool {
         !self.is_wanted.load(Relaxed)
     }
@@ -601,8 +601,7 @@ impl Peer {
     /// Returns how long to wait after the peer could not be reached, so that frequent sends do not
     /// cause frequent dials.
     pub(crate) fn cool_down(&self, retry: &Retry, rng: &mut impl Rng) -> Duration {
-        let retry = Retry { cap: retry.cap.min(MAX_COOL_DOWN), ..*retry };
-        retry.wait(self.failures.load(Relaxed), rng)
+        cool_down(retry, self.failures.load(Relaxed), rng)
     }
 
     /// Whether no route was found in the last attempt.
@@ -646,6 +645,11 @@ impl Membership {
     pub(crate) fn gone_since(&self) -> Option<Instant> {
         (self.presence != Presence::Live).then_some(self.since)
     }
+}
+
+/// Returns how long to wait before the next dials, after so many rounds of attempts have failed.
+pub(crate) fn cool_down(retry: &Retry, failures: u32, rng: &mut impl Rng) -> Duration {
+    Retry { cap: retry.cap.min(MAX_COOL_DOWN), ..*retry }.wait(failures, rng)
 }
 
 /// The maximum number of conns of a peer. Three are in use; more exist only while others close.

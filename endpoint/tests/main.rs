@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program.
 
+mod addressed;
 mod endpoint;
 mod endpoint_leaks;
 mod hostile;

@@ -337,12 +337,18 @@ impl EndpointInner {
 
     /// Returns the delay before this attempt, or `None` if there must be no further one.
     fn next_delay(&self, peer: &Peer, attempt: u32) -> Option<Duration> {
-        let delay = self.config.retry.delay(attempt, &mut *self.rng())?;
         // A peer without addresses is not dialled. It must not use up the retry budget of the
         // others.
         if peer.routes().is_empty() {
-            return Some(delay);
+            return self.config.retry.delay(attempt, &mut *self.rng());
         }
+        self.retry_delay(attempt)
+    }
+
+    /// Returns the delay before this attempt of a dial, or `None` if the attempts or the retry budget
+    /// are used up.
+    pub(crate) fn retry_delay(&self, attempt: u32) -> Option<Duration> {
+        let delay = self.config.retry.delay(attempt, &mut *self.rng())?;
         let mut retry_budget = self.retry_budget.lock();
         if attempt == 0 {
             retry_budget.earn();
@@ -384,7 +390,7 @@ const MAX_UNREPORTED: Duration = Duration::from_millis(500);
 
 /// Sleeps before an attempt. No other function of an endpoint waits for time alone.
 #[expect(clippy::disallowed_methods, reason = "a retry waits before it tries again")]
-async fn wait(delay: Duration) {
+pub(crate) async fn wait(delay: Duration) {
     if !delay.is_zero() {
         tokio::time::sleep(delay).await;
     }

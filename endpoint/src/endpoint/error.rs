@@ -146,6 +146,20 @@ pub enum SendError {
     UnknownPeer,
 }
 
+/// Why a message to an address was not queued. Nothing was sent, and nothing has changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SendToError {
+    /// The address has no transport in this program, or that transport cannot dial it.
+    #[error(transparent)]
+    Address(#[from] Error),
+    /// The endpoint is closed, or the message is too long. [`SendError::Full`] means that half of
+    /// [`max_conns`](crate::Config::max_conns) addresses are being dialled, and
+    /// [`SendError::UnknownPeer`] that the node of a reply address was removed.
+    #[error(transparent)]
+    NotSent(#[from] SendError),
+}
+
 /// Why a request has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {

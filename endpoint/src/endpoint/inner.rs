@@ -32,6 +32,7 @@ use tokio::{
 
 use crate::{
     accept::limit::AcceptLimiter,
+    addressed::table::AddressTable,
     admission::{Admission, refusal_log::RefusalLog, turns::Turns},
     config::{Config, Signing},
     conn::{
@@ -78,6 +79,7 @@ pub(crate) struct EndpointInner {
     registry: Arc<Registry>,
     inboxes: [Arc<inbox::InboxSender>; 3],
     pub(super) peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    pub(crate) address_table: Mutex<AddressTable>,
     /// The sessions of removed peers, the latest last.
     pub(super) retired: Mutex<VecDeque<(NodeId, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
@@ -133,6 +135,7 @@ impl EndpointInner {
             admission: RwLock::new(config.admission.clone()),
             ticket: RwLock::new(config.ticket.clone()),
             task_gate: config.seed.map(|_| Arc::default()),
+            address_table: Mutex::new(AddressTable::new(&config)),
             config,
             key,
             counters,
@@ -463,6 +466,10 @@ impl EndpointInner {
             // If there is no room, the next attempt reports the peer again.
             stuck_peers.try_send(peer.node).ok();
         }
+    }
+
+    pub(crate) fn listeners(&self) -> Vec<Addr> {
+        self.listeners.lock().clone()
     }
 
     pub(crate) fn add_listener(&self, addr: Addr) {

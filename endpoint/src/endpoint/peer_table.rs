@@ -25,6 +25,8 @@ type Peers = BTreeMap<NodeId, Arc<Peer>>;
 enum Interest {
     /// This node has asked for the peer.
     Wanted,
+    /// This node has dialled an address, and the peer has answered there.
+    Found,
     /// The peer has connected by itself.
     Inbound,
 }
@@ -60,6 +62,12 @@ impl EndpointInner {
         routes: impl FnOnce() -> Vec<Addr>,
     ) -> Result<Arc<Peer>, Error> {
         self.find_or_add(node, Interest::Wanted, routes)
+    }
+
+    /// Returns the peer that has answered at `addr`, and adds it if it is not known. It is not marked as
+    /// wanted, so it gives way once it is idle: each restart at that address may bring a new key.
+    pub(crate) fn found_peer(&self, node: NodeId, addr: &Addr) -> Result<Arc<Peer>, Error> {
+        self.find_or_add(node, Interest::Found, || self.reached_at(addr))
     }
 
     /// Returns the peer, which has connected by itself and is authenticated, and adds it if there is
