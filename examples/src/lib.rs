@@ -169,6 +169,11 @@ struct ClientsPage;
 #[doc = include_str!("../../docs/guide/inbox.md")]
 struct InboxPage;
 
+/// Compiles and runs the code in docs/guide/own-gossip.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/own-gossip.md")]
+struct OwnGossipPage;
+
 /// Compiles the code in docs/guide/pool.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/pool.md")]
