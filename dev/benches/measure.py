@@ -23,6 +23,20 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
 README = ROOT / "README.md"
+SUMMARY_HEAD = "| summary | rumormill | peer |"
+KILL = "`kill -9`, until all have dropped it"
+SILENCE = "a silent host, until all have dropped it"
+REST = "a node at rest (÷ serf)"
+MOST = "the same: most messages a second with all delivered and p99 under 100 ms"
+# A label, the first cell of a table, the row and column of our figure, the peer, and the row and column of its figure.
+SUMMARY = [
+    ("until 10 nodes have dropped a killed one", KILL, ("tcp and udp", 3), "serf: ", ("serf", 3)),
+    ("until they have dropped a silent host", SILENCE, ("tcp and udp", 3), "serf: ", ("serf", 3)),
+    ("bytes/s of an idle node", REST, ("tcp and udp", 2), "serf: ", ("serf", 2)),
+    ("its resident MB", REST, ("tcp and udp", 4), "serf: ", ("serf", 4)),
+    *((load, "load", (load, 1), "", (load, 2)) for load in ("1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB")),
+    ("messages/s of a topic, 32 publishing nodes", "messages of 256 B", (MOST, 1), "nats-server: ", (MOST, 2)),
+]
 COMMAND = re.compile(r"`\$ (.+)`")
 SIMULATIONS = ["figures", "scale", "soak"]
 TOOLS = ["cargo", "ip", "nats-server", "nft", "serf"]
@@ -109,14 +123,24 @@ def rows_of(text: str) -> Iterator[tuple[tuple[str, str], str]]:
             yield (rows[0].split("|")[1], row.split("|")[1]), row
 
 
-def copy_rows(readme: str, page: str) -> str:
-    """Replaces each row of the README's figures with the first row of its name in that table of the page."""
-    measured = dict(reversed(list(rows_of(page))))
-    before, heading, after = readme.partition("\n## Figures\n")
-    figures, next_heading, rest = after.partition("\n## ")
-    for key, row in list(rows_of(figures)):
-        figures = figures.replace(row, measured[key])
-    return before + heading + figures + next_heading + rest
+def summary(page: str) -> str:
+    """Returns the table of SUMMARY. Each figure is from the first row of its name, without its ratio."""
+    rows = dict(reversed(list(rows_of(page))))
+
+    def figure(table: str, row: str, column: int) -> str:
+        return rows[f" {table} ", f" {row} "].split("|")[column + 1].split("(")[0].strip()
+
+    lines = [SUMMARY_HEAD, "|---|---|---|"]
+    for label, table, ours, peer, theirs in SUMMARY:
+        lines.append(f"| {label} | {figure(table, *ours)} | {peer}{figure(table, *theirs)} |")
+    return "\n".join(lines)
+
+
+def write_summaries() -> None:
+    table = summary(PAGE.read_text())
+    for path in PAGE, README:
+        paragraphs = path.read_text().split("\n\n")
+        path.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
 
 
 def main(words: list[str]) -> None:
@@ -131,7 +155,7 @@ def main(words: list[str]) -> None:
     for command in commands:
         paragraphs = measure(command)
         PAGE.write_text(replace_output(PAGE.read_text(), command, paragraphs))
-    README.write_text(copy_rows(README.read_text(), PAGE.read_text()))
+    write_summaries()
 
 
 if __name__ == "__main__":

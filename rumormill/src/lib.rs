@@ -1,5 +1,16 @@
-//! Clusters of nodes that find each other by gossip, learn which of them have failed, and exchange encrypted
-//! messages. There is no central server.
+//! A gossip networking framework: transports that are chosen by name at run time, a shared connection pool with
+//! retries and signing above them, and clusters of nodes without a central server.
+//!
+//! A program can stop at any of these layers:
+//!
+//! | layer | provides | begin at |
+//! |---|---|---|
+//! | [transports](#transports) | plug-ins for TCP, TLS, QUIC, UDP and more, which register themselves through `inventory` | [`registry()`], [`transport`] |
+//! | [an endpoint](#your-own-gossip) | pooled connections, retries with jitter, encryption, and messages signed with Ed25519 | [`endpoint`] |
+//! | [a node](#nodes) | membership by gossip, calls, views and topics | [`Node`] |
+//! | [a broker](#the-broker), which is optional | topics and queues for clients that are no members | [`broker`] |
+//!
+//! # Nodes
 //!
 //! A [`Node`] is a member of a cluster. This program starts two, and one calls the other:
 //!
@@ -134,6 +145,30 @@
 //! # Ok(()) }
 //! ```
 //!
+//! # Your own gossip
+//!
+//! An endpoint carries another gossip protocol, such as foca or chitchat, without the features `gossip` and `node`.
+//! It sends to addresses, shares connections, retries dials, and proves the sender of each message. A message that
+//! nodes pass on is signed by its origin.
+//!
+//! ```
+//! # #[cfg(feature = "endpoint")]
+//! # async fn example(secret: rumormill::Secret) -> Result<(), Box<dyn std::error::Error>> {
+//! use rumormill::{endpoint::Endpoint, identity::SignedMessage};
+//!
+//! let (endpoint, mut inbox) = Endpoint::builder("mine", secret).listen("quic://0.0.0.0:7946").start().await?;
+//! let rumor = endpoint.sign_message("my-gossip/1", b"a rumor");
+//! endpoint.send_to(&"quic://192.0.2.2:7946".parse()?, rumor)?;
+//!
+//! while let Some(message) = inbox.recv().await {
+//!     if let Ok(rumor) = SignedMessage::verify("my-gossip/1", &message.bytes) {
+//!         println!("{} has passed on a rumor of {}", message.from, rumor.signer);
+//!         endpoint.send_to(&message.reply_to, "thanks")?;
+//!     }
+//! }
+//! # Ok(()) }
+//! ```
+//!
 //! # The broker
 //!
 //! Broker topics are for clients that are no members, such as browsers and programs that use NATS, and for queues,
@@ -170,7 +205,8 @@
 //!
 //! | feature | adds |
 //! |---|---|
-//! | `node` | [`Node`], with the layers below it: `gossip` (membership) and `endpoint` (encrypted messages) |
+//! | `endpoint` | the module [`endpoint`]: encrypted messages, the pool and retries; with `keys` |
+//! | `node` | [`Node`], with the layers below it: `gossip` (membership) and `endpoint` |
 //! | `typed`, `tower` | calls and topics with serde types; calls as a `tower::Service`, and services as a `Discover` |
 //! | `testing` | the module `testing`: a cluster in virtual time, for the tests of a program |
 //! | `discover-file`, `discover-exec`, `discover-srv`, `discover-kubernetes`, `discover-mdns` | a source of addresses to join: see [`discovery`] |
@@ -188,6 +224,7 @@
 #![cfg_attr(not(feature = "node"), doc = "[`View`]: #features")]
 #![cfg_attr(not(feature = "node"), doc = "[`protocol`]: #features")]
 #![cfg_attr(not(feature = "node"), doc = "[`state`]: #features")]
+#![cfg_attr(not(feature = "endpoint"), doc = "[`endpoint`]: #features")]
 #![cfg_attr(not(feature = "broker"), doc = "[`broker`]: #features")]
 #![cfg_attr(not(all(feature = "broker", feature = "node")), doc = "[`broker_server`]: #features")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
