@@ -3,6 +3,7 @@
 pub(crate) mod host_port;
 pub(crate) mod ip;
 pub(crate) mod ip_network;
+mod name_lookup;
 #[doc(hidden)]
 pub mod option_table;
 pub mod race;

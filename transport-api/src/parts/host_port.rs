@@ -3,11 +3,10 @@
 use std::{
     collections::VecDeque,
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use tokio::task::{JoinHandle, spawn_blocking};
-
+use super::name_lookup::look_up;
 use crate::{
     Addr, AddrUse, Error, Result,
     addr::{lacks_port, looks_like_ipv6},
@@ -166,7 +165,8 @@ impl HostPort {
     }
 
     /// Returns the [`canonical`] socket addresses of the host, in the [order](race::order) in which to
-    /// try them. The system resolves a name, which takes as long as its name servers take.
+    /// try them. The system resolves a name, which takes as long as its name servers take. Concurrent
+    /// look-ups of one name share a thread. A process runs at most 64, and further ones wait.
     ///
     /// # Errors
     /// The [reason](Self::lookup_error) why the name was not resolved.
@@ -180,14 +180,13 @@ impl HostPort {
     /// # Errors
     /// As [`resolve`](Self::resolve).
     pub async fn resolve_all(&self) -> io::Result<Vec<SocketAddr>> {
-        let lookup = match self {
-            Self::Name { host, port } => look_up(host.to_string(), *port),
+        let (host, port) = match self {
+            Self::Name { host, port } => (host, *port),
             Self::Socket(socket) => return Ok(vec![canonical(*socket)]),
         };
-        match lookup.await? {
-            Ok(found) => Ok(found.map(canonical).collect()),
-            Err(source) => Err(self.lookup_error(source)),
-        }
+        let mut found = look_up(host).await.map_err(|source| self.lookup_error(source))?;
+        found.iter_mut().for_each(|socket| socket.set_port(port));
+        Ok(found.into_iter().map(canonical).collect())
     }
 
     /// Returns the socket addresses of the peer at `addr`, as [`resolve`](Self::resolve) does. An
@@ -214,11 +213,6 @@ impl HostPort {
             _ => source,
         }
     }
-}
-
-/// Asks the system for the addresses of a name. Not `async`, so that its task is compiled only here.
-fn look_up(host: String, port: u16) -> JoinHandle<io::Result<std::vec::IntoIter<SocketAddr>>> {
-    spawn_blocking(move || (host, port).to_socket_addrs())
 }
 
 /// Returns the reason why a socket was not bound or connected to `addr`: `source`, or what is wrong
