@@ -138,7 +138,7 @@ impl DialContext {
             Some(socket) => Ok(socket.clone()),
             None => {
                 let Inner { settings, resets, sockets, .. } = &*self.inner;
-                let open = |at| Socket::open(at, settings, resets, None);
+                let open = |at| Socket::open(at, settings, settings.mtu, resets, None);
                 sockets.dial_socket(remote, open).map_err(|source| self.socket_error(source))
             }
         }

@@ -32,14 +32,14 @@ impl QuicListener {
     pub(crate) async fn bind(
         at: &Addr,
         settings: Settings,
-        Inner { tls, resets, counters, early_bytes, early_counters, .. }: &Inner,
+        Inner { settings: dials, tls, resets, counters, early_bytes, early_counters, .. }: &Inner,
     ) -> Result<Self> {
         let early_bytes = settings::early_bytes(at.options())?.unwrap_or(*early_bytes);
         let server = config::server(tls, &settings, early_bytes)?;
         let mut result = Err(io::ErrorKind::NotFound.into());
         let locals = HostPort::parse_for_stream(at, AddrUse::Listen)?.resolve().await;
         for local in locals.map_err(|source| Error::io(format!("resolving {at}"), source))? {
-            result = Socket::open(local, &settings, resets, Some(server.clone()))
+            result = Socket::open(local, &settings, dials.mtu, resets, Some(server.clone()))
                 .map_err(|source| bind_error(local, source));
             if result.is_ok() {
                 break;

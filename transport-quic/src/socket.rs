@@ -27,17 +27,19 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Binds `at`. It accepts connections only if there is a `server` configuration.
+    /// Binds `at`. It accepts connections only if there is a `server` configuration. Connections that
+    /// are dialled from it have packets of up to `dial_mtu`.
     pub(crate) fn open(
         at: SocketAddr,
         settings: &Settings,
+        dial_mtu: u16,
         resets: &ResetSecret,
         server: Option<ServerConfig>,
     ) -> io::Result<Self> {
         let socket = bind(at, settings)?;
         let local = socket.local_addr()?;
         let config = config::endpoint(settings, resets, local, server.is_some())?;
-        let socket = Arc::new(UdpSocket::new(socket)?);
+        let socket = Arc::new(UdpSocket::new(socket, settings.mtu.max(dial_mtu))?);
         let runtime = Arc::new(TokioRuntime);
         let endpoint = Endpoint::new_with_abstract_socket(config, server, socket, runtime)?;
         Ok(Self { endpoint, local, conn_cache: ConnCache::default() })

@@ -21,15 +21,19 @@ use tokio::{io::Interest, time::Instant};
 pub(crate) struct UdpSocket {
     io: tokio::net::UdpSocket,
     state: UdpSocketState,
+    /// How many packets of the largest size the system takes in one call.
+    max_segments: usize,
     /// Decides which failures are logged. Each error of the system is a kind.
     failures: Mutex<LogLimiter<Option<i32>>>,
 }
 
 impl UdpSocket {
-    pub(crate) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+    /// `mtu` is the size of the largest packet that any connection sends over it.
+    pub(crate) fn new(socket: std::net::UdpSocket, mtu: u16) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         let failures = Mutex::new(LogLimiter::new(MAX_FAILURE_KINDS));
-        Ok(Self { io: tokio::net::UdpSocket::from_std(socket)?, state, failures })
+        let max_segments = MAX_UDP_PAYLOAD / usize::from(mtu);
+        Ok(Self { io: tokio::net::UdpSocket::from_std(socket)?, state, max_segments, failures })
     }
 
     /// Logs that the system has not sent packets to `to`. QUIC sends their content again.
@@ -97,7 +101,7 @@ impl AsyncUdpSocket for UdpSocket {
     }
 
     fn max_transmit_segments(&self) -> usize {
-        self.state.max_gso_segments()
+        self.state.max_gso_segments().min(self.max_segments)
     }
 
     fn max_receive_segments(&self) -> usize {
@@ -152,6 +156,8 @@ const EMSGSIZE: i32 = if cfg!(any(target_os = "linux", target_os = "android")) {
 } else {
     40
 };
+/// Packets that are sent together have to fit one UDP datagram, or the system refuses all of them.
+const MAX_UDP_PAYLOAD: usize = 65_507;
 /// The errors that are remembered. There are fewer that sending can return.
 const MAX_FAILURE_KINDS: usize = 16;
 
@@ -167,7 +173,8 @@ mod tests {
     async fn a_failure_to_send_is_logged_once_and_ends_nothing() {
         let warnings = Warnings::default();
         let _guard = tracing::subscriber::set_default(warnings.clone());
-        let socket = UdpSocket::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap();
+        let socket =
+            UdpSocket::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), 1200).unwrap();
         socket.io.writable().await.unwrap();
         // A socket for IPv4 does not send to an IPv6 address.
         let destination = "[::1]:9".parse().unwrap();
@@ -177,6 +184,22 @@ mod tests {
         for _ in 0..3 {
             socket.try_send(&transmit).unwrap();
             assert_eq!(warnings.0.load(Relaxed), 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_system_takes_as_many_packets_as_are_sent_together_at_each_mtu() {
+        let bind = || std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let receiver = bind();
+        let destination = receiver.local_addr().unwrap();
+        for mtu in [1200, 1452, 6550, 6551, 7278, 7279, 8188, 8189, 8952, 9000] {
+            let socket = UdpSocket::new(bind(), mtu).unwrap();
+            let contents = &vec![0; usize::from(mtu) * socket.max_transmit_segments()];
+            let segment_size = Some(mtu.into());
+            let transmit =
+                Transmit { destination, ecn: None, contents, segment_size, src_ip: None };
+            let sent = socket.state.try_send((&socket.io).into(), &transmit);
+            assert_ne!(sent.err().and_then(|error| error.raw_os_error()), Some(EMSGSIZE), "{mtu}");
         }
     }
 

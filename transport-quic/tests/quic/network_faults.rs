@@ -89,3 +89,17 @@ async fn a_peer_that_vanishes_is_a_cut() {
     let closed = WAIT.soon(conn.writer.close()).await;
     assert!(matches!(closed, Err(Error::Cut { .. })), "{closed:?}");
 }
+
+#[tokio::test]
+async fn long_messages_arrive_at_each_mtu() {
+    for mtu in [1200, 1201, 6551, 9000] {
+        let node = || Quic::new(Settings { mtu, ..Settings::default() }, &context()).unwrap();
+        let server = echo_server(&node(), "").await;
+        let mut conn = dial(&node(), server.addr()).await;
+        let message = Bytes::from(vec![7; 500_000]);
+        for _ in 0..4 {
+            send(&mut conn.writer, [message.clone()]).await;
+            assert!(recv(&mut conn.reader, 1).await.first() == Some(&message), "{mtu}");
+        }
+    }
+}
