@@ -50,7 +50,7 @@ enum Found {
 }
 
 impl ConnCache {
-    /// Returns the connection for `key`: the open one, or the outcome of the pending attempt, or
+    /// Returns the connection for `key`: a usable one, or the outcome of the pending attempt, or
     /// that of a new attempt, which `begin` starts.
     ///
     /// Cancel-safe: the attempt goes on as long as any dial waits for it, and is aborted with the
@@ -118,7 +118,7 @@ impl CacheEntry {
             }
             Self::Open(connection) => connection
                 .upgrade()
-                .filter(|connection| connection.is_open())
+                .filter(|connection| connection.is_usable())
                 .map(Found::Connection),
         }
     }
@@ -161,10 +161,10 @@ impl Attempt {
         Arc::new(Self { outcome, task: task.abort_handle() })
     }
 
-    /// Whether the attempt is pending, or has succeeded and its connection is open.
+    /// Whether the attempt is pending, or has succeeded and its connection is usable.
     fn is_usable(&self) -> bool {
         match &*self.outcome.borrow() {
-            Some(Ok(connection)) => connection.is_open(),
+            Some(Ok(connection)) => connection.is_usable(),
             Some(Err(_)) => false,
             None => !self.task.is_finished(),
         }

@@ -13,7 +13,9 @@
 //!   without an expectation is never used for a dial with one, and an accepted connection is never
 //!   used for dials. Simultaneous dials share one handshake, which is aborted if all of them are
 //!   dropped. The next dial replaces a connection that has failed. Its conns are
-//!   [`Cut`](rumormill_transport_api::Error::Cut).
+//!   [`Cut`](rumormill_transport_api::Error::Cut). A dial also opens a new connection if the peer has
+//!   acknowledged nothing for four round trips after a message, and at least for half a second. The conns
+//!   of the old one go on.
 //! - **The dialer sends first**: the listener does not see a conn before its first message.
 //! - **Sockets**: a listener has one. [`Target::from`] names a listener to dial from. All other
 //!   dials of an instance share one socket per address family, which the first dial opens.
@@ -128,6 +130,7 @@ mod udp_socket;
 mod conn_cache;
 mod early_request;
 mod shared_connection;
+mod silence;
 
 mod admission;
 mod connection_driver;

@@ -2,6 +2,7 @@
 
 use std::{
     future::Future,
+    io,
     pin::pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
@@ -13,7 +14,9 @@ use rumormill_transport_api::{self as api, Addr, PeerIdentity, sync::Mutex};
 use rustls::pki_types::CertificateDer;
 use tokio::{sync::Notify, time::timeout};
 
-use crate::{failure::GONE, full_mtu_hosts::FullMtuHosts, initial_conns::INITIAL_CONNS};
+use crate::{
+    failure::GONE, full_mtu_hosts::FullMtuHosts, initial_conns::INITIAL_CONNS, silence::Silence,
+};
 
 /// A QUIC connection. The halves of its conns share it in an `Arc`. [`Origin`] says what happens
 /// when the last of them is dropped.
@@ -25,6 +28,7 @@ pub(crate) struct SharedConnection {
     proof: OnceLock<PeerIdentity>,
     /// The number of conns that were ever dialled on it, without those that had to wait.
     opened: Mutex<u64>,
+    silence: Silence,
 }
 
 /// The streams of a new conn, or why there are none.
@@ -53,7 +57,14 @@ impl SharedConnection {
     }
 
     fn new(connection: Connection, local: Addr, origin: Origin) -> Self {
-        Self { connection, local, origin, proof: OnceLock::new(), opened: Mutex::default() }
+        Self {
+            connection,
+            local,
+            origin,
+            proof: OnceLock::new(),
+            opened: Mutex::default(),
+            silence: Silence::default(),
+        }
     }
 
     pub(crate) fn local(&self) -> &Addr {
@@ -65,8 +76,33 @@ impl SharedConnection {
         self.connection.stable_id()
     }
 
-    pub(crate) fn is_open(&self) -> bool {
-        self.connection.close_reason().is_none()
+    /// Whether new conns should be opened on it: it is open, and its peer has not fallen silent.
+    pub(crate) fn is_usable(&self) -> bool {
+        if self.connection.close_reason().is_some() {
+            return false;
+        }
+        let is_silent = self.silence.is_too_long(&self.connection);
+        if is_silent {
+            let remote = self.connection.remote_address();
+            tracing::debug!(%remote, "a connection is silent, so a dial opens another");
+        }
+        !is_silent
+    }
+
+    /// Polls a write to one of its streams.
+    pub(crate) fn poll_write<T>(
+        &self,
+        write: impl FnOnce() -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if matches!(self.origin, Origin::Accepted(_)) {
+            return write();
+        }
+        let sample = self.silence.before_write(&self.connection);
+        let written = write();
+        if let (Some(sample), Poll::Ready(Ok(_))) = (sample, &written) {
+            self.silence.after_write(sample);
+        }
+        written
     }
 
     /// Returns the identity of the peer, which the first dial verifies with `verify`. Later dials have the

@@ -33,7 +33,7 @@ pub struct ByteWriter {
     stream: SendStream,
     acknowledged: Option<Acknowledged>,
     is_shut: bool,
-    _connection: Arc<SharedConnection>,
+    connection: Arc<SharedConnection>,
 }
 
 type Acknowledged =
@@ -64,7 +64,7 @@ impl ByteReader {
 
 impl ByteWriter {
     pub(crate) fn new(stream: SendStream, connection: Arc<SharedConnection>) -> Self {
-        Self { stream, acknowledged: None, is_shut: false, _connection: connection }
+        Self { stream, acknowledged: None, is_shut: false, connection }
     }
 }
 
@@ -84,7 +84,8 @@ impl AsyncWrite for ByteWriter {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes).map_err(failure::of_write)
+        let Self { stream, connection, .. } = &mut *self;
+        connection.poll_write(|| Pin::new(stream).poll_write(cx, bytes).map_err(failure::of_write))
     }
 
     fn poll_write_vectored(

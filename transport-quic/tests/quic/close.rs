@@ -204,6 +204,35 @@ fn a_restarted_node_resets_old_connections_at_once() {
     });
 }
 
+/// A program with another key cannot reset the connections of the killed one.
+#[test]
+fn dials_reach_a_new_node_at_the_address_of_a_killed_one() {
+    let settings = Settings { idle: Duration::from_secs(3600), ..Settings::default() };
+    let new_node = || Quic::new(settings, &crate::support::context()).unwrap();
+    let dialer = new_node();
+    let killed = tokio::runtime::Runtime::new().unwrap();
+    let mut listener = killed.block_on(listen_at_own_port(&new_node()));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (_keeps_connection, accepted) = runtime.block_on(connect(&dialer, &mut listener));
+    drop(killed);
+    let to = listener.addr().clone();
+    drop((accepted, listener));
+    let reach = async {
+        let mut new_listener = loop {
+            if let Ok(listener) = listen_later(&new_node(), &to).await {
+                break listener;
+            }
+        };
+        let mut dialled = Vec::new();
+        while timeout(Duration::from_millis(100), new_listener.accept()).await.is_err() {
+            let mut conn = dial(&dialer, &to).await;
+            send(&mut conn.writer, ["are you there?"]).await;
+            dialled.push(conn);
+        }
+    };
+    runtime.block_on(async { WAIT.soon(reach).await });
+}
+
 #[tokio::test]
 async fn dialling_port_zero_is_an_address_error() {
     let error = crate::quic::harness::error(try_dial(&quic(), &addr("quic://127.0.0.1:0")).await);

@@ -3,7 +3,7 @@
 use std::{future::Future, sync::Arc, task::Poll, time::Duration};
 
 use rumormill_transport_api::{
-    Addr, Error, Expect, Listener, NodeId, PeerIdentity, Target, Transport,
+    Addr, Error, Expect, Listener, NodeId, PeerIdentity, Reader, Target, Transport,
 };
 use rumormill_transport_quic::{Quic, Settings};
 use tokio::{task::JoinSet, time::timeout};
@@ -187,6 +187,18 @@ async fn a_connection_that_has_ended_is_replaced() {
     // The writer of the old conn still exists, and with it the old connection.
     let again = connect(&dialer, &mut listener).await;
     drop((again, dialled.writer));
+}
+
+#[tokio::test]
+async fn a_quiet_connection_is_still_shared() {
+    let server = echo_server(&quic(), "?connections=1").await;
+    let dialer = quic();
+    let mut first = dial(&dialer, server.addr()).await;
+    echo(&mut first, "first").await;
+    let quiet = timeout(Duration::from_secs(1), first.reader.recv(&mut Vec::new())).await;
+    assert!(quiet.is_err());
+    // The listener would refuse a second connection.
+    echo(&mut dial(&dialer, server.addr()).await, "second").await;
 }
 
 #[tokio::test]
