@@ -52,7 +52,7 @@ pub struct Config {
     ///
     /// Idle conns to peers are closed so that a sixteenth of the limit stays free. At the limit, they
     /// are closed for each new conn: first those of the pool, then the conn to a peer that was idle
-    /// longest. Dials wait for their turn in order.
+    /// longest. Dials wait for their turn in order. The pool never displaces a conn to a peer.
     ///
     /// An accepted conn displaces another only once its peer is authenticated. Until then, up to 16
     /// are open beyond the limit. Further ones, and those for which no conn becomes idle within the

@@ -19,6 +19,7 @@ use crate::{
     dial::{
         policy::DialDenied,
         race::{ATTEMPT_DELAY, Race},
+        retry::{Retry, repeat},
     },
     endpoint::{error::Error, inner::EndpointInner},
     frame::Lane,
@@ -56,7 +57,32 @@ impl EndpointInner {
         expected: Option<&'a Arc<Peer>>,
         lane: Lane,
     ) -> BoxFuture<'a, Result<Established, Error>> {
-        Box::pin(self.dial_and_authenticate(addr, expected, lane))
+        let deadline = Instant::now() + self.config.timeouts.dial;
+        Box::pin(self.dial_and_authenticate(addr, expected, lane, deadline))
+    }
+
+    /// Connects to whichever node is at `addr`, and retries within the timeout of one dial.
+    pub(crate) fn connect_any<'a>(
+        &'a self,
+        addr: &'a Addr,
+        retry: Retry,
+    ) -> BoxFuture<'a, Result<Established, Error>> {
+        let deadline = Instant::now() + self.config.timeouts.dial;
+        let attempt = move || self.dial_and_authenticate(addr, None, Lane::Urgent, deadline);
+        let delay = move |attempt, error: &Error| {
+            // The addresses to join often include the node's own, and that is no failure.
+            if !error.is_own_node() {
+                self.count_failed_dial(addr, error);
+            }
+            if !error.is_retryable() || self.is_closed() {
+                return None;
+            }
+            let delay = retry.delay_before(deadline, attempt, &mut *self.rng())?;
+            tracing::debug!(%addr, ?delay, "a dial is retried");
+            self.counters.links.retries.add(1);
+            Some(delay)
+        };
+        Box::pin(repeat(attempt, delay))
     }
 
     async fn dial_and_authenticate(
@@ -64,6 +90,7 @@ impl EndpointInner {
         addr: &Addr,
         expected: Option<&Arc<Peer>>,
         lane: Lane,
+        deadline: Instant,
     ) -> Result<Established, Error> {
         let transport = self.transport(addr)?;
         let caps = transport.caps();
@@ -79,7 +106,6 @@ impl EndpointInner {
         let timed_out = || Error::Timeout { addr: addr.clone(), after };
         let counters = self.counters.transports.counters(addr.scheme());
         let since = Instant::now();
-        let deadline = since + after;
         let busy = |LimitReached { limit }| Error::Busy { limit };
         let permit = self.conn_limiter.acquire(deadline).await.map_err(busy)?;
         let dialling = async {

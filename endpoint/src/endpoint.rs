@@ -28,7 +28,7 @@ use crate::{
     admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
     config::Config,
     conn::run_connection,
-    dial::{connector::run_connector, policy::DialDenied},
+    dial::{connector::run_connector, policy::DialDenied, retry::Retry},
     endpoint::{
         clock::{Clock, saturating_add},
         error::Error,
@@ -276,6 +276,9 @@ impl Endpoint {
 
     /// Connects to the node at `addr` and keeps the conn. Returns the node's id.
     ///
+    /// A failed dial is retried as [`Config::retry`] says. All attempts together take at most the dial
+    /// timeout of [`Config::timeouts`].
+    ///
     /// # Errors
     /// [`Error::NoPeer`], [`Error::Denied`], [`Error::Timeout`], [`Error::Busy`], [`Error::Closed`],
     /// [`Error::Registry`], [`Error::Confidential`], [`Error::TooManyPeers`].
@@ -283,9 +286,18 @@ impl Endpoint {
     /// # Cancel safety
     /// Dropping the future closes the conn if it was opened.
     pub async fn connect(&self, addr: &Addr) -> Result<NodeId, Error> {
+        self.connect_with(addr, self.inner.config.retry).await
+    }
+
+    /// Like [`connect`](Self::connect), but dials once. For callers that have their own back-off.
+    #[doc(hidden)]
+    pub async fn connect_once(&self, addr: &Addr) -> Result<NodeId, Error> {
+        self.connect_with(addr, Retry { attempts: 1, ..Retry::default() }).await
+    }
+
+    async fn connect_with(&self, addr: &Addr, retry: Retry) -> Result<NodeId, Error> {
         self.check_open()?;
-        let established =
-            self.inner.in_runtime(pin!(self.inner.connect(addr, None, Lane::Urgent))).await?;
+        let established = self.inner.in_runtime(pin!(self.inner.connect_any(addr, retry))).await?;
         self.run_connected(addr, established)
     }
 
@@ -317,8 +329,8 @@ impl Endpoint {
     }
 
     /// Returns the pool of conns for raw requests and replies. They count towards
-    /// [`Config::max_conns`]. They are independent of the peers, and only their transports protect
-    /// their messages; but the pool stops using conns to a peer that was removed or has restarted.
+    /// [`Config::max_conns`], but never displace a conn to a peer. Only their transports protect
+    /// their messages. The pool stops using conns to a peer that was removed or has restarted.
     pub fn pool(&self) -> &Pool {
         &self.inner.pool
     }
@@ -379,8 +391,7 @@ impl Endpoint {
         self.accepting.close();
         let peers = self.inner.peers();
         peers.iter().for_each(|peer| peer.drain());
-        self.inner.pool.close(Duration::ZERO).await;
-        self.inner.join_tasks(until).await;
+        tokio::join!(biased; self.inner.pool.close_idle(until), self.inner.join_tasks(until));
         for peer in &peers {
             for lane in Lane::ALL {
                 peer.drop_waiting(lane, Dropped::Closed);

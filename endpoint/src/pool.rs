@@ -38,8 +38,10 @@
 //!   connection is dropped if it has ended, or if the peer has sent an unsolicited message. The check
 //!   takes no data from a connection that is reused.
 //! - **Everything is bounded** by [`Limits`]: connections, idle connections, waiting checkouts and their time.
-//! - **Nothing is left** after [`close`](Pool::close), or after the last clone was dropped: no task
-//!   and no idle connection.
+//! - **No target takes the whole pool,** and the pool of an endpoint never displaces a connection to a peer.
+//! - **An idle connection is closed, not dropped,** so the messages that were sent over it arrive.
+//! - **Nothing is left** after [`close`](Pool::close): no task and no idle connection. If the last clone
+//!   is dropped instead, that takes up to 5 s.
 //!
 //! The check cannot notice a peer that leaves just afterwards. [`Pool::request`] then sends an
 //! idempotent request once more, over a new connection; for any other one it returns
@@ -51,9 +53,13 @@
 mod pooled_conn;
 mod stats;
 
+mod closing;
+pub(crate) mod dialer;
 mod error;
 mod idle;
 mod inner;
+mod open_conn;
+mod permits;
 mod reaper;
 
 pub use crate::deprecated::pool::*;
@@ -62,19 +68,25 @@ pub use error::Error;
 pub use pooled_conn::PooledConn;
 pub use stats::{Ended, Snapshot};
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Idempotent, NodeId, Target, Timeouts, sync::Mutex, task::boxed};
-use tokio::{task::JoinHandle, time::timeout_at};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     conn::limit::ConnLimiter,
+    dial::retry::Retry,
     pool::{
-        inner::{PoolInner, deadline_after},
+        dialer::Dialer,
+        inner::{Dial, PoolInner, deadline_after},
         pooled_conn::RequestFailure,
     },
+    stats::transport::{TransportSnapshot, TransportStats},
 };
 
 /// A pool of conns for requests and replies. Clones share the same pool.
@@ -99,13 +111,14 @@ pub enum Idempotency {
 pub struct Limits {
     /// The maximum number of open conns, in use and idle together. At the limit, an idle conn is
     /// closed to make room, or a checkout waits. The pool of an endpoint has no limit of its own:
-    /// its conns count towards that of the endpoint.
+    /// its conns count towards that of the endpoint, and those in use take at most three quarters of
+    /// what the conns to peers leave.
     pub conns: usize,
-    /// The maximum number of conns in use for one target, so that a slow peer cannot take all
-    /// conns; further checkouts wait. By default the same as `conns`.
+    /// The maximum number of conns in use for one target; further checkouts wait. They also wait while
+    /// the target uses three times as many conns as are still free, so slow peers never take all.
     pub per_target: usize,
     /// The maximum number of idle conns. Beyond it, those that were unused longest are closed, once
-    /// they are not `warm` any more.
+    /// they are not `warm` any more. With fewer than the pool has targets, many requests have to dial.
     pub idle: usize,
     /// How long a returned conn is warm, and does not count towards `idle`. Under steady load,
     /// conns are returned and reused all the time, and to close one in between would mean to dial
@@ -134,23 +147,30 @@ impl Pool {
     /// Creates a pool over the transports of `registry`, with its own limit of conns. Must be
     /// called inside a tokio runtime.
     pub fn new(registry: Arc<Registry>, limits: Limits) -> Self {
-        Self::with_conn_limiter(ConnLimiter::new(limits.conns), registry, limits)
+        Self::with_retry(registry, limits, Retry::default())
+    }
+
+    /// Like [`new`](Self::new), but [`request`](Self::request) retries dials as `retry` says.
+    pub fn with_retry(registry: Arc<Registry>, limits: Limits, retry: Retry) -> Self {
+        let transports = TransportStats::of(registry.schemes());
+        let dialer = Dialer::new(registry, transports, retry, rand::make_rng());
+        Self::with_conn_limiter(ConnLimiter::for_pool(limits.conns), dialer, limits)
     }
 
     /// Creates a pool whose conns count in `conn_limiter`, instead of having the limit
     /// `limits.conns`.
     pub(crate) fn with_conn_limiter(
         conn_limiter: Arc<ConnLimiter>,
-        registry: Arc<Registry>,
+        dialer: Dialer,
         limits: Limits,
     ) -> Self {
-        let inner = PoolInner::new(registry, conn_limiter, limits);
+        let inner = PoolInner::new(dialer, conn_limiter, limits);
         let reaper = Mutex::new(Some(tokio::spawn(boxed(reaper::run_reaper(inner.clone())))));
         Self(Arc::new(PoolGuard { inner, reaper }))
     }
 
     /// Checks out a conn to `target`: an idle one, or else a new one. Takes at most
-    /// [`Limits::wait`].
+    /// [`Limits::wait`], and dials once; [`Retry::run_if`] can repeat it.
     ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Datagram`], [`Error::Dial`], [`Error::Exhausted`],
@@ -174,18 +194,21 @@ impl Pool {
         target: &Target,
         within: Duration,
     ) -> Result<PooledConn, Error> {
-        self.0.inner.checkout(target, deadline_after(within), None).await.map(PooledConn::new)
+        self.0.inner.checkout(target, deadline_after(within), Dial::Once).await.map(PooledConn::new)
     }
 
     /// Sends a request and waits for the message that replies to it. Checkout, dial and reply
     /// together take at most `within`.
+    ///
+    /// A failed dial is retried with a back-off while that time lasts, as the pool's [`Retry`] says.
+    /// Beyond a reserve of ten retries, there is one for every ten requests.
     ///
     /// If a reused conn turns out to be dead before the reply arrives, the request is sent once
     /// more over a new one, provided that it is idempotent or was not sent yet.
     ///
     /// If [`Target::early`] is set, an idempotent request that needs a new conn goes to
     /// [`Transport::dial_with_request`](rumormill_transport_api::Transport::dial_with_request). Over
-    /// QUIC this can save a round trip.
+    /// QUIC this can save a round trip. No later request uses that conn.
     ///
     /// # Errors
     /// [`Error::Uncertain`] if the peer may have received the request; it is safe to repeat an
@@ -204,7 +227,9 @@ impl Pool {
         let deadline = deadline_after(within);
         let may_be_early = target.early && idempotency == Idempotency::Idempotent;
         let early = may_be_early.then(|| Idempotent::new(request.clone()));
-        let mut conn = PooledConn::new(self.0.inner.checkout(target, deadline, early).await?);
+        self.0.inner.dialer.count_request();
+        let checkout = self.0.inner.checkout(target, deadline, Dial::Retried { early });
+        let mut conn = PooledConn::new(checkout.await?);
         let failure = match conn.request_until(request.clone(), deadline).await {
             Ok(reply) => return Ok(reply),
             Err(failure) => failure,
@@ -219,14 +244,14 @@ impl Pool {
     /// Closes the conns to `target`: idle ones now, and those in use when they are returned.
     pub fn forget(&self, target: &Target) {
         let removed = self.0.inner.idle_conns().forget(target);
-        drop(removed);
+        self.0.inner.close_idle(removed);
     }
 
     /// Closes the conns to a node, as [`forget`](Self::forget) does: those that expect it, and
     /// those whose transport has authenticated it.
     pub(crate) fn evict(&self, node: NodeId) {
         let evicted = self.0.inner.idle_conns().evict(node);
-        drop(evicted);
+        self.0.inner.close_idle(evicted);
     }
 
     /// Returns the current counters.
@@ -234,22 +259,46 @@ impl Pool {
         self.0.inner.snapshot()
     }
 
+    /// Returns the counters of each transport: its open conns, messages, failed dials and latencies.
+    /// The pool of an endpoint shares them with the conns to peers.
+    pub fn transports(&self) -> Vec<TransportSnapshot> {
+        self.0.inner.dialer.transports.snapshot()
+    }
+
+    /// Returns the number of idle conns of each transport, by its scheme.
+    pub fn idle_by_scheme(&self) -> BTreeMap<Box<str>, usize> {
+        let schemes = self.0.inner.dialer.transports.schemes();
+        let mut counts: BTreeMap<_, _> = schemes.map(|scheme| (Box::from(scheme), 0)).collect();
+        for (scheme, idle) in self.0.inner.idle_conns().schemes() {
+            if let Some(count) = counts.get_mut(scheme) {
+                *count += idle;
+            }
+        }
+        counts
+    }
+
     /// Closes the pool: waiting checkouts fail, idle conns are closed, and conns in use are waited
     /// for until `deadline`. Returns how many conns are still in use; each is closed when it is
     /// dropped.
     ///
-    /// Not cancel-safe: the pool is closed even if the future is dropped, and its idle conns are
-    /// then closed abruptly.
+    /// Not cancel-safe: the pool is closed even if the future is dropped, and its idle conns may
+    /// then be closed abruptly.
     pub async fn close(&self, deadline: Duration) -> usize {
         let inner = &self.0.inner;
         let deadline = deadline_after(deadline);
-        reaper::close_all(inner, inner.close(), deadline).await;
-        let reaper = self.0.take_reaper();
-        if let Some(reaper) = reaper {
+        inner.close();
+        timeout_at(deadline, all_returned(inner)).await.ok();
+        self.close_idle(deadline).await;
+        inner.snapshot().active
+    }
+
+    /// Like [`close`](Self::close), but does not wait for conns in use.
+    pub(crate) async fn close_idle(&self, deadline: Instant) {
+        self.0.inner.close();
+        if let Some(reaper) = self.0.take_reaper() {
             reaper.await.ok();
         }
-        timeout_at(deadline, all_returned(inner)).await.ok();
-        inner.snapshot().active
+        self.0.inner.closing.finish(deadline).await;
     }
 }
 
@@ -261,8 +310,7 @@ impl PoolGuard {
 
 impl Drop for PoolGuard {
     fn drop(&mut self) {
-        let idle = self.inner.close();
-        drop(idle);
+        self.inner.close();
         if let Some(reaper) = self.take_reaper() {
             reaper.abort();
         }
@@ -276,13 +324,13 @@ impl fmt::Debug for Pool {
 }
 
 impl Default for Limits {
-    /// 1,000 conns, 100 of them idle for 90 s, warm for 1 s. Up to 10,000 checkouts wait for up to
+    /// 1,000 conns, which may all be idle for 90 s, warm for 1 s. Up to 10,000 checkouts wait for up to
     /// 5 s. A dial takes at most 3 s.
     fn default() -> Self {
         Self {
             conns: 1000,
             per_target: 1000,
-            idle: 100,
+            idle: 1000,
             warm: Duration::from_secs(1),
             idle_for: Duration::from_secs(90),
             queue: 10_000,

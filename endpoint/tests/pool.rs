@@ -8,4 +8,7 @@ mod expiry;
 mod fixture;
 mod limits;
 mod metered;
+mod retries;
 mod reused;
+mod sharing;
+mod transports;

@@ -273,7 +273,7 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future may leave a conn to the node, and members may still be added.
     pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
-        let node = self.endpoint.connect(addr).await?;
+        let node = self.endpoint.connect_once(addr).await?;
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
         for _ in 0..MAX_JOIN_ATTEMPTS {
             self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;

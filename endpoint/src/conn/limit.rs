@@ -2,21 +2,23 @@
 //!
 //! Idle pooled connections take no permit. They are counted separately, and closed as soon as
 //! another connection would exceed the limit. So they go first, and tokio decides the order of
-//! waiting callers.
+//! waiting callers. A pool takes only free permits, and leaves some of them for links.
 
 use std::{
     pin::pin,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
 
-use rumormill_transport_api::sync::{Mutex, MutexGuard};
+use rumormill_transport_api::{
+    sync::{Mutex, MutexGuard},
+    task::BoxFuture,
+};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    task::yield_now,
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, futures::Notified},
     time::{Instant, timeout_at},
 };
 
@@ -24,7 +26,7 @@ use tokio::{
 ///
 /// Each open conn holds a [`Permit`]; if none is left, tasks wait in order. An idle conn of the
 /// pool holds an [`IdleSlot`] instead, and is evicted first. An idle link keeps its permit, and is
-/// evicted if a task waits.
+/// evicted if another link waits.
 ///
 /// An accepted conn that finds no permit gets a provisional one, of which there are a few beyond the
 /// limit. It may wait for a regular one once its peer is authenticated, so a stranger evicts nothing.
@@ -36,9 +38,22 @@ pub(crate) struct ConnLimiter {
     /// necessary.
     turn: tokio::sync::Mutex<()>,
     waiting: AtomicUsize,
-    idle: AtomicUsize,
-    evictables: Mutex<Evictables>,
+    /// Whether the pool has to leave permits for links.
+    has_links: bool,
+    usage: Arc<Usage>,
+    pool: OnceLock<Weak<dyn IdlePool>>,
+    /// The links that can be evicted, if they still exist.
+    links: Mutex<Vec<Weak<dyn Evictable>>>,
     refusals: Mutex<Refusals>,
+}
+
+/// What permits and slots update when they are dropped.
+#[derive(Debug, Default)]
+struct Usage {
+    /// The permits that the pool holds.
+    pooled: AtomicUsize,
+    idle: AtomicUsize,
+    released: Notify,
 }
 
 /// The conns that found no room since the last warning.
@@ -48,7 +63,15 @@ struct Refusals {
     warned: Option<Instant>,
 }
 
-/// An owner of conns that can close idle ones to make room.
+/// A pool, whose idle conns make room for others.
+pub(crate) trait IdlePool: Send + Sync {
+    /// Begins to close the conn that was unused longest, if one is idle. The conn gives up its slot, and
+    /// counts under the caller's permit. The future returns false if the conn is still closing, with a
+    /// slot again.
+    fn displace(&self) -> Option<BoxFuture<'static, bool>>;
+}
+
+/// A link, which can be closed to make room while it is idle.
 pub(crate) trait Evictable: Send + Sync {
     /// Returns since when it has been idle, or `None` if it is in use.
     fn idle_since(&self) -> Option<Instant>;
@@ -61,12 +84,21 @@ pub(crate) trait Evictable: Send + Sync {
 #[derive(Debug)]
 pub(crate) struct Permit {
     _permit: OwnedSemaphorePermit,
+    /// Dropped after the permit, so that the tasks which it wakes find that free.
+    release: Release,
     /// Whether it is beyond the limit, and has to be replaced soon.
     pub(crate) is_provisional: bool,
 }
 
-/// Counts one idle conn that holds no permit.
-pub(crate) struct IdleSlot(Arc<ConnLimiter>);
+/// Reports the end of a permit when it is dropped.
+#[derive(Debug)]
+struct Release {
+    usage: Arc<Usage>,
+    is_pooled: bool,
+}
+
+/// Counts one conn of the pool that is idle or closing, and holds no permit.
+pub(crate) struct IdleSlot(Arc<Usage>);
 
 /// All permits are in use, and none was released in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -76,43 +108,45 @@ pub(crate) struct LimitReached {
     pub(crate) limit: usize,
 }
 
-/// The pools and links that can be evicted, if they still exist.
-#[derive(Default)]
-struct Evictables {
-    pools: Vec<Weak<dyn Evictable>>,
-    links: Vec<Weak<dyn Evictable>>,
-}
-
 impl ConnLimiter {
     /// Creates a limiter for at most `limit` conns.
     pub(crate) fn new(limit: usize) -> Arc<Self> {
+        Arc::new(Self::with_limit(limit))
+    }
+
+    /// Creates a limiter for a pool without an endpoint.
+    pub(crate) fn for_pool(limit: usize) -> Arc<Self> {
+        Arc::new(Self { has_links: false, ..Self::with_limit(limit) })
+    }
+
+    fn with_limit(limit: usize) -> Self {
         let limit = limit.min(Semaphore::MAX_PERMITS);
-        Arc::new(Self {
+        Self {
             limit,
             permits: Arc::new(Semaphore::new(limit)),
             provisional: Arc::new(Semaphore::new(MAX_PROVISIONAL)),
             turn: tokio::sync::Mutex::default(),
             waiting: AtomicUsize::new(0),
-            idle: AtomicUsize::new(0),
-            evictables: Mutex::default(),
+            has_links: true,
+            usage: Arc::default(),
+            pool: OnceLock::new(),
+            links: Mutex::default(),
             refusals: Mutex::default(),
-        })
+        }
     }
 
     /// Registers a link, which is evicted when it is idle and a task waits. Links that were dropped
     /// are removed.
     pub(crate) fn register(&self, link: Weak<dyn Evictable>) {
-        let mut evictables = self.evictables();
-        evictables.links.retain(is_alive);
-        evictables.links.push(link);
+        let mut links = self.links();
+        links.retain(is_alive);
+        links.push(link);
     }
 
-    /// Registers a pool, whose idle conns are evicted first, the one that was unused longest before
+    /// Registers the pool, whose idle conns are evicted first, the one that was unused longest before
     /// the others.
-    pub(crate) fn register_pool(&self, pool: Weak<dyn Evictable>) {
-        let mut evictables = self.evictables();
-        evictables.pools.retain(is_alive);
-        evictables.pools.push(pool);
+    pub(crate) fn register_pool(&self, pool: Weak<dyn IdlePool>) {
+        assert!(self.pool.set(pool).is_ok(), "invariant: a limiter has one pool");
     }
 
     /// Waits for a permit to open a conn.
@@ -128,15 +162,15 @@ impl ConnLimiter {
         Ok(permit)
     }
 
-    /// Whether a conn can be opened without evicting another one.
+    /// Whether a conn can be opened without evicting a link.
     pub(crate) fn has_room(&self) -> bool {
-        self.in_use() + self.idle() < self.limit
+        self.in_use() < self.limit
     }
 
-    /// Whether so many conns are open that idle ones should be closed as usual, even if they are the
+    /// Whether so many links are open that idle ones should be closed as usual, even if they are the
     /// only way to their peer.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.limit / 4 * 3 <= self.in_use() + self.idle()
+        self.limit / 4 * 3 <= self.in_use().saturating_sub(self.usage.pooled.load(SeqCst))
     }
 
     /// Returns a permit, if one is free. Evicts nothing.
@@ -148,7 +182,7 @@ impl ConnLimiter {
     pub(crate) fn try_acquire_for_handshake(&self) -> Option<Permit> {
         let permit = self.try_acquire().or_else(|| {
             let permit = self.provisional.clone().try_acquire_owned().ok()?;
-            Some(Permit { _permit: permit, is_provisional: true })
+            Some(Permit { is_provisional: true, ..self.permit(permit) })
         });
         if permit.is_none() {
             self.count_refusal();
@@ -157,11 +191,10 @@ impl ConnLimiter {
     }
 
     /// Waits for a permit, as [`acquire`](Self::acquire) does, but evicts no idle conn of a pool.
-    /// Call [`make_room`](Self::make_room) before a conn is opened.
     ///
     /// # Cancel safety
     /// As for [`acquire`](Self::acquire).
-    pub(crate) async fn reserve(&self, deadline: Instant) -> Result<Permit, LimitReached> {
+    async fn reserve(&self, deadline: Instant) -> Result<Permit, LimitReached> {
         if let Some(permit) = self.try_reserve() {
             return Ok(permit);
         }
@@ -190,13 +223,44 @@ impl ConnLimiter {
     }
 
     /// Returns a free permit, unless other tasks wait.
-    pub(crate) fn try_reserve(&self) -> Option<Permit> {
+    fn try_reserve(&self) -> Option<Permit> {
         // A free permit may already be meant for a waiting task.
         if self.waiting.load(SeqCst) > 0 {
             return None;
         }
         let permit = self.permits.clone().try_acquire_owned().ok()?;
-        Some(Permit { _permit: permit, is_provisional: false })
+        Some(self.permit(permit))
+    }
+
+    /// Returns how many more permits the pool may take: up to three quarters of those that links do not
+    /// hold, so that a new link finds room without evicting another. It may have one in any case.
+    pub(crate) fn room_for_pool(&self) -> usize {
+        let free = self.permits.available_permits();
+        if !self.has_links {
+            return free;
+        }
+        let pooled = self.usage.pooled.load(SeqCst);
+        let without_links = free + pooled;
+        let max_pooled = (without_links - without_links.div_ceil(4)).max(1);
+        max_pooled.saturating_sub(pooled).min(free)
+    }
+
+    /// Returns a free permit for the pool. Call [`make_room`](Self::make_room) before a conn is opened.
+    pub(crate) fn try_reserve_for_pool(&self) -> Option<Permit> {
+        let mut permit = self.permit(self.permits.clone().try_acquire_owned().ok()?);
+        self.usage.pooled.fetch_add(1, SeqCst);
+        permit.release.is_pooled = true;
+        Some(permit)
+    }
+
+    /// Waits until a permit or a slot is dropped, counted from this call.
+    pub(crate) fn released(&self) -> Notified<'_> {
+        self.usage.released.notified()
+    }
+
+    fn permit(&self, permit: OwnedSemaphorePermit) -> Permit {
+        let release = Release { usage: self.usage.clone(), is_pooled: false };
+        Permit { _permit: permit, release, is_provisional: false }
     }
 
     /// Cancel-safe: both queues take back what they have assigned to a dropped future.
@@ -207,38 +271,44 @@ impl ConnLimiter {
         loop {
             if let Ok(permit) = timeout_at(next_eviction, &mut permit).await {
                 let permit = permit.expect("invariant: the semaphore is never closed");
-                return Permit { _permit: permit, is_provisional: false };
+                return self.permit(permit);
             }
             self.evict_link();
             next_eviction = Instant::now() + EVICT_INTERVAL;
         }
     }
 
-    /// Evicts idle conns of the pools until the limit is kept again.
+    /// Makes room for the conn of a permit that the caller holds, by closing an idle conn of the pool.
     ///
     /// # Cancel safety
-    /// Dropping the future stops the eviction.
+    /// If the future is dropped, that conn is closed in the background.
     pub(crate) async fn make_room(&self, deadline: Instant) -> Result<(), LimitReached> {
-        while self.limit < self.in_use() + self.idle() {
-            if self.evict_pooled_conn() {
-                continue;
+        loop {
+            let released = self.released();
+            if self.in_use() + self.idle() <= self.limit {
+                return Ok(());
             }
-            if deadline < Instant::now() {
+            let pool = self.pool.get().and_then(Weak::upgrade);
+            if let Some(closing) = pool.and_then(|pool| pool.displace()) {
+                if timeout_at(deadline, closing).await == Ok(true) {
+                    return Ok(());
+                }
+            } else {
+                // The other conns are closing. Or the pool is just checking one, whose return wakes no task.
+                timeout_at(deadline.min(Instant::now() + EVICT_INTERVAL), released).await.ok();
+            }
+            if Instant::now() >= deadline {
                 return Err(LimitReached { limit: self.limit });
             }
-            // Another thread is just moving an idle conn. It will return, take or drop the conn,
-            // and count it, in a moment.
-            yield_now().await;
         }
-        Ok(())
     }
 
     /// Counts a conn that becomes idle. Its permit is dropped afterwards, and the slot is dropped
     /// only after the conn was dropped or has got a permit, so that never fewer conns are counted
     /// than exist.
-    pub(crate) fn count_idle(self: &Arc<Self>) -> IdleSlot {
-        self.idle.fetch_add(1, SeqCst);
-        IdleSlot(self.clone())
+    pub(crate) fn count_idle(&self) -> IdleSlot {
+        self.usage.idle.fetch_add(1, SeqCst);
+        IdleSlot(self.usage.clone())
     }
 
     /// Returns the maximum number of conns.
@@ -251,40 +321,45 @@ impl ConnLimiter {
     }
 
     fn idle(&self) -> usize {
-        self.idle.load(SeqCst)
-    }
-
-    fn evict_pooled_conn(&self) -> bool {
-        let pools = alive(&self.evictables().pools);
-        longest_idle(&pools).inspect(|pool| pool.evict()).is_some()
+        self.usage.idle.load(SeqCst)
     }
 
     /// Evicts the link that was idle longest. Each link is evicted at most once.
     fn evict_link(&self) {
-        let links = alive(&self.evictables().links);
+        let links = alive(&self.links());
         let Some(link) = longest_idle(&links) else { return };
         let is_another =
             |other: &Weak<dyn Evictable>| !std::ptr::addr_eq(other.as_ptr(), Arc::as_ptr(link));
-        self.evictables().links.retain(is_another);
+        self.links().retain(is_another);
         link.evict();
     }
 
-    fn evictables(&self) -> MutexGuard<'_, Evictables> {
-        self.evictables.lock()
+    fn links(&self) -> MutexGuard<'_, Vec<Weak<dyn Evictable>>> {
+        self.links.lock()
     }
 }
 
 impl Drop for IdleSlot {
     fn drop(&mut self) {
         self.0.idle.fetch_sub(1, SeqCst);
+        self.0.released.notify_waiters();
+    }
+}
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        if self.is_pooled {
+            self.usage.pooled.fetch_sub(1, SeqCst);
+        }
+        self.usage.released.notify_waiters();
     }
 }
 
 /// Counts one more until it is dropped.
-pub(crate) struct Counted<'a>(&'a AtomicUsize);
+struct Counted<'a>(&'a AtomicUsize);
 
 impl<'a> Counted<'a> {
-    pub(crate) fn new(counter: &'a AtomicUsize) -> Self {
+    fn new(counter: &'a AtomicUsize) -> Self {
         counter.fetch_add(1, SeqCst);
         Self(counter)
     }

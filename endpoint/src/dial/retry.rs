@@ -4,10 +4,27 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use rand::{Rng, RngExt};
 use rumormill_transport_api::backoff_delay;
+use tokio::time::{Instant, sleep_until};
+
+use crate::endpoint::clock::saturating_add;
 
 /// When and how often an operation is retried.
 ///
-/// It has no state: it takes its random numbers from a given `rng`, and reads no clock.
+/// [`run`](Self::run) and [`run_if`](Self::run_if) repeat an operation. A state machine or a simulation
+/// asks for the [`delay`](Self::delay) instead, which takes a given `rng` and reads no clock.
+///
+/// ```
+/// use rumormill_endpoint::Retry;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> std::io::Result<()> {
+/// # let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+/// # let addr = listener.local_addr()?;
+/// let retry = Retry { attempts: 5, ..Retry::default() };
+/// let stream = retry.run(|| tokio::net::TcpStream::connect(addr)).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry {
     /// The maximum number of attempts, the first one included. At least one is made.
@@ -45,6 +62,42 @@ impl Default for Retry {
 }
 
 impl Retry {
+    /// Runs `operation` until it succeeds or the attempts are used up, and waits between them.
+    ///
+    /// # Errors
+    /// The error of the last attempt.
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the current attempt. So `tokio::time::timeout` sets a deadline.
+    pub async fn run<T, E, F>(self, operation: impl FnMut() -> F) -> Result<T, E>
+    where
+        F: IntoFuture<Output = Result<T, E>>,
+    {
+        self.run_if(operation, |_| true).await
+    }
+
+    /// Like [`run`](Self::run), but retries only after errors for which `is_retryable` returns true. It is
+    /// not called after the last attempt, so it can spend a [`RetryBudget`].
+    ///
+    /// # Errors
+    /// The error of the last attempt.
+    ///
+    /// # Cancel safety
+    /// As for [`run`](Self::run).
+    pub async fn run_if<T, E, F>(
+        self,
+        operation: impl FnMut() -> F,
+        mut is_retryable: impl FnMut(&E) -> bool,
+    ) -> Result<T, E>
+    where
+        F: IntoFuture<Output = Result<T, E>>,
+    {
+        let delay = |attempt, error: &E| {
+            self.delay(attempt, &mut rand::rng()).filter(|_| is_retryable(error))
+        };
+        repeat(operation, delay).await
+    }
+
     /// Returns the delay before an attempt. Attempts count from 0, and the first one is made at
     /// once. Returns `None` if there were enough attempts.
     pub fn delay(&self, attempt: u32, rng: &mut impl Rng) -> Option<Duration> {
@@ -53,6 +106,17 @@ impl Retry {
             _ if self.attempts <= attempt => None,
             _ => Some(self.wait(attempt, rng)),
         }
+    }
+
+    /// Like [`delay`](Self::delay), but returns `None` if the attempt would not begin before `deadline`.
+    pub(crate) fn delay_before(
+        &self,
+        deadline: Instant,
+        attempt: u32,
+        rng: &mut impl Rng,
+    ) -> Option<Duration> {
+        let left = deadline.saturating_duration_since(Instant::now());
+        self.delay(attempt, rng).filter(|delay| *delay < left)
     }
 
     /// Returns the delay before an attempt if their number is not limited, as for a conn that is
@@ -69,6 +133,23 @@ impl Retry {
             Jitter::Full => within(Duration::ZERO..=wait, rng),
             Jitter::None => wait,
         }
+    }
+}
+
+/// Runs `operation` until it succeeds. After each failure, `delay` gets the number of the next attempt
+/// and the error, and returns how long to wait, or `None` to give up.
+pub(crate) async fn repeat<T, E, F: IntoFuture<Output = Result<T, E>>>(
+    mut operation: impl FnMut() -> F,
+    mut delay: impl FnMut(u32, &E) -> Option<Duration>,
+) -> Result<T, E> {
+    let mut attempt = 0_u32;
+    loop {
+        attempt = attempt.saturating_add(1);
+        let wait = match operation().await {
+            Ok(value) => return Ok(value),
+            Err(error) => delay(attempt, &error).ok_or(error)?,
+        };
+        sleep_until(saturating_add(Instant::now(), wait)).await;
     }
 }
 
@@ -143,6 +224,34 @@ mod tests {
             assert!((millis(200)..=millis(300)).contains(&third.unwrap()), "{third:?}");
         }
         assert_eq!(retry.delay(3, &mut rng), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_operation_runs_until_it_succeeds_or_the_attempts_are_used_up() {
+        for (attempts, failures, expected, waited) in [
+            (3, 0, Ok(1), 0..=0),
+            (3, 2, Ok(3), 300..=452),
+            (3, 9, Err(3), 300..=452),
+            (0, 9, Err(1), 0..=0),
+        ] {
+            let start = Instant::now();
+            let mut count = 0;
+            let operation = move || {
+                count += 1;
+                async move { if count > failures { Ok(count) } else { Err(count) } }
+            };
+            let running = Retry { attempts, ..Retry::default() }.run(operation);
+            assert_eq!(tokio::spawn(running).await.unwrap(), expected);
+            assert!(waited.contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_error_that_is_not_retryable_ends_the_attempts() {
+        let mut errors = ["busy", "denied", "busy"].into_iter();
+        let operation = || std::future::ready(Err::<(), _>(errors.next().unwrap()));
+        let result = Retry::default().run_if(operation, |error| *error == "busy").await;
+        assert_eq!(result, Err("denied"));
     }
 
     /// Each tenth of the range gets its share: a chi-squared test with nine degrees of freedom,

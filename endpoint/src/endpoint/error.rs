@@ -111,6 +111,15 @@ impl Error {
         matches!(self, Self::NoPeer { problem, .. } if *problem == OTHER_CLUSTER)
     }
 
+    /// Whether the same dial may succeed a moment later.
+    pub(crate) fn is_retryable(&self) -> bool {
+        match self {
+            Self::Busy { .. } | Self::Timeout { .. } => true,
+            Self::Registry(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+
     /// Whether the node at the address does not know the issuer of this node's ticket.
     pub(crate) fn is_other_issuer(&self) -> bool {
         let foreign = RefusalReason::Denied(Denied::Foreign);

@@ -50,7 +50,7 @@ use crate::{
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
     inbox::{self, NamedReceiver, reassembly::StalledMessages},
     peer::{Peer, conns::ConnRole, route::Route, session::Session, status::dial_problem},
-    pool::Pool,
+    pool::{Pool, dialer::Dialer},
     seal::{Cluster, NodeSession},
     session::{Moment, exchange},
     stats::EndpointCounters,
@@ -116,7 +116,10 @@ impl EndpointInner {
         dial_requests: mpsc::Sender<DialRequest>,
     ) -> Self {
         let conn_limiter = ConnLimiter::new(config.max_conns);
-        let pool = Pool::with_conn_limiter(conn_limiter.clone(), registry.clone(), config.pool);
+        let jitter = config.seed.map_or_else(rand::make_rng, |seed| StdRng::seed_from_u64(!seed));
+        let dialer =
+            Dialer::new(registry.clone(), counters.transports.clone(), config.retry, jitter);
+        let pool = Pool::with_conn_limiter(conn_limiter.clone(), dialer, config.pool);
         let mut rng = config.seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let accept_limiter = AcceptLimiter::of(config.max_accepted);
         let all = config.max_conns;

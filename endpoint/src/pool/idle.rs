@@ -10,13 +10,13 @@ use std::{
 };
 
 use rumormill_transport_api::{Addr, Expect, NodeId, Target};
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 
 use super::stats::{Ended, PoolCounters};
 
 /// The idle conns of a pool, and the targets that have conns or waiting checkouts.
 ///
-/// Removed conns are returned, so that the caller can drop them without the lock.
+/// Removed conns are returned, so that the caller can close them without the lock.
 pub(super) struct IdleConns<T> {
     by_addr: HashMap<Addr, Vec<TargetId>>,
     by_id: BTreeMap<TargetId, TargetState>,
@@ -57,7 +57,6 @@ pub(super) struct IdleLimits {
 pub(super) struct TargetRef {
     pub(super) id: TargetId,
     pub(super) target: Arc<Target>,
-    pub(super) permits: Arc<Semaphore>,
 }
 
 pub(super) type TargetId = u64;
@@ -67,7 +66,6 @@ pub(super) type IdleId = u64;
 /// The state of a target.
 struct TargetState {
     target: Arc<Target>,
-    permits: Arc<Semaphore>,
     idle: BTreeSet<IdleId>,
     /// The authenticated peers of the conns in use.
     nodes: Vec<NodeId>,
@@ -89,18 +87,14 @@ impl<T> IdleConns<T> {
 
     /// Returns the target, and keeps it until [`release_target`](Self::release_target). Returns
     /// `None` if the pool is closed.
-    pub(super) fn acquire_target(
-        &mut self,
-        target: &Target,
-        max_conns: usize,
-    ) -> Option<TargetRef> {
+    pub(super) fn acquire_target(&mut self, target: &Target) -> Option<TargetRef> {
         if self.is_closed {
             return None;
         }
-        let id = self.find(target).unwrap_or_else(|| self.add(target, max_conns));
+        let id = self.find(target).unwrap_or_else(|| self.add(target));
         let state = self.by_id.get_mut(&id)?;
         state.users += 1;
-        Some(TargetRef { id, target: state.target.clone(), permits: state.permits.clone() })
+        Some(TargetRef { id, target: state.target.clone() })
     }
 
     pub(super) fn release_target(&mut self, id: TargetId) {
@@ -143,7 +137,7 @@ impl<T> IdleConns<T> {
         self.counters.active_ended(why);
     }
 
-    /// Keeps a conn that was in use, if it may be reused. Returns the conn that has to be dropped
+    /// Keeps a conn that was in use, if it may be reused. Returns the conn that has to be closed
     /// instead, which may be this or another one.
     pub(super) fn keep(&mut self, idle: IdleEntry<T>, limits: IdleLimits) -> Option<IdleEntry<T>> {
         self.remove_active(&idle.origin);
@@ -224,13 +218,15 @@ impl<T> IdleConns<T> {
     /// Removes the idle conns of a target. Its conns in use are not kept when they are returned.
     pub(super) fn forget(&mut self, target: &Target) -> Vec<IdleEntry<T>> {
         let Some(id) = self.find(target) else { return Vec::new() };
-        self.forget_where(|other, _| other == id, Vec::from([id]), Ended::Evicted)
+        self.forget_where(|other, _| other == id, Vec::from([id]))
     }
 
-    /// Removes the idle conns of a target, after one of its conns was found dead in use. The others
-    /// may be dead, too.
-    pub(super) fn drop_idle(&mut self, id: TargetId) -> Vec<IdleEntry<T>> {
-        self.forget_where(|other, _| other == id, Vec::new(), Ended::Unhealthy)
+    /// Removes the conns of a target that became idle up to this time, since they may be dead.
+    pub(super) fn remove_suspects(&mut self, id: TargetId, until: Instant) -> Vec<IdleEntry<T>> {
+        let is_suspect = |id: &IdleId| self.idle.get(id).is_some_and(|idle| idle.since <= until);
+        let ids = self.by_id.get(&id).into_iter().flat_map(|target| &target.idle);
+        let ids: Vec<IdleId> = ids.copied().filter(is_suspect).collect();
+        ids.into_iter().filter_map(|id| self.remove(id, Ended::Unhealthy)).collect()
     }
 
     /// Removes the idle conns to a node. Its conns in use are not kept when they are returned.
@@ -247,13 +243,18 @@ impl<T> IdleConns<T> {
             .filter(|id| self.by_id.get(id).is_some_and(is_pinned))
             .collect();
         let is_match = |target, proven| pinned.contains(&target) || proven == Some(node);
-        self.forget_where(is_match, targets, Ended::Evicted)
+        self.forget_where(is_match, targets)
     }
 
     /// Closes the pool, and removes all idle conns.
     pub(super) fn close(&mut self) -> Vec<IdleEntry<T>> {
         self.is_closed = true;
         std::iter::from_fn(|| self.pop_oldest(Ended::Closed)).collect()
+    }
+
+    /// Returns the scheme of each target, with the number of its idle conns.
+    pub(super) fn schemes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.by_id.values().map(|state| (state.target.addr.scheme(), state.idle.len()))
     }
 
     pub(super) fn targets(&self) -> usize {
@@ -266,7 +267,6 @@ impl<T> IdleConns<T> {
         &mut self,
         is_match: impl Fn(TargetId, Option<NodeId>) -> bool,
         targets: Vec<TargetId>,
-        why: Ended,
     ) -> Vec<IdleEntry<T>> {
         for id in targets {
             if let Some(target) = self.by_id.get_mut(&id) {
@@ -276,7 +276,7 @@ impl<T> IdleConns<T> {
         let is_match = |idle: &IdleEntry<T>| is_match(idle.origin.target_id, idle.origin.node);
         let ids = self.idle.iter().filter(|(_, idle)| is_match(idle)).map(|(id, _)| *id);
         let ids: Vec<IdleId> = ids.collect();
-        ids.into_iter().filter_map(|id| self.remove(id, why)).collect()
+        ids.into_iter().filter_map(|id| self.remove(id, Ended::Evicted)).collect()
     }
 
     /// Returns why a conn must not be kept, if so.
@@ -327,11 +327,10 @@ impl<T> IdleConns<T> {
         self.by_addr.get(&target.addr)?.iter().find(is_match).copied()
     }
 
-    fn add(&mut self, target: &Target, max_conns: usize) -> TargetId {
+    fn add(&mut self, target: &Target) -> TargetId {
         self.next += 1;
         let state = TargetState {
             target: Arc::new(target.clone()),
-            permits: Arc::new(Semaphore::new(max_conns.min(Semaphore::MAX_PERMITS))),
             idle: BTreeSet::new(),
             nodes: Vec::new(),
             generation: 0,

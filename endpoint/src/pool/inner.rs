@@ -2,44 +2,47 @@
 
 use std::{
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
-    },
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
-use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
-    AnyConn, AnyReader, AnyTransport, Delivery, Error as TransportError, Idempotent, PeerIdentity,
-    Reader, Target, Transport,
+    AnyReader, Error as TransportError, Idempotent, PeerIdentity, Reader, Target,
     sync::{Mutex, MutexGuard},
+    task::BoxFuture,
 };
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, watch},
+    sync::{Notify, watch},
     task::coop,
-    time::{Instant, timeout, timeout_at},
+    time::Instant,
 };
 
 use crate::{
-    conn::limit::{ConnLimiter, Counted, Evictable, IdleSlot, LimitReached, Permit},
+    conn::limit::{ConnLimiter, IdlePool, IdleSlot, LimitReached},
+    dial::retry::repeat,
     endpoint::clock::saturating_add,
     pool::{
         Limits,
+        closing::Closing,
+        dialer::Dialer,
         error::Error,
         idle::{IdleConns, IdleEntry, IdleLimits, Origin, TargetRef},
+        open_conn::OpenConn,
+        permits::{Permits, Turn},
         stats::{Ended, Snapshot},
     },
+    stats::transport::Direction,
 };
 
 /// The state that the clones of a pool, its conns and its background task share.
 pub(super) struct PoolInner {
-    registry: Arc<Registry>,
+    pub(super) dialer: Dialer,
     conn_limiter: Arc<ConnLimiter>,
     pub(super) limits: Limits,
+    pub(super) permits: Arc<Permits>,
     idle_conns: Mutex<IdleConns<IdleConn>>,
-    waiting: AtomicUsize,
+    pub(super) closing: Arc<Closing>,
     closed: watch::Sender<bool>,
     /// Notifies the reaper that there is an idle conn, after there was none.
     pub(super) first_idle: Notify,
@@ -49,8 +52,8 @@ pub(super) struct PoolInner {
 
 /// An idle conn.
 pub(super) struct IdleConn {
-    pub(super) conn: AnyConn,
-    _slot: IdleSlot,
+    pub(super) open: OpenConn,
+    slot: IdleSlot,
 }
 
 /// Keeps a target in the table while it is in use.
@@ -62,17 +65,36 @@ struct TargetGuard {
 /// The right to use one conn of a target.
 pub(super) struct CheckoutPermit {
     guard: TargetGuard,
-    _target_permit: OwnedSemaphorePermit,
-    _conn_permit: Permit,
+    _turn: Turn,
 }
 
 /// A conn that is in use.
 pub(super) struct ActiveConn {
-    pub(super) conn: AnyConn,
+    pub(super) open: OpenConn,
     pub(super) origin: Origin,
-    pub(super) is_reused: bool,
+    /// When it was taken from the idle conns; `None` if it is new.
+    pub(super) reused_at: Option<Instant>,
     /// Whether the first request was sent with the dial.
     pub(super) has_request: bool,
+}
+
+/// How a checkout dials if no conn is idle.
+pub(super) enum Dial {
+    /// It makes one attempt.
+    Once,
+    /// It retries failed attempts, and sends `early` with each.
+    Retried { early: Option<Idempotent> },
+}
+
+/// What becomes of a conn after its use.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Release {
+    /// It is kept for reuse.
+    Keep,
+    /// Nothing has failed, but a reply may still be due.
+    Close,
+    /// Its use has failed or was cancelled.
+    Drop(Ended),
 }
 
 /// The health of a conn on which no reply is due.
@@ -86,91 +108,51 @@ pub(super) enum Health {
 }
 
 impl PoolInner {
-    pub(super) fn new(
-        registry: Arc<Registry>,
-        conn_limiter: Arc<ConnLimiter>,
-        limits: Limits,
-    ) -> Arc<Self> {
+    pub(super) fn new(dialer: Dialer, conn_limiter: Arc<ConnLimiter>, limits: Limits) -> Arc<Self> {
         let pool = Arc::new(Self {
-            registry,
+            dialer,
+            permits: Permits::new(conn_limiter.clone(), limits),
+            closing: Closing::new(conn_limiter.clone()),
             conn_limiter,
             limits,
             idle_conns: Mutex::new(IdleConns::new()),
-            waiting: AtomicUsize::new(0),
             closed: watch::Sender::new(false),
             first_idle: Notify::new(),
             returned: Notify::new(),
         });
-        let evictable: Arc<dyn Evictable> = pool.clone();
-        pool.conn_limiter.register_pool(Arc::downgrade(&evictable));
+        pool.conn_limiter.register_pool(Arc::<Self>::downgrade(&pool));
         pool
     }
 
-    /// Returns an idle conn to `target`, or else a new one, with which `early` was sent.
+    /// Returns an idle conn to `target`, or else a new one.
     ///
-    /// Cancel-safe: a dropped future releases its permits.
+    /// Cancel-safe: a dropped future releases its permit.
     pub(super) async fn checkout(
         self: &Arc<Self>,
         target: &Target,
         deadline: Instant,
-        early: Option<Idempotent>,
+        mut dial: Dial,
     ) -> Result<(CheckoutPermit, ActiveConn), Error> {
-        let target_ref = self
-            .idle_conns()
-            .acquire_target(target, self.limits.per_target)
-            .ok_or(Error::Closed)?;
-        let permit = self.acquire(TargetGuard { pool: self.clone(), target_ref }, deadline).await?;
-        let active = match permit.reuse() {
-            Some(active) => active,
-            None => permit.dial(deadline, early).await?,
-        };
+        let target_ref = self.idle_conns().acquire_target(target).ok_or(Error::Closed)?;
+        let guard = TargetGuard { pool: self.clone(), target_ref };
+        let turn = self.unless_closed(self.permits.acquire(guard.target_ref.id, deadline)).await?;
+        let permit = CheckoutPermit { guard, _turn: turn };
+        match permit.reuse() {
+            Some(active) if active.open.is_early => {
+                // It was kept until now so that its replacement can share its QUIC connection.
+                self.close_active(active, Ended::Displaced);
+                if let Dial::Retried { early } = &mut dial {
+                    *early = None;
+                }
+            }
+            Some(active) => {
+                self.idle_conns().counters.reused();
+                return Ok((permit, active));
+            }
+            None => (),
+        }
+        let active = permit.dial(deadline, dial).await?;
         Ok((permit, active))
-    }
-
-    async fn acquire(
-        &self,
-        guard: TargetGuard,
-        deadline: Instant,
-    ) -> Result<CheckoutPermit, Error> {
-        let target_permit = guard.target_ref.permits.clone().try_acquire_owned().ok();
-        let conn_permit = target_permit.as_ref().and_then(|_| self.conn_limiter.try_reserve());
-        match (target_permit, conn_permit) {
-            (Some(target_permit), Some(conn_permit)) => Ok(CheckoutPermit {
-                guard,
-                _target_permit: target_permit,
-                _conn_permit: conn_permit,
-            }),
-            (target_permit, _) => self.wait(guard, target_permit, deadline).await,
-        }
-    }
-
-    async fn wait(
-        &self,
-        guard: TargetGuard,
-        target_permit: Option<OwnedSemaphorePermit>,
-        deadline: Instant,
-    ) -> Result<CheckoutPermit, Error> {
-        let since = Instant::now();
-        let exhausted =
-            |setting, limit| Error::Exhausted { setting, limit, waited: since.elapsed() };
-        let _waiting = Counted::new(&self.waiting);
-        if self.limits.queue < self.waiting.load(SeqCst) {
-            return Err(exhausted("queue", self.limits.queue));
-        }
-        let waiting = async {
-            let target_permit = match target_permit {
-                Some(permit) => permit,
-                None => timeout_at(deadline, guard.target_ref.permits.clone().acquire_owned())
-                    .await
-                    .map_err(|_| exhausted("per_target", self.limits.per_target))?
-                    .expect("invariant: the semaphore is never closed"),
-            };
-            let conn_permit = self.conn_limiter.reserve(deadline).await;
-            let conn_permit =
-                conn_permit.map_err(|_| exhausted("conns", self.conn_limiter.limit()))?;
-            Ok(CheckoutPermit { guard, _target_permit: target_permit, _conn_permit: conn_permit })
-        };
-        self.unless_closed(waiting).await
     }
 
     /// Runs `operation`, but returns [`Error::Closed`] as soon as the pool is closed.
@@ -178,48 +160,23 @@ impl PoolInner {
         &self,
         operation: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let mut closed = self.closed.subscribe();
+        // The operation comes first, so that one which need not wait costs no subscription.
         tokio::select! {
             biased;
-            _ = closed.wait_for(|is_closed| *is_closed) => Err(Error::Closed),
             done = operation => done,
-        }
-    }
-
-    async fn open(
-        &self,
-        target: &Target,
-        deadline: Instant,
-        early: Option<Idempotent>,
-    ) -> Result<AnyConn, Error> {
-        let addr = || Box::new(target.addr.clone());
-        let failed = |source: RegistryError| Error::Dial { addr: addr(), source };
-        let transport = self.registry.transport(target.addr.scheme()).map_err(failed)?;
-        if transport.caps().delivery == Delivery::Datagram {
-            return Err(Error::Datagram { addr: addr() });
-        }
-        let after = self.limits.dial.min(deadline.saturating_duration_since(Instant::now()));
-        if let Some(request) = early {
-            return open_with_request(&transport, target, request, after).await;
-        }
-        match timeout(after, transport.dial(target)).await {
-            Ok(Ok(conn)) if conn.info.caps.delivery == Delivery::Datagram => {
-                Err(Error::Datagram { addr: addr() })
-            }
-            Ok(dialled) => dialled.map_err(|error| failed(error.into())),
-            Err(_) => Err(Error::Timeout { addr: addr(), after }),
+            () = self.closed() => Err(Error::Closed),
         }
     }
 
     /// Keeps a conn for reuse.
     fn keep_conn(&self, active: ActiveConn) {
-        let conn = IdleConn { conn: active.conn, _slot: self.conn_limiter.count_idle() };
+        let conn = IdleConn { open: active.open, slot: self.conn_limiter.count_idle() };
         let idle = IdleEntry { origin: active.origin, since: Instant::now(), conn };
         let mut idle_conns = self.idle_conns();
         let surplus = idle_conns.keep(idle, self.idle_limits());
         let is_first = idle_conns.len() == 1;
         drop(idle_conns);
-        drop(surplus);
+        self.close_idle(surplus);
         if is_first {
             self.first_idle.notify_one();
         }
@@ -237,18 +194,29 @@ impl PoolInner {
         self.returned.notify_waiters();
     }
 
-    /// Returns a permit for closing a conn cleanly, unless other tasks need it.
-    pub(super) fn try_reserve(&self) -> Option<Permit> {
-        self.conn_limiter.try_reserve()
+    /// Closes a conn that was in use, in the background.
+    fn close_active(&self, active: ActiveConn, why: Ended) {
+        self.closing.start(active.open, self.conn_limiter.count_idle());
+        self.idle_conns().ended(&active.origin, why);
+        self.returned.notify_waiters();
+    }
+
+    /// Closes conns that were idle, in the background.
+    pub(super) fn close_idle(&self, conns: impl IntoIterator<Item = IdleEntry<IdleConn>>) {
+        for IdleEntry { conn, .. } in conns {
+            self.closing.start(conn.open, conn.slot);
+        }
     }
 
     pub(super) fn idle_conns(&self) -> MutexGuard<'_, IdleConns<IdleConn>> {
         self.idle_conns.lock()
     }
 
-    pub(super) fn close(&self) -> Vec<IdleEntry<IdleConn>> {
+    /// Refuses further checkouts, and begins to close the idle conns.
+    pub(super) fn close(&self) {
         self.closed.send_replace(true);
-        self.idle_conns().close()
+        let idle = self.idle_conns().close();
+        self.close_idle(idle);
     }
 
     /// Waits until the pool is closed. Cancel-safe.
@@ -258,8 +226,9 @@ impl PoolInner {
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {
+        let waiting = self.permits.waiting();
         let idle_conns = self.idle_conns();
-        idle_conns.counters.snapshot(idle_conns.targets(), self.waiting.load(SeqCst))
+        idle_conns.counters.snapshot(idle_conns.targets(), waiting)
     }
 }
 
@@ -274,25 +243,25 @@ impl CheckoutPermit {
         loop {
             let IdleEntry { origin, conn, .. } =
                 pool.idle_conns().take(self.guard.target_ref.id)?;
-            let mut active =
-                ActiveConn { conn: conn.conn, origin, is_reused: true, has_request: false };
-            match health(&mut active.conn.reader) {
-                Health::Good => {
-                    pool.idle_conns().counters.reused();
-                    return Some(active);
-                }
+            let reused_at = Some(Instant::now());
+            let mut active = ActiveConn { open: conn.open, origin, reused_at, has_request: false };
+            match health(&mut active.open.conn.reader) {
+                Health::Good => return Some(active),
                 Health::Ended(_) | Health::Spoke => pool.drop_conn(active, Ended::Unhealthy),
             }
         }
     }
 
-    /// Dials a new conn, and sends `early` with it. Cancel-safe: dropping the future closes it.
-    pub(super) async fn dial(
+    /// Dials a new conn. Cancel-safe: dropping the future closes it.
+    pub(super) fn dial(
         &self,
         deadline: Instant,
-        early: Option<Idempotent>,
-    ) -> Result<ActiveConn, Error> {
-        let has_request = early.is_some();
+        dial: Dial,
+    ) -> BoxFuture<'_, Result<ActiveConn, Error>> {
+        Box::pin(self.guard.pool.unless_closed(self.make_room_and_dial(deadline, dial)))
+    }
+
+    async fn make_room_and_dial(&self, deadline: Instant, dial: Dial) -> Result<ActiveConn, Error> {
         let pool = &self.guard.pool;
         let since = Instant::now();
         let exhausted = |LimitReached { limit }| Error::Exhausted {
@@ -302,37 +271,63 @@ impl CheckoutPermit {
         };
         pool.conn_limiter.make_room(deadline).await.map_err(exhausted)?;
         let mut origin = pool.idle_conns().origin(self.guard.target_ref.id);
-        let dialled = Box::pin(pool.unless_closed(pool.open(self.target(), deadline, early))).await;
-        let conn = dialled.inspect_err(|error| {
+        let open = match dial {
+            Dial::Once => self.attempt(deadline, None).await?,
+            Dial::Retried { early } => {
+                let delay = |attempt, error: &_| pool.dialer.retry_delay(attempt, error, deadline);
+                repeat(|| self.attempt(deadline, early.clone()), delay).await?
+            }
+        };
+        origin.node = match open.conn.info.proof {
+            Some(PeerIdentity::Node(node)) => Some(node),
+            _ => None,
+        };
+        if pool.idle_conns().opened(&origin) {
+            Ok(ActiveConn { has_request: open.is_early, open, origin, reused_at: None })
+        } else {
+            Err(Error::Closed)
+        }
+    }
+
+    async fn attempt(
+        &self,
+        deadline: Instant,
+        early: Option<Idempotent>,
+    ) -> Result<OpenConn, Error> {
+        let pool = &self.guard.pool;
+        let within = pool.limits.dial.min(deadline.saturating_duration_since(Instant::now()));
+        let early_len = early.as_ref().map(|request| request.as_bytes().len());
+        let open = pool.dialer.dial(self.target(), early, within).await.inspect_err(|error| {
             let was_dialled = matches!(
                 error,
                 Error::Dial { .. } | Error::Timeout { .. } | Error::Uncertain { .. }
             );
             pool.idle_conns().counters.failed_dials += u64::from(was_dialled);
         })?;
-        origin.node = match conn.info.proof {
-            Some(PeerIdentity::Node(node)) => Some(node),
-            _ => None,
-        };
-        if pool.idle_conns().opened(&origin) {
-            Ok(ActiveConn { conn, origin, is_reused: false, has_request })
-        } else {
-            Err(Error::Closed)
+        if let Some(len) = early_len {
+            open.counters.moved(Direction::Out, 1, len);
         }
+        Ok(open)
     }
 
-    /// Returns a conn to the pool, which keeps it if nothing is wrong with it. If a reused conn has
-    /// died in use, the other idle ones of its target are dropped, too: a peer that vanished takes
-    /// all its conns with it, and each user would have to find out again.
-    pub(super) fn release(&self, active: ActiveConn, reason: Option<Ended>) {
-        match reason {
-            None => self.guard.pool.keep_conn(active),
-            Some(why) => {
-                let is_suspicious = active.is_reused && why == Ended::Unhealthy;
-                self.guard.pool.drop_conn(active, why);
-                if is_suspicious {
-                    let suspects = self.guard.pool.idle_conns().drop_idle(self.guard.target_ref.id);
-                    drop(suspects);
+    /// Returns a conn to the pool.
+    ///
+    /// If a reused conn has died or stayed silent, the idle ones of its target that have had no reply
+    /// since are closed, too. A peer that vanishes, or a firewall that forgets, takes all conns with it,
+    /// and each user would have to find out again.
+    pub(super) fn release(&self, active: ActiveConn, release: Release) {
+        let pool = &self.guard.pool;
+        match release {
+            Release::Keep => pool.keep_conn(active),
+            Release::Close => pool.close_active(active, Ended::Dirty),
+            Release::Drop(why) => {
+                let reused_at = active.reused_at;
+                pool.drop_conn(active, why);
+                if let Some(reused_at) = reused_at {
+                    let until = if why == Ended::Unhealthy { Instant::now() } else { reused_at };
+                    let suspects =
+                        pool.idle_conns().remove_suspects(self.guard.target_ref.id, until);
+                    pool.close_idle(suspects);
                 }
             }
         }
@@ -345,33 +340,11 @@ impl Drop for TargetGuard {
     }
 }
 
-impl Evictable for PoolInner {
-    fn idle_since(&self) -> Option<Instant> {
-        self.idle_conns().oldest()
+impl IdlePool for PoolInner {
+    fn displace(&self) -> Option<BoxFuture<'static, bool>> {
+        let oldest = self.idle_conns().pop_oldest(Ended::Displaced)?;
+        Some(self.closing.displace(oldest.conn.open))
     }
-
-    fn evict(&self) {
-        let oldest = self.idle_conns().pop_oldest(Ended::Displaced);
-        drop(oldest);
-    }
-}
-
-/// Dials `target` with an early request. After an error the peer may have received it.
-async fn open_with_request(
-    transport: &AnyTransport,
-    target: &Target,
-    request: Idempotent,
-    after: Duration,
-) -> Result<AnyConn, Error> {
-    let source = match timeout(after, transport.dial_with_request(target, request)).await {
-        Ok(Ok(conn)) => return Ok(conn),
-        Ok(Err(TransportError::TooLarge { len, max })) => {
-            return Err(Error::TooLarge { len, max });
-        }
-        Ok(Err(source)) => source,
-        Err(_) => TransportError::Timeout { doing: "dialling with a request".into(), after },
-    };
-    Err(Error::Uncertain { addr: Box::new(target.addr.clone()), source })
 }
 
 /// Returns the time in `within` from now, which is at most ten years away.

@@ -1,6 +1,6 @@
 //! A conn that was checked out of a pool.
 //!
-//! If it breaks in use, the idle connections to the same target are closed, so a peer that has
+//! If it breaks or stays silent in use, the idle connections to the same target are closed, so a peer that has
 //! vanished causes one uncertain reply.
 
 use std::{fmt, mem, thread, time::Duration, vec};
@@ -11,11 +11,14 @@ use rumormill_transport_api::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use crate::pool::{
-    Idempotency,
-    error::Error,
-    inner::{ActiveConn, CheckoutPermit, Health, deadline_after, health},
-    stats::Ended,
+use crate::{
+    pool::{
+        Idempotency,
+        error::Error,
+        inner::{ActiveConn, CheckoutPermit, Dial, Health, Release, deadline_after, health},
+        stats::Ended,
+    },
+    stats::transport::{ConnFailure, Direction, Latency, TransportCounters},
 };
 
 /// A conn that was checked out of a pool. Dropping it returns it.
@@ -70,12 +73,12 @@ impl PooledConn {
 
     /// Returns what is known about the conn.
     pub fn info(&self) -> &Info {
-        &self.conn_in_use().conn.info
+        &self.conn_in_use().open.conn.info
     }
 
     /// Whether the conn was used before this checkout.
     pub fn is_reused(&self) -> bool {
-        self.conn_in_use().is_reused
+        self.conn_in_use().reused_at.is_some()
     }
 
     /// Sends a request and waits for the message that replies to it.
@@ -111,9 +114,14 @@ impl PooledConn {
     pub async fn send(&mut self, message: impl Into<Bytes>) -> Result<(), Error> {
         let before = self.begin()?;
         let mut batch = Batch::from_iter([message]);
-        let sent = self.conn_in_use_mut().conn.writer.send(&mut batch).await;
+        let len = batch.bytes();
+        let sent = self.conn_in_use_mut().open.conn.writer.send(&mut batch).await;
         match sent {
-            Ok(()) => self.state = UseState::Manual,
+            Ok(()) => {
+                self.counters().moved(Direction::Out, 1, len);
+                self.conn_in_use_mut().open.has_unconfirmed = true;
+                self.state = UseState::Manual;
+            }
             Err(TransportError::TooLarge { len, max }) => {
                 self.state = before;
                 return Err(Error::TooLarge { len, max });
@@ -137,7 +145,8 @@ impl PooledConn {
         }
         self.begin()?;
         let mut arrived = Vec::new();
-        let received = self.conn_in_use_mut().conn.reader.recv(&mut arrived).await;
+        let received = self.conn_in_use_mut().open.conn.reader.recv(&mut arrived).await;
+        self.count_arrived(&arrived);
         self.arrived = arrived.into_iter();
         match (self.arrived.next(), received) {
             (Some(message), Ok(())) => {
@@ -154,12 +163,15 @@ impl PooledConn {
 
     /// Returns the underlying conn, for everything that the other methods cannot do. After this, it
     /// is only reused if [`give_back`](Self::give_back) is called. Messages that
-    /// [`recv`](Self::recv) has received but not returned yet are not in it.
+    /// [`recv`](Self::recv) has received but not returned yet are not in it. Its messages
+    /// are not counted in the metrics of the transport.
     pub fn conn(&mut self) -> &mut AnyConn {
         if self.state == UseState::Reusable {
             self.state = UseState::Manual;
         }
-        &mut self.conn_in_use_mut().conn
+        let open = &mut self.conn_in_use_mut().open;
+        open.has_unconfirmed = true;
+        &mut open.conn
     }
 
     /// Returns the conn to the pool for reuse. The caller guarantees that every reply was received,
@@ -182,24 +194,31 @@ impl PooledConn {
         request: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, RequestFailure> {
-        let remaining = deadline.saturating_duration_since(Instant::now());
+        let since = Instant::now();
+        let remaining = deadline.saturating_duration_since(since);
         if remaining.is_zero() && !self.conn_in_use().has_request {
             return Err(self.timeout(remaining).into());
         }
         let before = self.begin()?;
-        let ActiveConn { conn, has_request, .. } = self.conn_in_use_mut();
+        let ActiveConn { open, has_request, .. } = self.conn_in_use_mut();
         let unsent = (!mem::take(has_request)).then_some(request);
         let mut batch = Batch::from_iter(unsent);
         let mut arrived = Vec::new();
         let exchange = async {
-            conn.writer.send(&mut batch).await?;
-            conn.reader.recv(&mut arrived).await
+            let (messages, bytes) = (batch.len(), batch.bytes());
+            open.conn.writer.send(&mut batch).await?;
+            open.counters.moved(Direction::Out, messages, bytes);
+            open.conn.reader.recv(&mut arrived).await
         };
         // Cancel-safe: the state is `Broken` until the one reply has arrived.
         let result = timeout_at(deadline, exchange).await;
         let was_sent = batch.is_empty();
+        self.count_arrived(&arrived);
         match (arrived.pop(), result) {
             (Some(reply), Ok(Ok(()))) if arrived.is_empty() => {
+                self.counters().record_latency(Latency::RoundTrip, since.elapsed());
+                // Messages arrive in order, so the reply confirms the earlier ones, too.
+                self.conn_in_use_mut().open.has_unconfirmed = false;
                 self.state = before;
                 Ok(reply)
             }
@@ -222,9 +241,9 @@ impl PooledConn {
     /// Replaces a dead conn by a new one.
     pub(super) async fn redial(mut self, deadline: Instant) -> Result<Self, Error> {
         if let Some(dead) = self.conn_in_use.take() {
-            self.permit.release(dead, Some(Ended::Unhealthy));
+            self.permit.release(dead, Release::Drop(Ended::Unhealthy));
         }
-        self.conn_in_use = Some(self.permit.dial(deadline, None).await?);
+        self.conn_in_use = Some(self.permit.dial(deadline, Dial::Retried { early: None }).await?);
         self.state = UseState::Reusable;
         Ok(self)
     }
@@ -235,7 +254,7 @@ impl PooledConn {
             return Err(Error::Broken);
         }
         let has_more = self.arrived.len() > 0;
-        match health(&mut self.conn_in_use_mut().conn.reader) {
+        match health(&mut self.conn_in_use_mut().open.conn.reader) {
             Health::Good if !has_more => Ok(()),
             Health::Ended(error) if !has_more => Err(self.failed(error)),
             _ => {
@@ -257,6 +276,9 @@ impl PooledConn {
     }
 
     fn failed(&mut self, source: TransportError) -> Error {
+        if !matches!(source, TransportError::Closed) {
+            self.counters().broke(ConnFailure::Cut);
+        }
         self.state = UseState::Broken(Ended::Unhealthy);
         Error::Conn { addr: self.addr(), source }
     }
@@ -280,6 +302,14 @@ impl PooledConn {
         Error::Timeout { addr: self.addr(), after }
     }
 
+    fn count_arrived(&self, messages: &[Bytes]) {
+        self.counters().moved(Direction::In, messages.len(), messages.iter().map(Bytes::len).sum());
+    }
+
+    fn counters(&self) -> &TransportCounters {
+        &self.conn_in_use().open.counters
+    }
+
     fn addr(&self) -> Box<Addr> {
         Box::new(self.target().addr.clone())
     }
@@ -296,12 +326,13 @@ impl PooledConn {
 impl Drop for PooledConn {
     fn drop(&mut self) {
         let Some(active) = self.conn_in_use.take() else { return };
-        let reason = match self.state {
-            UseState::Reusable if !thread::panicking() => None,
-            UseState::Reusable | UseState::Manual => Some(Ended::Dirty),
-            UseState::Broken(why) => Some(why),
+        let release = match self.state {
+            UseState::Broken(why) => Release::Drop(why),
+            _ if thread::panicking() => Release::Drop(Ended::Dirty),
+            UseState::Manual => Release::Close,
+            UseState::Reusable => Release::Keep,
         };
-        self.permit.release(active, reason);
+        self.permit.release(active, release);
     }
 }
 

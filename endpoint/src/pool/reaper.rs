@@ -1,20 +1,16 @@
 //! The background task of a pool: checks idle conns, and closes those that have expired.
 
-use std::{future::poll_fn, pin::Pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use rumormill_transport_api::{AnyConn, Writer};
 use tokio::{
     task::coop,
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, sleep_until},
 };
 
-use crate::{
-    conn::limit::Permit,
-    pool::{
-        idle::{IdleEntry, IdleId},
-        inner::{Health, IdleConn, PoolInner, health},
-        stats::Ended,
-    },
+use crate::pool::{
+    idle::{IdleEntry, IdleId},
+    inner::{Health, IdleConn, PoolInner, health},
+    stats::Ended,
 };
 
 /// Checks and closes idle conns until the pool is closed.
@@ -23,6 +19,7 @@ pub(super) async fn run_reaper(pool: Arc<PoolInner>) {
         biased;
         () = pool.closed() => (),
         () = reap_loop(&pool) => (),
+        () = pool.permits.follow_links() => (),
     }
 }
 
@@ -36,7 +33,7 @@ async fn reap_loop(pool: &PoolInner) {
             check_conn(pool, id);
             coop::consume_budget().await;
         }
-        close_all(pool, expired(pool), Instant::now() + CLOSE_TIMEOUT).await;
+        pool.close_idle(expired(pool));
     }
 }
 
@@ -57,14 +54,13 @@ fn idle_ids(pool: &PoolInner) -> Vec<IdleId> {
 /// check does that, too.
 fn check_conn(pool: &PoolInner, id: IdleId) {
     let Some(mut idle) = pool.idle_conns().take_for_check(id) else { return };
-    let dropped = match health(&mut idle.conn.conn.reader) {
-        Health::Good => pool.idle_conns().put_back(id, idle),
-        Health::Ended(_) | Health::Spoke => {
-            pool.idle_conns().remove_dead(&idle.origin);
-            Some(idle)
+    match health(&mut idle.conn.open.conn.reader) {
+        Health::Good => {
+            let unwanted = pool.idle_conns().put_back(id, idle);
+            pool.close_idle(unwanted);
         }
-    };
-    drop(dropped);
+        Health::Ended(_) | Health::Spoke => pool.idle_conns().remove_dead(&idle.origin),
+    }
 }
 
 /// Removes the idle conns that have expired, or are too many.
@@ -79,42 +75,5 @@ fn expired(pool: &PoolInner) -> Vec<IdleEntry<IdleConn>> {
     expired
 }
 
-/// Closes conns concurrently, and drops those that take too long. A conn for which there is no
-/// permit is dropped at once.
-///
-/// Cancel-safe: dropping the future drops the remaining conns.
-pub(super) async fn close_all(
-    pool: &PoolInner,
-    conns: Vec<IdleEntry<IdleConn>>,
-    deadline: Instant,
-) {
-    let mut closing = Vec::new();
-    for IdleEntry { conn: IdleConn { conn, .. }, .. } in conns {
-        if let Some(permit) = pool.try_reserve() {
-            closing.push(Box::pin(close(conn, permit)));
-        }
-    }
-    timeout_at(deadline, all(closing)).await.ok();
-}
-
-async fn close(mut conn: AnyConn, permit: Permit) {
-    if let Err(error) = conn.writer.close().await {
-        tracing::debug!(remote = %conn.info.remote, %error, "an idle conn did not close");
-    }
-    drop(conn);
-    drop(permit);
-}
-
-/// Waits for all futures, and drops each as soon as it is ready.
-async fn all<F: Future<Output = ()>>(mut futures: Vec<Pin<Box<F>>>) {
-    poll_fn(|cx| {
-        futures.retain_mut(|future| future.as_mut().poll(cx).is_pending());
-        if futures.is_empty() { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
-    })
-    .await;
-}
-
 /// The longest interval between two checks of the idle conns.
 const MAX_REAP_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a transport may take to close conns.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -8,14 +8,15 @@ pub enum Ended {
     /// Its use was cancelled, timed out, panicked, or did not end with `give_back`. It may still
     /// carry a reply.
     Dirty,
-    /// It was idle, and there were too many idle conns, or room was needed for another conn.
+    /// It was idle, and there were too many idle conns, or room was needed for another conn; or
+    /// it had carried an early request, and was replaced.
     Displaced,
     /// Its target was removed from the pool, or its node has left.
     Evicted,
     /// It was idle for too long.
     Expired,
     /// Its peer or transport has closed it, or the peer has sent an unsolicited message; or another
-    /// conn of its target has died in use.
+    /// conn of its target has died or stayed silent in use.
     Unhealthy,
 }
 

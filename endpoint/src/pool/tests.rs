@@ -8,7 +8,6 @@ use rumormill_transport_mem::Network;
 
 use super::*;
 use crate::conn::limit::{Evictable, Permit};
-use tokio::time::Instant;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -67,7 +66,13 @@ impl Evictable for FakeLink {
 #[tokio::test(start_paused = true)]
 async fn links_and_pooled_conns_share_one_limit() {
     let (registry, limiter) = (registry(None), ConnLimiter::new(4));
-    let pool = Pool::with_conn_limiter(limiter.clone(), registry.clone(), Limits::default());
+    let dialer = Dialer::new(
+        registry.clone(),
+        TransportStats::default(),
+        Retry::default(),
+        rand::make_rng(),
+    );
+    let pool = Pool::with_conn_limiter(limiter.clone(), dialer, Limits::default());
     let [a, b] = [echo(&registry, "mem://a:1").await, echo(&registry, "mem://b:1").await];
     let deadline = || Instant::now() + SECOND;
     let link = FakeLink::of(&limiter, limiter.acquire(deadline()).await.unwrap());
@@ -80,24 +85,19 @@ async fn links_and_pooled_conns_share_one_limit() {
     assert!(limiter.try_acquire().is_none(), "an accepted conn displaces no idle one");
     assert_eq!(pool.snapshot().idle, 2);
 
-    // The pooled conn that was unused longest is evicted first, then the other one, then the link.
+    // The pooled conn that was unused longest is evicted first, then the other one.
     let second = limiter.acquire(deadline()).await.unwrap();
     assert_eq!((pool.snapshot().idle, pool.snapshot().ended(Ended::Displaced)), (1, 1));
     assert_eq!(request(&pool, &target(&b)).await.unwrap(), "?");
     assert_eq!(pool.snapshot().reused, 1);
     let third = limiter.acquire(deadline()).await.unwrap();
     assert!(pool.snapshot().idle == 0 && link.is_alive());
-    assert_eq!(request(&pool, &target(&a)).await.unwrap(), "?");
-    assert!(!link.is_alive(), "a checkout displaces an idle link");
-
-    let in_use = [pool.checkout(&target(&a)).await.unwrap()];
-    let full = limiter.acquire(deadline()).await;
-    assert!(full.is_err(), "nothing is idle");
     assert!(matches!(
-        request(&pool, &target(&b)).await,
+        request(&pool, &target(&a)).await,
         Err(Error::Exhausted { setting: "conns", limit: 4, .. })
     ));
-    drop((accepted, second, third, in_use));
+    assert!(link.is_alive(), "a checkout displaces no link");
+    drop((accepted, second, third, link));
     assert_eq!(pool.close(SECOND).await, 0);
     let all: Vec<_> = (0..4).map(|_| limiter.try_acquire().unwrap()).collect();
     assert_eq!(all.len(), 4);

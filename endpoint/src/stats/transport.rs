@@ -1,18 +1,19 @@
 //! The counters of each transport: its conns, frames and latencies.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Counter, Error as TransportError, Histogram, sync::Mutex};
 
 use crate::endpoint::error::Error;
 
-/// The live counters of all transports. The set of transports is fixed at the start.
-#[derive(Debug, Default)]
+/// The live counters of all transports. The set of transports is fixed at the start. Clones share
+/// the counters.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TransportStats {
-    by_scheme: BTreeMap<Box<str>, TransportCounters>,
+    by_scheme: BTreeMap<Box<str>, Arc<TransportCounters>>,
     /// For conns whose address names no transport of the registry.
-    others: TransportCounters,
+    others: Arc<TransportCounters>,
 }
 
 /// The live counters of one transport; [`TransportSnapshot`] is their copy.
@@ -96,16 +97,17 @@ const REASONS: [DialFailure; 7] = [
     DialFailure::Unusable,
 ];
 
-/// A copy of the counters of one transport.
+/// A copy of the counters of one transport. They include the conns of the pool, whose messages count
+/// as frames.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransportSnapshot {
     /// The scheme of the transport.
     pub scheme: Box<str>,
-    /// Dialled conns whose peer was authenticated.
+    /// Dialled conns whose peer was authenticated, and those of the pool.
     pub dialled: u64,
     /// Accepted conns whose peer was authenticated.
     pub accepted: u64,
-    /// Dialled or accepted conns that are open.
+    /// Dialled or accepted conns that are open, including the [idle ones](crate::Pool::idle_by_scheme).
     pub active: u64,
     /// Frames that arrived after the handshake, valid or not.
     pub frames_in: u64,
@@ -141,13 +143,16 @@ impl TransportSnapshot {
 
 impl TransportStats {
     pub(crate) fn of<'a>(schemes: impl Iterator<Item = &'a str>) -> Self {
-        let by_scheme =
-            schemes.map(|scheme| (scheme.into(), TransportCounters::default())).collect();
-        Self { by_scheme, others: TransportCounters::default() }
+        let by_scheme = schemes.map(|scheme| (scheme.into(), Arc::default())).collect();
+        Self { by_scheme, others: Arc::default() }
     }
 
-    pub(crate) fn counters(&self, scheme: &str) -> &TransportCounters {
+    pub(crate) fn counters(&self, scheme: &str) -> &Arc<TransportCounters> {
         self.by_scheme.get(scheme).unwrap_or(&self.others)
+    }
+
+    pub(crate) fn schemes(&self) -> impl Iterator<Item = &str> {
+        self.by_scheme.keys().map(|scheme| &**scheme)
     }
 
     pub(crate) fn snapshot(&self) -> Vec<TransportSnapshot> {
@@ -157,11 +162,20 @@ impl TransportStats {
 
 impl TransportCounters {
     pub(crate) fn open(&self, by: Opened) -> ActiveConnGuard<'_> {
+        self.opened(by);
+        ActiveConnGuard(self)
+    }
+
+    /// Counts a conn as open, until [`ended`](Self::ended).
+    pub(crate) fn opened(&self, by: Opened) {
         match by {
             Opened::Accepted => self.accepted.add(1),
             Opened::Dialled => self.dialled.add(1),
         }
-        ActiveConnGuard(self)
+    }
+
+    pub(crate) fn ended(&self) {
+        self.ended.add(1);
     }
 
     pub(crate) fn moved(&self, direction: Direction, frames: usize, bytes: usize) {
@@ -170,7 +184,11 @@ impl TransportCounters {
     }
 
     pub(crate) fn failed(&self, error: &Error) {
-        self.unopened[reason(error) as usize].add(1);
+        self.count_failure(reason(error));
+    }
+
+    pub(crate) fn count_failure(&self, why: DialFailure) {
+        self.unopened[why as usize].add(1);
     }
 
     pub(crate) fn broke(&self, why: ConnFailure) {
@@ -211,29 +229,33 @@ impl TransportCounters {
 
 impl Drop for ActiveConnGuard<'_> {
     fn drop(&mut self) {
-        self.0.ended.add(1);
+        self.0.ended();
+    }
+}
+
+impl DialFailure {
+    pub(crate) fn of(error: &TransportError) -> Self {
+        match error {
+            TransportError::Busy { .. } => Self::Busy,
+            TransportError::Refused { .. } => Self::Denied,
+            TransportError::Closed | TransportError::Cut { .. } | TransportError::Io { .. } => {
+                Self::Io
+            }
+            TransportError::Protocol { .. } | TransportError::Unproven { .. } => Self::NoPeer,
+            TransportError::Timeout { .. } => Self::Timeout,
+            TransportError::Unreachable { .. } => Self::Unreachable,
+            _ => Self::Unusable,
+        }
     }
 }
 
 fn reason(error: &Error) -> DialFailure {
-    let Error::Registry(RegistryError::Transport(error)) = error else {
-        return match error {
-            Error::Busy { .. } => DialFailure::Busy,
-            Error::Denied { .. } | Error::Refused { .. } => DialFailure::Denied,
-            Error::NoPeer { .. } => DialFailure::NoPeer,
-            Error::Timeout { .. } => DialFailure::Timeout,
-            _ => DialFailure::Unusable,
-        };
-    };
     match error {
-        TransportError::Busy { .. } => DialFailure::Busy,
-        TransportError::Refused { .. } => DialFailure::Denied,
-        TransportError::Closed | TransportError::Cut { .. } | TransportError::Io { .. } => {
-            DialFailure::Io
-        }
-        TransportError::Protocol { .. } | TransportError::Unproven { .. } => DialFailure::NoPeer,
-        TransportError::Timeout { .. } => DialFailure::Timeout,
-        TransportError::Unreachable { .. } => DialFailure::Unreachable,
+        Error::Busy { .. } => DialFailure::Busy,
+        Error::Denied { .. } | Error::Refused { .. } => DialFailure::Denied,
+        Error::NoPeer { .. } => DialFailure::NoPeer,
+        Error::Registry(RegistryError::Transport(error)) => DialFailure::of(error),
+        Error::Timeout { .. } => DialFailure::Timeout,
         _ => DialFailure::Unusable,
     }
 }

@@ -86,7 +86,7 @@ async fn many_cancellations_leak_no_permit() {
     let fixture = Fixture::new();
     fixture.network.set_default_link(Link { latency: millis(2), ..Link::default() });
     let server = fixture.echo("mem://peer:1", millis(5)).await;
-    let limits = Limits { conns: 8, per_target: 8, ..Limits::default() };
+    let limits = Limits { conns: 10, per_target: 8, ..Limits::default() };
     let (pool, peer, mut rng) =
         (fixture.pool(limits), target_of(&server), StdRng::seed_from_u64(7));
     for _ in 0..20 {

@@ -31,7 +31,7 @@ async fn a_failed_dial_has_a_clear_error_and_leaks_no_permit() {
     let node = Target { expect: Expect::Node(NodeId([7; 32])), ..target("mem://nobody:1") };
     assert!(matches!(pool.checkout(&node).await, Err(Error::Dial { .. })));
     let snapshot = pool.snapshot();
-    assert_eq!((snapshot.failed_dials, snapshot.created, snapshot.targets), (4, 0, 0));
+    assert_eq!((snapshot.failed_dials, snapshot.created, snapshot.targets), (6, 0, 0));
     close(pool).await;
 }
 

@@ -10,9 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::pool::{Ended, Error, Idempotency, Limits};
-use rumormill_transport_api::{AnyConn, AnyListener, Listener, Reader, Writer};
+use rumormill_transport_api::{AnyConn, AnyListener, Listener, Reader, Writer, serve};
 use rumormill_transport_mem::Link;
-use tokio::task::coop;
+use tokio::{task::coop, time::timeout};
 
 use crate::pool::fixture::{
     Fixture, SECOND, WAIT, accept, check_balance, close, pause, send, send_reply, send_request,
@@ -176,6 +176,32 @@ async fn one_dead_conn_evicts_the_others_of_its_target() {
     close(pool).await;
 }
 
+/// A firewall has forgotten the idle conns, and drops their packets. New conns work.
+#[tokio::test(start_paused = true)]
+async fn one_silent_conn_evicts_those_that_were_idle_as_long() {
+    for is_cancelled in [false, true] {
+        let fixture = Fixture::new();
+        let mut listener = fixture.listen("mem://peer:1").await;
+        let pool = fixture.pool(Limits::default());
+        let peer = target("mem://peer:1");
+        let mut pooled = Vec::new();
+        let mut silent = Vec::new();
+        for _ in 0..20 {
+            pooled.push(pool.checkout(&peer).await.unwrap());
+            silent.push(accept(&mut listener).await);
+        }
+        drop(pooled);
+        let _server = serve(listener, Default::default(), async |_, request| Some(request));
+        let reply = timeout(
+            if is_cancelled { SECOND } else { 60 * SECOND },
+            send_request(&pool, &peer, "?"),
+        );
+        assert!(!matches!(reply.await, Ok(Ok(_))));
+        assert_eq!(send_request(&pool, &peer, "?").await.unwrap(), "?");
+        close(pool).await;
+    }
+}
+
 /// A request that was certainly not sent is retried, even if it is not idempotent.
 #[tokio::test(start_paused = true)]
 async fn an_unsent_request_is_retried_even_if_not_idempotent() {
@@ -207,7 +233,7 @@ async fn a_sent_request_stays_uncertain_if_the_retry_cannot_connect() {
     pause(millis(1)).await;
     let error = send_request(&pool, &peer, "?").await.unwrap_err();
     assert!(matches!(error, Error::Uncertain { .. }), "{error}");
-    assert_eq!(pool.snapshot().failed_dials, 1);
+    assert_eq!(pool.snapshot().failed_dials, 3);
     close(pool).await;
 }
 

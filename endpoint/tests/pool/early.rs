@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use rumormill_endpoint::pool::{Error, Idempotency, Limits};
-use rumormill_transport_api::Target;
+use rumormill_transport_api::{Target, serve};
 
-use crate::pool::fixture::{Fixture, SECOND, check_balance, target, target_of};
+use crate::pool::fixture::{
+    Fixture, SECOND, WAIT, check_balance, close, send_request, target, target_of,
+};
 
 #[tokio::test(start_paused = true)]
 async fn only_idempotent_requests_to_early_targets_come_with_the_dial() {
@@ -20,14 +22,39 @@ async fn only_idempotent_requests_to_early_targets_come_with_the_dial() {
     ] {
         // A new pool has to dial.
         let pool = fixture.pool(Limits::default());
-        for request in ["first", "second"] {
+        for request in ["first", "second", "third"] {
             let reply = pool.request(target, request, idempotency, SECOND).await;
             assert_eq!(reply.expect("a reply"), request);
         }
         assert_eq!(fixture.meter.requests(), expected, "{idempotency:?}");
-        assert_eq!((pool.snapshot().created, pool.snapshot().reused), (1, 1));
+        assert_eq!(pool.snapshot().created, 1 + expected as u64, "an early conn is replaced once");
         check_balance(&pool);
     }
+}
+
+/// The conn of an early request proves no identity for as long as it lasts.
+#[tokio::test]
+async fn later_requests_come_from_a_proven_peer() {
+    let fixture = Fixture::new();
+    let listener = fixture.listen("quic://127.0.0.1:0?early=1MiB").await;
+    let server = serve(listener, Default::default(), async |peer, _| {
+        Some(if peer.proof.is_some() { "proven" } else { "unproven" }.into())
+    });
+    let early = Target { early: true, ..target_of(&server) };
+    let mut was_early = false;
+    // The first connection brings the session that an early request needs.
+    WAIT.soon(async {
+        while !was_early {
+            let pool = fixture.pool(Limits::default());
+            was_early = send_request(&pool, &early, "read").await.unwrap() == "unproven";
+            for idempotency in [Idempotency::Once, Idempotency::Idempotent] {
+                let reply = pool.request(&early, "write", idempotency, 60 * SECOND).await;
+                assert_eq!(reply.unwrap(), "proven");
+            }
+            close(pool).await;
+        }
+    })
+    .await;
 }
 
 /// It is not known whether the request has left before the dial failed.
@@ -37,5 +64,5 @@ async fn a_failed_dial_with_a_request_is_uncertain() {
     let pool = fixture.pool(Limits::default());
     let failed = pool.request(&early, "lookup", Idempotency::Idempotent, SECOND).await;
     assert!(matches!(failed, Err(Error::Uncertain { .. })), "{failed:?}");
-    assert_eq!(pool.snapshot().failed_dials, 1);
+    assert_eq!(pool.snapshot().failed_dials, 3);
 }

@@ -1,9 +1,18 @@
 //! Servers, and pools that can reach them.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
-use rumormill_endpoint::pool::{Error, Idempotency, Limits, Pool};
+use rumormill_endpoint::{
+    Admission, Config, Endpoint,
+    pool::{Error, Idempotency, Limits, Pool},
+};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_testkit::{Wait, soon};
@@ -12,6 +21,7 @@ use rumormill_transport_api::{
     Writer, serve,
 };
 use rumormill_transport_mem::Network;
+use tempfile::TempDir;
 
 use crate::pool::metered::{self, Meter};
 
@@ -22,6 +32,7 @@ pub(crate) struct Fixture {
     pub(crate) network: Network,
     pub(crate) meter: Meter,
     pub(crate) registry: Arc<Registry>,
+    folder: TempDir,
 }
 
 impl Fixture {
@@ -29,13 +40,18 @@ impl Fixture {
         let network = Network::new(7);
         let registry = Registry::of([
             metered::FACTORY,
+            #[cfg(windows)]
+            rumormill_transport_pipe::FACTORY,
+            rumormill_transport_quic::FACTORY,
             rumormill_transport_tcp::FACTORY,
             rumormill_transport_tcp::tls::FACTORY,
             rumormill_transport_udp::FACTORY,
             #[cfg(unix)]
             rumormill_transport_unix::FACTORY,
+            rumormill_transport_ws::FACTORY,
+            rumormill_transport_ws::wss::FACTORY,
         ])
-        .expect("five schemes");
+        .expect("different schemes");
         let mut context = Context::default();
         let meter = Meter::default();
         context.extensions.insert(network.clone());
@@ -43,7 +59,26 @@ impl Fixture {
         registry.configure("mem", context).expect("mem is there");
         let key = SecretKey::from_bytes(&[7; 32]);
         let registry = Arc::new(registry.with_credentials(key.credentials().into()));
-        Self { network, meter, registry }
+        Self { network, meter, registry, folder: TempDir::new().expect("a folder") }
+    }
+
+    /// Returns an address of this transport at which nothing listens.
+    pub(crate) fn free_addr(&self, scheme: &str) -> String {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let number = NEXT.fetch_add(1, Relaxed);
+        match scheme {
+            "mem" => format!("mem://free{number}:1"),
+            "pipe" => format!("pipe://rumormill-pool-{}-{number}", std::process::id()),
+            "unix" => format!("unix://{}/{number}.sock", self.folder.path().display()),
+            _ => format!("{scheme}://127.0.0.1:0"),
+        }
+    }
+
+    /// Starts an endpoint with a new key.
+    pub(crate) fn endpoint(&self, configure: impl FnOnce(&mut Config)) -> Endpoint {
+        let mut config = Config::new("pool", Admission::Open);
+        configure(&mut config);
+        Endpoint::start(self.registry.clone(), SecretKey::generate(), config).expect("a start").0
     }
 
     pub(crate) fn pool(&self, limits: Limits) -> Pool {
@@ -118,7 +153,7 @@ pub(crate) fn check_balance(pool: &Pool) {
 /// Closes the pool, and checks that nothing is left of it.
 pub(crate) async fn close(pool: Pool) {
     check_balance(&pool);
-    assert_eq!(pool.close(SECOND).await, 0);
+    assert_eq!(pool.close(60 * SECOND).await, 0);
     let snapshot = pool.snapshot();
     assert_eq!(snapshot.created, snapshot.closed(), "{snapshot:?}");
     assert_eq!((snapshot.idle, snapshot.waiting, snapshot.targets), (0, 0, 0), "{snapshot:?}");

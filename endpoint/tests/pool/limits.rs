@@ -47,7 +47,8 @@ async fn check_order(limits: Limits) {
 
 #[tokio::test(start_paused = true)]
 async fn a_thousand_checkouts_are_served_in_order_by_eight_conns() {
-    check_order(Limits { conns: 8, ..Limits::default() }).await;
+    // One target leaves a quarter of the pool to others.
+    check_order(Limits { conns: 10, ..Limits::default() }).await;
     check_order(Limits { per_target: 8, ..Limits::default() }).await;
 }
 

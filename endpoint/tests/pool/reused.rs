@@ -1,6 +1,6 @@
 //! Tests of the reuse of conns.
 
-use std::{env, fs, path::PathBuf, process, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::pool::{Ended, Limits, Pool};
@@ -14,23 +14,6 @@ use crate::pool::fixture::{
 const USERS: u64 = 16;
 /// The number of requests of each user.
 const REQUESTS: u64 = 400;
-
-/// A folder that is removed with its test.
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new(name: &str) -> Self {
-        let path = env::temp_dir().join(format!("rumormill-pool-{name}-{}", process::id()));
-        fs::create_dir_all(&path).expect("a folder");
-        Self(path)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).ok();
-    }
-}
 
 /// Runs users that send requests to random targets, all at the same time.
 async fn load(pool: &Pool, targets: &Arc<[Target]>) {
@@ -52,19 +35,13 @@ async fn load(pool: &Pool, targets: &Arc<[Target]>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_steady_mixed_load_on_a_hundred_peers_reuses_conns() {
-    let (fixture, folder, mut servers) = (Fixture::new(), Folder::new("load"), Vec::new());
+    let (fixture, mut servers) = (Fixture::new(), Vec::new());
     for index in 0..100 {
-        let addr = match index % 4 {
-            0 => "tcp://127.0.0.1:0".into(),
-            1 => "tls://127.0.0.1:0".into(),
-            2 if cfg!(unix) => format!("unix://{}/{index}.sock", folder.0.display()),
-            _ => format!("mem://peer{index}:1"),
-        };
-        servers.push(fixture.echo(&addr, Duration::ZERO).await);
+        let scheme = ["tcp", "tls", if cfg!(unix) { "unix" } else { "mem" }, "mem"][index % 4];
+        servers.push(fixture.echo(&fixture.free_addr(scheme), Duration::ZERO).await);
     }
     let targets: Arc<[Target]> = servers.iter().map(target_of).collect();
-    // On a busy machine, a round of requests takes longer than conns are warm by default.
-    let pool = fixture.pool(Limits { warm: Duration::from_secs(60), ..Limits::default() });
+    let pool = fixture.pool(Limits::default());
     load(&pool, &targets).await;
     let before = pool.snapshot();
     load(&pool, &targets).await;

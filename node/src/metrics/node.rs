@@ -73,9 +73,9 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
     Counter "rumormill_dials_failed_total" => node.endpoint.links.failed_dials;
     /// Dials that were second or later attempts.
     Counter "rumormill_dials_retried_total" => node.endpoint.links.retries;
-    /// Open conns whose peer has been authenticated.
+    /// Open conns whose peer has been authenticated, and those of the pool.
     Gauge "rumormill_transport_conns" ["scheme"] => by_scheme(node, |transport| transport.active);
-    /// Conns that this node has dialled, and whose peer has been authenticated.
+    /// Conns that this node has dialled: those whose peer has been authenticated, and those of the pool.
     Counter "rumormill_transport_conns_dialled_total" ["scheme"] =>
         by_scheme(node, |transport| transport.dialled);
     /// Conns that this node has accepted, and whose peer has been authenticated.
@@ -87,10 +87,10 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
     /// Conns that ended before both sides had closed them.
     Counter "rumormill_transport_conns_broken_total" ["scheme", "reason"] =>
         by_scheme(node, |transport| by_reason(&transport.broken));
-    /// Frames after the handshake, valid or not.
+    /// Frames after the handshake, valid or not, and messages of the pool.
     Counter "rumormill_transport_frames_total" ["scheme", "direction"] =>
         by_scheme(node, |transport| [("in", transport.frames_in), ("out", transport.frames_out)]);
-    /// Bytes of frames after the handshake.
+    /// Bytes of frames after the handshake, and of messages of the pool.
     Counter "rumormill_transport_bytes_total" ["scheme", "direction"] =>
         by_scheme(node, |transport| [("in", transport.bytes_in), ("out", transport.bytes_out)]);
     /// Duration of successful dials.
@@ -134,6 +134,11 @@ pub(crate) const NODE: &[Family<Metrics>] = families! { |node|
     Counter "rumormill_pool_dials_failed_total" => node.pool.failed_dials;
     /// Conns of the pool that were closed or broke.
     Counter "rumormill_pool_conns_ended_total" ["reason"] => by_reason(&node.pool.ended);
+};
+
+pub(crate) const POOL: &[Family<pool::Pool>] = families! { |pool|
+    /// Open conns that are idle in the pool.
+    Gauge "rumormill_transport_conns_idle" ["scheme"] => Vec::from_iter(pool.idle_by_scheme());
 };
 
 pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters|

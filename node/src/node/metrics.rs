@@ -7,7 +7,7 @@ use super::{
 use crate::{
     client::CLIENTS,
     metrics::{
-        ADMISSION, AdmissionMetrics, BROADCAST, NODE, PROCESS, PROTOCOLS, STATE, page,
+        ADMISSION, AdmissionMetrics, BROADCAST, NODE, POOL, PROCESS, PROTOCOLS, STATE, page,
         reference_rows,
     },
 };
@@ -17,6 +17,7 @@ pub fn metrics_reference() -> String {
     [
         HEAD,
         &reference_rows(NODE),
+        &reference_rows(POOL),
         &reference_rows(HEALTH),
         &reference_rows(BROADCAST),
         &reference_rows(PROTOCOLS),
@@ -47,6 +48,7 @@ pub(super) fn node_page(node: &Node) -> String {
     let admission =
         admission.with_certificate(node.0.broker.as_ref().and_then(|broker| broker.certificate()));
     operator.metrics().prometheus()
+        + &page(POOL, node.endpoint().pool())
         + &page(HEALTH, &Health::of(node))
         + &page(BROADCAST, &node.0.gossip.broadcast_counters())
         + &page(PROTOCOLS, &node.0.protocols.stats())

@@ -152,5 +152,5 @@ async fn dropped_links_are_removed() {
         let permit = limiter.acquire(within(0)).await.unwrap();
         drop(FakeLink::of(&limiter, permit, None));
     }
-    assert!(limiter.evictables().links.len() <= 1);
+    assert!(limiter.links().len() <= 1);
 }

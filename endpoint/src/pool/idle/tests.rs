@@ -4,8 +4,6 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 
-const MAX_CONNS: usize = 4;
-
 fn target(text: &str) -> Target {
     Target::new(text.parse().unwrap())
 }
@@ -36,7 +34,7 @@ fn conns(idle: Vec<IdleEntry<u32>>) -> Vec<u32> {
 #[tokio::test(start_paused = true)]
 async fn the_newest_conn_is_taken_and_the_oldest_displaced() {
     let mut idle_conns = idle_conns();
-    let target_id = idle_conns.acquire_target(&target("mem://a"), MAX_CONNS).unwrap().id;
+    let target_id = idle_conns.acquire_target(&target("mem://a")).unwrap().id;
     let origins: Vec<Origin> = (0..4).map(|_| open(&mut idle_conns, target_id, None)).collect();
     for (conn, origin) in origins.into_iter().enumerate() {
         let displaced = idle_conns.keep(idle(origin, conn as u32), strict(3));
@@ -51,7 +49,7 @@ async fn the_newest_conn_is_taken_and_the_oldest_displaced() {
 #[tokio::test(start_paused = true)]
 async fn warm_conns_may_exceed_the_limit() {
     let (mut idle_conns, warm) = (idle_conns(), Duration::from_secs(1));
-    let target_id = idle_conns.acquire_target(&target("mem://a"), MAX_CONNS).unwrap().id;
+    let target_id = idle_conns.acquire_target(&target("mem://a")).unwrap().id;
     let limits = IdleLimits { max: 1, warm };
     for conn in 0..3 {
         let origin = open(&mut idle_conns, target_id, None);
@@ -75,21 +73,21 @@ async fn targets_are_equal_only_if_all_their_fields_are() {
         Target { from: Some("mem://c".parse().unwrap()), ..plain.clone() },
         Target { early: true, ..plain.clone() },
     ];
-    let target_id = idle_conns.acquire_target(&plain, MAX_CONNS).unwrap().id;
-    assert_eq!(idle_conns.acquire_target(&plain, MAX_CONNS).unwrap().id, target_id);
+    let target_id = idle_conns.acquire_target(&plain).unwrap().id;
+    assert_eq!(idle_conns.acquire_target(&plain).unwrap().id, target_id);
     for other in &others {
-        assert_ne!(idle_conns.acquire_target(other, MAX_CONNS).unwrap().id, target_id, "{other:?}");
+        assert_ne!(idle_conns.acquire_target(other).unwrap().id, target_id, "{other:?}");
     }
     let (one, other) = (target("mem://a?a=1&b=2"), target("mem://a?b=2&a=1"));
-    let one = idle_conns.acquire_target(&one, MAX_CONNS).unwrap().id;
-    assert_eq!(idle_conns.acquire_target(&other, MAX_CONNS).unwrap().id, one);
+    let one = idle_conns.acquire_target(&one).unwrap().id;
+    assert_eq!(idle_conns.acquire_target(&other).unwrap().id, one);
 }
 
 #[tokio::test(start_paused = true)]
 async fn conns_of_a_forgotten_target_are_not_kept() {
     let mut idle_conns = idle_conns();
     let target = target("mem://a");
-    let target_id = idle_conns.acquire_target(&target, MAX_CONNS).unwrap().id;
+    let target_id = idle_conns.acquire_target(&target).unwrap().id;
     let (old, in_use) =
         (open(&mut idle_conns, target_id, None), open(&mut idle_conns, target_id, None));
     idle_conns.keep(idle(old, 1), strict(9));
@@ -107,7 +105,7 @@ async fn all_idle_conns_to_a_node_are_evicted() {
     let [node, other] = [[7; 32], [8; 32]].map(NodeId);
     let pinned = Target { expect: Expect::Node(node), ..target("tls://a") };
     let [pinned, unpinned, elsewhere] = [pinned, target("tls://a"), target("tcp://b")]
-        .map(|target| idle_conns.acquire_target(&target, MAX_CONNS).unwrap().id);
+        .map(|target| idle_conns.acquire_target(&target).unwrap().id);
     let kept =
         [(pinned, Some(node)), (unpinned, Some(node)), (unpinned, Some(other)), (elsewhere, None)];
     for (conn, (target_id, node)) in kept.into_iter().enumerate() {
@@ -126,7 +124,7 @@ async fn all_idle_conns_to_a_node_are_evicted() {
 async fn a_returned_conn_to_an_evicted_node_is_not_kept() {
     let mut idle_conns = idle_conns();
     let node = NodeId([7; 32]);
-    let target_id = idle_conns.acquire_target(&target("tls://a"), MAX_CONNS).unwrap().id;
+    let target_id = idle_conns.acquire_target(&target("tls://a")).unwrap().id;
     let (in_use, other) =
         (open(&mut idle_conns, target_id, Some(node)), open(&mut idle_conns, target_id, None));
     idle_conns.keep(idle(other, 1), strict(9));
@@ -137,7 +135,7 @@ async fn a_returned_conn_to_an_evicted_node_is_not_kept() {
 #[tokio::test(start_paused = true)]
 async fn a_closed_pool_keeps_no_conns() {
     let mut idle_conns = idle_conns();
-    let target_id = idle_conns.acquire_target(&target("mem://a"), MAX_CONNS).unwrap().id;
+    let target_id = idle_conns.acquire_target(&target("mem://a")).unwrap().id;
     let (one, other) =
         (open(&mut idle_conns, target_id, None), open(&mut idle_conns, target_id, None));
     idle_conns.keep(idle(one, 1), strict(9));
@@ -145,7 +143,7 @@ async fn a_closed_pool_keeps_no_conns() {
     assert!(idle_conns.close().is_empty());
     assert!(idle_conns.put_back(1, checked).is_some());
     assert_eq!(idle_conns.keep(idle(other, 2), strict(9)).map(|idle| idle.conn), Some(2));
-    assert!(idle_conns.acquire_target(&target("mem://b"), MAX_CONNS).is_none());
+    assert!(idle_conns.acquire_target(&target("mem://b")).is_none());
     let origin = idle_conns.origin(target_id);
     assert!(!idle_conns.opened(&origin));
     idle_conns.release_target(target_id);
@@ -167,8 +165,7 @@ async fn every_conn_is_counted_once_whatever_happens() {
             let max = rng.random_range(0..5);
             match rng.random_range(0..12) {
                 0..4 => {
-                    let target_id =
-                        idle_conns.acquire_target(&some_target(&mut rng), MAX_CONNS).unwrap().id;
+                    let target_id = idle_conns.acquire_target(&some_target(&mut rng)).unwrap().id;
                     let idle = idle_conns.take(target_id).unwrap_or_else(|| {
                         conn += 1;
                         let node = node(&mut rng);

@@ -104,7 +104,7 @@ impl Admitter {
         protocols: Protocols,
         addr: Addr,
     ) -> Option<()> {
-        self.learn_revocations(&protocols, endpoint.connect(&addr).await.ok()?).await
+        self.learn_revocations(&protocols, endpoint.connect_once(&addr).await.ok()?).await
     }
 
     /// Takes the lists of a node. One reply may not hold them all.

@@ -113,7 +113,7 @@ impl<'a> Client<'a> {
         let mut reasons = Vec::new();
         let mut is_final = self.addresses.is_empty();
         for addr in &self.addresses {
-            let error = match endpoint.connect(addr).await {
+            let error = match endpoint.connect_once(addr).await {
                 Ok(inviter) => return Ok(inviter),
                 Err(error) => error,
             };

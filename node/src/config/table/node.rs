@@ -222,7 +222,7 @@ pub(super) const REACH: &[Key<Draft>] = keys! {
 pub(super) const POOL: &[Key<Draft>] = keys! {
     Draft:
     "pool.per_target", Restart integer(1, 1 << 20), |c| c.pool.per_target,
-        "Conns that may be checked out for one target at once. Further checkouts wait.";
+        "Conns that may be checked out for one target at once, and at most three times as many as are still free. Further checkouts wait.";
     "pool.idle", Restart integer(0, 1 << 20), |c| c.pool.idle,
         "Idle conns that are kept. If there are more, those that were unused longest are closed.";
     "pool.warm", Restart duration(Duration::ZERO, HOUR), |c| c.pool.warm,

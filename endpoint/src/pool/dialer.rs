@@ -1,0 +1,130 @@
+//! Dials the conns of a pool, and decides when a failed dial is retried.
+
+use std::{sync::Arc, time::Duration};
+
+use rand::rngs::StdRng;
+use rumormill_registry::{Error as RegistryError, Registry};
+use rumormill_transport_api::{
+    AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, Target, Transport,
+    sync::Mutex,
+};
+use tokio::time::{Instant, timeout};
+
+use crate::{
+    dial::retry::{Retry, RetryBudget},
+    pool::{error::Error, open_conn::OpenConn},
+    stats::transport::{DialFailure, Latency, TransportStats},
+};
+
+/// Dials the conns of a pool, and counts them for their transports.
+pub(crate) struct Dialer {
+    registry: Arc<Registry>,
+    pub(super) transports: TransportStats,
+    retry: Retry,
+    /// Not that of the endpoint: dead servers must not use up the retries for its peers.
+    budget: Mutex<RetryBudget>,
+    rng: Mutex<StdRng>,
+}
+
+impl Dialer {
+    pub(crate) fn new(
+        registry: Arc<Registry>,
+        transports: TransportStats,
+        retry: Retry,
+        rng: StdRng,
+    ) -> Self {
+        Self { registry, transports, retry, budget: Mutex::default(), rng: Mutex::new(rng) }
+    }
+
+    /// Dials `target` once, and sends `early` with it. Cancel-safe: dropping the future closes the conn.
+    pub(super) async fn dial(
+        &self,
+        target: &Target,
+        early: Option<Idempotent>,
+        within: Duration,
+    ) -> Result<OpenConn, Error> {
+        let counters = self.transports.counters(target.addr.scheme());
+        let is_early = early.is_some();
+        let since = Instant::now();
+        let conn = self.open(target, early, within).await.inspect_err(|error| {
+            tracing::debug!(?error, "a dial of the pool has failed");
+            counters.count_failure(failure(error));
+        })?;
+        counters.record_latency(Latency::Dial, since.elapsed());
+        let mut conn = OpenConn::new(conn, counters.clone());
+        conn.is_early = is_early;
+        Ok(conn)
+    }
+
+    /// Counts a request, which earns a part of a retry.
+    pub(super) fn count_request(&self) {
+        self.budget.lock().earn();
+    }
+
+    /// Returns the delay before this attempt, or `None` if the last error is final.
+    pub(super) fn retry_delay(
+        &self,
+        attempt: u32,
+        error: &Error,
+        deadline: Instant,
+    ) -> Option<Duration> {
+        let is_retryable = match error {
+            // Only an idempotent request comes with a dial.
+            Error::Uncertain { source, .. } => source.is_retryable(),
+            error => error.is_retryable(),
+        };
+        let delay = self.retry.delay_before(deadline, attempt, &mut *self.rng.lock())?;
+        (is_retryable && self.budget.lock().spend()).then_some(delay)
+    }
+
+    async fn open(
+        &self,
+        target: &Target,
+        early: Option<Idempotent>,
+        after: Duration,
+    ) -> Result<AnyConn, Error> {
+        let addr = || Box::new(target.addr.clone());
+        let failed = |source: RegistryError| Error::Dial { addr: addr(), source };
+        let transport = self.registry.transport(target.addr.scheme()).map_err(failed)?;
+        if transport.caps().delivery == Delivery::Datagram {
+            return Err(Error::Datagram { addr: addr() });
+        }
+        if let Some(request) = early {
+            return open_with_request(&transport, target, request, after).await;
+        }
+        match timeout(after, transport.dial(target)).await {
+            Ok(Ok(conn)) if conn.info.caps.delivery == Delivery::Datagram => {
+                Err(Error::Datagram { addr: addr() })
+            }
+            Ok(dialled) => dialled.map_err(|error| failed(error.into())),
+            Err(_) => Err(Error::Timeout { addr: addr(), after }),
+        }
+    }
+}
+
+/// Dials `target` with an early request. After an error the peer may have received it.
+async fn open_with_request(
+    transport: &AnyTransport,
+    target: &Target,
+    request: Idempotent,
+    after: Duration,
+) -> Result<AnyConn, Error> {
+    let source = match timeout(after, transport.dial_with_request(target, request)).await {
+        Ok(Ok(conn)) => return Ok(conn),
+        Ok(Err(TransportError::TooLarge { len, max })) => {
+            return Err(Error::TooLarge { len, max });
+        }
+        Ok(Err(source)) => source,
+        Err(_) => TransportError::Timeout { doing: "dialling with a request".into(), after },
+    };
+    Err(Error::Uncertain { addr: Box::new(target.addr.clone()), source })
+}
+
+fn failure(error: &Error) -> DialFailure {
+    match error {
+        Error::Dial { source: RegistryError::Transport(source), .. }
+        | Error::Uncertain { source, .. } => DialFailure::of(source),
+        Error::Timeout { .. } => DialFailure::Timeout,
+        _ => DialFailure::Unusable,
+    }
+}
