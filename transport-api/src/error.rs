@@ -125,6 +125,8 @@ pub enum Error {
         problem: Box<str>,
     },
     /// No peer answers at the address. Nothing was opened, and a later dial can succeed.
+    ///
+    /// A transport that knows that nothing listens there creates it with [`Error::no_listener`].
     #[error("no peer answers at {addr}")]
     Unreachable {
         /// Where it was dialled.
@@ -167,6 +169,50 @@ impl Error {
         }
     }
 
+    /// Whether the peer's machine has reported that nothing listens at the address. That is not so
+    /// for silence, a missing route or an unknown name, behind which a peer may still run.
+    ///
+    /// It holds for the errors of [`no_listener`](Self::no_listener), and for an
+    /// [`Unreachable`](Self::Unreachable) or a [`Cut`](Self::Cut) whose source has the kind
+    /// [`ConnectionRefused`](io::ErrorKind::ConnectionRefused), by which the system reports that.
+    pub fn is_no_listener(&self) -> bool {
+        match self {
+            Self::Cut { source: Some(source) } | Self::Unreachable { source, .. } => {
+                source.kind() == io::ErrorKind::ConnectionRefused
+                    || source.get_ref().is_some_and(|inner| inner.is::<NoListener>())
+            }
+            _ => false,
+        }
+    }
+
+    /// Creates an [`Error::Unreachable`] which says that nothing listens at `addr`: its port is
+    /// closed, for example, or its socket file is missing. `source` keeps its kind and its text.
+    ///
+    /// Return it from `dial`. If a dial sends nothing, as with UDP, return it from the halves of the
+    /// conn. Nodes take it as evidence that the process of a member has ended, and then drop the member
+    /// without the full suspicion. So never return it for a timeout, a full queue or a proxy that is down.
+    ///
+    /// ```
+    /// use std::io;
+    /// use rumormill_transport_api::{Addr, Error};
+    ///
+    /// let addr: Addr = "radio://7".parse()?;
+    /// let error = Error::no_listener(&addr, io::Error::other("channel 7 is closed"));
+    /// assert!(error.is_no_listener() && error.is_retryable());
+    ///
+    /// let error = Error::Unreachable { addr, source: io::Error::other("no signal") };
+    /// assert!(!error.is_no_listener());
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn no_listener(addr: &Addr, source: io::Error) -> Self {
+        let source = match source.kind() {
+            // It needs no mark, and so keeps the number that the system gave it.
+            io::ErrorKind::ConnectionRefused => source,
+            kind => io::Error::new(kind, NoListener(source)),
+        };
+        Self::Unreachable { addr: addr.clone(), source }
+    }
+
     /// Creates an [`Error::Address`] about `addr`, which is shortened and escaped because it may
     /// come from a peer.
     pub fn address(addr: impl AsRef<str>, problem: impl Into<String>) -> Self {
@@ -206,6 +252,11 @@ impl From<io::Error> for Error {
         source.downcast::<Self>().unwrap_or_else(|source| Self::Cut { source: Some(source) })
     }
 }
+
+/// Marks the source of an [`Error::no_listener`], since the released variant cannot get a field.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct NoListener(io::Error);
 
 fn is_permanent(kind: io::ErrorKind) -> bool {
     use io::ErrorKind as Kind;

@@ -77,6 +77,8 @@
 //! 4. Add one line to `tests/conformance.rs`.
 //!
 //! ```
+//! use std::io::ErrorKind;
+//!
 //! use rumormill_transport_api::{
 //!     AcceptErrors, Addr, AddrUse, AnyTransport, Caps, Conn, Error, Factory, FrameReader,
 //!     FrameWriter, Framing, HostPort, Info, Listener, Result, Target, Transport,
@@ -128,9 +130,9 @@
 //!         target.refuse_from()?;
 //!         target.addr.options().check(FACTORY.options)?;
 //!         let host_port = HostPort::parse_for(&target.addr, AddrUse::Dial)?;
-//!         let halves = net::connect(&host_port).await.map_err(|source| Error::Unreachable {
-//!             addr: target.addr.clone(),
-//!             source,
+//!         let halves = net::connect(&host_port).await.map_err(|source| match source.kind() {
+//!             ErrorKind::ConnectionRefused => Error::no_listener(&target.addr, source),
+//!             _ => Error::Unreachable { addr: target.addr.clone(), source },
 //!         })?;
 //!         Ok(conn(halves, Addr::new("example", "")?, target.addr.clone()))
 //!     }

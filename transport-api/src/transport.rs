@@ -48,6 +48,10 @@ pub trait Transport: Send + Sync + 'static {
     /// [`Protocol`](crate::Error::Protocol) if it uses another protocol, [`Io`](crate::Error::Io)
     /// for the rest.
     ///
+    /// If the transport learns that nothing listens at the address, the error is that of
+    /// [`Error::no_listener`](crate::Error::no_listener). Without it, nodes detect a crash as late as
+    /// a silent host.
+    ///
     /// # Cancel safety
     /// Dropping the future closes everything that it opened.
     fn dial(
