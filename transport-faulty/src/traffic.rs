@@ -63,10 +63,8 @@ impl TrafficSwitch {
             self.until_not_blackholed().await;
         }
         if self.is(Traffic::Refused) {
-            Err(Error::Unreachable {
-                addr: target.addr.clone(),
-                source: io::Error::new(io::ErrorKind::ConnectionRefused, "a simulated refusal"),
-            })
+            let source = io::Error::new(io::ErrorKind::ConnectionRefused, "a simulated refusal");
+            Err(Error::no_listener(&target.addr, source))
         } else {
             Ok(())
         }

@@ -114,10 +114,10 @@ impl<'a> Dial<'a> {
     fn refused(&self, reason: AdmitError) -> Error {
         self.out.note(self.conn, Instant::now(), EventKind::Refused);
         match reason {
-            AdmitError::Closed => Error::Unreachable {
-                addr: self.target.addr.clone(),
-                source: io::Error::new(io::ErrorKind::ConnectionRefused, NO_LISTENER),
-            },
+            AdmitError::Closed => {
+                let source = io::Error::new(io::ErrorKind::ConnectionRefused, NO_LISTENER);
+                Error::no_listener(&self.target.addr, source)
+            }
             AdmitError::Full => busy(format!("the listener at {}", self.remote.addr)),
         }
     }

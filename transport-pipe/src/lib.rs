@@ -111,7 +111,7 @@ async fn dial(addr: &Addr, settings: &Settings) -> Result<PipeConn> {
 
 fn failure(addr: &Addr, source: io::Error) -> Error {
     match source.kind() {
-        io::ErrorKind::NotFound => Error::Unreachable { addr: addr.clone(), source },
+        io::ErrorKind::NotFound => Error::no_listener(addr, source),
         io::ErrorKind::PermissionDenied => Error::Refused {
             problem: "the pipe belongs to another user, or to a process with elevated rights"
                 .into(),

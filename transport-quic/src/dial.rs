@@ -101,7 +101,7 @@ async fn connect(
         // An endpoint checks a silent peer from its listener's socket. Other dials send no probes,
         // which would take the few errors that the peer's machine sends.
         source = closed_port::refusal(remote), if context.socket.is_some() => {
-            return Err(Error::Unreachable { addr: target.addr.clone(), source });
+            return Err(Error::no_listener(&target.addr, source));
         }
     };
     match outcome {

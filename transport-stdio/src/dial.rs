@@ -48,9 +48,7 @@ fn failure(addr: &Addr, settings: &Settings, source: io::Error) -> Error {
         return Error::option("dir", format!("is '{}', which is no directory", dir.display()));
     }
     match source.kind() {
-        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
-            Error::Unreachable { addr: addr.clone(), source }
-        }
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Error::no_listener(addr, source),
         _ => Error::io(format!("starting the program of {addr}"), source),
     }
 }

@@ -55,9 +55,7 @@ fn check(addr: &Addr, expected: Option<u32>, proof: &PeerIdentity) -> Result<()>
 fn failure(addr: &Addr, source: io::Error) -> Error {
     use io::ErrorKind as Kind;
     match source.kind() {
-        Kind::ConnectionRefused | Kind::NotFound => {
-            Error::Unreachable { addr: addr.clone(), source }
-        }
+        Kind::ConnectionRefused | Kind::NotFound => Error::no_listener(addr, source),
         Kind::WouldBlock => Error::Busy { what: format!("the listener at {addr}").into() },
         _ if is_wrong_socket_type(&source) => {
             addr.malformed("is a socket for datagrams or packets; dial one that is a stream")

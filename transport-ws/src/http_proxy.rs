@@ -111,8 +111,9 @@ impl Proxy {
             source: io::Error::new(kind, format!("the proxy at {proxy} {problem}")),
         };
         let mut connected = tcp::dial(proxy, settings).await.map_err(|error| match error {
+            // The kind of a refusal would say that nothing listens at `to`.
             Error::Unreachable { source, .. } => {
-                unreachable(source.kind(), format!("is not reached: {source}"))
+                unreachable(io::ErrorKind::Other, format!("is not reached: {source}"))
             }
             error => error,
         })?;

@@ -11,7 +11,7 @@ use crate::{
     dial::race::Race,
     endpoint::{
         Endpoint,
-        error::{Error, NO_LISTENER},
+        error::Error,
         inner::{DialReason, EndpointInner},
     },
     frame::Lane,
@@ -246,17 +246,14 @@ impl EndpointInner {
 
     /// Whether a dial has failed because no process listens at `addr`.
     pub(super) fn is_refusal(&self, addr: &Addr, error: &Error) -> bool {
-        let kind = match error {
-            Error::NoPeer { problem, .. } => return *problem == NO_LISTENER,
-            Error::Registry(RegistryError::Transport(
-                TransportError::Unreachable { source, .. }
-                | TransportError::Cut { source: Some(source) },
-            )) => source.kind(),
-            _ => return false,
-        };
-        // A file that is missing, but not a name that does not resolve.
-        let is_local = || self.transport(addr).is_ok_and(|it| it.caps().local_only);
-        kind == ErrorKind::ConnectionRefused || (kind == ErrorKind::NotFound && is_local())
+        // Plug-ins that are older than `Error::no_listener` report a missing socket file only by its kind.
+        let is_missing = matches!(
+            error,
+            Error::Registry(RegistryError::Transport(TransportError::Unreachable { source, .. }))
+                if source.kind() == ErrorKind::NotFound
+        );
+        error.is_no_listener()
+            || (is_missing && self.transport(addr).is_ok_and(|it| it.caps().local_only))
     }
 }
 

@@ -98,6 +98,17 @@ impl Error {
         matches!(self, Self::NoPeer { problem, .. } if *problem == OWN_NODE)
     }
 
+    /// Whether the transport has reported that [nothing listens](TransportError::is_no_listener) at the
+    /// address that was dialled.
+    #[must_use]
+    pub fn is_no_listener(&self) -> bool {
+        match self {
+            Self::NoPeer { problem, .. } => *problem == NO_LISTENER,
+            Self::Registry(RegistryError::Transport(error)) => error.is_no_listener(),
+            _ => false,
+        }
+    }
+
     /// Whether the node at the address does not admit this one.
     #[must_use]
     pub fn is_not_admitted(&self) -> bool {

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use rumormill_identity::{ClockDifference, Timestamp};
 use rumormill_transport_api::{
-    Addr, AnyConn, AnyReader, AnyWriter, Batch, Conn, Delivery, Info, NodeId, Reader, Writer,
+    Addr, AnyConn, AnyReader, AnyWriter, Batch, Conn, Delivery, Error as TransportError, Info,
+    NodeId, Reader, Writer,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -62,6 +63,8 @@ pub(crate) struct HandshakeConn<'a> {
 pub(crate) enum HandshakeError {
     /// The peer or the transport has closed the conn.
     Ended,
+    /// Nothing listens at the peer's address. Over datagrams, that shows only after the dial.
+    NoListener,
     /// The peer has sent a record of TLS where a message should begin.
     Tls,
     /// The peer did not reply in time, or it was sent a challenge and the conn is not kept.
@@ -227,8 +230,17 @@ impl<'a> HandshakeConn<'a> {
         let mut batch: Batch = [message].into_iter().collect();
         match timeout_at(deadline, self.writer.send(&mut batch)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(HandshakeError::Ended),
+            Ok(Err(error)) => Err(self.ended_by(&error)),
             Err(_) => Err(HandshakeError::Silent),
+        }
+    }
+
+    fn ended_by(&self, error: &TransportError) -> HandshakeError {
+        // A stream that was dialled has had a listener.
+        if self.is_lossy() && error.is_no_listener() {
+            HandshakeError::NoListener
+        } else {
+            HandshakeError::Ended
         }
     }
 
@@ -251,12 +263,10 @@ impl<'a> HandshakeConn<'a> {
                 Ok(Ok(())) => (),
                 Ok(Err(_)) if !self.arrived.is_empty() => (),
                 // The length is the beginning of an alert: its type 21, and the version 3.
-                Ok(Err(rumormill_transport_api::Error::TooLarge { len, .. }))
-                    if len >> 16 == 0x1503 =>
-                {
+                Ok(Err(TransportError::TooLarge { len, .. })) if len >> 16 == 0x1503 => {
                     return Err(HandshakeError::Tls);
                 }
-                Ok(Err(_)) => return Err(HandshakeError::Ended),
+                Ok(Err(error)) => return Err(self.ended_by(&error)),
                 Err(_) => return Err(HandshakeError::Silent),
             }
         }
@@ -335,9 +345,10 @@ impl<'a> HandshakeConn<'a> {
     /// Returns the refusal if the peer has sent one and then nothing else, and otherwise `error`.
     pub(crate) fn with_refusal(&self, error: HandshakeError) -> HandshakeError {
         match (error, self.refusal) {
-            (HandshakeError::Silent | HandshakeError::Ended, Some(refusal)) => {
-                HandshakeError::Refused(refusal)
-            }
+            (
+                HandshakeError::Silent | HandshakeError::Ended | HandshakeError::NoListener,
+                Some(refusal),
+            ) => HandshakeError::Refused(refusal),
             (error, _) => error,
         }
     }

@@ -68,13 +68,7 @@ pub(crate) async fn initiate(
         _ => (),
     }
     conn.refuse(&error).await;
-    Err(match error {
-        // Over datagrams, a peer cannot hang up, but the system tells that a port is closed.
-        HandshakeError::Ended if conn.is_lossy() => {
-            Error::NoPeer { addr: addr.clone(), problem: NO_LISTENER }
-        }
-        error => dial_error(addr, error, after),
-    })
+    Err(dial_error(addr, error, after))
 }
 
 /// Returns the error of a dial whose handshake has failed.
@@ -85,6 +79,7 @@ fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
         HandshakeError::Denied(node, why) => return Error::Denied { node, why },
         HandshakeError::NoRoom(error) => return error,
         HandshakeError::Ended => HUNG_UP,
+        HandshakeError::NoListener => NO_LISTENER,
         HandshakeError::Tls => SPEAKS_TLS,
         HandshakeError::Forgotten => "it was forgotten meanwhile",
         HandshakeError::Unencrypted => UNENCRYPTED,

@@ -98,6 +98,7 @@ async fn authenticate_dialer(
     let why = match &error {
         HandshakeError::Silent
         | HandshakeError::Ended
+        | HandshakeError::NoListener
         | HandshakeError::Tls
         | HandshakeError::Forgotten => {
             trace!(from = %conn.info.remote, "the dialer did not complete the handshake");

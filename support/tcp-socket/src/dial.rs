@@ -60,6 +60,7 @@ fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
 fn failure(addr: &Addr, source: io::Error) -> Error {
     use io::ErrorKind as Kind;
     match source.kind() {
+        Kind::ConnectionRefused => Error::no_listener(addr, source),
         Kind::InvalidInput | Kind::OutOfMemory | Kind::PermissionDenied | Kind::Unsupported => {
             Error::io(format!("dialling {addr}"), source)
         }

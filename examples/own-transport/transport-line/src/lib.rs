@@ -100,7 +100,11 @@ impl Transport for Line {
             Ok(to) => TcpStream::connect(to).await.and_then(|stream| settings.conn(stream, to)),
             Err(error) => Err(error),
         };
-        result.map_err(|source| Error::Unreachable { addr: target.addr.clone(), source })
+        result.map_err(|source| match source.kind() {
+            // By this error, nodes tell a crashed member from a silent one.
+            io::ErrorKind::ConnectionRefused => Error::no_listener(&target.addr, source),
+            _ => Error::Unreachable { addr: target.addr.clone(), source },
+        })
     }
 
     async fn listen(&self, at: &Addr) -> Result<LinePort> {
