@@ -24,6 +24,10 @@
 //! lack this or something else are listed once on standard error, with what to add, also where the
 //! harness captures the output of tests. `cargo test checks_that_cannot_run` prints the list alone.
 //!
+//! The same report names a transport that notices a missing listener, but does not say so with
+//! [`Error::no_listener`](rumormill_transport_api::Error::no_listener). No test fails for that, since such a
+//! transport works: nodes only take longer to detect a crash.
+//!
 //! Checks that count file descriptors or memory or need a thousand connections run in a process of their
 //! own: the test starts its own program again with only itself in it.
 //!
@@ -37,6 +41,7 @@ mod fixture;
 mod run;
 
 mod checks;
+mod no_listener;
 mod pair;
 mod process;
 mod unrun;

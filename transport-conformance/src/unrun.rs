@@ -7,7 +7,7 @@ use rumormill_transport_api::sync::Mutex;
 use crate::{
     CHECKS, Fixture,
     checks::{MAX_ALLOCATED_MESSAGE, checks_addresses},
-    process, run,
+    no_listener, process, run,
 };
 
 /// Checks that cannot run for one reason.
@@ -17,16 +17,22 @@ struct Unrun {
     remedy: String,
 }
 
-/// Prints which checks cannot run with a fixture. [`suite!`](crate::suite) expands to a call of this
-/// function.
+/// Prints which checks cannot run with a fixture, and whether its transport hides a missing listener.
+/// [`suite!`](crate::suite) expands to a call of this function.
 ///
 /// It prints to standard error past the harness, which shows the output of failed tests alone.
 /// Suites that lack the same are reported once in a program.
 #[doc(hidden)]
 pub fn report_unrun_checks(fixture: impl FnOnce() -> Fixture) {
-    let report = run::block_on(async { report(&fixture()).await });
+    let reports = run::block_on(async {
+        let fixture = fixture();
+        [report(&fixture).await, no_listener::report(&fixture).await]
+    });
     let mut printed = PRINTED.lock();
-    if let Some(report) = report.filter(|report| !printed.contains(report)) {
+    for report in reports.into_iter().flatten() {
+        if printed.contains(&report) {
+            continue;
+        }
         // The harness captures `eprintln!`, but not this. It is lost if standard error is closed.
         io::stderr().write_all(report.as_bytes()).unwrap_or_default();
         printed.push(report);

@@ -1,6 +1,6 @@
 //! Tests of the kit: a transport with one deliberate defect fails exactly the check for it.
 
-mod defect;
+pub(crate) mod defect;
 mod halves;
 mod pipe;
 mod stream;
@@ -14,7 +14,7 @@ use self::{
     pipe::Pipe,
 };
 
-fn fixture(defect: Option<Defect>) -> Fixture {
+pub(crate) fn fixture(defect: Option<Defect>) -> Fixture {
     let pipe = Pipe::new(defect);
     Fixture::new(pipe.clone(), "pipe://127.0.0.1:0")
         .raw(move |addr| pipe.clone().raw(addr))
@@ -45,6 +45,12 @@ fn a_transport_without_a_defect_passes_all_checks() {
         assert_eq!(failed(None), [""; 0], "without a defect");
         assert_eq!(unrun_without_raw(), NEED_RAW, "without a raw dialer");
     });
+}
+
+#[test]
+fn a_transport_that_hides_refusals_passes_all_checks() {
+    let path = concat!(module_path!(), "::a_transport_that_hides_refusals_passes_all_checks");
+    run_alone(path, || assert_eq!(failed(Some(Defect::RefusalHidden)), [""; 0]));
 }
 
 #[test]

@@ -8,6 +8,8 @@ use rumormill_transport_api::{
 use rumormill_transport_conformance::Fixture;
 use tokio::{io::DuplexStream, net::TcpStream};
 
+use crate::mutants::{self, defect::Defect};
+
 /// A transport whose author has written only what the compiler requires.
 struct Draft;
 
@@ -81,6 +83,16 @@ mod suites {
     fn suite_without_a_byte_stream() {
         report_unrun_checks(|| draft().without_raw());
     }
+
+    #[test]
+    fn suite_with_hidden_refusals() {
+        report_unrun_checks(|| mutants::fixture(Some(Defect::RefusalHidden)));
+    }
+
+    #[test]
+    fn suite_without_a_defect() {
+        report_unrun_checks(|| mutants::fixture(None));
+    }
 }
 
 /// Runs some tests of this program without `--nocapture`, as `cargo test` does. Returns what is printed
@@ -114,6 +126,16 @@ fn checks_that_can_run_or_do_not_apply_are_not_reported() {
         assert!(report.contains("1 of 39 conformance checks"), "{report}");
         assert!(!report.contains("hostile"), "{report}");
     }
+}
+
+#[test]
+fn only_a_transport_that_hides_refusals_is_reported_for_it() {
+    let report = run_tests("suite_with_hidden_refusals");
+    for part in ["pipe:// does not report that nothing listens", "has no other end", "no_listener"]
+    {
+        assert!(report.contains(part), "{report}");
+    }
+    assert_eq!(run_tests("suite_without_a_defect"), "");
 }
 
 const STARTED_BY_TEST: &str = "RUMORMILL_CONFORMANCE_STARTED_BY_TEST";

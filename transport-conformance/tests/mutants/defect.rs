@@ -5,7 +5,11 @@ macro_rules! defects {
     ($($(#[$doc:meta])* $defect:ident $check:ident;)*) => {
         /// A deliberate defect, as narrow as the check that must detect it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum Defect { $($(#[$doc])* $defect),* }
+        pub(crate) enum Defect {
+            $($(#[$doc])* $defect,)*
+            /// The error of a dial without a listener hides its cause. The kit only reports that.
+            RefusalHidden,
+        }
 
         /// Each defect with the name of the check that must detect it.
         pub(crate) const DEFECTS: &[(Defect, &str)] = &[$((Defect::$defect, stringify!($check))),*];

@@ -77,9 +77,13 @@ impl Pipe {
 
     async fn connect(&self, to: &Addr, has_sent: watch::Receiver<bool>) -> Result<Ends> {
         let listener = self.listeners().get(to.rest()).cloned();
-        let unreachable = |_| Error::Unreachable {
-            addr: to.clone(),
-            source: io::ErrorKind::ConnectionRefused.into(),
+        let unreachable = |_| {
+            let source = io::Error::other("the pipe has no other end");
+            if self.has(Defect::RefusalHidden) {
+                Error::Unreachable { addr: to.clone(), source }
+            } else {
+                Error::no_listener(to, source)
+            }
         };
         let (local, remote) = self.streams();
         let from = Addr::new("pipe", "dialer")?;
