@@ -100,7 +100,7 @@ impl EndpointInner {
         }
         // Where a transport has no connections, the peer recognizes this node by its address alone.
         if caps.end == End::None {
-            target.from = self.listener_of(addr.scheme());
+            target.from = self.listener_towards(addr);
         }
         let after = self.config.timeouts.dial;
         let timed_out = || Error::Timeout { addr: addr.clone(), after };
@@ -111,8 +111,10 @@ impl EndpointInner {
         let dialling = async {
             match transport.dial(&target).await {
                 // There is a conn from that address to the peer already, or another task is
-                // dialling one.
-                Err(TransportError::Busy { .. }) if target.from.is_some() => {
+                // dialling one. Or a name has turned out to be of another family than the listener.
+                Err(TransportError::Busy { .. } | TransportError::Unsupported { .. })
+                    if target.from.is_some() =>
+                {
                     transport.dial(&Target { from: None, ..target.clone() }).await
                 }
                 Err(error @ TransportError::Unsupported { .. }) if target.expect != Expect::Any => {

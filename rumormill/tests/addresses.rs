@@ -13,7 +13,7 @@ use rumormill::{
     Node,
     config::{Admission, Config, Preset},
 };
-use rumormill_testkit::{in_namespaces, soon};
+use rumormill_testkit::{in_namespaces, soon, until};
 use tokio::time::{interval, timeout};
 
 use crate::program::{
@@ -130,6 +130,34 @@ fn the_first_node_is_ready_if_its_source_lists_it_with_both_families() {
                 let node = builder.start().await.expect("it starts");
                 soon(node.ready()).await;
             }
+        });
+    });
+}
+
+#[test]
+fn datagrams_leave_from_a_listener_that_reaches_the_peer() {
+    in_namespaces(SET_UP, || {
+        ip("addr add 10.77.0.1/24 dev lo");
+        ip("addr add fd77::1/64 dev lo nodad");
+        tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+            for (unfit, fit, peer) in [
+                ("0.0.0.0:1", "[::]:1", "[fd77::1]"),
+                ("[::]:2", "0.0.0.0:2", "10.77.0.1"),
+                ("127.0.0.1:3", "10.77.0.1:3", "10.77.0.1"),
+            ] {
+                let dialer = start(&[&format!("udp://{unfit}"), &format!("udp://{fit}")]).await;
+                let listener = start(&[&format!("udp://{peer}:0")]).await;
+                dialer.endpoint().connect(&listener.addresses()[0]).await.expect(fit);
+                let route = || listener.endpoint().peer_status(dialer.id())?.route;
+                until(|| route().is_some()).await;
+                let port = dialer.addresses()[1].rest().rsplit(':').next().map(String::from);
+                let expected = format!("udp://{peer}:{}", port.expect("a port"));
+                assert_eq!(route().map(|addr| addr.to_string()), Some(expected));
+            }
+            // Without a listener of the peer's family, another socket has to do.
+            let dialer = start(&["udp://0.0.0.0:0"]).await;
+            let listener = start(&["udp://[fd77::1]:0"]).await;
+            dialer.endpoint().connect(&listener.addresses()[0]).await.expect("a conn");
         });
     });
 }

@@ -218,7 +218,7 @@ impl EndpointInner {
         if peer.with_routes(|routes| routes.closed_at(addr)).is_some_and(is_recent) {
             return Some(Reaction::RefusedDatagram);
         }
-        let from = Some(self.listener_of(addr.scheme())?);
+        let from = Some(self.listener_towards(addr)?);
         let target = Target { from, ..Target::new(addr.clone()) };
         let error = match self.transport(addr).ok()?.dial(&target).await {
             Ok(_) => return Some(Reaction::Accepted),

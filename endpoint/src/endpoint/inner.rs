@@ -19,7 +19,7 @@ use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AnyTransport, Info, NodeId, Transport, long_buffers,
+    Addr, AnyTransport, HostPort, Info, NodeId, Transport, long_buffers,
     sync::{Mutex, MutexGuard, RwLock},
     task::boxed,
 };
@@ -484,16 +484,28 @@ impl EndpointInner {
         listeners.retain(|listener| listener != addr);
     }
 
-    /// Returns a listener whose socket can be used to dial, so that peers see the address that they
+    /// Returns a listener whose socket can be used to dial `to`, so that the peer sees the address that it
     /// would dial.
-    pub(crate) fn listener_of(&self, scheme: &str) -> Option<Addr> {
+    pub(crate) fn listener_towards(&self, to: &Addr) -> Option<Addr> {
         let listeners = self.listeners.lock();
-        listeners.iter().find(|addr| addr.scheme() == scheme).cloned()
+        listeners.iter().find(|from| can_reach(from, to)).cloned()
     }
 
     fn tasks(&self) -> MutexGuard<'_, Option<JoinSet<()>>> {
         self.tasks.lock()
     }
+}
+
+/// Whether packets from the socket of the listener at `from` can arrive at `to`.
+fn can_reach(from: &Addr, to: &Addr) -> bool {
+    let ip = |addr| match HostPort::parse(addr) {
+        Ok(HostPort::Socket(socket)) => Some(socket.ip().to_canonical()),
+        _ => None,
+    };
+    from.scheme() == to.scheme()
+        && ip(from).zip(ip(to)).is_none_or(|(from, to)| {
+            from.is_ipv4() == to.is_ipv4() && (to.is_loopback() || !from.is_loopback())
+        })
 }
 
 /// A request to dial a peer, which the connector handles.
