@@ -48,6 +48,7 @@ mod service;
 mod draft;
 mod key;
 mod kind;
+mod loopback;
 mod rule;
 mod table;
 mod tags;
@@ -120,6 +121,9 @@ pub struct Config {
     /// Messages to other nodes.
     pub endpoint: Endpoint,
     /// Which of the addresses that members advertise are dialled.
+    ///
+    /// If no source sets `reach.loopback`, the builder and [`Sources`] turn it on for a node that listens
+    /// only on the loopback. A `Config` that a program fills is used as it is.
     pub reach: DialPolicy,
     /// The limits of the pool of conns for raw requests. `conns` has no effect here:
     /// [`Endpoint::max_conns`] bounds the pool.

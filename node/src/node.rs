@@ -147,6 +147,8 @@ struct Inner {
     broker_addresses: Vec<Addr>,
     registry: Arc<Registry>,
     settings: Mutex<Settings>,
+    /// Whether the node was started with the default of `reach.loopback`.
+    has_default_loopback: bool,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
     profile: Arc<tokio::sync::Mutex<OwnProfile>>,

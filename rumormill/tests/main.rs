@@ -13,6 +13,7 @@ mod event_loops;
 mod features;
 mod identity;
 mod leave;
+mod loopback;
 mod no_listener;
 mod node;
 mod one_machine;

@@ -75,8 +75,7 @@ async fn check_cluster(
     for name in ["a", "b", "c"] {
         let builder =
             Node::builder("proxied", Admission::Open).preset(Preset::Lan).advertise(url(name));
-        let builder =
-            builder.set("reach.names", true).set("reach.loopback", true).set("gossip.relay", false);
+        let builder = builder.set("reach.names", true).set("gossip.relay", false);
         let node = node(builder, name).start().await.expect("a node");
         backends.push((name, node.addresses()[0].rest().replace(&format!("/{name}"), "")));
         nodes.push(node);

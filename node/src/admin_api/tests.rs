@@ -102,8 +102,7 @@ impl Fixture {
 }
 
 fn builder() -> NodeBuilder {
-    let builder = Node::builder("admin", crate::Admission::Open);
-    builder.set("reach.loopback", true).set("endpoint.max_message", "64KiB")
+    Node::builder("admin", crate::Admission::Open).set("endpoint.max_message", "64KiB")
 }
 
 async fn wait_for_status(node: &Node, member: NodeId, status: MemberStatus) {

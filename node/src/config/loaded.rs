@@ -18,6 +18,7 @@ use super::{
     issuing::Issuing,
     key::Key,
     kind::{self, Checked, ConfigKind},
+    loopback,
     merge::{entries_of, settings},
     origin::Origin,
     pasted,
@@ -43,6 +44,8 @@ pub struct Loaded {
     /// All settings as they were read. A program may have changed `config` since.
     read: Settings,
     checked: Checked,
+    /// Whether a source sets `reach.loopback`.
+    is_loopback_set: bool,
 }
 
 impl Sources {
@@ -131,7 +134,8 @@ impl Loaded {
         let (read, (files, issuing), checked) = kind::read(defaults, entries, registry)?;
         warn_of_names(&read.config);
         let files = Files { token: checked.tokens.full.clone(), ..files };
-        Ok(Self { config: read.to_released(), files, issuing, read, checked })
+        let is_loopback_set = checked.locations.contains_key(loopback::KEY);
+        Ok(Self { config: read.to_released(), files, issuing, read, checked, is_loopback_set })
     }
 
     /// Returns the settings that have no effect, or not the one that they should have: at most 100.
@@ -143,6 +147,24 @@ impl Loaded {
     /// Returns all settings, with the present values of [`config`](Self::config).
     pub fn to_settings(&self) -> Settings {
         self.read.clone().with_released(self.config.clone())
+    }
+
+    /// Whether `reach.loopback` has its default, which depends on addresses that a reload can change.
+    pub(crate) fn has_default_loopback(&self) -> bool {
+        let default = self.config.node.preset.reach().loopback
+            || loopback::is_only_on_loopback(&self.to_settings());
+        self.config.reach.loopback == default && !self.is_loopback_set
+    }
+
+    /// Checks these settings again after a program has edited them.
+    pub(crate) fn edited(
+        &self,
+        identity: Option<Identity>,
+        settings: Settings,
+        registry: &Registry,
+    ) -> Result<Self, Error> {
+        let edited = Self::of_settings(identity, settings, registry)?;
+        Ok(Self { is_loopback_set: self.is_loopback_set, ..edited })
     }
 
     /// Returns the tokens of the admin API.
@@ -201,6 +223,9 @@ impl ConfigKind for Draft {
 
     fn check(checks: &mut Checks<'_, Self>) {
         checks.draft.name_state_files(&checks.locations);
+        if !checks.locations.contains_key(loopback::KEY) {
+            checks.draft.reach.loopback |= loopback::is_only_on_loopback(&checks.draft.settings);
+        }
         checks.check_node();
     }
 

@@ -148,7 +148,7 @@ impl NodeBuilder {
     }
 
     /// Sets the kind of network, which decides the defaults of other keys. The default is
-    /// [`Preset::Lan`]; a cluster on one machine needs [`Preset::Local`].
+    /// [`Preset::Lan`]; [`Preset::Local`] is quicker on one machine, and also dials socket files.
     pub fn preset(self, preset: Preset) -> Self {
         self.set_text("node.preset", preset.name())
     }
@@ -309,7 +309,7 @@ impl NodeBuilder {
         }
         let mut settings = loaded.to_settings();
         self.edits.iter().for_each(|edit| edit(&mut settings));
-        Ok(Loaded::of_settings(self.identity.clone(), settings, registry)?)
+        Ok(loaded.edited(self.identity.clone(), settings, registry)?)
     }
 
     fn set_text(mut self, key: &str, text: impl Into<String>) -> Self {

@@ -8,7 +8,7 @@ use tracing::warn;
 use super::{Node, ReloadError, start::metadata};
 use crate::{
     addresses::OwnProfile,
-    config::{Config, Difference, Files, Loaded, Value},
+    config::{Config, Difference, Files, Loaded, Settings, Value},
 };
 
 impl Node {
@@ -16,7 +16,7 @@ impl Node {
         &self,
         loaded: &Loaded,
     ) -> Result<Vec<Difference>, ReloadError> {
-        let settings = loaded.to_settings();
+        let settings = self.settings_of_reload(loaded);
         let (config, files) = (&settings.config, &loaded.files);
         self.check_key(config, files)?;
         let mut change = self.operator().settings().change_to(&settings).into_live()?;
@@ -30,7 +30,7 @@ impl Node {
     }
 
     pub(super) async fn try_reload(&self, loaded: &Loaded) -> Result<Vec<Difference>, ReloadError> {
-        let settings = loaded.to_settings();
+        let settings = self.settings_of_reload(loaded);
         let config = &settings.config;
         let mut current = self.0.profile.lock().await;
         if self.0.is_leaving.load(Relaxed) {
@@ -69,6 +69,16 @@ impl Node {
         }
         self.0.gossip.recheck_admission().await;
         Ok(change)
+    }
+
+    /// Returns the settings of `loaded`. The default of `reach.loopback` stays as it was at the start, or
+    /// a change of `advertise` or `join` could need a restart.
+    fn settings_of_reload(&self, loaded: &Loaded) -> Settings {
+        let mut settings = loaded.to_settings();
+        if self.0.has_default_loopback && loaded.has_default_loopback() {
+            settings.config.reach.loopback = self.0.settings().config.reach.loopback;
+        }
+        settings
     }
 
     /// Reports the secrets in the file of `admission.secret_file` as a part of `admission.secrets`.

@@ -136,6 +136,7 @@ impl Node {
             broker_addresses,
             registry,
             settings: Mutex::new(settings),
+            has_default_loopback: loaded.has_default_loopback(),
             advertised,
             announced: watch::Sender::new(own.broker_addresses()),
             profile: Arc::new(tokio::sync::Mutex::new(own)),

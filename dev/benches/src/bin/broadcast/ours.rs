@@ -60,9 +60,7 @@ async fn start(count: usize, settings: &[(&str, &str)]) -> Outcome<Vec<Node>> {
     for _ in 0..count {
         let mut builder = Node::builder("broadcast", Admission::Open)
             .listen("tcp://127.0.0.1:0")
-            .join_all(nodes.first().map(Node::addresses).unwrap_or_default())
-            // Otherwise the first node would relay the conns between all others.
-            .set("reach.loopback", "true");
+            .join_all(nodes.first().map(Node::addresses).unwrap_or_default());
         for (key, value) in settings {
             builder = builder.set(key, value);
         }
