@@ -7,6 +7,7 @@
 
 mod look;
 mod lookups;
+mod reason;
 mod round;
 mod status;
 
@@ -32,7 +33,8 @@ use tokio::{
 use tracing::debug;
 
 pub(crate) use self::{
-    discovery::Discovery, remembered::saved_members, seed::Seed, status::JoinStatus,
+    discovery::Discovery, reason::dial_reason, remembered::saved_members, seed::Seed,
+    status::JoinStatus,
 };
 use self::{discovery::Gains, lookups::Lookups, screen::Screen};
 pub use self::{source_task::SourceStatus, status::JoinAttempt};
@@ -186,6 +188,7 @@ impl JoinLoop {
                 self.status.leads_to_itself(addr, &error.to_string());
                 self.last_reached.insert(addr.clone(), self.endpoint.node());
             }
+            Err(JoinError::Endpoint(error)) => self.status.failed(addr, &dial_reason(addr, &error)),
             Err(error) => self.status.failed(addr, &with_causes(&error)),
         }
         outcome

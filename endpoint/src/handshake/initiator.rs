@@ -94,7 +94,9 @@ fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
         HandshakeError::Rejected(Rejected::Unproven) => {
             "another node answers there than the expected one"
         }
-        HandshakeError::Rejected(_) => "it does not speak the protocol of a node",
+        HandshakeError::Rejected(_) => {
+            "it does not speak the protocol of a node over this transport"
+        }
     };
     Error::NoPeer { addr, problem }
 }
@@ -259,8 +261,7 @@ impl EndpointInner {
 }
 
 /// The possible reasons why a listener has hung up without sending one.
-const HUNG_UP: &str =
-    "it hung up: it may be of another cluster, or not admit this node, or be full; see its log";
+const HUNG_UP: &str = "it hung up: it may be of another cluster, not admit this node, be full, or use another transport; see its log";
 const SPEAKS_TLS: &str =
     "it speaks TLS; dial it by tls://, or give the source the option scheme=tls";
 const SAME_KEY: &str = "another process uses the key of this node; give each node its own";

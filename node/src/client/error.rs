@@ -3,7 +3,9 @@
 use std::fmt::Display;
 
 use rumormill_endpoint::{Error as EndpointError, RefusalReason};
-use rumormill_transport_api::with_causes;
+use rumormill_transport_api::Addr;
+
+use crate::join::dial_reason;
 
 /// Why a [`Client`](super::Client) follows no member. `attempts` has the first addresses or members that were
 /// tried, each with what went wrong.
@@ -68,14 +70,14 @@ impl Failure {
         Self { cause, text }
     }
 
-    pub(super) fn of_dial(target: impl Display, error: &EndpointError) -> Self {
+    pub(super) fn of_dial(addr: &Addr, error: &EndpointError) -> Self {
         let is_refused = match error {
             EndpointError::Refused { refusal, .. } => refusal.why != RefusalReason::NoRoom,
             EndpointError::Denied { .. } => true,
             error => error.is_other_cluster(),
         };
         let cause = if is_refused { Cause::Refused } else { Cause::Unreachable };
-        Self::new(cause, target, with_causes(error))
+        Self::new(cause, addr, dial_reason(addr, error))
     }
 }
 
