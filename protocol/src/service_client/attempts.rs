@@ -5,6 +5,7 @@
 
 use std::{fmt, future::poll_fn, pin::Pin, task::Poll, time::Duration};
 
+use rumormill_endpoint::{Jitter, Retry};
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, warn};
@@ -62,8 +63,8 @@ struct Attempts<'a, F> {
     runs: usize,
     /// The last of the errors that have the highest [`weight`].
     error: Option<Error>,
-    /// How long the call next waits before it tries the same members again.
-    back_off: Duration,
+    /// How often the call has waited in vain for other members.
+    waits: u32,
 }
 
 /// An attempt in flight. Dropping it reports its outcome.
@@ -116,7 +117,7 @@ impl Selection {
             tried: Vec::new(),
             runs: 0,
             error: None,
-            back_off: MIN_BACK_OFF,
+            waits: 0,
         };
         let mut cause = Some(Cause::First);
         loop {
@@ -248,10 +249,11 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
         if self.runs >= MAX_RUNS || self.selection.client.0.balancer.lock().is_closed {
             return false;
         }
-        let until = self.deadline.min(Instant::now() + self.back_off);
+        let delay = BACK_OFF.wait(self.waits + 1, &mut self.selection.client.0.balancer.lock().rng);
+        let until = self.deadline.min(Instant::now() + delay);
         // Boxed, since the future of each call is moved, and few of them wait here.
         if Box::pin(timeout_at(until, changed)).await.is_err() {
-            self.back_off = (self.back_off * 2).min(MAX_BACK_OFF);
+            self.waits += 1;
         }
         self.tried.clear();
         Instant::now() < self.deadline
@@ -329,5 +331,10 @@ const MAX_MEMBERS: usize = 10;
 const MAX_RUNS: usize = 4;
 const MIN_LATE_TIME: Duration = Duration::from_millis(10);
 const MAX_LATE_TIME: Duration = Duration::from_secs(1);
-const MIN_BACK_OFF: Duration = Duration::from_millis(100);
-const MAX_BACK_OFF: Duration = Duration::from_secs(1);
+/// How long a call waits before it tries the same members again.
+const BACK_OFF: Retry = Retry {
+    attempts: u32::MAX,
+    base: Duration::from_millis(100),
+    cap: Duration::from_secs(1),
+    jitter: Jitter::Half,
+};

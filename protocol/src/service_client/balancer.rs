@@ -26,7 +26,7 @@ pub(super) struct Balancer {
     pub(super) is_closed: bool,
     picks: u64,
     next_serial: u64,
-    rng: StdRng,
+    pub(super) rng: StdRng,
 }
 
 /// An attempt that counts as in flight.
@@ -214,7 +214,7 @@ impl Balancer {
                 refusals.add(protocol, now);
                 true
             }
-            Outcome::Busy => health.on_busy(now),
+            Outcome::Busy => health.on_busy(now, &mut self.rng),
             Outcome::Failed if health.on_failure(now) => return self.eject(index, now),
             Outcome::Abandoned | Outcome::Failed => false,
         };
@@ -236,7 +236,7 @@ impl Balancer {
             return None;
         }
         self.choice = None;
-        Some(self.members[index].health.eject(now))
+        Some(self.members[index].health.eject(now, &mut self.rng))
     }
 
     fn next_pick(&self, now: Instant) -> Pick {

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use rand::rngs::StdRng;
+use rumormill_endpoint::{Jitter, Retry};
 use tokio::time::Instant;
 
 /// What one caller knows of the failures of one member.
@@ -18,7 +20,8 @@ pub(super) struct Health {
 
 #[derive(Clone, Copy, Debug)]
 struct BackOff {
-    length: Duration,
+    /// How many there were in a row, including this one.
+    count: u32,
     until: Instant,
 }
 
@@ -30,10 +33,10 @@ impl Health {
     }
 
     /// Counts a refusal for overload. Returns whether a back-off begins.
-    pub(super) fn on_busy(&mut self, now: Instant) -> bool {
+    pub(super) fn on_busy(&mut self, now: Instant, rng: &mut StdRng) -> bool {
         let begins = self.busy_until(now).is_none();
         if begins {
-            self.busy = Some(BackOff::after(self.busy, MIN_BUSY_TIME, MAX_BUSY_TIME, now));
+            self.busy = Some(BackOff::after(self.busy, BUSY, now, rng));
         }
         begins
     }
@@ -44,12 +47,10 @@ impl Health {
         self.failures >= MAX_FAILURES && self.ejected_until(now).is_none()
     }
 
-    /// Leaves the member out, for twice as long as the last time unless that is long ago. Returns the time.
-    pub(super) fn eject(&mut self, now: Instant) -> Duration {
-        let recent = self.ejection.filter(|last| now < last.until + MAX_EJECTION_TIME);
-        self.ejection
-            .insert(BackOff::after(recent, MIN_EJECTION_TIME, MAX_EJECTION_TIME, now))
-            .length
+    /// Leaves the member out, for about twice as long as the last time unless that is long ago. Returns the time.
+    pub(super) fn eject(&mut self, now: Instant, rng: &mut StdRng) -> Duration {
+        let recent = self.ejection.filter(|last| now < last.until + EJECTION.cap);
+        self.ejection.insert(BackOff::after(recent, EJECTION, now, rng)).until - now
     }
 
     /// Ends an ejection early.
@@ -67,15 +68,39 @@ impl Health {
 }
 
 impl BackOff {
-    fn after(last: Option<Self>, min: Duration, max: Duration, now: Instant) -> Self {
-        let length = last.map_or(min, |last| (last.length * 2).min(max));
-        Self { length, until: now + length }
+    fn after(last: Option<Self>, retry: Retry, now: Instant, rng: &mut StdRng) -> Self {
+        let count = last.map_or(1, |last| last.count.saturating_add(1));
+        Self { count, until: now + retry.wait(count, rng) }
     }
 }
 
 /// The failures in a row that eject a member.
 const MAX_FAILURES: u32 = 5;
-const MIN_EJECTION_TIME: Duration = Duration::from_secs(1);
-const MAX_EJECTION_TIME: Duration = Duration::from_secs(60);
-const MIN_BUSY_TIME: Duration = Duration::from_millis(100);
-const MAX_BUSY_TIME: Duration = Duration::from_secs(10);
+/// How long a member that fails calls is left out.
+const EJECTION: Retry = Retry {
+    attempts: u32::MAX,
+    base: Duration::from_secs(1),
+    cap: Duration::from_secs(60),
+    jitter: Jitter::Half,
+};
+/// How long a busy member is avoided.
+const BUSY: Retry =
+    Retry { base: Duration::from_millis(100), cap: Duration::from_secs(10), ..EJECTION };
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use rand::SeedableRng;
+
+    use super::*;
+
+    #[test]
+    fn callers_that_eject_a_member_together_return_apart_as_their_seeds_decide() {
+        let now = Instant::now();
+        let eject = |seed| Health::default().eject(now, &mut StdRng::seed_from_u64(seed));
+        let times: BTreeSet<Duration> = (0..20).chain(0..20).map(eject).collect();
+        assert_eq!(times.len(), 20);
+        assert!(times.iter().all(|time| (1000..=1500).contains(&time.as_millis())), "{times:?}");
+    }
+}

@@ -9,7 +9,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rand::{RngExt, seq::IteratorRandom};
+use rand::seq::IteratorRandom;
+use rumormill_endpoint::{Jitter, Retry};
 use rumormill_transport_api::NodeId;
 use tracing::warn;
 
@@ -210,8 +211,7 @@ impl Replica {
     }
 
     fn count_failed_pull(&mut self, now: Duration, member: NodeId, pull: &mut Pull) {
-        let pause = (MIN_PAUSE * (1 << pull.failures.min(10))).min(MAX_PAUSE);
-        pull.due = now + pause.mul_f64(self.rng.random_range(0.75..1.25));
+        pull.due = now + BACK_OFF.wait(pull.failures.saturating_add(1), &mut self.rng);
         pull.failures = pull.failures.wrapping_add(1);
         if pull.failures == u32::from(MAX_FAILED_ASKS) {
             warn!(%member, "the large state of a live member does not arrive; only its tags and readiness are current");
@@ -229,5 +229,9 @@ impl Replica {
 const MAX_SHORT_PULLS: usize = 32;
 const MAX_LONG_PULLS: usize = 4;
 /// The pause after a failed pull, which doubles with each further one.
-const MIN_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+const BACK_OFF: Retry = Retry {
+    attempts: u32::MAX,
+    base: Duration::from_millis(100),
+    cap: Duration::from_secs(10),
+    jitter: Jitter::Half,
+};

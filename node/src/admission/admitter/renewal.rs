@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use rumormill_endpoint::Ticket;
+use rumormill_endpoint::{Retry, Ticket};
 use rumormill_identity::Timestamp;
 use rumormill_protocol::{Protocols, TICKETS_PROTOCOL};
 use rumormill_transport_api::{NodeId, with_causes};
@@ -269,7 +269,9 @@ impl Admitter {
 
 impl Renewal {
     fn back_off(&mut self, now: u64, max_seconds: u64) {
-        self.pause = now..now + (MIN_RETRY_SECONDS << (2 * self.failures)).min(max_seconds);
+        let base = Duration::from_secs(MIN_RETRY_SECONDS);
+        let retry = Retry { base, cap: Duration::from_secs(max_seconds), ..Retry::default() };
+        self.pause = now..now + retry.wait(2 * self.failures + 1, &mut self.rng).as_secs();
         self.failures = (self.failures + 1).min(MAX_FAILURES);
     }
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_endpoint::Retry;
 use rumormill_transport_api::NodeId;
 use tokio::{
     sync::mpsc,
@@ -127,13 +128,15 @@ impl<T: Merge> Holder<T> {
         let id = change.id.filter(|_| to.has_journal);
         if let Some(id) = id.filter(|_| is_long(&change.bytes)) {
             let deadline = Instant::now() + MAX_DEFERRAL;
-            let mut pause = self.driver.timeout / 64;
-            loop {
+            let timeout = self.driver.timeout;
+            let retry = Retry { base: timeout / 64, cap: timeout, ..Retry::default() };
+            for attempt in 1.. {
                 match self.request(to.node, &Message::Offer { bound, id }).await? {
                     Message::Done => return Ok(()),
                     Message::Busy if Instant::now() < deadline => {
+                        let pause =
+                            self.driver.with(|replica, _| retry.wait(attempt, replica.rng()));
                         sleep_until(Instant::now() + pause).await;
-                        pause = (pause * 2).min(self.driver.timeout);
                     }
                     _ => break,
                 }

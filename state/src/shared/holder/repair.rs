@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, future::pending, time::Duration};
 
 use rand::seq::IndexedRandom;
+use rumormill_endpoint::{Jitter, Retry};
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -26,7 +27,8 @@ use crate::{
 /// How long rounds leave out a holder whose value cannot be used, which grows with each refusal.
 struct BackOff {
     until: Instant,
-    pause: Duration,
+    /// The attempt of [`BACK_OFF`] that it waits for.
+    attempt: u32,
 }
 
 impl<T: Merge> Holder<T> {
@@ -149,10 +151,11 @@ impl<T: Merge> Holder<T> {
             self.reconcile_with_old(peer.node).await
         };
         if result == Err(Failure::Refused) {
-            let last = back_offs.get(&peer).filter(|last| now < last.until + MAX_BACK_OFF);
-            let pause = last.map_or(MIN_INTERVAL, |last| last.pause * 4);
-            let pause = pause.min(MAX_BACK_OFF);
-            back_offs.insert(peer, BackOff { until: Instant::now() + pause, pause });
+            let last = back_offs.get(&peer).filter(|last| now < last.until + BACK_OFF.cap);
+            // Each round may send the whole value, so the pause doubles twice.
+            let attempt = last.map_or(1, |last| last.attempt.saturating_add(2));
+            let pause = self.driver.with(|replica, _| BACK_OFF.wait(attempt, replica.rng()));
+            back_offs.insert(peer, BackOff { until: Instant::now() + pause, attempt });
         }
         result.is_ok()
     }
@@ -326,4 +329,9 @@ impl<T: Merge> Holder<T> {
     }
 }
 
-const MAX_BACK_OFF: Duration = Duration::from_secs(600);
+const BACK_OFF: Retry = Retry {
+    attempts: u32::MAX,
+    base: MIN_INTERVAL,
+    cap: Duration::from_secs(600),
+    jitter: Jitter::Half,
+};
