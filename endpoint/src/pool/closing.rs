@@ -56,7 +56,13 @@ impl Closing {
 
     /// Closes a conn under the permit of the dial that needs its place. The future returns whether the
     /// conn is gone.
-    pub(super) fn displace(self: &Arc<Self>, conn: OpenConn) -> BoxFuture<'static, bool> {
+    pub(super) fn displace(
+        self: &Arc<Self>,
+        mut conn: OpenConn,
+        idle_since: Instant,
+    ) -> BoxFuture<'static, bool> {
+        // Older messages have had their time.
+        conn.has_unconfirmed &= idle_since.elapsed() < FLUSH_TIMEOUT;
         let mut displaced = Displaced { closing: self.clone(), conn: Some(conn) };
         Box::pin(async move {
             let conn = displaced.conn.as_mut().expect("invariant: the conn was just set");
@@ -69,11 +75,17 @@ impl Closing {
 
     /// Waits until the conns are closed, and drops those that are left at `deadline`.
     pub(super) async fn finish(&self, deadline: Instant) {
-        let mut tasks = std::mem::take(&mut *self.tasks.lock());
-        // Most transports close at once, even if no time is left.
-        yield_now().await;
-        while let Ok(Some(_)) = timeout_at(deadline, tasks.join_next()).await {}
-        tasks.shutdown().await;
+        loop {
+            // Most transports close at once, even if no time is left. And dials that the close of the
+            // pool has ended pass on the conns that they were displacing.
+            yield_now().await;
+            let mut tasks = std::mem::take(&mut *self.tasks.lock());
+            if tasks.is_empty() {
+                return;
+            }
+            while let Ok(Some(_)) = timeout_at(deadline, tasks.join_next()).await {}
+            tasks.shutdown().await;
+        }
     }
 }
 

@@ -343,7 +343,7 @@ impl Drop for TargetGuard {
 impl IdlePool for PoolInner {
     fn displace(&self) -> Option<BoxFuture<'static, bool>> {
         let oldest = self.idle_conns().pop_oldest(Ended::Displaced)?;
-        Some(self.closing.displace(oldest.conn.open))
+        Some(self.closing.displace(oldest.conn.open, oldest.since))
     }
 }
 
