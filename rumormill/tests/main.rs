@@ -19,6 +19,7 @@ mod no_listener;
 mod node;
 mod one_machine;
 mod overload;
+mod pool;
 #[cfg(feature = "default")]
 mod program;
 mod relay;
