@@ -166,8 +166,6 @@ enum Exit {
 }
 
 async fn an_idle_conn_is_closed_however_it_leaves_the_pool(scheme: &str) {
-    use Exit::*;
-
     let fixture = Fixture::new();
     let mut listener = fixture.listen(&fixture.free_addr(scheme)).await;
     let peer = Target::new(listener.addr().clone());
@@ -185,33 +183,39 @@ async fn an_idle_conn_is_closed_however_it_leaves_the_pool(scheme: &str) {
             sender.send((arrived, end)).await.expect("a test");
         }
     });
-    for exit in
-        [EndpointClosed, Expired, Forgotten, NotGivenBack, PoolDropped, ReturnedAfterClose, Surplus]
-    {
+    for exit in [
+        Exit::EndpointClosed,
+        Exit::Expired,
+        Exit::Forgotten,
+        Exit::NotGivenBack,
+        Exit::PoolDropped,
+        Exit::ReturnedAfterClose,
+        Exit::Surplus,
+    ] {
         let limits = match exit {
-            Expired => Limits { idle_for: Duration::ZERO, ..patient() },
-            Surplus => Limits { idle: 0, warm: Duration::ZERO, ..patient() },
+            Exit::Expired => Limits { idle_for: Duration::ZERO, ..patient() },
+            Exit::Surplus => Limits { idle: 0, warm: Duration::ZERO, ..patient() },
             _ => patient(),
         };
         let endpoint = fixture.endpoint(|config| config.pool = limits);
         let pool = match exit {
-            EndpointClosed => endpoint.pool().clone(),
+            Exit::EndpointClosed => endpoint.pool().clone(),
             _ => fixture.pool(limits),
         };
         let mut conn = pool.checkout(&peer).await.expect("a conn");
         conn.send("a rumor").await.expect("a sent message");
-        if matches!(exit, ReturnedAfterClose) {
+        if matches!(exit, Exit::ReturnedAfterClose) {
             assert_eq!(pool.close(Duration::ZERO).await, 1);
         }
         match exit {
-            NotGivenBack => drop(conn),
+            Exit::NotGivenBack => drop(conn),
             _ => conn.give_back(),
         }
         match exit {
-            EndpointClosed => drop(endpoint.close(60 * SECOND).await),
-            Forgotten => pool.forget(&peer),
-            PoolDropped => drop(pool),
-            Expired | NotGivenBack | ReturnedAfterClose | Surplus => (),
+            Exit::EndpointClosed => drop(endpoint.close(60 * SECOND).await),
+            Exit::Forgotten => pool.forget(&peer),
+            Exit::PoolDropped => drop(pool),
+            Exit::Expired | Exit::NotGivenBack | Exit::ReturnedAfterClose | Exit::Surplus => (),
         }
         let (arrived, end) = WAIT.soon(ends.recv()).await.expect("a server");
         assert_eq!(arrived, ["a rumor"], "{exit:?}");
