@@ -124,6 +124,20 @@ async fn a_failed_dial_is_retried_with_jitter() {
     assert!(delays.len() > 5, "{delays:?}");
 }
 
+#[tokio::test]
+async fn a_connect_is_retried_over_each_transport_while_nothing_listens() {
+    let folder = Folder::new();
+    for listen in folder.listen_addrs() {
+        let network = Network::new(1);
+        let (server, _inbox) = start(builder(&network).listen(&listen)).await;
+        let closed = server.addresses().remove(0);
+        let (client, _inbox) = start(builder(&network)).await;
+        server.close(Duration::from_secs(5)).await;
+        let error = client.connect(&closed).await.unwrap_err();
+        assert_eq!(client.snapshot().links.retries, 2, "{listen}: {error}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn frequent_sends_to_a_dead_address_cause_few_dials_and_are_counted() {
     let (client, _inbox) = start(builder(&Network::new(1))).await;

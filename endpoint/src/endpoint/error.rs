@@ -127,7 +127,8 @@ impl Error {
         match self {
             Self::Busy { .. } | Self::Timeout { .. } => true,
             Self::Registry(error) => error.is_retryable(),
-            _ => false,
+            // Over datagrams, a closed port shows only in the handshake.
+            _ => self.is_no_listener(),
         }
     }
 
