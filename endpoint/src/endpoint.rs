@@ -308,6 +308,7 @@ impl Endpoint {
         if established.peer.routes().is_empty() {
             established.peer.set_routes(self.inner.routes(self.inner.reached_at(addr)));
         }
+        self.inner.address_table.lock().insert(addr.for_peers(), established.session.theirs);
         let inner = self.inner.clone();
         let link = established.link(Some(addr.clone().without_options()));
         self.inner.try_spawn(async move {

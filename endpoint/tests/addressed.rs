@@ -138,6 +138,20 @@ async fn a_connect_is_retried_over_each_transport_while_nothing_listens() {
     }
 }
 
+#[tokio::test]
+async fn messages_share_the_conn_of_a_connect() {
+    let folder = Folder::new();
+    for listen in folder.listen_addrs() {
+        let network = Network::new(1);
+        let (server, mut inbox) = start(builder(&network).listen(&listen)).await;
+        let (client, _inbox) = start(builder(&network)).await;
+        client.connect(&server.addresses()[0]).await.unwrap();
+        client.send_to(&server.addresses()[0], "hello").unwrap();
+        assert_eq!(recv(&mut inbox).await.bytes, "hello");
+        assert_eq!(client.snapshot().links.dialled, 1, "{listen}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn frequent_sends_to_a_dead_address_cause_few_dials_and_are_counted() {
     let (client, _inbox) = start(builder(&Network::new(1))).await;

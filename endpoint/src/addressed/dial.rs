@@ -35,6 +35,10 @@ impl AddressDial {
 
     /// Dials as long as messages wait, and runs the conn.
     pub(super) async fn run(mut self) {
+        // The conn of a `connect` is put into use only by its task, which may have run since the send.
+        if self.end_unless_needed() {
+            return;
+        }
         let mut pause = self.cool_down_of_last_node();
         let mut failures = 0_u32;
         loop {

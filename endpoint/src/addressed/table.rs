@@ -65,7 +65,7 @@ impl AddressTable {
         Some(node)
     }
 
-    pub(super) fn insert(&mut self, addr: Addr, node: NodeSession) {
+    pub(crate) fn insert(&mut self, addr: Addr, node: NodeSession) {
         self.remove(&addr);
         if self.recent.len() >= self.max_recent {
             self.older = mem::take(&mut self.recent);
