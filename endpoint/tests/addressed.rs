@@ -153,6 +153,28 @@ async fn messages_share_the_conn_of_a_connect() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_living_address_is_reached_among_more_silent_ones_than_conns() {
+    let network = Network::new(1);
+    let (client, _inbox) = start(builder(&network).config(|config| config.max_conns = 6)).await;
+    let (_server, mut inbox) = start(builder(&network).listen("mem://live")).await;
+    let silent: Vec<Addr> = (0..10).map(|number| addr(&format!("mem://silent-{number}"))).collect();
+    let mut listeners = Vec::new();
+    for addr in &silent {
+        listeners.push(registry(&network).listen(addr).await.unwrap());
+    }
+    for round in 0..200 {
+        for addr in &silent {
+            client.send_to(addr, "unanswered").unwrap();
+        }
+        if round == 50 {
+            client.send_to(&addr("mem://live"), "hello").unwrap();
+        }
+        sleep_until(Instant::now() + Duration::from_millis(100)).await;
+    }
+    assert_eq!(timeout(Duration::ZERO, recv(&mut inbox)).await.unwrap().bytes, "hello");
+}
+
+#[tokio::test(start_paused = true)]
 async fn frequent_sends_to_a_dead_address_cause_few_dials_and_are_counted() {
     let (client, _inbox) = start(builder(&Network::new(1))).await;
     for _ in 0..6000 {
@@ -170,7 +192,7 @@ async fn waiting_messages_are_bounded_and_a_dead_address_gives_way() {
     let network = Network::new(1);
     let limited = builder(&network).config(|config| {
         config.outbox = QueueLimits { messages: 8, bytes: 10_000 };
-        config.max_conns = 6;
+        config.max_peers = 3;
     });
     let (client, _inbox) = start(limited).await;
     let (_server, mut inbox) = start(builder(&network).listen("mem://live")).await;
@@ -181,7 +203,7 @@ async fn waiting_messages_are_bounded_and_a_dead_address_gives_way() {
     (0..10).for_each(|_| client.send_to(&addr("mem://dead-2"), vec![0; 4000]).unwrap());
     assert_eq!(displaced(), 10);
     let refused = client.send_to(&addr("mem://dead-3"), "a fourth address");
-    assert!(matches!(refused, Err(SendToError::NotSent(SendError::Full))), "{refused:?}");
+    assert!(matches!(refused, Err(SendToError::TooManyAddresses { limit: 3 })), "{refused:?}");
     assert_eq!(recv(&mut inbox).await.bytes, "first");
     until(|| client.send_to(&addr("mem://dead-3"), "there is room again").is_ok()).await;
 }

@@ -89,12 +89,15 @@ impl AddressDial {
         let mut attempt = 0;
         endpoint.retry_budget.lock().earn();
         loop {
+            // Each attempt queues anew, so dead addresses delay a living one, but never keep it out.
+            let turn = endpoint.address_dials.acquire().await;
             let queued = endpoint.address_table.lock().position(addr);
             debug!(%addr, attempt, "dialling");
             let error = match endpoint.connect(addr, None, Lane::Urgent).await {
                 Ok(established) => return Ok(established),
                 Err(error) => error,
             };
+            drop(turn);
             endpoint.count_failed_dial(addr, &error);
             if let Error::Refused { refusal, .. } = &error {
                 endpoint.refusal_log.refused_by(addr, refusal, Instant::now());

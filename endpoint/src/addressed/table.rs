@@ -10,7 +10,7 @@ use rumormill_transport_api::Addr;
 
 use crate::{
     config::Config,
-    endpoint::error::SendError,
+    endpoint::error::SendToError,
     peer::outbox::{OVERHEAD, QueueLimits},
     seal::NodeSession,
 };
@@ -25,7 +25,6 @@ pub(crate) struct AddressTable {
     max_recent: usize,
     /// A queue for each address that is being dialled.
     queues: BTreeMap<Addr, Queue>,
-    /// Each dial takes a share of the conns, so dials that hang must leave some to the peers.
     max_queues: usize,
     /// The messages of one queue, and the bytes of all together.
     limits: QueueLimits,
@@ -49,7 +48,7 @@ impl AddressTable {
             older: BTreeMap::new(),
             max_recent: config.max_peers,
             queues: BTreeMap::new(),
-            max_queues: config.max_conns.div_ceil(2),
+            max_queues: config.max_peers,
             limits: config.outbox,
             cost: 0,
         }
@@ -85,10 +84,10 @@ impl AddressTable {
     /// messages gave way: those of the longest queue, so that a dead address cannot keep out the others.
     ///
     /// # Errors
-    /// [`SendError::Full`] if too many addresses are being dialled.
-    pub(super) fn push(&mut self, addr: &Addr, message: Bytes) -> Result<u64, SendError> {
+    /// [`SendToError::TooManyAddresses`].
+    pub(super) fn push(&mut self, addr: &Addr, message: Bytes) -> Result<u64, SendToError> {
         if !self.is_dialling(addr) && self.queues.len() >= self.max_queues {
-            return Err(SendError::Full);
+            return Err(SendToError::TooManyAddresses { limit: self.max_queues });
         }
         let queue = self.queues.entry(addr.clone()).or_default();
         queue.cost += cost(&message);

@@ -174,11 +174,16 @@ pub enum SendToError {
     /// The address has no transport in this program, or that transport cannot dial it.
     #[error(transparent)]
     Address(#[from] Error),
-    /// The endpoint is closed, or the message is too long. [`SendError::Full`] means that half of
-    /// [`max_conns`](crate::Config::max_conns) addresses are being dialled, and
-    /// [`SendError::UnknownPeer`] that the node of a reply address was removed.
+    /// The endpoint is closed, or the message is too long. [`SendError::UnknownPeer`] means that the node
+    /// of a reply address was removed.
     #[error(transparent)]
     NotSent(#[from] SendError),
+    /// Messages already wait for the dials of [`max_peers`](crate::Config::max_peers) other addresses.
+    #[error("{limit} other addresses are being dialled; send to fewer, or raise max_peers")]
+    TooManyAddresses {
+        /// The limit.
+        limit: usize,
+    },
 }
 
 /// Why a request has no reply.

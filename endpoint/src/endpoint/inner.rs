@@ -25,7 +25,7 @@ use rumormill_transport_api::{
 };
 use tokio::{
     runtime::Handle,
-    sync::{Notify, broadcast, mpsc},
+    sync::{Notify, Semaphore, broadcast, mpsc},
     task::JoinSet,
     time::{Instant, timeout, timeout_at},
 };
@@ -80,6 +80,8 @@ pub(crate) struct EndpointInner {
     inboxes: [Arc<inbox::InboxSender>; 3],
     pub(super) peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     pub(crate) address_table: Mutex<AddressTable>,
+    /// The turns to dial an address of that table. Dials that hang must leave conns to the peers.
+    pub(crate) address_dials: Semaphore,
     /// The sessions of removed peers, the latest last.
     pub(super) retired: Mutex<VecDeque<(NodeId, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
@@ -139,6 +141,7 @@ impl EndpointInner {
             ticket: RwLock::new(config.ticket.clone()),
             task_gate: config.seed.map(|_| Arc::default()),
             address_table: Mutex::new(AddressTable::new(&config)),
+            address_dials: Semaphore::new(all.div_ceil(2).min(Semaphore::MAX_PERMITS)),
             config,
             key,
             counters,
