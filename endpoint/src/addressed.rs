@@ -98,9 +98,13 @@ impl EndpointInner {
         match self.peer_at(&mut table, &via) {
             Some(peer) if peer.node == node => via,
             None if self.can_dial(&via) => {
-                if let Some(session) = self.peer(node).and_then(|peer| peer.live_session()) {
-                    table.insert(via.clone(), NodeSession { node, session });
+                let Some(peer) = self.peer(node) else { return via };
+                let Some(session) = peer.live_session() else { return via };
+                // The node may have moved while its message was in the inbox.
+                if !peer.has_conn_to(&via) {
+                    return addr_of(node);
                 }
+                table.insert(via.clone(), NodeSession { node, session });
                 via
             }
             // The dialers of a Unix socket have no address, and those behind a proxy may share one.

@@ -367,6 +367,11 @@ impl Peer {
         })
     }
 
+    /// Whether an open conn has this remote address, apart from its options.
+    pub(crate) fn has_conn_to(&self, remote: &Addr) -> bool {
+        self.lock().open.iter().any(|link| link.remote().for_peers() == *remote)
+    }
+
     /// Returns the conns over which a reply may still arrive.
     pub(crate) fn reply_conns(&self) -> Vec<Arc<Link>> {
         let state = self.lock();

@@ -95,6 +95,26 @@ async fn an_address_does_not_follow_a_peer_that_has_moved() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_message_that_is_read_late_does_not_tie_a_moved_peer_to_its_old_address() {
+    let network = Network::new(1);
+    let key = SecretKey::generate();
+    let (client, mut replies) = start(builder(&network)).await;
+    let (before, mut inbox) = start(builder(&network).key(key.clone()).listen("mem://old")).await;
+    client.send_to(&addr("mem://old"), "ping").unwrap();
+    before.send_to(&recv(&mut inbox).await.reply_to, "read late").unwrap();
+    before.close(Duration::from_secs(1)).await;
+
+    let (_moved, mut moved_inbox) = start(builder(&network).key(key).listen("mem://new")).await;
+    let (_other, mut other_inbox) = start_when_free(&network, &addr("mem://old")).await;
+    send_until_received(&client, &addr("mem://new"), &mut moved_inbox).await;
+    let late = recv(&mut replies).await;
+    client.send_to(&addr("mem://old"), "other").unwrap();
+    assert_eq!(recv(&mut other_inbox).await.bytes, "other");
+    client.send_to(&late.reply_to, "reply").unwrap();
+    assert_eq!(recv(&mut moved_inbox).await.bytes, "reply");
+}
+
+#[tokio::test(start_paused = true)]
 async fn dead_keys_give_way_to_new_ones() {
     let network = Network::new(1);
     let (client, _inbox) = start(builder(&network).config(|config| config.max_peers = 4)).await;

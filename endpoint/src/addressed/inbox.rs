@@ -33,7 +33,8 @@ pub struct AddressedMessage {
     /// does not listen. Other nodes cannot use this address.
     ///
     /// It is the remote address of the conn, so its port need not be that of a listener. If that does not
-    /// tell senders apart, as over Unix sockets, it is `node://` and the sender's id.
+    /// tell senders apart, as over Unix sockets, or if the sender is by now connected only from another
+    /// address, it is `node://` and the sender's id.
     pub reply_to: Addr,
     /// The contents. They may share memory with other messages: copy them to keep them for long.
     pub bytes: Bytes,
