@@ -115,6 +115,14 @@ impl NamedSender {
         self.peer.flow_status(Lane::Bulk, self.flow)
     }
 
+    /// Drops the first requests of the flow if their callers have stopped waiting. They would not be sent, but
+    /// until their turn they count as its backlog.
+    pub fn drop_withdrawn(&self) {
+        let is_withdrawn = |id| self.peer.requests.progress(id).is_none();
+        let count = self.peer.outbox.drop_withdrawn(self.flow, is_withdrawn);
+        self.peer.counters.dropped(Class::Bulk, Dropped::Displaced, count as u64);
+    }
+
     /// Whether the [capacity](FlowStatus::capacity) may be known. That takes no lock.
     pub fn is_saturated(&self) -> bool {
         self.peer.outbox.is_saturated()

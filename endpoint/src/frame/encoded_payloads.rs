@@ -161,6 +161,12 @@ impl EncodedPayloads {
         ids.flatten()
     }
 
+    /// Returns the id of the first payload, if that is a request.
+    pub(crate) fn first_request_id(&self) -> Option<u64> {
+        let (head, contents) = self.first()?;
+        head.kind.request_id(&self.buffer[contents])
+    }
+
     /// Removes and returns the first payload.
     pub(crate) fn pop(&mut self) -> Option<Payload> {
         let (head, contents) = self.first()?;

@@ -20,7 +20,7 @@ use crate::{
     conn::pacer::Pacer,
     endpoint::error::SendError,
     flow::Flow,
-    frame::{Class, Kind, Lane, Payload, piece::MAX_SHORT_MESSAGE},
+    frame::{Class, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
 };
 
 /// The queues of messages to one peer: one for each class, and one for urgent messages that are too
@@ -262,7 +262,19 @@ impl Outbox {
     /// Returns the unsent bytes of a flow, and how many other flows have at least `min_cost` queued.
     pub(crate) fn backlog(&self, lane: Lane, flow: Flow, min_cost: usize) -> (usize, usize) {
         let queue = &self.lock()[queues_of(lane)[0]];
-        (queue.size_of(flow).1 + queue.unsent_long(flow), queue.rivals_of(flow, min_cost))
+        let (count, cost) = queue.size_of(flow);
+        let bytes = cost - count * (OVERHEAD - PAYLOAD_HEAD);
+        (bytes + queue.unsent_long(flow), queue.rivals_of(flow, min_cost))
+    }
+
+    /// Removes the withdrawn requests with which a flow of bulk messages begins. Returns their number.
+    pub(crate) fn drop_withdrawn(&self, flow: Flow, is_withdrawn: impl Fn(u64) -> bool) -> usize {
+        let queue = &mut self.lock()[Class::Bulk as usize];
+        let count = std::iter::from_fn(|| queue.pop_request(flow, &is_withdrawn)).count();
+        if count > 0 {
+            self.on_taken(Lane::Bulk);
+        }
+        count
     }
 
     /// Returns the position behind the last bulk message.
@@ -564,6 +576,34 @@ mod tests {
         let taken = take(&outbox, Lane::Bulk, 1 << 20, 99);
         let order: Vec<_> = taken.iter().map(|text| text.trim()).collect();
         assert_eq!(order, ["a0", "b0", "b1", "a1", "b2", "b3", "a2", "b4"]);
+    }
+
+    #[test]
+    fn an_idle_flow_does_not_wait_for_the_bytes_of_one_that_has_run_empty() {
+        let outbox = Outbox::new(QueueLimits { messages: 64, bytes: 1 << 20 });
+        let push = |name: &str, len: usize| {
+            let payload = Payload::message(Class::Bulk, format!("{name:<len$}"));
+            outbox.push_in(Lane::Bulk, Flow::named(name.as_bytes()), payload, false).unwrap();
+        };
+        let next = || take(&outbox, Lane::Bulk, 1, 1)[0].trim().to_owned();
+        push("long", 60_000);
+        (0..20).for_each(|_| push("busy", 5000));
+        assert_eq!([next(), next()], ["long", "busy"]);
+        push("long", 60_000);
+        push("idle", 10);
+        assert_eq!([next(), next()], ["idle", "busy"]);
+    }
+
+    #[test]
+    fn withdrawn_requests_leave_the_backlog_of_their_flow() {
+        let outbox = Outbox::new(QueueLimits { messages: 64, bytes: 1 << 20 });
+        for (id, len) in [(11, 100), (12, 9000), (13, 100), (14, 100)] {
+            let payload =
+                Payload { class: Class::Bulk, kind: Kind::Request(id), bytes: vec![0; len].into() };
+            outbox.push(Lane::Bulk, payload).unwrap();
+        }
+        assert_eq!(outbox.drop_withdrawn(Flow::DEFAULT, |id| id != 13), 2);
+        assert_eq!(outbox.backlog(Lane::Bulk, Flow::DEFAULT, 0).0, 2 * (PAYLOAD_HEAD + 100));
     }
 
     #[test]

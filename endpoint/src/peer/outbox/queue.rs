@@ -23,8 +23,10 @@ pub(super) struct Queue {
     flows: Vec<FlowQueue>,
     /// The memory of the last flow that has run empty.
     spare: VecDeque<Entry>,
-    /// The bytes that a new flow counts as served.
+    /// The bytes that a new flow counts as served: those of the last flow before its turn.
     clock: u64,
+    /// The empty flows that are ahead of the clock, with their bytes. They must not return to the front.
+    ahead: Vec<(Flow, u64)>,
     /// The number of messages.
     pub(super) len: usize,
     pub(super) cost: usize,
@@ -174,6 +176,20 @@ impl Queue {
         self.pop_at((0..self.flows.len()).max_by_key(|index| self.flows[*index].cost)?)
     }
 
+    /// Removes the first message of a flow if it is a request whose id matches. That costs the flow no turn.
+    pub(super) fn pop_request(
+        &mut self,
+        flow: Flow,
+        is_match: impl Fn(u64) -> bool,
+    ) -> Option<Payload> {
+        let index = self.index_of(flow)?;
+        let id = match &self.flows[index].waiting[0].queued {
+            Queued::Encoded(encoded) => encoded.first_request_id(),
+            Queued::Single(payload) => payload.kind.request_id(&payload.bytes),
+        };
+        if is_match(id?) { self.pop_at(index) } else { None }
+    }
+
     /// Removes a message that was pushed before the queue had this [end](Self::end).
     pub(super) fn pop_before(&mut self, end: u64) -> Option<Payload> {
         self.pop_at(self.flows.iter().position(|flow| flow.waiting[0].position < end)?)
@@ -263,7 +279,9 @@ impl Queue {
         let index = self.index_of(flow).unwrap_or_else(|| {
             let waiting = take(&mut self.spare);
             self.flows.reserve_exact(1);
-            self.flows.push(FlowQueue { flow, waiting, len: 0, cost: 0, served: self.clock });
+            let earlier = self.ahead.iter().position(|(other, _)| *other == flow);
+            let served = earlier.map_or(self.clock, |index| self.ahead.swap_remove(index).1);
+            self.flows.push(FlowQueue { flow, waiting, len: 0, cost: 0, served });
             self.flows.len() - 1
         });
         self.len += count;
@@ -277,11 +295,17 @@ impl Queue {
     /// Counts the turn of a flow, before its messages are removed.
     fn serve(&mut self, index: usize, bytes: usize, count: usize) {
         let queue = &mut self.flows[index];
-        let start = queue.served;
+        self.clock = self.clock.max(queue.served);
         // Other flows pass the pieces of a long message, so it counts no more than a short one.
         queue.served += bytes.min(MAX_SHORT_MESSAGE) as u64;
-        // An empty flow is forgotten. The clock keeps its bytes, or it could return to the front each time.
-        self.clock = self.clock.max(if queue.len == count { queue.served } else { start });
+        if self.len == count {
+            // No flow waits, so none is owed a turn.
+            return self.ahead.clear();
+        }
+        if queue.len == count {
+            self.ahead.push((queue.flow, queue.served));
+        }
+        self.ahead.retain(|(_, served)| *served > self.clock);
     }
 
     fn remove(&mut self, index: usize, count: usize, cost: usize) {
