@@ -134,6 +134,8 @@ pub(crate) struct PendingAcks {
     /// The bytes of the last frames that arrived right after each other.
     burst: usize,
     last_busy: Instant,
+    /// When the peer has last shown that it has more to send than the conn carries.
+    last_backlog: Option<Instant>,
 }
 
 impl PendingAcks {
@@ -151,6 +153,7 @@ impl PendingAcks {
             last_received: now,
             burst: 0,
             last_busy: now,
+            last_backlog: None,
         }
     }
 
@@ -229,7 +232,18 @@ impl PendingAcks {
     /// Notes that a part of a long frame has arrived. The peer's acks are behind it.
     pub(crate) fn on_progress(&mut self, now: Instant) {
         self.last_busy = now;
+        self.last_backlog = Some(now);
         self.repeat_all(now);
+    }
+
+    /// Notes a frame behind which the peer has more. Returns the time since the frame before it.
+    pub(crate) fn on_backlog(&mut self, now: Instant) -> Duration {
+        self.last_backlog = Some(now);
+        now - self.last_received
+    }
+
+    pub(crate) fn last_backlog(&self) -> Option<Instant> {
+        self.last_backlog
     }
 
     /// Whether a frame has arrived since the last acks were sent.

@@ -3,7 +3,7 @@
 //! Only the endpoint knows whether a message is queued, in flight, acked or given up. A layer that guessed
 //! that by a timer would send a second copy just when the link is full.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{NodeId, sync::Mutex};
@@ -12,7 +12,10 @@ use tokio::{sync::Notify, time::Instant};
 use crate::{
     conn::pacer::MIN_BYTES_PER_SECOND,
     endpoint::{Endpoint, error::SendError},
-    frame::{Class, Lane, Payload},
+    frame::{
+        Class, Lane, Payload,
+        piece::{MAX_SHORT_MESSAGE, Piece},
+    },
     peer::{Peer, conns::ConnRole},
 };
 
@@ -52,7 +55,7 @@ pub struct FlowStatus {
 pub enum Arriving {
     /// Short messages, each of which shows progress.
     Messages,
-    /// The pieces of a long message.
+    /// The pieces of a message that is long, or takes long on its link.
     Pieces,
 }
 
@@ -62,6 +65,15 @@ pub(crate) struct GossipFlows {
     taken: Notify,
     /// Until when further frames of a peer's backlog are expected, for each kind of [`Arriving`].
     backlog_until: Mutex<[Option<Instant>; 2]>,
+    /// The message of each peer of which some pieces have arrived. Stalled ones are removed when one is added.
+    incomplete: Mutex<BTreeMap<NodeId, Incomplete>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Incomplete {
+    /// From when on it counts as a long message.
+    long_from: Instant,
+    stalled_at: Instant,
 }
 
 impl Flow {
@@ -106,6 +118,19 @@ impl Endpoint {
         self.inner.peer(to)?.flow_status(Lane::Heavy, flow)
     }
 
+    /// Returns how long ago a full conn to a peer has last made progress, in either direction. Short messages,
+    /// such as probes, are late on such a conn, and not lost.
+    #[doc(hidden)]
+    pub fn since_backlog_moved(&self, node: NodeId) -> Option<Duration> {
+        let links: Vec<_> =
+            self.inner.peer(node)?.with_conns(|conns| conns.links().cloned().collect());
+        let moved = links.iter().filter_map(|link| {
+            let arrived = link.pending_acks().last_backlog();
+            arrived.max(link.sent_frames().backlog_acked_at())
+        });
+        moved.max().map(|moved| moved.elapsed())
+    }
+
     /// Waits until a conn has taken a message of such a flow. Only one task may wait. Cancel-safe.
     #[doc(hidden)]
     pub async fn gossip_taken(&self) {
@@ -115,9 +140,16 @@ impl Endpoint {
     /// Returns what is under way to this node in such flows; `None` if no peer shows a backlog.
     #[doc(hidden)]
     pub fn gossip_arriving(&self) -> Option<Arriving> {
-        let until = *self.inner.gossip_flows.backlog_until.lock();
-        let now = Some(Instant::now());
-        [Arriving::Pieces, Arriving::Messages].into_iter().find(|kind| until[*kind as usize] > now)
+        let flows = &self.inner.gossip_flows;
+        let now = Instant::now();
+        let is_long = |message: &Incomplete| (message.long_from..message.stalled_at).contains(&now);
+        if flows.incomplete.lock().values().any(is_long) {
+            return Some(Arriving::Pieces);
+        }
+        let until = *flows.backlog_until.lock();
+        [Arriving::Pieces, Arriving::Messages]
+            .into_iter()
+            .find(|kind| until[*kind as usize] > Some(now))
     }
 }
 
@@ -131,6 +163,24 @@ impl GossipFlows {
         let transfer_time = pause.min(Duration::from_secs_f64(len as f64 / MIN_BYTES_PER_SECOND));
         let until = &mut self.backlog_until.lock()[kind as usize];
         *until = (*until).max(Some(Instant::now() + transfer_time + PROGRESS_TIMEOUT));
+    }
+
+    /// Notes a piece. Unless it is the last one, the rest is under way, however many conns share the link.
+    pub(crate) fn on_piece(&self, from: NodeId, piece: &Piece) {
+        let incomplete = &mut *self.incomplete.lock();
+        let earlier = incomplete.remove(&from).filter(|_| piece.offset > 0);
+        if piece.offset + piece.bytes.len() == piece.total {
+            return;
+        }
+        let now = Instant::now();
+        let long_from = match earlier {
+            Some(earlier) => earlier.long_from,
+            None => {
+                incomplete.retain(|_, message| now < message.stalled_at);
+                if piece.total > MAX_SHORT_MESSAGE { now } else { now + PROGRESS_TIMEOUT }
+            }
+        };
+        incomplete.insert(from, Incomplete { long_from, stalled_at: now + PIECE_TIMEOUT });
     }
 }
 
@@ -166,3 +216,5 @@ impl Peer {
 
 /// How much later than its length explains a frame or its ack may come, on a conn that makes progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the next piece of a message may take: as long as a stream may be silent by default.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(5);

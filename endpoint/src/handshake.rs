@@ -25,7 +25,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_transport_api::{Addr, AnyReader, AnyWriter, Info, NodeId, PeerIdentity};
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::{
     accept::limit::AcceptPermit,
@@ -80,6 +80,8 @@ pub(crate) struct Established {
     /// When the ticket of the peer expires.
     pub(crate) expires: Option<Instant>,
     pub(crate) last_flight: Option<LastFlight>,
+    /// How long the handshake has taken, which is at least one round trip.
+    handshake_time: Duration,
     /// Its share of all open conns and, if it was accepted, of the accepted ones.
     pub(crate) permits: (Permit, Option<AcceptPermit>),
     /// Keeps other processes with the dialer's invitation waiting until the conn ends.
@@ -108,7 +110,9 @@ impl Established {
 
     /// Like [`link`](Self::link), with a scope that the transport does not tell.
     pub(crate) fn link_in(&self, route: Option<Addr>, scope: Scope) -> Arc<Link> {
-        Link::new(self.dialer, &self.info, route, scope)
+        let link = Link::new(self.dialer, &self.info, route, scope);
+        link.sent_frames().on_handshake(self.handshake_time, Instant::now());
+        link
     }
 }
 
@@ -250,6 +254,7 @@ impl HandshakeConn<'_> {
             rules: self.rules,
             expires: data.expires,
             last_flight: data.last_flight,
+            handshake_time: self.began.elapsed(),
             permits,
             _turn: self.turn,
         }

@@ -35,5 +35,6 @@ fn piece(mut payloads: Bytes) {
     let len = payloads.len();
     let Ok(Some(piece)) = Piece::split_from(&mut payloads, Lane::Bulk) else { return };
     assert!(piece.offset + piece.bytes.len() <= piece.total, "{piece:?}");
-    assert_eq!(21 + piece.bytes.len() + payloads.len(), len, "{piece:?}");
+    let head = if piece.previous.is_some() { 29 } else { 21 };
+    assert_eq!(head + piece.bytes.len() + payloads.len(), len, "{piece:?}");
 }

@@ -23,22 +23,25 @@ use crate::{
 };
 
 impl ConnContext<'_> {
-    /// Adds a piece to its message. Returns the message once it is complete.
-    pub(super) fn reassemble(&self, lane: Lane, piece: Piece) -> Option<OpenedFrame> {
-        let class = piece.class;
-        let len = piece.total;
-        let max = self.endpoint.config.max_message;
-        let reassembled = self.session.reassembly.lock().add(lane as usize, piece, max);
-        match reassembled {
-            Reassembled::Complete(payload) => OpenedFrame::read(payload, lane)
-                .inspect_err(|_| self.endpoint.counters.rejected(Rejected::Malformed))
-                .ok(),
-            Reassembled::Dropped => {
-                self.drop_received(class, len);
-                None
+    /// Adds a piece to its message. Returns the messages that are complete now: a datagram may have held up several.
+    pub(super) fn reassemble(&self, lane: Lane, piece: Piece) -> Vec<OpenedFrame> {
+        let mut complete = Vec::new();
+        let mut reassembly = self.session.reassembly.lock();
+        let mut next = reassembly.order(lane as usize, piece);
+        while let Some(piece) = next {
+            let class = piece.class;
+            let len = piece.total;
+            match reassembly.add(lane as usize, piece, self.endpoint.config.max_message) {
+                Reassembled::Complete(payload) => match OpenedFrame::read(payload, lane) {
+                    Ok(message) => complete.push(message),
+                    Err(_) => self.endpoint.counters.rejected(Rejected::Malformed),
+                },
+                Reassembled::Dropped => self.drop_received(class, len),
+                Reassembled::Pending => (),
             }
-            Reassembled::Pending => None,
+            next = reassembly.take_next(lane as usize);
         }
+        complete
     }
 
     pub(super) async fn deliver(&self, mut frame: OpenedFrame) {

@@ -5,7 +5,7 @@ mod base_delay;
 mod capacity;
 
 use tokio::time::{Duration, Instant};
-use tracing::debug;
+use tracing::{debug, trace};
 
 use self::{ack_delay::AckDelay, base_delay::BaseDelay, capacity::Capacity};
 use crate::frame::piece::MAX_SHORT_MESSAGE;
@@ -22,6 +22,8 @@ pub(crate) struct Pacer {
     rate: f64,
     /// The length of the longest short message that is sent whole.
     max_uncut: usize,
+    /// The most bytes that were recently in flight at once, and when about as many were last acked.
+    recent_flight: (usize, Instant),
     /// The highest bytes per second of this period and of the last one, and when this one has begun.
     peaks: [f64; 2],
     period: Instant,
@@ -53,6 +55,7 @@ impl Pacer {
         Self {
             rate: 0.0,
             max_uncut: INITIAL_WINDOW + MIN_UNCUT,
+            recent_flight: (0, now),
             peaks: [0.0; 2],
             period: now,
             window: INITIAL_WINDOW,
@@ -67,10 +70,21 @@ impl Pacer {
         }
     }
 
-    /// Begins with a small window again after a pause, since the link may be another one.
+    /// Notes how long the handshake has taken. The first acks may come through a queue of seconds already.
+    pub(crate) fn on_handshake(&mut self, time: Duration, now: Instant) {
+        self.base.on_sample(time, now);
+    }
+
+    /// Forgets a window that was not used of late, as in RFC 7661: other conns may share the link by now.
     pub(crate) fn resume(&mut self, now: Instant) {
+        let valid = INITIAL_WINDOW.max(MAX_UNUSED_FACTOR * self.recent_flight(now));
+        // With more in flight, the frames would not have asked for the acks that the smaller window needs.
+        if self.window > valid && self.unacked < valid / 2 {
+            self.window = valid;
+            self.peaks = [0.0; 2];
+        }
         if self.unacked == 0 && now - self.last_busy > MAX_PAUSE {
-            self.window = self.window().min(RESTART_WINDOW);
+            self.window = self.window();
             self.loss_window = None;
             self.capacity = Capacity::new(now);
         }
@@ -106,7 +120,7 @@ impl Pacer {
     /// Halves the window for a lost datagram, once for all that were in flight together.
     pub(crate) fn on_lost(&mut self, sent: Instant, now: Instant) {
         if self.loss_window.is_none_or(|(_, halved)| sent >= halved) {
-            let window = (self.window() / 2).max(MIN_WINDOW);
+            let window = (self.window() / 2).max(MIN_LOSS_WINDOW);
             debug!(window, "a datagram is lost, and the window is halved");
             self.loss_window = Some((window, now));
         }
@@ -142,6 +156,10 @@ impl Pacer {
             }
             return;
         }
+        let recent = self.recent_flight(now);
+        if flight.unacked >= recent / 2 {
+            self.recent_flight = (recent.max(flight.unacked), now);
+        }
         let is_exact = is_prompt || is_late;
         self.latest = if is_exact { round_trip } else { self.latest.min(round_trip) };
         let rate = flight.unacked as f64 / round_trip.max(MIN_ROUND_TRIP).as_secs_f64();
@@ -164,12 +182,22 @@ impl Pacer {
         let carried = self.bytes_at_peak(target + self.ack_delay.smoothed()).min(doubled);
         let window = if self.base.shows_no_queue(round_trip) {
             doubled
+        } else if is_exact && own > 2 * target {
+            // The peak is from before other conns came.
+            carried.min(self.window).min((rate * target.as_secs_f64()) as usize)
         } else if is_exact && own > target {
             carried
         } else {
             self.window.max(carried)
         };
         self.window = window.clamp(MIN_WINDOW, MAX_WINDOW);
+        trace!(
+            ?round_trip,
+            ?target,
+            unacked = flight.unacked,
+            window = self.window,
+            "a frame is acked"
+        );
     }
 
     /// The bytes that may be unacked. The last frame may exceed them.
@@ -219,11 +247,16 @@ impl Pacer {
     }
 
     /// Returns the length of the longest message that is not worth cutting into pieces.
-    pub(crate) fn max_whole(&self) -> usize {
-        if self.max_uncut < MAX_SHORT_MESSAGE {
-            return self.max_uncut;
-        }
-        ((self.rate * MAX_WHOLE_TIME.as_secs_f64()) as usize).clamp(MAX_SHORT_MESSAGE, MAX_WHOLE)
+    pub(crate) fn max_whole(&self, now: Instant) -> usize {
+        let quick = if self.max_uncut < MAX_SHORT_MESSAGE {
+            self.max_uncut
+        } else {
+            ((self.rate * MAX_WHOLE_TIME.as_secs_f64()) as usize)
+                .clamp(MAX_SHORT_MESSAGE, MAX_WHOLE)
+        };
+        // Other conns may share the link by now. Nothing can pass a whole message, it shows no progress, and as a
+        // datagram it may exceed the queue of the link. So the speed counts only as far as it was just seen.
+        quick.min(2 * self.recent_flight(now)).max(self.max_frame()).max(MIN_UNCUT)
     }
 
     /// Returns the length of a piece, and that up to which messages are gathered in one frame.
@@ -251,6 +284,11 @@ impl Pacer {
         }
     }
 
+    fn recent_flight(&self, now: Instant) -> usize {
+        let (bytes, acked) = self.recent_flight;
+        if now - acked <= MAX_PAUSE + self.base.get() { bytes } else { 0 }
+    }
+
     fn bytes_at_peak(&self, time: Duration) -> usize {
         (self.peaks[0].max(self.peaks[1]) * time.as_secs_f64()) as usize
     }
@@ -258,8 +296,11 @@ impl Pacer {
 
 /// About that of TCP (RFC 6928).
 const INITIAL_WINDOW: usize = 16 << 10;
-const RESTART_WINDOW: usize = 32 << 10;
-const MIN_WINDOW: usize = 2 * PACKET;
+/// By how much a window may exceed what was recently in flight.
+const MAX_UNUSED_FACTOR: usize = 4;
+/// One frame, since many conns may share a slow link.
+const MIN_WINDOW: usize = MIN_FRAME;
+const MIN_LOSS_WINDOW: usize = 2 * PACKET;
 /// Shorter messages are never cut.
 const MIN_UNCUT: usize = 4 << 10;
 const MAX_WINDOW: usize = 32 << 20;

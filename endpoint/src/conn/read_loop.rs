@@ -25,6 +25,7 @@ use crate::{
         input_limiter::InputLimiter,
         link::ABORTED,
     },
+    flow::Arriving,
     frame::{Frame, Lane, opened_frame::OpenedFrame},
     handshake::message::{HandshakeMessage, StatelessReset},
     seal::OpenError,
@@ -135,6 +136,13 @@ impl ConnContext<'_> {
         let Some(arrivals) = arrivals else { return reader.recv(into).await };
         let on_progress = || {
             self.link.pending_acks().on_progress(Instant::now());
+            if self.peer.with_conns(|conns| conns.served_by(self.link)).has(Lane::Heavy) {
+                self.endpoint.gossip_flows.on_backlog(
+                    Arriving::Pieces,
+                    usize::MAX,
+                    PROGRESS_INTERVAL,
+                );
+            }
             self.link.wake();
         };
         arrivals.watch(reader.recv(into), on_progress).await
@@ -237,11 +245,13 @@ impl ConnContext<'_> {
         match &opened {
             Ok(frame) => {
                 tracing::trace!(?lane, counter, payloads = frame.count, "received a frame");
-                if lane == Lane::Heavy
-                    && let Some(kind) = frame.backlog()
-                {
-                    let pause = self.link.pending_acks().last_received().elapsed();
-                    self.endpoint.gossip_flows.on_backlog(kind, len, pause);
+                if frame.has_backlog() {
+                    let pause = self.link.pending_acks().on_backlog(Instant::now());
+                    if lane == Lane::Heavy {
+                        let flows = &self.endpoint.gossip_flows;
+                        flows.on_backlog(Arriving::Messages, len, pause);
+                        frame.piece.iter().for_each(|piece| flows.on_piece(self.peer.node, piece));
+                    }
                 }
                 ack(frame.ack_urgency(self.is_lossy()));
                 self.abort_dead_conn(lane);
@@ -259,8 +269,10 @@ impl ConnContext<'_> {
         }
         let mut frame = opened?;
         // The write loop runs in this task, so the ack leaves only after the piece is stored.
-        if let Some(message) = frame.piece.take().and_then(|piece| self.reassemble(lane, piece)) {
-            self.deliver(message).await;
+        if let Some(piece) = frame.piece.take() {
+            for message in self.reassemble(lane, piece) {
+                self.deliver(message).await;
+            }
         }
         self.deliver(frame).await;
         Ok(())

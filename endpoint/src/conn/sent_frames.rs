@@ -4,6 +4,7 @@
 //! arrived. Over datagrams, urgent messages are not retransmitted: a late probe is worthless, and
 //! gossip repeats itself.
 
+mod pieces;
 mod recovery;
 
 use std::{collections::VecDeque, sync::Arc};
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{Delivery, Timeouts, long_buffers};
 use tokio::time::{Duration, Instant};
 
+use self::pieces::DatagramPieces;
 use crate::{
     ack::Ack,
     conn::pacer::{Flight, Pacer},
@@ -47,7 +49,11 @@ pub(crate) struct SentFrames {
     is_read_paused: bool,
     highest: [u64; 3],
     last_activity: Instant,
+    /// When the last ack arrived while half of the window was used.
+    backlog_acked_at: Option<Instant>,
     pacer: Pacer,
+    /// `None` until a piece is sent as a datagram.
+    datagram_pieces: Option<Box<DatagramPieces>>,
 }
 
 /// A sent frame, which may have to be sent again over another conn. Its receiver opens it only
@@ -86,7 +92,7 @@ pub(crate) struct SentFrame {
     key: Option<Arc<SessionKey>>,
     /// Its position in the sequence of its conn, if there is one.
     position: Option<Position>,
-    /// The piece that it has. Pieces are cut from their message again, so their frames are not kept.
+    /// The piece that it has. Another conn cuts it from its message again, so only a datagram is kept.
     piece: Option<SentPiece>,
     flight: Flight,
     /// Its length as it was sent.
@@ -293,7 +299,9 @@ impl SentFrames {
             is_read_paused: false,
             highest: [0; 3],
             last_activity: now,
+            backlog_acked_at: None,
             pacer: Pacer::new(now),
+            datagram_pieces: None,
         }
     }
 
@@ -306,7 +314,11 @@ impl SentFrames {
                 self.pacer.on_sent(frame.len(), frame.is_prompt, frame.sent)
             }
         };
-        let bytes = frame.bytes.filter(|_| frame.piece.is_none());
+        let is_datagram_piece = frame.has_datagram_piece();
+        if is_datagram_piece {
+            self.datagram_pieces.get_or_insert_default();
+        }
+        let bytes = frame.bytes.filter(|_| frame.piece.is_none() || is_datagram_piece);
         let frame = SentFrame { number: self.sent, last_number: self.sent, flight, bytes, ..frame };
         let highest = &mut self.highest[frame.lane as usize];
         *highest = (*highest).max(frame.counter);
@@ -315,8 +327,10 @@ impl SentFrames {
         self.fresh += 1;
         self.frames.push_back(frame);
         // A frame that is not kept any more counts as arrived.
-        if self.frames.len() > MAX_FRAMES {
-            self.pop_first();
+        if self.frames.len() > MAX_FRAMES
+            && let Some(first) = self.frames.pop_front()
+        {
+            self.on_given_up(&first);
         }
         let mut whole = self.frames.iter_mut();
         while self.bytes > MAX_BYTES
@@ -325,10 +339,6 @@ impl SentFrames {
             self.bytes -= oldest.len();
             oldest.bytes = None;
         }
-    }
-
-    fn pop_first(&mut self) -> Option<SentFrame> {
-        self.frames.pop_front().inspect(|first| self.on_removed(first))
     }
 
     fn on_removed(&mut self, frame: &SentFrame) {
@@ -340,6 +350,10 @@ impl SentFrames {
     pub(crate) fn pacer_at(&mut self, now: Instant) -> &Pacer {
         self.pacer.resume(now);
         &self.pacer
+    }
+
+    pub(crate) fn on_handshake(&mut self, time: Duration, now: Instant) {
+        self.pacer.on_handshake(time, now);
     }
 
     pub(crate) fn pacer(&self) -> &Pacer {
@@ -383,13 +397,17 @@ impl SentFrames {
             let is_acked = frame.lane == ack.lane && ack.acks(frame.counter);
             // A frame that was reported missing has not arrived, even if it is below the range of
             // the ack by now.
-            is_acked && (ack.spans(frame.counter) || !frame.is_reported_missing)
+            let is_doubtful = frame.is_reported_missing || frame.has_datagram_piece();
+            is_acked && (ack.spans(frame.counter) || !is_doubtful)
         };
         let is_lossy = timeouts.probe.is_some();
         let is_far_back = |frame: &SentFrame| frame.lane == ack.lane && ack.acks(frame.counter);
         let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
         // Either the window or the transport has held frames back.
         let was_blocked = self.is_window_full() || self.is_full() || self.fresh > 0;
+        if self.pacer.unacked() >= self.pacer.window() / 2 {
+            self.backlog_acked_at = Some(now);
+        }
         if self.largest_acked < latest.unwrap_or_default() {
             let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
             self.measure_round_trip(latest, is_prompt, arrival, now);
@@ -404,7 +422,10 @@ impl SentFrames {
             if has_arrived(&frame) {
                 self.on_removed(&frame);
                 self.worked_at = self.worked_at.max(frame.sent);
-                pieces.extend(frame.piece);
+                match (&mut self.datagram_pieces, frame.piece) {
+                    (Some(held), Some(piece)) => held.on_acked(frame.lane, frame.counter, piece),
+                    (_, piece) => pieces.extend(piece),
+                }
                 acked += frame.flight.len;
                 // The peer may have the beginning of a batch before the transport has accepted its
                 // end.
@@ -416,7 +437,7 @@ impl SentFrames {
                 if frame.flight.len > 0 {
                     self.pacer.on_lost(frame.last_sent, now);
                 }
-                self.on_removed(&frame);
+                self.on_given_up(&frame);
                 lost.push(frame);
             } else {
                 frame.is_reported_missing |=
@@ -424,6 +445,7 @@ impl SentFrames {
                 self.frames.push_back(frame);
             }
         }
+        self.release_pieces(ack.lane, &mut pieces);
         self.last_ack = Some(now);
         self.probed = None;
         self.probes = 0;
@@ -492,6 +514,10 @@ impl SentFrames {
     /// Returns when the last ack arrived.
     pub(crate) fn last_ack(&self) -> Option<Instant> {
         self.last_ack
+    }
+
+    pub(crate) fn backlog_acked_at(&self) -> Option<Instant> {
+        self.backlog_acked_at
     }
 
     /// Returns when the conn was last known to work in both directions. An ack may be older than it seems.
@@ -589,6 +615,7 @@ impl SentFrames {
     pub(crate) fn take_unacked(&mut self, timeouts: &AckTimeouts, now: Instant) -> Unacked {
         self.bytes = 0;
         self.fresh = 0;
+        self.abandon_pieces();
         let mut retransmits = VecDeque::new();
         let mut lost = Vec::new();
         for frame in std::mem::take(&mut self.frames) {
@@ -618,6 +645,10 @@ impl SentFrame {
 
     pub(crate) fn len(&self) -> usize {
         self.bytes.as_ref().map_or(0, Bytes::len)
+    }
+
+    fn has_datagram_piece(&self) -> bool {
+        self.piece.is_some_and(|piece| piece.is_datagram)
     }
 }
 

@@ -102,6 +102,10 @@ impl<'a> WriteLoop<'a> {
                 tracing::trace!(frames = lost.len(), "lost");
                 lost.iter().for_each(|frame| peer.give_up_frame(frame));
             }
+            if self.is_lossy() && link.state() == OPEN && link.sent_frames().has_lost_piece() {
+                tracing::debug!("a piece was given up, so another conn has to send its message");
+                return CloseReason::LocallyClosed;
+            }
             let mut next = link.sent_frames().next_action(&self.context.ack_timeouts, now);
             if next == NextAction::Silent {
                 // The ack may be queued behind frames that keep arriving. If only this direction is dead,

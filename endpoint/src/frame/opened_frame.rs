@@ -7,11 +7,9 @@ use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
     ack::{Ack, AckUrgency},
-    flow::Arriving,
     frame::{
         Class, Kind, Lane, MAX_PAYLOADS, Malformed, Payload, PayloadHead, Payloads,
-        encoded_payloads::EncodedPayloads,
-        piece::{MAX_SHORT_MESSAGE, Piece},
+        encoded_payloads::EncodedPayloads, piece::Piece,
     },
     inbox::message_batch::MessageBatch,
 };
@@ -89,13 +87,9 @@ impl OpenedFrame {
         !self.replies.is_empty() || self.messages.iter().any(|(count, _)| *count > 0)
     }
 
-    /// Returns what else its sender has under way. It asks for the ack of messages only if its window fills.
-    pub(crate) fn backlog(&self) -> Option<Arriving> {
-        match &self.piece {
-            Some(piece) if piece.total > MAX_SHORT_MESSAGE => Some(Arriving::Pieces),
-            Some(_) => Some(Arriving::Messages),
-            None => (self.has_probe && self.has_messages()).then_some(Arriving::Messages),
-        }
+    /// Whether its sender has more under way. It asks for the ack of messages only if its window fills.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.piece.is_some() || (self.has_probe && self.has_messages())
     }
 
     /// Returns how urgently the frame has to be acked. Where a probe and its reply are a frame each, the

@@ -22,6 +22,8 @@ pub struct Piece {
     pub total: usize,
     /// The position of this piece among them.
     pub offset: usize,
+    /// Only in a datagram, which may pass others: the id of the message before this one, or 0 if that is acked.
+    pub previous: Option<u64>,
     /// The bytes at that position.
     pub bytes: Bytes,
 }
@@ -32,10 +34,13 @@ pub(crate) struct PieceOf {
     pub(crate) message: Payload,
     pub(crate) id: u64,
     pub(crate) range: Range<usize>,
+    pub(crate) previous: Option<u64>,
 }
 
 /// The length of a piece beyond its bytes.
 pub(crate) const PIECE_HEAD: usize = PAYLOAD_HEAD + 8;
+/// The same for a piece in a datagram.
+pub(crate) const DATAGRAM_PIECE_HEAD: usize = PIECE_HEAD + 8;
 /// The length up to which a message is short: it may pass longer ones.
 pub const MAX_SHORT_MESSAGE: usize = 64 << 10;
 
@@ -48,14 +53,16 @@ impl Piece {
     #[inline]
     pub fn split_from(payloads: &mut Bytes, lane: Lane) -> Result<Option<Self>, Malformed> {
         match payloads.first() {
-            Some(first) if first >> 4 == PIECE => Self::read(payloads, lane).map(Some),
+            Some(first) if matches!(first >> 4, PIECE | DATAGRAM_PIECE) => {
+                Self::read(payloads, lane).map(Some)
+            }
             _ => Ok(None),
         }
     }
 
     fn read(rest: &mut Bytes, lane: Lane) -> Result<Self, Malformed> {
-        let class = rest.try_get_u8()? & 0xf;
-        let class = lane.classes().iter().find(|known| **known as u8 == class);
+        let first = rest.try_get_u8()?;
+        let class = lane.classes().iter().find(|known| **known as u8 == first & 0xf);
         let class = *class.ok_or(Malformed::Unknown)?;
         let id = rest.try_get_u64()?;
         let len = rest.try_get_u32()? as usize;
@@ -65,10 +72,11 @@ impl Piece {
         let mut bytes = rest.split_to(len);
         let total = bytes.try_get_u32()? as usize;
         let offset = bytes.try_get_u32()? as usize;
+        let previous = (first >> 4 == DATAGRAM_PIECE).then(|| bytes.try_get_u64()).transpose()?;
         if bytes.is_empty() || bytes.len() > total.saturating_sub(offset) {
             return Err(Malformed::Unknown);
         }
-        Ok(Self { class, id, total, offset, bytes })
+        Ok(Self { class, id, total, offset, previous, bytes })
     }
 }
 
@@ -80,15 +88,19 @@ impl PieceOf {
 
     /// Adds the piece to the payloads of a frame, which has none yet.
     pub(crate) fn put(&self, into: &mut EncodedPayloads) {
-        let Self { message, id, range: Range { start, end } } = self;
+        let Self { message, id, range: Range { start, end }, previous } = self;
         let (inner, inner_len) = head_of(message);
         let number = |number: usize| (number as u32).to_be_bytes();
+        let kind = if previous.is_some() { DATAGRAM_PIECE } else { PIECE };
+        let previous = previous.map(u64::to_be_bytes);
+        let previous = previous.as_ref().map_or(&[][..], |previous| previous);
         into.push_encoded(&[
-            &[PIECE << 4 | message.class as u8],
+            &[kind << 4 | message.class as u8],
             &id.to_be_bytes(),
-            &number(8 + end - start),
+            &number(8 + previous.len() + end - start),
             &number(Self::total(message)),
             &number(*start),
+            previous,
             &inner[inner_len.min(*start)..inner_len.min(*end)],
             &message.bytes[start.saturating_sub(inner_len)..end.saturating_sub(inner_len)],
         ]);
@@ -100,6 +112,7 @@ fn head_of(message: &Payload) -> ([u8; PAYLOAD_HEAD], usize) {
 }
 
 const PIECE: u8 = 6;
+const DATAGRAM_PIECE: u8 = 7;
 
 #[cfg(test)]
 mod tests {
@@ -107,8 +120,12 @@ mod tests {
     use crate::frame::{Kind, Payloads};
 
     fn encode(message: &Payload, range: Range<usize>) -> Bytes {
+        encode_after(message, range, None)
+    }
+
+    fn encode_after(message: &Payload, range: Range<usize>, previous: Option<u64>) -> Bytes {
         let mut payloads = EncodedPayloads::default();
-        PieceOf { message: message.clone(), id: 9, range }.put(&mut payloads);
+        PieceOf { message: message.clone(), id: 9, range, previous }.put(&mut payloads);
         payloads.into_frame(&[]).freeze()
     }
 
@@ -140,10 +157,14 @@ mod tests {
     }
 
     #[test]
-    fn the_documented_vector_is_current() {
-        let piece = encode(&Payload::message(Class::Bulk, "rumor"), 0..7);
-        let hex: Vec<_> = piece.iter().map(|byte| format!("{byte:02x}")).collect();
-        let row = format!("piece: {}", hex.concat());
-        assert!(include_str!("../../../docs/reference/wire.md").contains(&row), "{row}");
+    fn the_documented_vectors_are_current() {
+        for (name, previous) in [("piece", None), ("datagram-piece", Some(8))] {
+            let mut piece = encode_after(&Payload::message(Class::Bulk, "rumor"), 0..7, previous);
+            let hex: Vec<_> = piece.iter().map(|byte| format!("{byte:02x}")).collect();
+            let row = format!("{name}: {}", hex.concat());
+            assert!(include_str!("../../../docs/reference/wire.md").contains(&row), "{row}");
+            let read = Piece::split_from(&mut piece, Lane::Bulk).unwrap().expect("a piece");
+            assert_eq!((read.previous, read.bytes.len()), (previous, 7));
+        }
     }
 }

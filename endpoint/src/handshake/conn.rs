@@ -55,6 +55,7 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) rules: RulesVersion,
     /// The turn of a dialer that has presented an invitation.
     pub(crate) turn: Option<Arc<Turn>>,
+    pub(crate) began: Instant,
     /// The bytes received so far.
     received_bytes: usize,
 }
@@ -144,6 +145,7 @@ impl<'a> HandshakeConn<'a> {
             sequence: None,
             rules: endpoint.rules_version(),
             turn: None,
+            began: Instant::now(),
             received_bytes: 0,
         }
     }

@@ -1,7 +1,7 @@
 //! Puts the pieces of long messages together again.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -17,6 +17,7 @@ use crate::frame::{PAYLOAD_HEAD, piece::Piece};
 #[derive(Debug, Default)]
 pub(crate) struct Reassembly {
     lanes: [Incomplete; 3],
+    early: [EarlyPieces; 3],
     /// The number of pieces so far, which shows whether there was progress.
     pieces: u64,
 }
@@ -28,6 +29,13 @@ struct Incomplete {
     /// Whether it was delivered or dropped.
     is_done: bool,
     bytes: Vec<u8>,
+}
+
+/// The datagrams that have passed a missing piece, by their message and their offset.
+#[derive(Debug, Default)]
+struct EarlyPieces {
+    pieces: BTreeMap<(u64, usize), Piece>,
+    cost: usize,
 }
 
 /// What a piece has brought about.
@@ -55,6 +63,28 @@ struct Stalled {
 }
 
 impl Reassembly {
+    /// Returns the piece to [add](Self::add) now that this one has arrived. An early one is kept.
+    pub(crate) fn order(&mut self, lane: usize, piece: Piece) -> Option<Piece> {
+        if self.lanes[lane].is_continued_by(&piece) {
+            return Some(piece);
+        }
+        self.early[lane].insert(piece);
+        self.take_next(lane)
+    }
+
+    /// Returns an early piece whose turn has come.
+    pub(crate) fn take_next(&mut self, lane: usize) -> Option<Piece> {
+        let early = &mut self.early[lane];
+        let first = early.pieces.first_entry()?;
+        // No sender gets so far ahead of a missing piece. That one was discarded, and its message is dropped.
+        if !self.lanes[lane].is_continued_by(first.get()) && early.cost <= MAX_EARLY_BYTES {
+            return None;
+        }
+        let piece = first.remove();
+        early.cost -= cost(&piece);
+        Some(piece)
+    }
+
     /// Adds a piece of the lane with this index. A new conn repeats the pieces that were not acked, so
     /// they may overlap.
     pub(crate) fn add(&mut self, lane: usize, piece: Piece, max_message: usize) -> Reassembled {
@@ -86,14 +116,36 @@ impl Reassembly {
     }
 
     fn allocated(&self) -> usize {
-        self.lanes.iter().map(|message| message.bytes.capacity()).sum()
+        let early = self.early.iter().map(|early| early.cost);
+        self.lanes.iter().map(|message| message.bytes.capacity()).chain(early).sum()
     }
 }
 
 impl Incomplete {
+    /// Whether no piece before this one is still under way.
+    fn is_continued_by(&self, piece: &Piece) -> bool {
+        let Some(previous) = piece.previous else { return true };
+        if piece.id > self.id {
+            let is_complete = previous < self.id || (previous == self.id && self.is_done);
+            piece.offset == 0 && (previous == 0 || is_complete)
+        } else {
+            piece.id < self.id || self.is_done || piece.offset <= self.bytes.len()
+        }
+    }
+
     fn finish(&mut self) -> Vec<u8> {
         self.is_done = true;
         std::mem::take(&mut self.bytes)
+    }
+}
+
+impl EarlyPieces {
+    fn insert(&mut self, mut piece: Piece) {
+        // It would keep the whole buffer in which it has arrived.
+        piece.bytes = Bytes::copy_from_slice(&piece.bytes);
+        self.cost += cost(&piece);
+        let replaced = self.pieces.insert((piece.id, piece.offset), piece);
+        self.cost -= replaced.as_ref().map_or(0, cost);
     }
 }
 
@@ -142,10 +194,18 @@ impl Stalled {
         let mut reassembly = session.lock();
         if reassembly.pieces == self.pieces {
             reassembly.lanes.iter_mut().for_each(|message| message.bytes = Vec::new());
+            reassembly.early = Default::default();
         }
     }
 }
 
+fn cost(piece: &Piece) -> usize {
+    size_of::<Piece>() + piece.bytes.len()
+}
+
+/// The bytes of the early pieces of a lane: those of the 64 frames on which an ack reports, and as many of a
+/// conn before. Beyond it, the missing piece is given up.
+const MAX_EARLY_BYTES: usize = 192 << 10;
 /// How long an incomplete message is kept at least after its stream has ended, if there is room.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// The maximum number of sessions with such messages. The oldest one beyond it loses them.
@@ -160,7 +220,46 @@ mod tests {
     const TEXT: &[u8] = b"0123456789";
 
     fn piece(id: u64, offset: usize, end: usize) -> Piece {
-        Piece { class: Class::Bulk, id, total: TEXT.len(), offset, bytes: TEXT[offset..end].into() }
+        let bytes = TEXT[offset..end].into();
+        Piece { class: Class::Bulk, id, total: TEXT.len(), offset, previous: None, bytes }
+    }
+
+    /// Returns the outcomes of a piece in a datagram, except `Pending`.
+    fn receive(reassembly: &mut Reassembly, previous: u64, piece: Piece) -> Vec<Reassembled> {
+        let mut outcomes = Vec::new();
+        let mut next = reassembly.order(1, Piece { previous: Some(previous), ..piece });
+        while let Some(piece) = next {
+            outcomes.push(reassembly.add(1, piece, 99));
+            next = reassembly.take_next(1);
+        }
+        outcomes.retain(|outcome| *outcome != Pending);
+        outcomes
+    }
+
+    #[test]
+    fn datagrams_in_any_order_give_each_message_once() {
+        let pieces = [(0, 3, 0, 4), (0, 3, 4, 10), (3, 7, 0, 2), (3, 7, 2, 10), (7, 8, 0, 10)];
+        for arrivals in 0..pieces.len().pow(5) {
+            let first = (0..5).map(|digit| arrivals / pieces.len().pow(digit) % pieces.len());
+            let mut reassembly = Reassembly::default();
+            let outcomes = first.chain((0..pieces.len()).rev()).flat_map(|index| {
+                let (previous, id, offset, end) = pieces[index];
+                receive(&mut reassembly, previous, piece(id, offset, end))
+            });
+            assert!(outcomes.eq([(); 3].map(|()| Complete(TEXT.into()))), "{arrivals}");
+            assert_eq!(reassembly.allocated(), 0);
+        }
+    }
+
+    #[test]
+    fn a_piece_that_never_comes_holds_up_a_bounded_number_of_others() {
+        let mut reassembly = Reassembly::default();
+        let mut outcomes = receive(&mut reassembly, 0, piece(1, 5, 10));
+        for id in 2..5000 {
+            outcomes.extend(receive(&mut reassembly, id - 1, piece(id, 0, 10)));
+            assert!(reassembly.allocated() <= MAX_EARLY_BYTES);
+        }
+        assert_eq!((&outcomes[0], outcomes.len()), (&Dropped, 4999));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::{
 impl Peer {
     /// Drops the messages that are queued in a lane.
     pub(crate) fn drop_waiting(&self, lane: Lane, why: Dropped) {
-        self.count_given_up(&self.outbox.take_long(lane), why);
+        self.count_given_up(&self.outbox.take_long(lane, 0), why);
         self.drop_all(&self.outbox.take_all(lane), why);
         self.give_up_retransmits(lane);
     }
@@ -68,7 +68,7 @@ impl Peer {
 
     /// Gives up what a conn has begun to send in a lane, since no other one goes on with it.
     pub(crate) fn give_up_retransmits(&self, lane: Lane) {
-        self.count_given_up(&self.outbox.take_long(lane), Dropped::Unreachable);
+        self.count_given_up(&self.outbox.take_long(lane, 0), Dropped::Unreachable);
         let retransmits = self.retransmits().take(lane);
         retransmits.iter().for_each(|retransmit| self.give_up_frame(&retransmit.sent_frame));
     }

@@ -11,11 +11,19 @@ pub(super) struct Capacity {
     blocked: Duration,
     /// The bytes per second of the last periods, the latest first. They are 0 before the conn was saturated.
     rates: [f64; PERIODS],
+    /// Whether the slow start is over. A later jump of the rate comes from other conns that leave the link.
+    has_settled: bool,
 }
 
 impl Capacity {
     pub(super) fn new(now: Instant) -> Self {
-        Self { since: now, bytes: 0, blocked: Duration::ZERO, rates: [0.0; PERIODS] }
+        Self {
+            since: now,
+            bytes: 0,
+            blocked: Duration::ZERO,
+            rates: [0.0; PERIODS],
+            has_settled: false,
+        }
     }
 
     pub(super) fn on_acked(
@@ -38,22 +46,28 @@ impl Capacity {
                     .filter(|known| carried >= known * MIN_USED_SHARE)
                     .map(|known| known.max(carried))
             };
-            let earlier = self.rates;
+            let Self { rates: earlier, has_settled, .. } = *self;
             *self = Self::new(now);
             if let Some(rate) = rate {
                 self.rates[0] = rate;
-                self.rates[1..].copy_from_slice(&earlier[..PERIODS - 1]);
+                // Long periods are those of a link that many conns share, and whose shares change.
+                let kept = (MIN_PERIOD * PERIODS as u32).div_duration_f64(passed) as usize;
+                let kept = kept.clamp(1, PERIODS - 1);
+                self.rates[1..=kept].copy_from_slice(&earlier[..kept]);
+                // A rate that grows is in its slow start, and will grow on.
+                self.has_settled = has_settled || rate < highest(earlier) * MIN_GROWTH;
             }
         }
     }
 
     /// Returns the bytes per second; `None` unless the conn is saturated.
     pub(super) fn get(&self) -> Option<f64> {
-        let [last, earlier @ ..] = self.rates;
-        let best = earlier.into_iter().fold(0.0, f64::max);
-        // A rate that grows is in its slow start, and will grow on.
-        (last < best * MIN_GROWTH).then(|| best.max(last))
+        self.has_settled.then(|| highest(self.rates))
     }
+}
+
+fn highest(rates: [f64; PERIODS]) -> f64 {
+    rates.into_iter().fold(0.0, f64::max)
 }
 
 /// A link that is slower for fewer periods has had a short outage, which calls can wait out.

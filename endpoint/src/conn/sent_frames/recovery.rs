@@ -35,10 +35,12 @@ impl SentFrames {
                 self.pacer.on_removed(take(&mut frame.flight));
                 self.pacer.on_lost(frame.last_sent, now);
             }
-            let is_hopeless =
-                frame.retransmits >= MIN_RETRANSMITS && now - frame.sent >= timeouts.silence;
+            // A piece fits a packet, so it is lost for good only if the conn falls silent.
+            let is_hopeless = frame.piece.is_none()
+                && frame.retransmits >= MIN_RETRANSMITS
+                && now - frame.sent >= timeouts.silence;
             if is_urgent || is_hopeless || frame.bytes.is_none() {
-                given_up.extend(self.frames.remove(index).inspect(|frame| self.on_removed(frame)));
+                given_up.extend(self.frames.remove(index).inspect(|frame| self.on_given_up(frame)));
             }
         }
         given_up
@@ -73,11 +75,13 @@ impl SentFrames {
 
     /// Whether another frame would move the oldest one out of the range on which an ack reports.
     pub(super) fn is_ack_range_full(&self) -> bool {
+        let has_losses = self.pacer.has_losses();
         let is_far_back = |frame: &SentFrame| {
             frame.lane != Lane::Urgent
+                && (has_losses || frame.piece.is_some())
                 && self.highest[frame.lane as usize] - frame.counter >= u64::from(u64::BITS)
         };
-        self.pacer.has_losses() && self.frames.iter().any(is_far_back)
+        (has_losses || self.datagram_pieces.is_some()) && self.frames.iter().any(is_far_back)
     }
 
     /// Returns when the next frame counts as lost.

@@ -10,7 +10,7 @@ use crate::{
     frame::{
         HEAD, Lane, MAX_ACK_BYTES, MAX_PAYLOADS, PAYLOAD_HEAD, Payload,
         encoded_payloads::EncodedPayloads,
-        piece::{MAX_SHORT_MESSAGE, PIECE_HEAD},
+        piece::{DATAGRAM_PIECE_HEAD, MAX_SHORT_MESSAGE, PIECE_HEAD},
     },
     peer::{
         conns::{ConnRole, Lanes},
@@ -116,14 +116,16 @@ impl WriteLoop<'_> {
         let mut sent_frames = link.sent_frames();
         // A conn that closes waits for no ack.
         let is_closing = link.state() != OPEN;
+        sent_frames.pacer_at(now);
         let is_open = is_closing || !sent_frames.is_window_full();
-        let pacer = sent_frames.pacer_at(now);
+        let pacer = sent_frames.pacer();
         if self.is_lossy() {
-            return (
-                carrier(fitting, fitting, Pieces::NeedStream),
-                room(info.caps.packet),
-                is_open,
-            );
+            let bytes = room(info.caps.packet);
+            let Some(max_piece) = self.max_datagram_piece() else {
+                return (carrier(fitting, fitting, Pieces::NeedStream), bytes, is_open);
+            };
+            let max_whole = if is_closing { fitting } else { pacer.max_whole(now).min(fitting) };
+            return (carrier(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
         }
         let max_frame = room(self.budget.max_frame());
         let least = if is_closing { MIN_CLOSING_FRAME } else { 0 };
@@ -133,8 +135,17 @@ impl WriteLoop<'_> {
             return (carrier(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
         }
         let max_short = MAX_SHORT_MESSAGE.min(fitting);
-        let max_whole = if is_closing { max_short } else { pacer.max_whole().min(fitting) };
+        let max_whole = if is_closing { max_short } else { pacer.max_whole(now).min(fitting) };
         (carrier(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
+    }
+
+    /// Returns the length of a piece that fits a packet; `None` if the peer takes no pieces in datagrams.
+    fn max_datagram_piece(&self) -> Option<usize> {
+        let ConnContext { info, offer, .. } = self.context;
+        let frame = info.caps.packet.min(self.max_frame).min(MAX_PIECE_FRAME);
+        let room = frame.saturating_sub(HEAD + SIGNATURE_LEN + DATAGRAM_PIECE_HEAD);
+        (room > 0 && offer.features.contains(Features::PIECES.union(Features::WINDOWS)))
+            .then_some(room)
     }
 
     /// Returns the lanes that the conn carries now, except those whose next message or frame is too
@@ -236,8 +247,10 @@ impl WriteLoop<'_> {
     pub(super) fn watch_too_long(&mut self, now: Instant) {
         let ConnContext { endpoint, peer, session, link, .. } = self.context;
         let lanes = self.lanes();
+        let max_cut = self.max_datagram_piece().map_or(0, |_| self.max_message());
         for lane in [Lane::Heavy, Lane::Bulk] {
-            let has_begun = lanes.has(lane).then(|| peer.outbox.has_begun_long(lane)).flatten();
+            let has_begun =
+                lanes.has(lane).then(|| peer.outbox.has_begun_long(lane, max_cut)).flatten();
             let has_frames = lanes.has(lane) && peer.retransmits().has_longer(lane, self.max_frame);
             let deadline = &mut self.stream_deadlines[lane as usize];
             if has_begun.is_none() && !has_frames {
@@ -256,7 +269,7 @@ impl WriteLoop<'_> {
                     node = %peer.node,
                     "dropped messages that are too long for datagrams: no stream leads to the peer"
                 );
-                peer.count_given_up(&peer.outbox.take_long(lane), Dropped::TooLarge);
+                peer.count_given_up(&peer.outbox.take_long(lane, max_cut), Dropped::TooLarge);
                 *deadline = None;
                 below = u64::MAX;
                 link.wake();
@@ -269,6 +282,9 @@ impl WriteLoop<'_> {
 
 /// The length of the frames of a closing conn, so that a full outbox needs no more of them than are kept.
 const MIN_CLOSING_FRAME: usize = 32 << 10;
+
+/// The longest datagram with a piece, by which its receiver bounds the pieces that arrive early.
+const MAX_PIECE_FRAME: usize = 1500;
 
 /// How much longer messages wait for a stream if a part of them was sent already.
 const BEGUN_WAIT_FACTOR: u32 = 8;

@@ -1,6 +1,7 @@
 //! The long messages of a queue: they leave in pieces, or wait for a stream, and short ones pass them.
 //!
-//! On a slow link, short messages leave in pieces, too. Those of their own flow never pass them.
+//! On a slow link, short messages leave in pieces, too. Those of their own flow never pass them. Datagrams
+//! carry only such pieces, and the messages that wait for a stream are behind them.
 
 use std::collections::VecDeque;
 
@@ -32,6 +33,7 @@ pub(super) struct LongMessages {
 struct LongMessage {
     payload: Payload,
     flow: Flow,
+    /// Given with the first piece, so that the ids rise in the order in which the messages leave.
     id: u64,
     total: usize,
     sent: usize,
@@ -65,6 +67,8 @@ pub(crate) enum Pieces {
     Unsupported,
     /// The conn carries datagrams; long messages wait for a stream.
     NeedStream,
+    /// The same, but a short message may leave in pieces of so many bytes.
+    Datagrams(usize),
     /// The next piece may have so many bytes.
     Room(usize),
 }
@@ -86,6 +90,7 @@ pub(crate) struct SentPiece {
     conn: u64,
     id: u64,
     end: usize,
+    pub(crate) is_datagram: bool,
 }
 
 /// Messages that were given up, and have to be counted.
@@ -139,15 +144,17 @@ impl Outbox {
         complete.map(|message| message.payload)
     }
 
-    /// Returns whether any piece of the long messages of a lane was sent; `None` if there are none.
-    pub(crate) fn has_begun_long(&self, lane: Lane) -> Option<bool> {
-        self.lock()[queues_of(lane)[0]].long.as_ref().map(|long| long.last_piece.is_some())
+    /// Returns whether any piece was sent of the first message beyond `max_len`; `None` if there is none.
+    pub(crate) fn has_begun_long(&self, lane: Lane, max_len: usize) -> Option<bool> {
+        let queues = self.lock();
+        let long = queues[queues_of(lane)[0]].long.as_ref()?;
+        long.messages.get(long.count_up_to(max_len)).map(|first| first.has_begun)
     }
 
-    /// Removes and returns the long messages of a lane.
-    pub(crate) fn take_long(&self, lane: Lane) -> GivenUp {
+    /// Removes and returns the long messages of a lane, from the first one beyond `max_len` on.
+    pub(crate) fn take_long(&self, lane: Lane, max_len: usize) -> GivenUp {
         let mut queues = self.lock();
-        let given_up = queues[queues_of(lane)[0]].take_long();
+        let given_up = queues[queues_of(lane)[0]].take_long(max_len);
         self.on_taken(lane);
         given_up
     }
@@ -179,13 +186,16 @@ impl Queue {
         self.long.iter().flat_map(|long| &long.messages).filter(move |message| message.flow == flow)
     }
 
-    fn take_long(&mut self) -> GivenUp {
+    fn take_long(&mut self, max_len: usize) -> GivenUp {
         let mut given_up = GivenUp::default();
-        for message in self.long.take().into_iter().flat_map(|long| long.messages) {
+        let Some(long) = &mut self.long else { return given_up };
+        for message in long.messages.split_off(long.count_up_to(max_len)) {
+            long.unsent -= message.total - message.sent;
             let into =
                 if message.has_left { &mut given_up.uncertain } else { &mut given_up.dropped };
             into.push(message.payload);
         }
+        self.long.take_if(|long| long.messages.is_empty());
         given_up
     }
 }
@@ -210,12 +220,47 @@ impl Scheduler<'_> {
         match pieces {
             Pieces::Unsupported => Turn::Whole(max_whole, Passing::All),
             Pieces::NeedStream => {
-                self.requeue_fitting();
+                self.requeue_fitting(0);
                 while self.queue.first_len() > max_whole && self.promote() {}
                 Turn::Whole(max_whole, Passing::All)
             }
+            Pieces::Datagrams(room) => self.turn_of_datagrams(room, now),
             Pieces::Room(room) => self.turn_of_stream(room, now),
         }
+    }
+
+    fn turn_of_datagrams(&mut self, room: usize, now: Instant) -> Turn {
+        let Carrier { max_short, max_whole, .. } = *self.carrier;
+        let mut fitting = 0;
+        if let Some(long) = &mut self.queue.long {
+            long.resume(self.carrier, now);
+            fitting = long.count_up_to(max_short);
+        }
+        self.requeue_fitting(fitting);
+        while self.queue.first_len() > max_short && self.promote() {}
+
+        let long = self.queue.long.as_deref();
+        let is_cutting = long.is_some_and(|long| {
+            long.messages.range(..fitting).next_back().is_some_and(|last| last.sent < last.total)
+        });
+        if !is_cutting {
+            // A message with a higher id would make the peer discard what it has of the one that waits.
+            let is_behind_begun =
+                long.and_then(|long| long.messages.get(fitting)).is_some_and(|next| next.has_begun);
+            let len = self.queue.first_len();
+            if len <= max_whole || len > max_short {
+                return Turn::Whole(max_whole, Passing::All);
+            }
+            if is_behind_begun || !self.promote() {
+                return Turn::Whole(max_short, Passing::All);
+            }
+            if let Some(long) = &mut self.queue.long
+                && let Some(promoted) = long.messages.pop_back()
+            {
+                long.messages.insert(fitting, promoted);
+            }
+        }
+        self.piece_or_short(max_whole, Passing::OtherFlows, room, now)
     }
 
     fn turn_of_stream(&mut self, room: usize, now: Instant) -> Turn {
@@ -246,6 +291,17 @@ impl Scheduler<'_> {
             !is_cutting_short && self.queue.long.as_ref().is_some_and(|long| long.busy >= MAX_BUSY);
         while is_slow && self.queue.first_len() > max_short && self.promote() {}
         let passing = if is_slow { Passing::All } else { Passing::OtherFlows };
+        self.piece_or_short(max_short, passing, room, now)
+    }
+
+    /// Lets pieces take turns with the messages that may pass them.
+    fn piece_or_short(
+        &mut self,
+        max_short: usize,
+        passing: Passing,
+        room: usize,
+        now: Instant,
+    ) -> Turn {
         let may_pass = self.queue.may_pass(passing)
             && self.queue.len > 0
             && self.queue.first_len() <= max_short;
@@ -258,7 +314,7 @@ impl Scheduler<'_> {
             self.queue.long.take_if(|long| long.messages.is_empty());
             return Turn::Withdrawn(request);
         }
-        long.cut(self.carrier, room, now).unwrap_or(Turn::Wait)
+        long.cut(self.carrier, room, self.new_id, now).unwrap_or(Turn::Wait)
     }
 
     /// Moves the next message to the long ones, or drops it if the peer accepts none so long. Returns
@@ -274,14 +330,13 @@ impl Scheduler<'_> {
             self.given_up.dropped.push(payload);
             return true;
         }
-        let id = (self.new_id)();
         let total = PieceOf::total(&payload);
         let long = self.queue.long.get_or_insert_default();
         long.unsent += total;
         long.messages.push_back(LongMessage {
             payload,
             flow,
-            id,
+            id: 0,
             total,
             sent: 0,
             acked: 0,
@@ -291,11 +346,12 @@ impl Scheduler<'_> {
         true
     }
 
-    /// Queues the last messages again if they fit a datagram, and cannot have arrived.
-    fn requeue_fitting(&mut self) {
+    /// Queues the last messages again if they fit a datagram, and cannot have arrived. The first `kept` stay.
+    fn requeue_fitting(&mut self, kept: usize) {
         while let Some(long) = &mut self.queue.long
+            && long.messages.len() > kept
             && long.messages.back().is_some_and(|last| {
-                !last.has_left && last.payload.bytes.len() <= self.carrier.max_whole
+                !last.has_left && last.payload.bytes.len() <= self.carrier.max_short
             })
             && let Some(last) = long.messages.pop_back()
         {
@@ -325,6 +381,11 @@ impl LongMessages {
         next.map_or(0, |message| message.payload.bytes.len())
     }
 
+    /// Returns the number of messages before the first one that is longer than `max_len`.
+    fn count_up_to(&self, max_len: usize) -> usize {
+        self.messages.iter().take_while(|message| message.payload.bytes.len() <= max_len).count()
+    }
+
     /// Goes back to the last ack if the conn is another one.
     fn resume(&mut self, carrier: &Carrier, now: Instant) {
         if self.carrier.is_none_or(|(_, conn)| conn == carrier.conn) {
@@ -352,8 +413,21 @@ impl LongMessages {
     }
 
     /// Returns the next piece, of at most `room` bytes.
-    fn cut(&mut self, carrier: &Carrier, room: usize, now: Instant) -> Option<Turn> {
-        let message = self.messages.iter_mut().find(|it| it.sent < it.total)?;
+    fn cut(
+        &mut self,
+        carrier: &Carrier,
+        room: usize,
+        new_id: &dyn Fn() -> u64,
+        now: Instant,
+    ) -> Option<Turn> {
+        let index = self.messages.iter().position(|message| message.sent < message.total)?;
+        let is_datagram = matches!(carrier.pieces, Pieces::Datagrams(_));
+        let previous =
+            is_datagram.then(|| index.checked_sub(1).map_or(0, |before| self.messages[before].id));
+        let message = &mut self.messages[index];
+        if !message.has_begun {
+            message.id = new_id();
+        }
         let id = message.id;
         let end = message.total.min(message.sent + room);
         let range = message.sent..end;
@@ -365,8 +439,8 @@ impl LongMessages {
         self.busy += pause.min(MAX_COUNTED_PAUSE);
         self.carrier = Some((carrier.session, carrier.conn));
         self.is_shorts_turn = true;
-        let piece = PieceOf { message: message.payload.clone(), id, range };
-        Some(Turn::Piece(piece, SentPiece { conn: carrier.conn, id, end }))
+        let piece = PieceOf { message: message.payload.clone(), id, range, previous };
+        Some(Turn::Piece(piece, SentPiece { conn: carrier.conn, id, end, is_datagram }))
     }
 }
 
