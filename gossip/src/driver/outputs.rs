@@ -1,6 +1,6 @@
 //! Carries out the outputs of the state machine.
 
-use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed};
+use std::{collections::BTreeSet, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
@@ -130,5 +130,9 @@ impl Traffic for Endpoint {
 
     fn arriving(&self) -> Option<Arriving> {
         self.gossip_arriving()
+    }
+
+    fn since_backlog_moved(&self, node: NodeId) -> Option<Duration> {
+        Self::since_backlog_moved(self, node)
     }
 }

@@ -78,6 +78,9 @@ pub trait Traffic {
 
     /// What members have queued for this node.
     fn arriving(&self) -> Option<Arriving>;
+
+    /// How long ago a full conn to a member has last made progress.
+    fn since_backlog_moved(&self, node: NodeId) -> Option<Duration>;
 }
 
 /// Whether a node may be a member.

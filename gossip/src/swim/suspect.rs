@@ -51,6 +51,16 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Declares a member failed whose suspicion is over, unless its refutation may be behind a backlog.
+    pub(super) fn end_suspicion(&mut self, node: NodeId, now: Time) {
+        let moved = self.signer.traffic().and_then(|traffic| traffic.since_backlog_moved(node));
+        if moved.is_some_and(|ago| self.table.extend_suspicion(node, ago, now)) {
+            debug!(%node, "a full conn to a suspected member makes progress; the suspicion goes on");
+        } else {
+            self.declare_failed(node, now);
+        }
+    }
+
     /// Declares a member failed whose suspicion has ended.
     pub(super) fn declare_failed(&mut self, node: NodeId, now: Time) {
         if let Some(accusation) = self.accusation(AccusationKind::Failed, node) {

@@ -46,7 +46,7 @@ impl Swim<dyn Signer + '_> {
             self.send(requester, Via::Packet, &Body::Nack { number });
         }
         while let Some(node) = self.table.expired_suspicion(now) {
-            self.declare_failed(node, now);
+            self.end_suspicion(node, now);
         }
         self.on_alert_timer(now);
         self.on_check_timer(now, rng);

@@ -6,7 +6,8 @@
 //! passed on, and an uncertain gap precedes the first message of its start.
 //!
 //! The joiner asks the member that it has joined. For the other origins it asks the two oldest members as well, waits
-//! for a probe interval, and takes the second highest watermark. If no member replies at all, all messages are owed.
+//! for a probe interval, and takes the second highest watermark. If those two are joining themselves, or late, it asks
+//! the origins. If no member replies at all, all messages are owed.
 //! A node that was ready before it found the cluster gets an uncertain gap for what the watermarks skip.
 
 use std::{
@@ -43,6 +44,7 @@ struct Request {
     deadline: Option<Time>,
     timeouts: u32,
     has_asked_witnesses: bool,
+    has_asked_origins: bool,
 }
 
 #[derive(Debug, Default)]
@@ -125,6 +127,12 @@ impl Baseline {
         request.is_some_and(|request| !std::mem::replace(&mut request.has_asked_witnesses, true))
     }
 
+    /// Returns true once: origins are asked only one time.
+    pub(crate) fn may_ask_origins(&mut self) -> bool {
+        let request = self.request.as_mut();
+        request.is_some_and(|request| !std::mem::replace(&mut request.has_asked_origins, true))
+    }
+
     /// Stores a page of a member. Returns whether it was requested.
     pub(crate) fn take_page(&mut self, from: NodeId, page: &[Watermark], pages_left: u16) -> bool {
         let reply = self.request.as_mut().and_then(|request| request.replies.get_mut(&from));
@@ -163,6 +171,11 @@ impl Baseline {
     /// Keeps a watermark that may be too high.
     pub(crate) fn doubt(&mut self, by: ShortId) {
         self.doubted.insert(by);
+    }
+
+    /// Moves a watermark to the beginning of a later start.
+    pub(crate) fn skip_to(&mut self, by: ShortId, epoch: u64) {
+        self.watermarks.insert(by, (epoch, 0));
     }
 
     /// Drops a watermark, so that all messages of its origin are owed.

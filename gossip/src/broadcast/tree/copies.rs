@@ -23,6 +23,16 @@ pub(crate) struct Copies {
     /// The members that have got the last batch of this node from it.
     own_receivers: Vec<NodeId>,
     last_own: Option<BatchId>,
+    long: BTreeMap<BatchId, LongForward>,
+}
+
+/// The forwards of a long batch, which share the uplink.
+#[derive(Debug)]
+struct LongForward {
+    sent: Time,
+    messages: Vec<Weak<Bytes>>,
+    /// How long all of them were seen to be under way.
+    quickest: Duration,
 }
 
 /// Why a member gets a copy. The copies for one reason arrive in order.
@@ -64,6 +74,10 @@ impl Copies {
         if reason == Reason::Forward {
             sent.last_forward = Some(now);
             self.last_forward = now;
+        }
+        if let (Reason::Forward, [id], MIN_LONG_FORWARD..) = (reason, ids, message.len()) {
+            let new = || LongForward { sent: now, messages: Vec::new(), quickest: Duration::ZERO };
+            self.long.entry(*id).or_insert_with(new).messages.push(Arc::downgrade(&message));
         }
         let copies = &mut sent.copies[reason as usize];
         while copies.front().is_some_and(|copy| !copy.is_under_way()) {
@@ -119,8 +133,27 @@ impl Copies {
         self.of(to, Reason::Forward).next().map_or(Duration::ZERO, |copy| now.since(copy.sent))
     }
 
+    /// Returns how long a long batch takes to the quickest of its members, while it is under way to any.
+    pub(crate) fn long_delay(&self) -> Duration {
+        self.long.values().map(|forward| forward.quickest).max().unwrap_or_default()
+    }
+
+    /// Brings [`long_delay`](Self::long_delay) up to date.
+    pub(crate) fn observe_long(&mut self, now: Time) {
+        self.long.retain(|_, forward| {
+            let under_way =
+                forward.messages.iter().filter(|message| message.strong_count() > 0).count();
+            // A single one may be late because of its member.
+            if under_way == forward.messages.len() && under_way > 1 {
+                forward.quickest = now.since(forward.sent);
+            }
+            under_way > 0
+        });
+    }
+
     /// Forgets what has arrived or was given up.
-    pub(crate) fn expire(&mut self) {
+    pub(crate) fn expire(&mut self, now: Time) {
+        self.observe_long(now);
         self.members.retain(|_, sent| {
             sent.copies.iter_mut().for_each(|copies| copies.retain(SentCopy::is_under_way));
             sent.copies.iter().any(|copies| !copies.is_empty()) || sent.is_recent(self.last_forward)
@@ -153,3 +186,5 @@ impl AsRef<[u8]> for Watched {
 
 /// How long before the last forward another one may lie, for its queue to say something of the uplink.
 const MAX_RECEIVER_AGE: Duration = Duration::from_secs(1);
+/// The length from which the forwards of one batch can fill an uplink, while the conns to other members are idle.
+const MIN_LONG_FORWARD: usize = 16 << 10;

@@ -43,6 +43,8 @@ struct Unacked {
     sent: Time,
     deadline: Time,
     timeouts: u32,
+    /// Whether it was still under way at its last deadline.
+    was_late: bool,
 }
 
 /// How often the ack of a forward may be overdue before the member is left to repair.
@@ -93,15 +95,24 @@ impl Forwards {
         self.silent.retain(|node| is_member(*node));
     }
 
-    /// Waits for the ack of a forward. Returns its token; `None` if too many wait.
-    pub(crate) fn track(&mut self, forward: Forward, now: Time) -> Option<u32> {
+    /// Waits for the ack of a forward over a conn with this round trip. Returns its token; `None` if too many wait.
+    pub(crate) fn track(
+        &mut self,
+        forward: Forward,
+        round_trip: Duration,
+        now: Time,
+    ) -> Option<u32> {
         if self.unacked.len() >= MAX_UNACKED {
             return None;
         }
         self.last_token = self.last_token.checked_add(2).unwrap_or(2);
-        let deadline = now + self.timeout();
+        // Few forwards are acked, so their average may know nothing of this path.
+        let deadline = now + self.timeout().max(round_trip.saturating_mul(2).min(self.max_timeout));
         self.due.insert((deadline, self.last_token));
-        self.unacked.insert(self.last_token, Unacked { forward, sent: now, deadline, timeouts: 0 });
+        self.unacked.insert(
+            self.last_token,
+            Unacked { forward, sent: now, deadline, timeouts: 0, was_late: false },
+        );
         Some(self.last_token)
     }
 
@@ -124,19 +135,20 @@ impl Forwards {
         self.due.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Returns the forward that [`take_overdue`](Self::take_overdue) would.
-    pub(crate) fn first_overdue(&self, now: Time) -> Option<&Forward> {
+    /// Returns the forward that [`take_overdue`](Self::take_overdue) would, and whether it was postponed as late.
+    pub(crate) fn first_overdue(&self, now: Time) -> Option<(&Forward, bool)> {
         let (_, token) = self.due.first().filter(|(deadline, _)| *deadline <= now)?;
-        self.unacked.get(token).map(|unacked| &unacked.forward)
+        self.unacked.get(token).map(|unacked| (&unacked.forward, unacked.was_late))
     }
 
     /// Gives that forward another timeout, without holding it against its member.
-    pub(crate) fn postpone_first(&mut self, now: Time) {
+    pub(crate) fn postpone_first(&mut self, is_late: bool, now: Time) {
         let deadline = now + self.timeout();
         if let Some((_, token)) = self.due.pop_first()
             && let Some(unacked) = self.unacked.get_mut(&token)
         {
             unacked.deadline = deadline;
+            unacked.was_late = is_late;
             self.due.insert((deadline, token));
         }
     }

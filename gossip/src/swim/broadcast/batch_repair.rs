@@ -62,7 +62,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.tree.repair_at = next_tick(self.tree.repair_at, self.batch_repair_interval(), now);
         self.tree.store.expire(now, self.config.rumors.kept);
         self.tree.missing.expire(now, self.config.rumors.kept);
-        self.tree.copies.expire();
+        self.tree.copies.expire(now);
         self.tree.topics.expire_catch_ups(now);
         if self.config.rumors.repair_interval.is_some() {
             self.send_digests(now, rng);
@@ -170,11 +170,14 @@ impl<S: Signer + ?Sized> Swim<S> {
 
         let timeout = self.tree.forwards.timeout();
         let first = self.tree.missing.note(claim, number, now);
-        if !first.try_request(late_for, timeout, now) {
-            if is_topics && arriving == Some(Arriving::Pieces) && now.since(first.since) < max_late
-            {
-                self.tree.topics.note_progress(origin, epoch, now);
-            }
+        let is_due = first.try_request(late_for, timeout, now);
+        // What is requested after `max_late` needs time, too. A gap gains nothing while members keep the message.
+        let may_be_arriving =
+            arriving == Some(Arriving::Pieces) && now.since(first.since) < 3 * max_late;
+        if is_topics && may_be_arriving {
+            self.tree.topics.note_progress(origin, epoch, now);
+        }
+        if !is_due {
             self.tree.claims.insert(claim, now + timeout);
             return Vec::new();
         }

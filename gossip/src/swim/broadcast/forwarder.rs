@@ -113,11 +113,15 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     pub(super) fn on_forward_timer(&mut self, now: Time) {
-        while let Some(forward) = self.tree.forwards.first_overdue(now) {
+        if self.tree.forwards.first_overdue(now).is_some() {
+            self.tree.copies.observe_long(now);
+        }
+        while let Some((forward, was_late)) = self.tree.forwards.first_overdue(now) {
             let queued_at = self.tree.copies.forwarded_at(forward.to, forward.batch.id);
             // If the next member took over, the whole range would get the batch twice.
-            if queued_at.is_some_and(|at| self.is_merely_late(forward.to, at, now)) {
-                self.tree.forwards.postpone_first(now);
+            // One that has just arrived has had no time for its ack yet.
+            if queued_at.map_or(was_late, |at| self.is_merely_late(forward.to, at, was_late, now)) {
+                self.tree.forwards.postpone_first(queued_at.is_some(), now);
                 continue;
             }
             let Some((forward, token, timeouts)) = self.tree.forwards.take_overdue(now) else {
@@ -165,7 +169,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             let mut token = 0;
             if !is_last || !is_fit || self.tree.forwards.is_lossy(now) {
                 let forward = Forward { to, batch: batch.clone(), scope, reach, skipped };
-                token = self.tree.forwards.track(forward, now).unwrap_or(0);
+                let round_trip = self.round_trip_to(to);
+                token = self.tree.forwards.track(forward, round_trip, now).unwrap_or(0);
                 self.tree.counters.untracked += u64::from(token == 0);
             }
             self.tree.counters.forwarded += 1;

@@ -20,6 +20,10 @@ use crate::{
 
 /// The members that are asked if the first reply is not enough. One of them may have crashed.
 const MAX_WITNESSES: usize = 2;
+/// The origins that are asked if the witnesses confirm nothing. The watermarks of further ones stay in doubt.
+const MAX_ASKED_ORIGINS: usize = 64;
+/// The probe intervals for which their replies are awaited.
+const ORIGIN_INTERVALS: u32 = 4;
 
 impl<S: Signer + ?Sized> Swim<S> {
     /// Whether this node knows members, and waits for their watermarks of topics.
@@ -70,7 +74,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             return;
         }
         if baseline.has_reply() || !baseline.retry() {
-            return self.finish_topic_watermarks(now);
+            return self.ask_origins_or_finish(now);
         }
         self.refresh_ring();
         let member = self.tree.ring.members().choose(rng).copied();
@@ -124,7 +128,29 @@ impl<S: Signer + ?Sized> Swim<S> {
                 return;
             }
         }
-        self.finish_topic_watermarks(now);
+        self.ask_origins_or_finish(now);
+    }
+
+    /// Asks the origins of unconfirmed watermarks, each of which would cause a gap. That is usual when all nodes
+    /// start at once.
+    fn ask_origins_or_finish(&mut self, now: Time) {
+        let origins =
+            self.unconfirmed_watermarks().flat_map(|watermark| self.table.matching(watermark.by));
+        let may_reply = |node: &NodeId| {
+            self.is_alive(*node)
+                && self.has_topic_ends(*node)
+                && !self.tree.topics.baseline.was_asked(*node)
+        };
+        let origins: Vec<NodeId> = origins.filter(may_reply).take(MAX_ASKED_ORIGINS).collect();
+        if origins.is_empty() || !self.tree.topics.baseline.may_ask_origins() {
+            return self.finish_topic_watermarks(now);
+        }
+        debug!(count = origins.len(), "asking origins for their own watermarks");
+        // The link of a joiner may be full of states, and no further attempt follows.
+        self.request_topic_watermarks(
+            &origins,
+            now + self.config.probe_interval * ORIGIN_INTERVALS,
+        );
     }
 
     /// The oldest members that were not asked. They are the least likely to be joining themselves.
@@ -160,6 +186,16 @@ impl<S: Signer + ?Sized> Swim<S> {
             } else {
                 // An epoch that no record bears out would hide all starts before it.
                 self.tree.topics.baseline.discard(by);
+            }
+        }
+        // A start that has ended before this node is ready owes it nothing, even if the watermark lags.
+        for Watermark { by, epoch, .. } in
+            self.tree.topics.baseline.watermarks().collect::<Vec<_>>()
+        {
+            if let [(_, current)] = self.origins(by)[..]
+                && current > epoch
+            {
+                self.tree.topics.baseline.skip_to(by, current);
             }
         }
         let watermarks = self.tree.topics.baseline.watermarks();

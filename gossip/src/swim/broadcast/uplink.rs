@@ -65,13 +65,27 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Returns how long a forward may be under way before its member counts as slow.
     fn max_lag(&self, now: Time) -> Duration {
-        self.config.probe_timeout.max(self.tree.forwards.timeout()) + 2 * self.uplink_delay(now)
+        let delay = self.uplink_delay(now).max(self.tree.copies.long_delay());
+        self.config.probe_timeout.max(self.tree.forwards.timeout()) + 2 * delay
     }
 
-    /// Whether the load of its conn explains why a forward that is under way has no ack yet.
-    pub(super) fn is_merely_late(&self, to: NodeId, queued_at: Time, now: Time) -> bool {
-        let is_busy =
-            |status: FlowStatus| is_loaded(status) || status.in_flight > MAX_RETRANSMITTED;
+    /// Returns the round trip of the conn to a member, or zero.
+    pub(super) fn round_trip_to(&self, to: NodeId) -> Duration {
+        self.progress_to(to).map_or(Duration::ZERO, |status| status.round_trip)
+    }
+
+    /// Whether the load of its conn explains why a forward that is under way has no ack yet. If it `was_late`
+    /// before, only its end may be left.
+    pub(super) fn is_merely_late(
+        &self,
+        to: NodeId,
+        queued_at: Time,
+        was_late: bool,
+        now: Time,
+    ) -> bool {
+        let is_busy = |status: FlowStatus| {
+            was_late || is_loaded(status) || status.in_flight > MAX_RETRANSMITTED
+        };
         self.progress_to(to).is_some_and(is_busy) && now.since(queued_at) < self.max_lag(now)
     }
 

@@ -167,6 +167,13 @@ impl Assessment {
         }
     }
 
+    /// Counts a reply as in time, however late it is.
+    pub(super) fn excuse_delay(&mut self, from: NodeId, number: u32, now: Time) {
+        if let Some(episode) = &mut self.episode {
+            episode.rounds.on_reply(from, number, now, Duration::MAX);
+        }
+    }
+
     /// Handles a reply that may belong to a check.
     pub(super) fn on_reply(&mut self, from: NodeId, number: u32, has_trouble: bool, now: Time) {
         let Some(episode) = &mut self.episode else { return };

@@ -25,6 +25,8 @@ pub(crate) struct Suspicion {
     /// How often the suspicion was extended.
     postponements: u8,
     is_hastened: bool,
+    /// Until when the progress of a full conn keeps it open.
+    extended: Time,
 }
 
 /// The timeout of suspicions in a cluster of a given size.
@@ -38,6 +40,8 @@ pub(crate) struct Timing {
 
 /// How often a suspicion is extended, at most.
 const MAX_POSTPONEMENTS: u8 = 3;
+/// After so many of the shortest timeouts, a member fails even if it sends data: its gossip may have stopped.
+const MAX_EXTENDED_TIMEOUTS: u32 = 15;
 
 impl Timing {
     /// The timing for a cluster of `members`, including this node and the suspected one.
@@ -83,6 +87,7 @@ impl Suspicion {
             grace: Duration::ZERO,
             postponements: 0,
             is_hastened: false,
+            extended: now,
         }
     }
 
@@ -111,7 +116,16 @@ impl Suspicion {
     }
 
     pub(crate) fn deadline(&self) -> Time {
-        self.since + self.timing.after(self.accusers.len() - 1).saturating_add(self.grace)
+        let timeout = self.timing.after(self.accusers.len() - 1).saturating_add(self.grace);
+        self.extended.max(self.since + timeout)
+    }
+
+    /// Lets it last for the shortest timeout after the last progress of a full conn to the member, which has
+    /// shown that the member runs. Returns whether it goes on.
+    pub(crate) fn extend(&mut self, since_progress: Duration, now: Time) -> bool {
+        let end = self.since + self.timing.min.saturating_mul(MAX_EXTENDED_TIMEOUTS);
+        self.extended = end.min(now + self.timing.min.saturating_sub(since_progress));
+        self.extended > now
     }
 
     /// Extends it, a few times at most, so that a node that is paused again and again still
@@ -157,6 +171,20 @@ mod tests {
             let config = Config { suspicion_mult, suspicion_max_mult, ..Config::lan() };
             (0..9).for_each(|count| _ = Timing::new(&config, 100).after(count));
         }
+    }
+
+    #[test]
+    fn progress_extends_a_suspicion_for_a_minute_at_most() {
+        let second = Duration::from_secs(1);
+        let new =
+            || Suspicion::new(NodeId([1; 32]), Time::default(), Timing::new(&Config::lan(), 3));
+        let mut crashed = new();
+        assert!(!crashed.extend(5 * second, crashed.deadline()), "that was before the suspicion");
+        let mut busy = new();
+        assert!(busy.extend(second, busy.deadline()));
+        assert_eq!(busy.deadline().seconds(), 7);
+        while busy.extend(second, busy.deadline()) {}
+        assert_eq!(busy.deadline().seconds(), 60);
     }
 
     #[test]

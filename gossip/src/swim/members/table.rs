@@ -328,6 +328,22 @@ impl MemberTable {
         self.suspicion_deadlines.first().filter(|(due, _)| *due <= now).map(|(_, node)| *node)
     }
 
+    /// [Extends](Suspicion::extend) the suspicion of a member. Returns whether it goes on.
+    pub(crate) fn extend_suspicion(
+        &mut self,
+        node: NodeId,
+        since_progress: Duration,
+        now: Time,
+    ) -> bool {
+        let Some(mut member) = self.take(node) else { return false };
+        let is_extended = member
+            .suspicion
+            .as_mut()
+            .is_some_and(|suspicion| suspicion.extend(since_progress, now));
+        self.put(member);
+        is_extended
+    }
+
     /// Extends all suspicions.
     pub(crate) fn postpone(&mut self, by: Duration) {
         let suspected: Vec<NodeId> =
