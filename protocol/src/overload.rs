@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, trace};
 
 /// Whether a queue has had to refuse calls of late.
 #[derive(Debug, Default)]
@@ -41,7 +41,9 @@ impl Overload {
             return false;
         }
         let Some(missed) = self.missed(timeout, now) else { return true };
-        let is_short = forecast.wait <= (spare / 10).min(MAX_STANDING_WAIT).max(forecast.step);
+        // All calls get the same limit, or patient ones would keep the queue too long for the others.
+        let max_wait = (forecast.spare(timeout.max(missed)) / 10).min(MAX_STANDING_WAIT);
+        let is_short = forecast.wait <= max_wait.max(forecast.step);
         if !is_short {
             self.on_refused(forecast, timeout.min(missed), now);
         }
@@ -57,10 +59,11 @@ impl Overload {
         now: Instant,
     ) -> bool {
         let timeout = deadline - arrival;
-        let is_standing = self.is_standing(timeout, now);
+        // The refusals end with the arrivals, but what has piled up until then is still there.
+        let is_standing = self.is_standing(timeout, arrival);
         // The last tenth is for the way there and back, and for work that takes longer than most. What was taken
         // for a burst must not hold up the recovery from a lasting overload.
-        let tenths = if is_standing { 4 } else { 9 };
+        let tenths = if is_standing { 3 } else { 9 };
         let spare = forecast.spare(timeout);
         let max_wait = (spare * tenths / 10).max(forecast.work.min(spare * 9 / 10));
         let waited = now - arrival + forecast.wait;
@@ -76,8 +79,13 @@ impl Overload {
         self.missed(timeout, now).is_some()
     }
 
+    /// Whether the refusals have ended so long ago that the next one begins another overload. As in CoDel, a
+    /// lasting one is remembered: a full link brings its calls in bursts.
     pub(crate) fn is_over(&self, now: Instant) -> bool {
-        self.refused.is_none_or(|(_, until)| until <= now)
+        self.refused.is_none_or(|(missed, until)| {
+            let memory = if self.is_lasting { missed.min(MAX_MEMORY) } else { Duration::ZERO };
+            until + memory <= now
+        })
     }
 
     /// Returns the timeout that the queue could not meet, if that concerns a call with this one. Hasty callers
@@ -93,6 +101,7 @@ impl Overload {
             self.since = Some(now);
             debug!(?forecast, ?timeout, "a queue is too long for a call");
         }
+        trace!(?forecast, ?timeout, is_lasting = self.is_lasting, "refused a call");
         let missed = missed.unwrap_or_default();
         if timeout >= missed / 2 {
             self.is_lasting = self.since.is_some_and(|since| now - since >= MAX_STANDING_WAIT);
@@ -116,6 +125,8 @@ impl Forecast {
 
 /// How long calls wait while others are refused, unless a single one takes longer.
 const MAX_STANDING_WAIT: Duration = Duration::from_secs(1);
+/// How long after a lasting overload a single refusal resumes it, unless its calls had a shorter timeout.
+const MAX_MEMORY: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -148,6 +159,19 @@ mod tests {
             overload.keeps(wait(5000), start, start + 10 * SECOND, now)
         });
         assert_eq!(kept, [true, true, false]);
+    }
+
+    #[test]
+    fn a_lasting_overload_holds_for_its_calls_and_resumes_after_a_pause() {
+        let start = Instant::now();
+        let at = |seconds| start + SECOND * seconds / 2;
+        let mut overload = Overload::default();
+        (0..3).for_each(|halves| assert!(!overload.admits(wait(9000), 10 * SECOND, at(halves))));
+        assert!(!overload.keeps(wait(0), at(2), at(22), at(10)), "it has waited for 4 s");
+        assert!(overload.admits(wait(7000), 10 * SECOND, at(16)));
+        assert!(!overload.admits(wait(9000), 10 * SECOND, at(16)));
+        assert!(!overload.admits(wait(7000), 10 * SECOND, at(16)));
+        assert!(overload.is_over(at(40)));
     }
 
     #[test]

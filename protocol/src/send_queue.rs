@@ -108,11 +108,14 @@ impl SendQueues {
     ) -> Result<Option<Queued>, ErrorKind> {
         let len = message.len();
         let key = Key::new(sender, len);
+        if sender.is_saturated() {
+            sender.drop_withdrawn();
+        }
         let has_room = sender.has_room(len).map_err(ErrorKind::of_send)?;
         // The server has made room for a reply when it admitted the call.
         if let Outgoing::Request(..) = message
-            && let Some(backlog) = self.backlog(sender, len)
-            && !self.admits(key, backlog.forecast(0, len), deadline)
+            && let Some(backlog) = Backlog::of_outbox(sender, len)
+            && !self.admits(key, backlog, len, deadline)
         {
             return Err(ErrorKind::Busy);
         }
@@ -146,13 +149,15 @@ impl SendQueues {
         Some(Backlog { bytes: backlog.bytes + waiting, has_waiting: waiting > 0, ..backlog })
     }
 
-    fn admits(&self, key: Key, forecast: Forecast, deadline: Instant) -> bool {
+    fn admits(&self, key: Key, backlog: Backlog, len: usize, deadline: Instant) -> bool {
         let now = Instant::now();
         let queues = &mut self.state.lock().queues;
         if !queues.contains_key(&key) {
             queues.retain(|_, queue| queue.has_task || !queue.overload.is_over(now));
         }
-        queues.entry(key).or_default().overload.admits(forecast, deadline - now, now)
+        let queue = queues.entry(key).or_default();
+        queue.refuse_oldest(backlog, now);
+        queue.overload.admits(backlog.forecast(queue.bytes, len), deadline - now, now)
     }
 
     fn bytes(&self, key: Key) -> usize {
@@ -216,6 +221,16 @@ impl SendQueue {
                 Ok(Some(message)) => self.insert(number, Waiting { message, ..first }),
                 sent => _ = first.result.send(sent.map(drop)),
             }
+        }
+    }
+
+    /// Refuses the first messages while they are too late. On a slow link their turn is seconds away, and a new
+    /// one must not be refused for them.
+    fn refuse_oldest(&mut self, backlog: Backlog, now: Instant) {
+        while let Some((&number, first)) = self.waiting.first_key_value()
+            && !first.is_in_time(&mut self.overload, backlog.forecast(0, first.message.len()), now)
+        {
+            self.remove(number);
         }
     }
 

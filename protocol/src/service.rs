@@ -308,7 +308,7 @@ impl Service {
             // The time of other handlers is only a guess for this one, so it runs unless others need its place.
             let is_contended = !forecast.wait.is_zero()
                 || (state.queue.len() > 0
-                    && state.overload.is_standing(job.deadline - job.arrival, now));
+                    && state.overload.is_standing(job.deadline - job.arrival, job.arrival));
             if job.deadline <= now {
                 state.stats.expired += 1;
             } else if !is_contended
@@ -383,9 +383,10 @@ impl State {
         unsent.count += 1;
         unsent.bytes += len + UNSENT_OVERHEAD;
         // The link must not run empty while the next handlers run.
-        let rate = backlog.map_or(0.0, |backlog| backlog.bytes_per_second);
-        let meanwhile = (rate * self.pace.handling_time.as_secs_f64()) as usize;
-        unsent.max_bytes = meanwhile.clamp(MIN_UNSENT_BYTES, MAX_QUEUED_BYTES);
+        // More would stand in the way of new calls, and only a call that has not run can still be refused.
+        let time = self.pace.handling_time.max(MIN_UNSENT_TIME).as_secs_f64();
+        let meanwhile = backlog.map(|backlog| (backlog.bytes_per_second * time) as usize);
+        unsent.max_bytes = meanwhile.unwrap_or(UNMEASURED_UNSENT_BYTES).min(MAX_QUEUED_BYTES);
     }
 
     fn remove_unsent(&mut self, peer: NodeId, len: usize) {
@@ -409,8 +410,10 @@ static NEXT_SERVICE: AtomicU64 = AtomicU64::new(0);
 
 /// The bytes of the calls in one protocol's queue. Beyond it, the peer with most gets `Busy`.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
-/// The bytes of replies that may wait for any link, and what each counts for beyond its length.
-const MIN_UNSENT_BYTES: usize = 64 << 10;
+/// For how long the waiting replies keep a saturated link busy, at least.
+const MIN_UNSENT_TIME: Duration = Duration::from_millis(50);
+/// The bytes of replies that may wait for a link of unknown speed, and what each counts for beyond its length.
+const UNMEASURED_UNSENT_BYTES: usize = 64 << 10;
 const UNSENT_OVERHEAD: usize = 256;
 const MAX_COPIED_BODY: usize = 32 << 10;
 const MAX_QUICK_TIME: Duration = Duration::from_micros(50);
