@@ -49,6 +49,10 @@ impl Path {
         Self { transports: Transports::Datagram, ..self }
     }
 
+    fn with_streams(self) -> Self {
+        Self { transports: Transports::Stream, ..self }
+    }
+
     fn bytes_per_second(self) -> f64 {
         self.kbit as f64 * 125.0
     }

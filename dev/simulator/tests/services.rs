@@ -17,6 +17,12 @@ const MAX_FIXED_NODES: u16 = 4;
 const REGRESSION_SEEDS: &[u64] = &[
     // A forgotten node returns with a clock that is behind, and a joiner hears of its former start.
     117,
+    // Datagrams of a node behind 140 kbit/s take seconds each, and hold up its probes.
+    170,
+    // A node joins right after a restart of an origin, and learns of the end of its former start later.
+    1003,
+    // All nodes start at once on a long path, so no second member confirms the watermarks.
+    2362,
     // After a clock was set back, the messages of two starts of an origin arrive out of order.
     20_008, 20_061,
     // Over datagrams, a node restarts at another address while a caller has an idle conn to it.

@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::{Node, Protocol, protocol::ErrorKind};
+use rumormill::{Node, Protocol, protocol::ErrorKind, testing::Link};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
@@ -87,6 +87,7 @@ async fn requests_beyond_the_link_are_refused_early() {
     }
     let work = Work { request: 4000, ..Work::default() };
     overload(Path::new(1000, 30).with_datagrams(), work, 2.0).await;
+    overload(Path::new(1000, 30).with_datagrams(), Work { request: 60_000, ..work }, 2.0).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -217,4 +218,26 @@ async fn a_stall_of_the_handlers_refuses_no_queued_call() {
     for reply in (0..200).map(call).collect::<JoinSet<_>>().join_all().await {
         reply.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_calls_over_datagrams_pass_a_slow_link_that_loses_and_reorders() {
+    let path = Path::new(1000, 30).with_datagrams();
+    let echo = || Protocol::bytes("echo/1", (), async |(), _, request| Ok(request));
+    let net = Net::start(3, path, |node| node.serve(echo())).await;
+    let link =
+        Link { latency: 15 * MS, loss: 0.03, duplicate: 0.05, reorder: 0.1, ..Link::default() };
+    net.cluster.network().set_link("n0", "n1", link);
+    net.cluster.network().set_link("n1", "n0", link);
+    let server = net.nodes[0].id();
+    let call = |(caller, len): (Node, u32)| async move {
+        for round in 0..4 {
+            let request: Vec<u8> = (0..len).map(|index| (index % 251 + round) as u8).collect();
+            let reply = caller.call_bytes(server, "echo/1", &request).timeout(60 * SECOND).await;
+            assert!(reply.unwrap() == request);
+        }
+    };
+    let callers = vec![net.nodes[1].clone(); 3].into_iter().zip([5000, 21_000, 60_000]);
+    callers.map(call).collect::<JoinSet<_>>().join_all().await;
+    net.assert_no_member_was_dropped();
 }

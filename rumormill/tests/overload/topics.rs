@@ -1,8 +1,8 @@
 //! Topics behind a full link.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::TopicEvent;
+use rumormill::{TopicEvent, testing::Transports};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
@@ -118,6 +118,24 @@ async fn publish_waits_for_a_full_uplink() {
             lag.as_millis()
         );
         assert!(share >= 0.8 && copies <= 1.2 && lag < 3 * SECOND);
+        net.assert_no_member_was_dropped();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_messages_to_many_over_a_link_that_turns_slow_drop_no_member() {
+    for path in [Path::new(128, 30).with_streams(), Path::new(128, 30).with_datagrams()] {
+        let net = Net::start(6, Path { kbit: 1_000_000, ..path }, |node| node).await;
+        let load = Load { origin: 0, len: 40_000, count: 2, interval: 2 * SECOND };
+        publish(&net, load).await;
+        pause(3 * SECOND).await;
+        net.cluster.set_bandwidth("n0", NonZeroU64::new(path.bytes_per_second() as u64));
+        let before = net.bytes("out");
+        publish(&net, load).await;
+        pause(5 * SECOND).await;
+        let copies = (net.bytes("out") - before) / load.bytes() / 5.0;
+        eprintln!("a link that turns slow, {path:?}: copies={copies:.2}");
+        assert!(copies <= 1.2 || path.transports == Transports::Datagram);
         net.assert_no_member_was_dropped();
     }
 }

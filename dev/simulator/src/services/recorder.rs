@@ -103,8 +103,11 @@ impl Recorder {
     }
 
     /// Counts a run of a handler of streams.
-    pub(super) fn count_accept(&self, from: NodeId, protocol: u8) {
+    pub(super) fn count_accept(&self, from: NodeId, protocol: u8) -> u64 {
         let lane = Lane { from: self.run.index(from), to: self.process.node_index, protocol };
-        *self.run.history().accepts.entry(lane).or_default() += 1;
+        let mut history = self.run.history();
+        let count = history.accepts.entry(lane).or_default();
+        *count += 1;
+        u64::from(lane.from) << 48 | u64::from(protocol) << 32 | *count as u64
     }
 }

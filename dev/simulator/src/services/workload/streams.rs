@@ -23,8 +23,8 @@ use crate::{
 pub(crate) fn protocols(recorder: &Recorder, seed: u64) -> impl Iterator<Item = Protocol> {
     (0..PROTOCOLS).map(move |protocol| {
         Protocol::streams(&name(protocol), recorder.clone(), move |recorder: Recorder, stream| {
-            recorder.count_accept(stream.peer(), protocol);
-            let rng = StdRng::seed_from_u64(seed ^ recorder.run.next_number());
+            // A stream has the same length on slow and on quick links, whose bytes are compared.
+            let rng = StdRng::seed_from_u64(seed ^ recorder.count_accept(stream.peer(), protocol));
             async move { _ = exchange(&recorder, stream, rng).await }
         })
     })
