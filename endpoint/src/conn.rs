@@ -248,6 +248,12 @@ impl ConnContext<'_> {
         let Unacked { retransmits, lost } =
             link.sent_frames().take_unacked(&self.ack_timeouts, Instant::now());
         lost.iter().for_each(|frame| peer.give_up_frame(frame));
+        for frame in retransmits.iter().filter(|frame| frame.is_unopened) {
+            frame
+                .piece
+                .into_iter()
+                .for_each(|piece| peer.outbox.on_piece_unopened(frame.lane, piece));
+        }
         let displaced = peer.retransmits().add_unacked(session, retransmits);
         displaced.iter().for_each(|retransmit| peer.give_up_frame(&retransmit.sent_frame));
         // The conn that carries these lanes may have checked before the frames were there.

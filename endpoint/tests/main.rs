@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program.
 
 mod addressed;
+mod datagram_pieces;
 mod endpoint;
 mod endpoint_leaks;
 mod hostile;

@@ -31,6 +31,9 @@ impl ConnContext<'_> {
         while let Some(piece) = next {
             let class = piece.class;
             let len = piece.total;
+            if lane == Lane::Heavy {
+                self.endpoint.gossip_flows.on_piece(self.peer.node, &piece);
+            }
             match reassembly.add(lane as usize, piece, self.endpoint.config.max_message) {
                 Reassembled::Complete(payload) => match OpenedFrame::read(payload, lane) {
                     Ok(message) => complete.push(message),

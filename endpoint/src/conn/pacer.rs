@@ -77,7 +77,7 @@ impl Pacer {
 
     /// Forgets a window that was not used of late, as in RFC 7661: other conns may share the link by now.
     pub(crate) fn resume(&mut self, now: Instant) {
-        let valid = INITIAL_WINDOW.max(MAX_UNUSED_FACTOR * self.recent_flight(now));
+        let valid = RESTART_WINDOW.max(MAX_UNUSED_FACTOR * self.recent_flight(now));
         // With more in flight, the frames would not have asked for the acks that the smaller window needs.
         if self.window > valid && self.unacked < valid / 2 {
             self.window = valid;
@@ -171,7 +171,8 @@ impl Pacer {
             self.max_uncut = uncut.clamp(least, MAX_SHORT_MESSAGE);
         }
         if is_exact {
-            let is_least = flight.unacked < flight.len + MIN_WINDOW;
+            // The last frame exceeds the window, which can keep a few frames from ever becoming fewer.
+            let is_least = flight.unacked < flight.len + 2 * PACKET;
             self.base.judge(flight.unacked, is_least, round_trip - ack_delay, now);
             self.expire_peaks(now);
         }
@@ -296,6 +297,7 @@ impl Pacer {
 
 /// About that of TCP (RFC 6928).
 const INITIAL_WINDOW: usize = 16 << 10;
+const RESTART_WINDOW: usize = 32 << 10;
 /// By how much a window may exceed what was recently in flight.
 const MAX_UNUSED_FACTOR: usize = 4;
 /// One frame, since many conns may share a slow link.
@@ -378,7 +380,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_delay_of_other_traffic_does_not_starve_pieces() {
-        for added in [110, 150, 400, 1000] {
+        for added in [105, 110, 150, 400, 1000] {
             let (used, _) = run(1e6, Duration::from_millis(10), Duration::from_millis(added));
             assert!(used > 0.6, "{added} ms: {used}");
         }

@@ -248,9 +248,7 @@ impl ConnContext<'_> {
                 if frame.has_backlog() {
                     let pause = self.link.pending_acks().on_backlog(Instant::now());
                     if lane == Lane::Heavy {
-                        let flows = &self.endpoint.gossip_flows;
-                        flows.on_backlog(Arriving::Messages, len, pause);
-                        frame.piece.iter().for_each(|piece| flows.on_piece(self.peer.node, piece));
+                        self.endpoint.gossip_flows.on_backlog(Arriving::Messages, len, pause);
                     }
                 }
                 ack(frame.ack_urgency(self.is_lossy()));

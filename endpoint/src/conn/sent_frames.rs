@@ -49,7 +49,7 @@ pub(crate) struct SentFrames {
     is_read_paused: bool,
     highest: [u64; 3],
     last_activity: Instant,
-    /// When the last ack arrived while half of the window was used.
+    /// When a frame was last acked while half of the window was used.
     backlog_acked_at: Option<Instant>,
     pacer: Pacer,
     /// `None` until a piece is sent as a datagram.
@@ -93,7 +93,7 @@ pub(crate) struct SentFrame {
     /// Its position in the sequence of its conn, if there is one.
     position: Option<Position>,
     /// The piece that it has. Another conn cuts it from its message again, so only a datagram is kept.
-    piece: Option<SentPiece>,
+    pub(crate) piece: Option<SentPiece>,
     flight: Flight,
     /// Its length as it was sent.
     wire_len: usize,
@@ -405,9 +405,7 @@ impl SentFrames {
         let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
         // Either the window or the transport has held frames back.
         let was_blocked = self.is_window_full() || self.is_full() || self.fresh > 0;
-        if self.pacer.unacked() >= self.pacer.window() / 2 {
-            self.backlog_acked_at = Some(now);
-        }
+        let had_backlog = self.pacer.unacked() >= self.pacer.window() / 2;
         if self.largest_acked < latest.unwrap_or_default() {
             let is_prompt = self.frames.iter().any(|frame| frame.is_prompt && has_arrived(frame));
             self.measure_round_trip(latest, is_prompt, arrival, now);
@@ -451,6 +449,7 @@ impl SentFrames {
         self.probes = 0;
         if acked > 0 {
             self.pacer.on_acked(acked, was_blocked, now);
+            self.backlog_acked_at = had_backlog.then_some(now).or(self.backlog_acked_at);
         }
         AckOutcome { carried, lost, pieces }
     }
@@ -529,6 +528,10 @@ impl SentFrames {
     pub(crate) fn set_read_paused(&mut self, is_paused: bool, now: Instant) {
         self.is_read_paused = is_paused;
         self.last_ack = self.last_ack.max(Some(now));
+    }
+
+    pub(crate) fn is_read_paused(&self) -> bool {
+        self.is_read_paused
     }
 
     /// Whether only urgent frames may be sent until an ack arrives.

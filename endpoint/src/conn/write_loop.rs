@@ -101,9 +101,12 @@ impl<'a> WriteLoop<'a> {
             if !lost.is_empty() {
                 tracing::trace!(frames = lost.len(), "lost");
                 lost.iter().for_each(|frame| peer.give_up_frame(frame));
+                if let Some(frame) = lost.iter().find(|frame| frame.piece.is_some()) {
+                    self.give_up_pieces(frame.lane);
+                }
             }
             if self.is_lossy() && link.state() == OPEN && link.sent_frames().has_lost_piece() {
-                tracing::debug!("a piece was given up, so another conn has to send its message");
+                tracing::debug!("a piece was given up, so the acks of later ones cannot count");
                 return CloseReason::LocallyClosed;
             }
             let mut next = link.sent_frames().next_action(&self.context.ack_timeouts, now);

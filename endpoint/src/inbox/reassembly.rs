@@ -36,6 +36,8 @@ struct Incomplete {
 struct EarlyPieces {
     pieces: BTreeMap<(u64, usize), Piece>,
     cost: usize,
+    /// The sender has the acks of all messages below this id, so no piece of them is under way.
+    floor: u64,
 }
 
 /// What a piece has brought about.
@@ -65,10 +67,14 @@ struct Stalled {
 impl Reassembly {
     /// Returns the piece to [add](Self::add) now that this one has arrived. An early one is kept.
     pub(crate) fn order(&mut self, lane: usize, piece: Piece) -> Option<Piece> {
-        if self.lanes[lane].is_continued_by(&piece) {
+        let early = &mut self.early[lane];
+        if piece.previous.is_none_or(|previous| previous == 0) {
+            early.floor = early.floor.max(piece.id);
+        }
+        if early.pieces.is_empty() && self.lanes[lane].is_continued_by(&piece) {
             return Some(piece);
         }
-        self.early[lane].insert(piece);
+        early.insert(piece);
         self.take_next(lane)
     }
 
@@ -76,8 +82,9 @@ impl Reassembly {
     pub(crate) fn take_next(&mut self, lane: usize) -> Option<Piece> {
         let early = &mut self.early[lane];
         let first = early.pieces.first_entry()?;
-        // No sender gets so far ahead of a missing piece. That one was discarded, and its message is dropped.
-        if !self.lanes[lane].is_continued_by(first.get()) && early.cost <= MAX_EARLY_BYTES {
+        // Then the missing piece was discarded or given up, and its message is dropped.
+        let is_in_vain = first.get().id < early.floor || early.cost > MAX_EARLY_BYTES;
+        if !is_in_vain && !self.lanes[lane].is_continued_by(first.get()) {
             return None;
         }
         let piece = first.remove();
@@ -249,6 +256,15 @@ mod tests {
             assert!(outcomes.eq([(); 3].map(|()| Complete(TEXT.into()))), "{arrivals}");
             assert_eq!(reassembly.allocated(), 0);
         }
+    }
+
+    #[test]
+    fn messages_behind_a_discarded_one_arrive_with_the_next() {
+        let mut reassembly = Reassembly::default();
+        assert_eq!(receive(&mut reassembly, 0, piece(1, 5, 10)), []);
+        assert_eq!(receive(&mut reassembly, 1, piece(2, 0, 10)), []);
+        let outcomes = receive(&mut reassembly, 0, piece(3, 0, 10));
+        assert_eq!(outcomes, [Dropped, Complete(TEXT.into()), Complete(TEXT.into())]);
     }
 
     #[test]

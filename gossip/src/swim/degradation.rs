@@ -188,8 +188,7 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     pub(super) fn on_check_ack(&mut self, from: NodeId, number: u32, has_trouble: bool, now: Time) {
         // A node whose link is full is slow, but it loses nothing. Moving its keys would only add to the load.
-        let moved = self.signer.traffic().and_then(|traffic| traffic.since_backlog_moved(from));
-        if moved.is_some_and(|ago| ago < self.config.probe_interval) {
+        if self.has_moving_backlog(from) {
             self.degradation.assessment.excuse_delay(from, number, now);
         }
         self.degradation.assessment.on_reply(from, number, has_trouble, now);

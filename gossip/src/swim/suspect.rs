@@ -39,8 +39,19 @@ impl<S: Signer + ?Sized> Swim<S> {
             let number = probe.number;
             let health = self.awareness.score();
             debug!(%node, number, helpers = asked, silent, health, "a probe got no ack");
-            self.accuse(probe.target, now);
+            // The accusation and its refutation would take a good part of a link that is full already.
+            if self.has_moving_backlog(node) {
+                debug!(%node, "a full conn makes progress, so the ack is only late");
+            } else {
+                self.accuse(node, now);
+            }
         }
+    }
+
+    /// Whether a full conn to a member has made progress within the last probe interval.
+    pub(super) fn has_moving_backlog(&self, node: NodeId) -> bool {
+        let moved = self.signer.traffic().and_then(|traffic| traffic.since_backlog_moved(node));
+        moved.is_some_and(|ago| ago < self.config.probe_interval)
     }
 
     /// Suspects a member in this node's name, unless that changes nothing.

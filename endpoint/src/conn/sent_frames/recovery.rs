@@ -35,10 +35,8 @@ impl SentFrames {
                 self.pacer.on_removed(take(&mut frame.flight));
                 self.pacer.on_lost(frame.last_sent, now);
             }
-            // A piece fits a packet, so it is lost for good only if the conn falls silent.
-            let is_hopeless = frame.piece.is_none()
-                && frame.retransmits >= MIN_RETRANSMITS
-                && now - frame.sent >= timeouts.silence;
+            let least = if frame.piece.is_some() { MIN_PIECE_RETRANSMITS } else { MIN_RETRANSMITS };
+            let is_hopeless = frame.retransmits >= least && now - frame.sent >= timeouts.silence;
             if is_urgent || is_hopeless || frame.bytes.is_none() {
                 given_up.extend(self.frames.remove(index).inspect(|frame| self.on_given_up(frame)));
             }
@@ -123,6 +121,8 @@ fn backed_off(wait: Duration, attempts: u8) -> Duration {
 
 /// How often a frame is sent again before it may be given up, however long that takes.
 const MIN_RETRANSMITS: u8 = 3;
+/// The same for a piece. A message has up to 64, and is lost with any of them.
+const MIN_PIECE_RETRANSMITS: u8 = 8;
 
 /// What timers and busy threads add to the shortest round trip.
 const GRANULARITY: Duration = Duration::from_millis(2);

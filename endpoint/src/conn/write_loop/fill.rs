@@ -119,12 +119,14 @@ impl WriteLoop<'_> {
         sent_frames.pacer_at(now);
         let is_open = is_closing || !sent_frames.is_window_full();
         let pacer = sent_frames.pacer();
+        // Pieces need their acks.
+        let is_unacked = is_closing || sent_frames.is_read_paused();
         if self.is_lossy() {
             let bytes = room(info.caps.packet);
             let Some(max_piece) = self.max_datagram_piece() else {
                 return (carrier(fitting, fitting, Pieces::NeedStream), bytes, is_open);
             };
-            let max_whole = if is_closing { fitting } else { pacer.max_whole(now).min(fitting) };
+            let max_whole = if is_unacked { fitting } else { pacer.max_whole(now).min(fitting) };
             return (carrier(fitting, max_whole, Pieces::Datagrams(max_piece)), bytes, is_open);
         }
         let max_frame = room(self.budget.max_frame());
@@ -135,7 +137,7 @@ impl WriteLoop<'_> {
             return (carrier(usize::MAX, usize::MAX, Pieces::Unsupported), bytes, is_open);
         }
         let max_short = MAX_SHORT_MESSAGE.min(fitting);
-        let max_whole = if is_closing { max_short } else { pacer.max_whole(now).min(fitting) };
+        let max_whole = if is_unacked { max_short } else { pacer.max_whole(now).min(fitting) };
         (carrier(max_short, max_whole, Pieces::Room(max_piece)), bytes, is_open)
     }
 
@@ -239,6 +241,15 @@ impl WriteLoop<'_> {
         if peer.outbox.divert(max_len, &mut displaced) {
             peer.drop_all(&displaced, Dropped::Displaced);
             endpoint.dial_for(peer, Lane::Heavy);
+        }
+    }
+
+    /// Gives up the long messages of a lane, since a piece never arrives although the conn works.
+    pub(super) fn give_up_pieces(&self, lane: Lane) {
+        let peer = self.context.peer;
+        if self.lanes().has(lane) {
+            tracing::warn!(node = %peer.node, "dropped long messages: the path seems to drop full packets");
+            peer.count_given_up(&peer.outbox.take_long(lane, 0), Dropped::TooLarge);
         }
     }
 

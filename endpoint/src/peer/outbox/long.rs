@@ -40,8 +40,8 @@ struct LongMessage {
     acked: usize,
     /// Whether its first piece was ever sent.
     has_begun: bool,
-    /// Whether its last piece was ever sent, so that it may have arrived.
-    has_left: bool,
+    /// How many copies of its last piece were sent and may have arrived.
+    ends_sent: u8,
 }
 
 /// What a conn can carry now.
@@ -144,6 +144,19 @@ impl Outbox {
         complete.map(|message| message.payload)
     }
 
+    /// Notes that the peer has restarted, and could not open a piece. Without its last one a message has not
+    /// arrived, so the next session may get it.
+    pub(crate) fn on_piece_unopened(&self, lane: Lane, piece: SentPiece) {
+        let mut queues = self.lock();
+        let mut messages =
+            queues[queues_of(lane)[0]].long.iter_mut().flat_map(|long| &mut long.messages);
+        if let Some(message) =
+            messages.find(|message| (message.id, message.total) == (piece.id, piece.end))
+        {
+            message.ends_sent = message.ends_sent.saturating_sub(1);
+        }
+    }
+
     /// Returns whether any piece was sent of the first message beyond `max_len`; `None` if there is none.
     pub(crate) fn has_begun_long(&self, lane: Lane, max_len: usize) -> Option<bool> {
         let queues = self.lock();
@@ -192,7 +205,7 @@ impl Queue {
         for message in long.messages.split_off(long.count_up_to(max_len)) {
             long.unsent -= message.total - message.sent;
             let into =
-                if message.has_left { &mut given_up.uncertain } else { &mut given_up.dropped };
+                if message.ends_sent > 0 { &mut given_up.uncertain } else { &mut given_up.dropped };
             into.push(message.payload);
         }
         self.long.take_if(|long| long.messages.is_empty());
@@ -341,7 +354,7 @@ impl Scheduler<'_> {
             sent: 0,
             acked: 0,
             has_begun: false,
-            has_left: false,
+            ends_sent: 0,
         });
         true
     }
@@ -351,7 +364,7 @@ impl Scheduler<'_> {
         while let Some(long) = &mut self.queue.long
             && long.messages.len() > kept
             && long.messages.back().is_some_and(|last| {
-                !last.has_left && last.payload.bytes.len() <= self.carrier.max_short
+                last.ends_sent == 0 && last.payload.bytes.len() <= self.carrier.max_short
             })
             && let Some(last) = long.messages.pop_back()
         {
@@ -365,7 +378,7 @@ impl Scheduler<'_> {
     /// pieces at all. Those that the session before may have received are not sent twice.
     fn begin_again(&mut self) {
         for message in self.queue.long.take().into_iter().flat_map(|long| long.messages).rev() {
-            if message.has_left {
+            if message.ends_sent > 0 {
                 self.given_up.uncertain.push(message.payload);
             } else {
                 self.queue.push_front(message.flow, message.payload);
@@ -433,7 +446,7 @@ impl LongMessages {
         let range = message.sent..end;
         message.sent = end;
         message.has_begun = true;
-        message.has_left |= end == message.total;
+        message.ends_sent = message.ends_sent.saturating_add(u8::from(end == message.total));
         self.unsent -= range.len();
         let pause = self.last_piece.replace(now).map_or(Duration::ZERO, |last| now - last);
         self.busy += pause.min(MAX_COUNTED_PAUSE);

@@ -280,7 +280,7 @@ impl Queue {
             let waiting = take(&mut self.spare);
             self.flows.reserve_exact(1);
             let earlier = self.ahead.iter().position(|(other, _)| *other == flow);
-            let served = earlier.map_or(self.clock, |index| self.ahead.swap_remove(index).1);
+            let served = earlier.map_or(self.clock, |index| self.ahead.remove(index).1);
             self.flows.push(FlowQueue { flow, waiting, len: 0, cost: 0, served });
             self.flows.len() - 1
         });
@@ -304,6 +304,10 @@ impl Queue {
         }
         if queue.len == count {
             self.ahead.push((queue.flow, queue.served));
+        }
+        // Peers choose the names of reply flows. Beyond the limit, the clock takes over the oldest one's bytes.
+        if self.ahead.len() > MAX_EXTRA_FLOWS {
+            self.clock = self.clock.max(self.ahead[0].1);
         }
         self.ahead.retain(|(_, served)| *served > self.clock);
     }
