@@ -112,6 +112,11 @@ impl<S: Signer + ?Sized> Swim<S> {
         let Some(probe) = &self.prober.current else { return };
         let target = probe.target;
         let number = probe.number;
+        if self.has_moving_backlog(target) {
+            debug!(node = %target, number, "a full conn makes progress, so the probe is dropped");
+            self.prober.current = None;
+            return;
+        }
         let helpers = self.prober.helpers(self.config.indirect_probes, target, rng);
         debug!(node = %target, number, helpers = helpers.len(), "no ack yet; asking helpers");
         for helper in &helpers {

@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::{TopicEvent, testing::Transports};
+use rumormill::TopicEvent;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until, timeout},
@@ -125,17 +125,23 @@ async fn publish_waits_for_a_full_uplink() {
 #[tokio::test(start_paused = true)]
 async fn long_messages_to_many_over_a_link_that_turns_slow_drop_no_member() {
     for path in [Path::new(128, 30).with_streams(), Path::new(128, 30).with_datagrams()] {
-        let net = Net::start(6, Path { kbit: 1_000_000, ..path }, |node| node).await;
-        let load = Load { origin: 0, len: 40_000, count: 2, interval: 2 * SECOND };
-        publish(&net, load).await;
-        pause(3 * SECOND).await;
-        net.cluster.set_bandwidth("n0", NonZeroU64::new(path.bytes_per_second() as u64));
-        let before = net.bytes("out");
-        publish(&net, load).await;
-        pause(5 * SECOND).await;
-        let copies = (net.bytes("out") - before) / load.bytes() / 5.0;
-        eprintln!("a link that turns slow, {path:?}: copies={copies:.2}");
-        assert!(copies <= 1.2 || path.transports == Transports::Datagram);
-        net.assert_no_member_was_dropped();
+        let quick = Path { kbit: 1_000_000, ..path };
+        let ratio = bytes_after_change(quick, path).await / bytes_after_change(quick, quick).await;
+        eprintln!("a link that turns slow, {path:?}: {ratio:.2} times the bytes of a quick one");
+        assert!(ratio <= 1.2);
     }
+}
+
+/// Publishes long messages before and after the link changes. Returns what is sent in the minute after that.
+async fn bytes_after_change(before: Path, after: Path) -> f64 {
+    let net = Net::start(6, before, |node| node).await;
+    let load = Load { origin: 0, len: 40_000, count: 2, interval: 2 * SECOND };
+    publish(&net, load).await;
+    pause(3 * SECOND).await;
+    net.cluster.set_bandwidth("n0", NonZeroU64::new(after.bytes_per_second() as u64));
+    let earlier = net.bytes("out");
+    tokio::join!(publish(&net, load), pause(60 * SECOND));
+    let sent = net.bytes("out") - earlier;
+    net.assert_no_member_was_dropped();
+    sent
 }
