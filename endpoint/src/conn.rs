@@ -245,6 +245,7 @@ impl ConnContext<'_> {
     /// Hands the unacked frames of `link` over to the next conn of the peer.
     fn requeue_unacked(&self, link: &Link) {
         let Self { peer, session, .. } = self;
+        self.note_stuck_frames(link);
         let Unacked { retransmits, lost } =
             link.sent_frames().take_unacked(&self.ack_timeouts, Instant::now());
         lost.iter().for_each(|frame| peer.give_up_frame(frame));

@@ -2,6 +2,7 @@
 
 pub(crate) mod conns;
 mod features;
+pub(crate) mod long_losses;
 pub(crate) mod outbox;
 pub(crate) mod pause;
 pub(crate) mod requests;
@@ -77,6 +78,7 @@ pub(crate) struct Peer {
     pub(crate) refused_replies: RefusedReplies,
     pub(crate) pause: Pause,
     pub(crate) backlog: Backlog,
+    pub(crate) long_losses: long_losses::LongLosses,
     state: Mutex<PeerState>,
     retransmits: Mutex<Retransmits>,
     /// Failed attempts to reach the peer, in a row; an attempt tries all routes.
@@ -182,6 +184,7 @@ impl Peer {
             max_message: AtomicUsize::new(usize::MAX),
             has_missed_dial: AtomicBool::new(false),
             is_reported_left: AtomicBool::new(false),
+            long_losses: long_losses::LongLosses::default(),
             routes_changed: Notify::new(),
             exchange: tokio::sync::Mutex::default(),
         }
@@ -264,6 +267,7 @@ impl Peer {
             is_refused,
             is_stalled: links.iter().any(|link| link.is_stalled()),
             lacks_streams,
+            drops_long_packets: self.long_losses.are_systematic(),
         }
     }
 

@@ -312,6 +312,7 @@ impl ConnContext<'_> {
         }
         drop(sent_frames);
         self.endpoint.counters.carried(outcome.carried);
+        self.note_acked_frame(outcome.longest);
         outcome.lost.iter().for_each(|frame| self.peer.give_up_frame(frame));
         for piece in &outcome.pieces {
             if let Some(message) = self.peer.outbox.on_piece_acked(ack.lane, *piece) {

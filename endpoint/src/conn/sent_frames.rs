@@ -96,7 +96,7 @@ pub(crate) struct SentFrame {
     pub(crate) piece: Option<SentPiece>,
     flight: Flight,
     /// Its length as it was sent.
-    wire_len: usize,
+    pub(crate) wire_len: usize,
     /// The messages whose senders [watch them](crate::Endpoint::send_in_flow).
     _watched: Vec<Bytes>,
     /// The number of conns that have ended before it was acked.
@@ -113,6 +113,8 @@ pub(crate) struct AckOutcome {
     pub(crate) lost: Vec<SentFrame>,
     /// The pieces that have arrived, in order.
     pub(crate) pieces: Vec<SentPiece>,
+    /// The length of the longest frame that has arrived.
+    pub(crate) longest: usize,
 }
 
 /// The unacked frames of a closed conn.
@@ -415,6 +417,7 @@ impl SentFrames {
         let mut lost = Vec::new();
         let mut pieces = Vec::new();
         let mut acked = 0;
+        let mut longest = 0;
         for _ in 0..self.frames.len() {
             let Some(mut frame) = self.frames.pop_front() else { break };
             if has_arrived(&frame) {
@@ -425,6 +428,7 @@ impl SentFrames {
                     (_, piece) => pieces.extend(piece),
                 }
                 acked += frame.flight.len;
+                longest = longest.max(frame.wire_len);
                 // The peer may have the beginning of a batch before the transport has accepted its
                 // end.
                 if !frame.is_carried {
@@ -451,7 +455,7 @@ impl SentFrames {
             self.pacer.on_acked(acked, was_blocked, now);
             self.backlog_acked_at = had_backlog.then_some(now).or(self.backlog_acked_at);
         }
-        AckOutcome { carried, lost, pieces }
+        AckOutcome { carried, lost, pieces, longest }
     }
 
     /// Measures the time from the frame with this number to its ack. The peer may have delayed the
@@ -570,6 +574,15 @@ impl SentFrames {
     pub(crate) fn ack_expected_at(&self) -> Option<Instant> {
         let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame))?;
         self.next_ack_at().filter(|_| oldest.bytes.is_some() || oldest.piece.is_some())
+    }
+
+    /// Returns the length of the longest unacked frame if the next ack is overdue by `late`, and otherwise 0.
+    pub(crate) fn longest_overdue(&self, late: Duration, now: Instant) -> usize {
+        let oldest = self.frames.iter().find(|frame| self.awaits_ack(frame));
+        if oldest.is_none_or(|oldest| now < oldest.sent + self.transfer_time() + late) {
+            return 0;
+        }
+        self.frames.iter().map(|frame| frame.wire_len).max().unwrap_or_default()
     }
 
     /// Notes that the peer has received the frame that ends with `token`, and could not open it.

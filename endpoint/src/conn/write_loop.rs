@@ -101,6 +101,7 @@ impl<'a> WriteLoop<'a> {
             if !lost.is_empty() {
                 tracing::trace!(frames = lost.len(), "lost");
                 lost.iter().for_each(|frame| peer.give_up_frame(frame));
+                lost.iter().for_each(|frame| self.context.note_lost_frame(frame.wire_len));
                 if let Some(frame) = lost.iter().find(|frame| frame.piece.is_some()) {
                     self.give_up_pieces(frame.lane);
                 }

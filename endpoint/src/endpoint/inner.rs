@@ -19,7 +19,7 @@ use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AnyTransport, HostPort, Info, NodeId, Transport, long_buffers,
+    Addr, AnyTransport, EventLimiter, HostPort, Info, NodeId, Transport, long_buffers,
     sync::{Mutex, MutexGuard, RwLock},
     task::boxed,
 };
@@ -49,7 +49,9 @@ use crate::{
     frame::{Class, Lane},
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
     inbox::{self, NamedReceiver, reassembly::StalledMessages},
-    peer::{Peer, conns::ConnRole, route::Route, session::Session, status::dial_problem},
+    peer::{
+        Peer, conns::ConnRole, long_losses, route::Route, session::Session, status::dial_problem,
+    },
     pool::{Pool, dialer::Dialer},
     seal::{Cluster, NodeSession},
     session::{Moment, exchange},
@@ -74,6 +76,7 @@ pub(crate) struct EndpointInner {
     pub(crate) headroom: Headroom,
     pub(crate) pool: Pool,
     pub(crate) refusal_log: RefusalLog,
+    pub(crate) mtu_warnings: Mutex<EventLimiter>,
     pub(super) turns: Turns,
     pub(crate) stalled: Mutex<StalledMessages>,
     registry: Arc<Registry>,
@@ -148,6 +151,7 @@ impl EndpointInner {
             conn_limiter,
             pool,
             refusal_log: RefusalLog::default(),
+            mtu_warnings: Mutex::new(EventLimiter::new(long_losses::MAX_WARNINGS)),
             turns: Turns::default(),
             stalled: Mutex::default(),
             registry,

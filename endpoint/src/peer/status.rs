@@ -29,6 +29,8 @@ pub struct PeerStatus {
     /// Whether the last dials of all its addresses for streams have failed, and no stream is open.
     /// Datagrams may reach it all the same, but longer messages do not.
     pub lacks_streams: bool,
+    /// Whether long messages are lost again and again while short ones arrive, as on a path with a wrong MTU.
+    pub drops_long_packets: bool,
 }
 
 /// Returns the reason why a dial has failed, without the address.
