@@ -220,6 +220,9 @@ impl EndpointInner {
             peer.with_routes(|routes| {
                 routes.on_failure(addr, problem, Instant::now(), &mut *rng);
                 routes.set_stranger(addr, stranger, peers, Instant::now(), &mut *rng);
+                if error.is_other_node() {
+                    routes.on_other_node(addr);
+                }
                 if error.is_not_admitted() {
                     routes.on_refusal(addr);
                 }

@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::pending, io::ErrorKind, sync::Arc, time::
 
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, Target, Transport};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
     conn::link::{Link, Scope},
@@ -14,7 +14,6 @@ use crate::{
         error::Error,
         inner::{DialReason, EndpointInner},
     },
-    frame::Lane,
     peer::{Peer, conns::ConnRole, watch::StreamEnd},
 };
 
@@ -42,6 +41,29 @@ pub enum Evidence {
     Closed,
 }
 
+/// When a check shakes hands with what accepts its dial. Another node there then counts as a refusal.
+// Complete: gossip has a case for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identify {
+    /// Never, since the address may lead to several nodes.
+    Never,
+    /// If the peer's side has just ended a stream. A peer that is only slow is spared the handshake.
+    AfterEnd,
+    /// Always.
+    Always,
+}
+
+/// How the addresses of a peer are dialled.
+#[derive(Clone, Copy, Debug)]
+struct Dials {
+    delivery: Delivery,
+    identify: Identify,
+    /// How long a conn has to answer. The other times are multiples of it.
+    timeout: Duration,
+    /// When an address that has neither accepted nor refused is given up.
+    until: Instant,
+}
+
 /// How a single address has reacted to a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reaction {
@@ -58,14 +80,79 @@ impl Endpoint {
     /// ends before the handshake. The whole check takes at most 50 times the timeout. Cancel-safe.
     #[doc(hidden)]
     pub async fn check_peer(&self, node: NodeId, timeout: Duration) -> Liveness {
+        self.check_peer_with(node, Identify::Never, timeout).await
+    }
+
+    /// Like [`check_peer`](Self::check_peer), and also finds a node that has taken the peer's address.
+    #[doc(hidden)]
+    pub async fn check_peer_with(
+        &self,
+        node: NodeId,
+        identify: Identify,
+        timeout: Duration,
+    ) -> Liveness {
         let Some(peer) = self.inner.peer(node) else { return Liveness::Unknown };
-        let liveness = self.inner.check_once(&peer, timeout).await;
+        let liveness = self.inner.check_once(&peer, identify, timeout).await;
         if matches!(liveness, Liveness::Refuses(_)) || peer.recent_end().is_none() {
             return liveness;
         }
         // The kernel closes the sockets of a process one by one, and its last frames may arrive late.
         sleep_until(Instant::now() + timeout).await;
-        self.inner.check_once(&peer, timeout).await
+        self.inner.check_once(&peer, identify, timeout).await
+    }
+
+    /// Whether a peer that has refused a dial accepts one now. Silence counts as a further refusal after twice
+    /// the timeout, since machines report only a few closed ports. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn accepts_again(&self, node: NodeId, identify: Identify, timeout: Duration) -> bool {
+        let Some(peer) = self.inner.peer(node) else { return false };
+        let until = Instant::now() + timeout.saturating_mul(REDIAL_TIMEOUTS);
+        self.inner.accepts_dial(&peer, identify, timeout, until).await
+    }
+
+    /// Whether one of these peers accepts a new dial. Each gets `timeout` before the next one is dialled.
+    /// Cancel-safe.
+    #[doc(hidden)]
+    pub async fn any_accepts(&self, nodes: &[NodeId], timeout: Duration) -> bool {
+        let peers: Vec<_> = nodes.iter().filter_map(|node| self.inner.peer(*node)).collect();
+        let until = Instant::now() + timeout.saturating_mul(DIAL_TIMEOUTS);
+        let mut waiting = peers.iter();
+        let mut race = Race::new();
+        loop {
+            match waiting.next() {
+                Some(peer) => {
+                    race.start((), self.inner.accepts_dial(peer, Identify::Never, timeout, until));
+                }
+                None if race.is_empty() => return false,
+                None => (),
+            }
+            let next_start = (waiting.len() > 0).then(|| Instant::now() + timeout);
+            if race.next_ended(next_start).await == Some(((), true)) {
+                return true;
+            }
+        }
+    }
+
+    /// Whether one of these addresses of this node refuses a stream within `timeout`, as behind a firewall
+    /// that rejects. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn is_refused_at(&self, addrs: &[Addr], timeout: Duration) -> bool {
+        let inner = &self.inner;
+        let is_stream = |addr: &&Addr| {
+            !inner.reached_at(addr).is_empty()
+                && inner.transport(addr).is_ok_and(|it| it.caps().delivery == Delivery::Stream)
+        };
+        let mut race = Race::new();
+        addrs.iter().filter(is_stream).for_each(|addr| race.start((), inner.try_stream(addr)));
+        let until = Instant::now() + timeout;
+        while !race.is_empty()
+            && let Some(((), reaction)) = race.next_ended(Some(until)).await
+        {
+            if reaction == Reaction::RefusedStream {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether a port for streams over datagrams, such as that of QUIC, is reported closed within `timeout`.
@@ -78,7 +165,12 @@ impl Endpoint {
 }
 
 impl EndpointInner {
-    async fn check_once(self: &Arc<Self>, peer: &Arc<Peer>, timeout: Duration) -> Liveness {
+    async fn check_once(
+        self: &Arc<Self>,
+        peer: &Arc<Peer>,
+        identify: Identify,
+        timeout: Duration,
+    ) -> Liveness {
         // A machine reports only a few closed ports in a row, and the retransmits of the probes would
         // take these reports before the dials begin.
         let early_dials = async {
@@ -101,7 +193,8 @@ impl EndpointInner {
             return Liveness::Unknown;
         }
         let delivery = if has_streams { Delivery::Stream } else { Delivery::Datagram };
-        let refusals = self.refusals(peer, delivery, timeout).await;
+        let until = Instant::now() + timeout.saturating_mul(DIAL_TIMEOUTS);
+        let refusals = self.refusals(peer, Dials { delivery, identify, timeout, until }).await;
         let has_datagrams = refusals.iter().any(|(_, how)| *how == Reaction::RefusedDatagram);
         let has_stream = links(peer)
             .iter()
@@ -129,20 +222,11 @@ impl EndpointInner {
     /// Dials all routes with this delivery at once, and returns those that refuse. Returns none if one
     /// accepts, or if one that has led to the peer does not refuse. Others may be of a network that this
     /// node does not reach, and get only `timeout` after the first refusal.
-    async fn refusals(
-        self: &Arc<Self>,
-        peer: &Arc<Peer>,
-        delivery: Delivery,
-        timeout: Duration,
-    ) -> Vec<(Addr, Reaction)> {
+    async fn refusals(self: &Arc<Self>, peer: &Arc<Peer>, dials: Dials) -> Vec<(Addr, Reaction)> {
+        let Dials { delivery, timeout, mut until, .. } = dials;
         let routes = peer.with_routes(|routes| routes.to_check(delivery));
-        let mut race = Race::new();
-        // The dial of some addresses starts a program.
-        for route in routes.iter().filter(|(addr, _)| !self.reached_at(addr).is_empty()) {
-            race.start(route, self.try_addr(peer, &route.0, delivery, timeout));
-        }
+        let mut race = self.dial_all(peer, &routes, dials);
         let mut refusals = Vec::new();
-        let mut until = Instant::now() + timeout.saturating_mul(DIAL_TIMEOUTS);
         while !race.is_empty()
             && let Some(((addr, is_own), reaction)) = race.next_ended(Some(until)).await
         {
@@ -162,33 +246,102 @@ impl EndpointInner {
         if is_open { Vec::new() } else { refusals }
     }
 
-    async fn try_addr(
+    /// Whether an address that speaks for the peer accepts a dial.
+    async fn accepts_dial(
+        self: &Arc<Self>,
+        peer: &Arc<Peer>,
+        identify: Identify,
+        timeout: Duration,
+        until: Instant,
+    ) -> bool {
+        let has_streams = peer.with_routes(|routes| routes.has(Delivery::Stream));
+        // A firewall treats each datagram as it would treat a dial.
+        if !has_streams && peer.with_conns(|conns| conns.link(ConnRole::Packets).is_some()) {
+            return probe_conns(peer, timeout.saturating_mul(REDIAL_TIMEOUTS)).await.is_some();
+        }
+        let delivery = if has_streams { Delivery::Stream } else { Delivery::Datagram };
+        let mut routes = peer.with_routes(|routes| routes.to_check(delivery));
+        routes.retain(|(_, is_own)| *is_own);
+        let mut race = self.dial_all(peer, &routes, Dials { delivery, identify, timeout, until });
+        while !race.is_empty() {
+            if matches!(race.next_ended(None).await, Some((_, Reaction::Accepted))) {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn dial_all<'a>(
+        self: &'a Arc<Self>,
+        peer: &'a Arc<Peer>,
+        routes: &'a [(Addr, bool)],
+        dials: Dials,
+    ) -> Race<'a, &'a (Addr, bool), Reaction> {
+        let mut race = Race::new();
+        // The dial of some addresses starts a program.
+        for route in routes.iter().filter(|(addr, _)| !self.reached_at(addr).is_empty()) {
+            race.start(route, self.try_addr(peer, &route.0, dials));
+        }
+        race
+    }
+
+    async fn try_addr(self: &Arc<Self>, peer: &Arc<Peer>, addr: &Addr, dials: Dials) -> Reaction {
+        let Dials { delivery, identify, timeout, until } = dials;
+        let is_replaced = |error: &Error| {
+            identify != Identify::Never
+                && error.is_other_node()
+                && !peer.with_routes(|routes| routes.is_shared(addr))
+        };
+        // A dial of datagrams sends nothing, so it takes the handshake.
+        if delivery == Delivery::Datagram {
+            return match timeout_at(until, self.shake_hands(peer, addr, ConnRole::Packets)).await {
+                Ok(Ok(())) => Reaction::Accepted,
+                Ok(Err(error)) if self.is_refusal(addr, &error) || is_replaced(&error) => {
+                    Reaction::RefusedDatagram
+                }
+                Ok(Err(_)) | Err(_) => Reaction::Other,
+            };
+        }
+        let dial = async {
+            match self.try_port(peer, addr, timeout).await {
+                Some(reaction) => (reaction, Reaction::RefusedDatagram),
+                None => (self.try_stream(addr).await, Reaction::RefusedStream),
+            }
+        };
+        let Ok((reaction, refusal)) = timeout_at(until, dial).await else { return Reaction::Other };
+        let is_doubted = match identify {
+            Identify::Never => false,
+            Identify::AfterEnd => peer.recent_end().is_some(),
+            Identify::Always => true,
+        };
+        if reaction != Reaction::Accepted || !is_doubted {
+            return reaction;
+        }
+        // The kernel accepts dials for a process that is paused, so silence proves nothing here.
+        let until = Instant::now() + timeout.saturating_mul(HANDSHAKE_TIMEOUTS);
+        match timeout_at(until, self.shake_hands(peer, addr, ConnRole::UrgentStream)).await {
+            Ok(Err(error)) if is_replaced(&error) => refusal,
+            Ok(_) | Err(_) => Reaction::Accepted,
+        }
+    }
+
+    /// Connects to the peer at `addr`, and runs the conn.
+    async fn shake_hands(
         self: &Arc<Self>,
         peer: &Arc<Peer>,
         addr: &Addr,
-        delivery: Delivery,
-        timeout: Duration,
-    ) -> Reaction {
-        if delivery == Delivery::Stream {
-            return match self.try_port(peer, addr, timeout).await {
-                Some(reaction) => reaction,
-                None => self.try_stream(addr).await,
-            };
+        role: ConnRole,
+    ) -> Result<(), Error> {
+        let connected = self.connect(addr, Some(peer), role.handshake_lane()).await;
+        if connected.as_ref().is_err_and(Error::is_other_node) {
+            peer.with_routes(|routes| routes.on_other_node(addr));
         }
-        // A dial of datagrams sends nothing, so it takes the handshake.
-        match self.connect(addr, Some(peer), Lane::Urgent).await {
-            Ok(established) => {
-                peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
-                let endpoint = self.clone();
-                let addr = addr.clone();
-                self.spawn(async move {
-                    endpoint.run_dialled(established, addr, ConnRole::Packets).await;
-                });
-                Reaction::Accepted
-            }
-            Err(error) if self.is_refusal(addr, &error) => Reaction::RefusedDatagram,
-            Err(_) => Reaction::Other,
-        }
+        let established = connected?;
+        peer.with_routes(|routes| routes.on_success(addr, established.info.caps));
+        let endpoint = self.clone();
+        let addr = addr.clone();
+        self.spawn(async move { endpoint.run_dialled(established, addr, role).await });
+        Ok(())
     }
 
     /// Dials the routes for streams over datagrams, and returns whether one of their ports is closed.
@@ -284,5 +437,9 @@ const POLLS: u32 = 10;
 /// How many times the timeout of a probe the dials may take. Machines limit the rate at which they
 /// report closed ports: with the preset `lan`, this lasts for two reports of Linux.
 const DIAL_TIMEOUTS: u32 = 22;
+/// The same for a dial that repeats a refused one.
+const REDIAL_TIMEOUTS: u32 = 2;
+/// The same for the handshake that shows which node has accepted a dial. A process that starts is slow.
+const HANDSHAKE_TIMEOUTS: u32 = 20;
 /// For how many times the timeout of a probe the report of a closed port holds. The next one may take a second.
 const CLOSED_PORT_TIMEOUTS: u32 = 5;

@@ -85,6 +85,8 @@ pub enum Error {
 
 /// The [`NoPeer`](Error::NoPeer) problem of an address that leads to this node itself.
 pub(crate) const OWN_NODE: &str = "it is this very node";
+/// The [`NoPeer`](Error::NoPeer) problem of an address that leads to a node with another key.
+pub(crate) const OTHER_NODE: &str = "another node answers there than the expected one";
 /// The [`NoPeer`](Error::NoPeer) problem of a port for datagrams that is closed.
 pub(crate) const NO_LISTENER: &str = "no node listens there";
 /// The [`NoPeer`](Error::NoPeer) problem of an address that leads to a cluster of another name.
@@ -120,6 +122,15 @@ impl Error {
     #[must_use]
     pub fn is_other_cluster(&self) -> bool {
         matches!(self, Self::NoPeer { problem, .. } if *problem == OTHER_CLUSTER)
+    }
+
+    /// Whether the node at the address has another key than the expected one.
+    pub(crate) fn is_other_node(&self) -> bool {
+        match self {
+            Self::NoPeer { problem, .. } => *problem == OTHER_NODE,
+            Self::Registry(RegistryError::Transport(TransportError::Unproven { .. })) => true,
+            _ => false,
+        }
     }
 
     /// Whether the same dial may succeed a moment later.

@@ -24,7 +24,7 @@ use crate::{
     conn::limit::Permit,
     dial::race::begin_confirming,
     endpoint::{
-        error::{Error, NO_LISTENER, OTHER_CLUSTER, OWN_NODE},
+        error::{Error, NO_LISTENER, OTHER_CLUSTER, OTHER_NODE, OWN_NODE},
         inner::EndpointInner,
     },
     frame::{Frame, Lane},
@@ -91,9 +91,7 @@ fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) -> Error {
         },
         HandshakeError::Rejected(Rejected::Cluster) => OTHER_CLUSTER,
         HandshakeError::Rejected(Rejected::Myself) => OWN_NODE,
-        HandshakeError::Rejected(Rejected::Unproven) => {
-            "another node answers there than the expected one"
-        }
+        HandshakeError::Rejected(Rejected::Unproven) => OTHER_NODE,
         HandshakeError::Rejected(_) => {
             "it does not speak the protocol of a node over this transport"
         }

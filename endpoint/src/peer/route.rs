@@ -27,6 +27,10 @@ pub(crate) struct Route {
     has_worked: bool,
     /// Whether the peer has answered there, and no check was refused since.
     has_answered: bool,
+    /// Whether another node has ever answered there.
+    has_led_elsewhere: bool,
+    /// Whether the peer has answered there after another node, as behind a load balancer.
+    is_shared: bool,
     /// When a check last found its port closed.
     closed_at: Option<Instant>,
     failures: u32,
@@ -74,6 +78,8 @@ impl Route {
             is_working: false,
             has_worked: false,
             has_answered: false,
+            has_led_elsewhere: false,
+            is_shared: false,
             closed_at: None,
             failures: 0,
             down: None,
@@ -124,6 +130,8 @@ impl Routes {
                 route.is_working = known.is_working;
                 route.has_worked = known.has_worked;
                 route.has_answered = known.has_answered;
+                route.has_led_elsewhere = known.has_led_elsewhere;
+                route.is_shared = known.is_shared;
                 if route.caps.is_some() && known.caps.is_some() {
                     route.caps = known.caps;
                     route.problem = known.problem.clone();
@@ -248,6 +256,18 @@ impl Routes {
         }
     }
 
+    /// Notes that a node with another key has answered at this address.
+    pub(crate) fn on_other_node(&mut self, addr: &Addr) {
+        if let Some(route) = self.0.iter_mut().find(|route| route.addr == *addr) {
+            route.has_led_elsewhere = true;
+        }
+    }
+
+    /// Whether this address leads to the peer and to other nodes in turns.
+    pub(crate) fn is_shared(&self, addr: &Addr) -> bool {
+        self.0.iter().any(|route| route.addr == *addr && route.is_shared)
+    }
+
     /// When a check last found the port of this address closed.
     pub(crate) fn closed_at(&self, addr: &Addr) -> Option<Instant> {
         self.0.iter().find(|route| route.addr == *addr)?.closed_at
@@ -278,6 +298,7 @@ impl Routes {
             route.caps = Some(caps);
             route.is_working = true;
             route.has_worked = true;
+            route.is_shared |= route.has_led_elsewhere;
             route.problem = None;
             route.is_refused = false;
         }
