@@ -6,7 +6,10 @@
 mod assessment;
 mod checks;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::Duration,
+};
 
 use rand::Rng;
 use rumormill_endpoint::Features;
@@ -67,8 +70,8 @@ impl Degradation {
         self.assessment.next_due()
     }
 
-    pub(super) fn on_pause(&mut self, now: Time) {
-        self.assessment.on_pause(now);
+    pub(super) fn on_pause(&mut self, len: Duration, now: Time) {
+        self.assessment.on_pause(len, now);
     }
 
     /// Whether a member is still reported as suspected from an earlier time.
@@ -192,6 +195,9 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.degradation.assessment.excuse_delay(from, number, now);
         }
         self.degradation.assessment.on_reply(from, number, has_trouble, now);
+        // Not only when the round ends: a member that returns from a stall would get its keys back meanwhile.
+        let live = self.table.live_count();
+        self.assess(now, |assessment| assessment.degrade_if_stalling(live, now));
     }
 
     /// Handles an ack that may be the reply of an older node to a check.

@@ -8,6 +8,8 @@
 //! - They fail again, or still, well after the node was first heard again. One outage is over when it ends.
 //!   Members that have replied all along do not count for that, since they may be cut off with this node.
 //! - Two thirds of the members that reply have no trouble themselves. Otherwise the network is at fault.
+//!
+//! A node that stalls sends no checks that could fail. Its second stall, for which it is suspected, takes their place.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -31,6 +33,16 @@ pub(super) struct Assessment {
     episode: Option<Episode>,
     /// When this node recovered last, and after how long a calm.
     recovery: Option<(Time, u32)>,
+    stall: Option<Stall>,
+}
+
+/// The latest long pause of this node.
+#[derive(Clone, Copy, Debug)]
+struct Stall {
+    len: Duration,
+    end: Time,
+    /// Whether it began within the shortest calm after another one.
+    is_repeated: bool,
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +87,8 @@ const TROUBLE_INTERVALS: u32 = 10;
 const GRACE_INTERVALS: u32 = 4;
 /// Within which time a second suspicion makes a node flap, if it has seen no trouble itself.
 const FLAP_INTERVALS: u32 = 5;
+/// The shortest pause that is a stall.
+const STALL_INTERVALS: u32 = 2;
 /// The calm after which a node recovers. It grows by as much with each relapse.
 const MIN_CALM_INTERVALS: u32 = 30;
 const MAX_CALM_INTERVALS: u32 = 90;
@@ -100,6 +114,7 @@ impl Assessment {
             not_before: Time::default(),
             episode: None,
             recovery: None,
+            stall: None,
         }
     }
 
@@ -159,11 +174,48 @@ impl Assessment {
     }
 
     /// Notes that this node was paused. Its checks then say nothing about the network.
-    pub(super) fn on_pause(&mut self, now: Time) {
+    pub(super) fn on_pause(&mut self, len: Duration, now: Time) {
         self.troubled_until = now + self.intervals(TROUBLE_INTERVALS);
         if let Some(episode) = &mut self.episode {
             episode.rounds = Rounds::default();
             episode.loss = None;
+        }
+        if len < self.intervals(STALL_INTERVALS) {
+            return;
+        }
+        let calm = self.intervals(MIN_CALM_INTERVALS);
+        let is_repeated = self.stall.is_some_and(|last| now < last.end + calm + len);
+        self.stall = Some(Stall { len, end: now, is_repeated });
+        if is_repeated
+            && self.episode.is_some()
+            && let Some(episode) = self.extend_episode(now)
+        {
+            // Members that were well before may have stalled with this node.
+            episode.votes.clear();
+        }
+    }
+
+    /// Degrades a node with so many other live members if it stalls again and again, and they do not.
+    pub(super) fn degrade_if_stalling(&mut self, live: usize, now: Time) {
+        let timeout = self.intervals(TROUBLE_INTERVALS);
+        let counts = |stall: &Stall| stall.is_repeated && now.since(stall.end) < timeout;
+        let Some(stall) = self.stall.filter(counts) else { return };
+        let calm = self.next_calm(now);
+        let calm_time = self.intervals(calm);
+        let Some(episode) = &mut self.episode else { return };
+        if let Some((_, suspected_by)) = episode.suspicion.filter(|(at, _)| *at >= stall.end)
+            && episode.degraded.is_none()
+            && episode.is_network_well(live)
+        {
+            warn!(
+                %suspected_by,
+                "this node is degraded and takes no work: it stalls again and again, last for {:.1?}, \
+                 and members suspect it; check for swapping, a CPU limit, or code that blocks its \
+                 runtime. It recovers once it has run for {calm_time:?} without a stall",
+                stall.len,
+            );
+            episode.degraded = Some(Degraded { since: now, calm });
+            episode.end = now + calm_time;
         }
     }
 
@@ -214,14 +266,13 @@ impl Assessment {
             return;
         }
         self.note_loss(&mut episode, sample, now);
-        let troubled = episode.votes.values().filter(|has_trouble| **has_trouble).count();
-        let well = episode.votes.len() - troubled;
+        let (troubled, well) = episode.count_votes();
         if troubled >= MIN_TROUBLED && troubled > well {
             debug!(troubled, well, "most members have trouble, so the network is at fault");
             self.not_before = now + self.intervals(TROUBLE_INTERVALS);
             return;
         }
-        if well >= live.clamp(2, MIN_VOTES) && well >= 2 * troubled {
+        if episode.is_network_well(live) {
             self.degrade_if_losing(&mut episode, now);
         }
         let is_calm = |(at, _): (Time, _)| now.since(at) >= self.intervals(FLAP_INTERVALS);
@@ -229,6 +280,7 @@ impl Assessment {
             episode.is_flapping = false;
         }
         self.episode = (now < episode.end).then_some(episode);
+        self.degrade_if_stalling(live, now);
     }
 
     fn note_loss(&self, episode: &mut Episode, sample: Option<Sample>, now: Time) {
@@ -248,10 +300,7 @@ impl Assessment {
         let Some(((_, sample), (_, suspected_by))) = episode.loss.zip(episode.suspicion) else {
             return;
         };
-        let relapse = self.intervals(RELAPSE_INTERVALS);
-        let previous = self.recovery.filter(|(at, _)| now.since(*at) < relapse);
-        let calm = previous.map_or(0, |(_, calm)| calm) + MIN_CALM_INTERVALS;
-        let calm = calm.min(MAX_CALM_INTERVALS);
+        let calm = self.next_calm(now);
         warn!(
             %suspected_by,
             "this node is degraded and takes no work: members suspect it, and only {} of its {} \
@@ -263,6 +312,13 @@ impl Assessment {
         );
         episode.degraded = Some(Degraded { since: now, calm });
         episode.end = now + self.intervals(calm);
+    }
+
+    /// Returns the calm of a degradation that begins now.
+    fn next_calm(&self, now: Time) -> u32 {
+        let relapse = self.intervals(RELAPSE_INTERVALS);
+        let previous = self.recovery.filter(|(at, _)| now.since(*at) < relapse);
+        (previous.map_or(0, |(_, calm)| calm) + MIN_CALM_INTERVALS).min(MAX_CALM_INTERVALS)
     }
 
     /// Returns the current episode or a new one, which lasts on from now.
@@ -282,6 +338,18 @@ impl Assessment {
 }
 
 impl Episode {
+    /// Returns how many members have trouble themselves, and how many are well.
+    fn count_votes(&self) -> (usize, usize) {
+        let troubled = self.votes.values().filter(|has_trouble| **has_trouble).count();
+        (troubled, self.votes.len() - troubled)
+    }
+
+    /// Whether enough of so many other live members vouch for the network.
+    fn is_network_well(&self, live: usize) -> bool {
+        let (troubled, well) = self.count_votes();
+        well >= live.clamp(2, MIN_VOTES) && well >= 2 * troubled
+    }
+
     fn on_heard(&mut self, now: Time) {
         if self.trouble == Trouble::Unheard {
             self.trouble = Trouble::Heard(now);
