@@ -45,7 +45,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
-    Profile, ProfileError, RelayCounters, Signer, Start, Swim, Time, Via,
+    Profile, ProfileError, Reach, RelayCounters, Signer, Start, Swim, Time, Via,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         crash_checks::CrashChecks,
@@ -78,6 +78,7 @@ pub struct Gossip {
     /// Since when each member has its status, by id.
     status_times: watch::Receiver<Vec<(NodeId, Time)>>,
     brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
+    reach: watch::Receiver<Reach>,
     events: broadcast::Sender<Event>,
     rumor_channel: Arc<RumorChannel>,
     topics: Arc<topic_hub::TopicHub>,
@@ -206,6 +207,7 @@ impl Gossip {
         let member_list = MemberList::default();
         let members = member_list.members.subscribe();
         let brokers = member_list.brokers.subscribe();
+        let reach = member_list.reach.subscribe();
         let status_times = member_list.status_times.subscribe();
         let events = broadcast::Sender::new(MAX_EVENTS);
         let unsent = Arc::default();
@@ -250,6 +252,7 @@ impl Gossip {
             own_member,
             status_times,
             brokers,
+            reach,
             events,
             rumor_channel,
             topics,
@@ -582,7 +585,7 @@ impl Driver {
                 Some(input) => self.swim.handle(now, input, &mut rng),
                 None => self.swim.wake(now, &mut rng),
             }
-            self.check_crashes(now);
+            self.check_crashes(now, &mut rng);
             self.handle_outputs();
             self.check_reachability();
         }

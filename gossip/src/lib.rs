@@ -128,6 +128,7 @@ pub use self::{
         rumor::MAX_RUMORS_MESSAGE,
         signer::{Grant, Signer, TestSigner},
     },
+    swim::detector::reach::Reach,
     swim::{
         Start, Swim,
         members::member::Member,

@@ -12,7 +12,7 @@ mod receive;
 mod send;
 mod timers;
 
-mod crash;
+pub(crate) mod crash;
 mod degradation;
 mod exchange;
 mod forget;

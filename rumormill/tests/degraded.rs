@@ -240,15 +240,14 @@ async fn a_key_turns_it_off() {
 
 #[tokio::test(start_paused = true)]
 async fn no_member_is_degraded_if_all_have_the_same_trouble() {
-    for fault in [Fault::Everywhere(0.6), Fault::CutsEverywhere, Fault::Starved(3 * SECOND)] {
+    for fault in [Fault::Everywhere(0.6), Fault::CutsEverywhere] {
         Service::start(FEW).await.run(fault, 35).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_member_is_dropped_or_degraded_if_all_lose_a_tenth_or_are_starved() {
-    // A suspicion, a pause and the refutation have to fit into 4 s.
-    for fault in [Fault::Everywhere(0.1), Fault::Starved(3 * SECOND / 2)] {
+    for fault in [Fault::Everywhere(0.1), Fault::Starved(3 * SECOND)] {
         let service = Service::start(FEW).await;
         let events = service.nodes.iter().map(|(node, _)| node.gossip().events());
         let events: Vec<_> = events.collect();

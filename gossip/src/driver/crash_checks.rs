@@ -11,8 +11,8 @@ use std::{
 };
 
 use rand::Rng;
-use rumormill_endpoint::{Endpoint, Liveness};
-use rumormill_transport_api::NodeId;
+use rumormill_endpoint::{Endpoint, Evidence, Liveness};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
     sync::broadcast,
     task::JoinSet,
@@ -22,7 +22,8 @@ use tracing::Instrument;
 
 use crate::{
     Time, Version,
-    driver::{Driver, now},
+    driver::{Driver, member_list::unpack_all, now},
+    swim::crash::check::{Check, Finding, Witnesses},
 };
 
 /// The watched members, and the checks that are under way. Dropping it ends them.
@@ -56,7 +57,7 @@ struct PortChecks {
 /// What the endpoint has found out about a member.
 pub(super) enum CrashEvent {
     Lost(NodeId),
-    Checked { node: NodeId, version: Version, liveness: Liveness },
+    Checked { node: NodeId, version: Version, finding: Finding },
 }
 
 /// Checks at a time. Further members wait for their turn.
@@ -165,15 +166,15 @@ impl Driver {
     pub(super) fn on_crash_event(&mut self, event: CrashEvent, rng: &mut impl Rng) {
         match event {
             CrashEvent::Lost(node) => self.swim.request_check(node),
-            CrashEvent::Checked { node, version, liveness } => {
+            CrashEvent::Checked { node, version, finding } => {
                 self.crash_checks.running.remove(&node);
-                self.swim.as_dyn().on_checked(node, version, liveness, now(&self.clock), rng);
+                self.swim.as_dyn().on_checked(node, version, finding, now(&self.clock), rng);
             }
         }
     }
 
     /// Starts the checks that the state machine wants, and renews the watches if that is due.
-    pub(super) fn check_crashes(&mut self, now: Time) {
+    pub(super) fn check_crashes(&mut self, now: Time, rng: &mut impl Rng) {
         let Self { crash_checks: checks, swim, .. } = self;
         swim.as_dyn().set_crash_detection(checks.is_on.load(Relaxed), now);
         if now >= checks.next_watch {
@@ -182,16 +183,49 @@ impl Driver {
         }
         checks.ports.follow(swim.unacked_probe(), swim.check_timeout());
         while checks.running.len() < MAX_CHECKS
-            && let Some((node, version)) = swim.next_check(|node| checks.running.contains(&node))
+            && let Some(check) = swim.next_check(|node| checks.running.contains(&node), now, rng)
         {
+            let Check { node, version, .. } = check;
             let endpoint = checks.endpoint.clone();
+            let own = unpack_all(&swim.own().addresses);
             let timeout = swim.check_timeout();
             let check = async move {
-                let liveness = endpoint.check_peer(node, timeout).await;
-                CrashEvent::Checked { node, version, liveness }
+                let finding = run_check(&endpoint, &check, &own, timeout).await;
+                CrashEvent::Checked { node, version, finding }
             };
             checks.running.insert(node);
             checks.checks.spawn(check.in_current_span());
         }
+    }
+}
+
+/// Runs a check for a node that advertises the addresses `own`.
+async fn run_check(endpoint: &Endpoint, check: &Check, own: &[Addr], timeout: Duration) -> Finding {
+    let has_witness = async {
+        match &check.witnesses {
+            Witnesses::Members(nodes) => endpoint.any_accepts(nodes, timeout).await,
+            Witnesses::OwnAddresses => !endpoint.is_refused_at(own, timeout).await,
+        }
+    };
+    if check.is_last {
+        // In this order, a firewall that opens between the two dials drops no member.
+        return if !has_witness.await {
+            Finding::Unwitnessed(Evidence::None)
+        } else if endpoint.accepts_again(check.node, check.identify, timeout).await {
+            Finding::Unknown
+        } else {
+            Finding::StillRefuses
+        };
+    }
+    match endpoint.check_peer_with(check.node, check.identify, timeout).await {
+        Liveness::Answers(delivery) => Finding::Answers(delivery),
+        Liveness::Refuses(evidence) => {
+            if has_witness.await {
+                Finding::Refuses(evidence)
+            } else {
+                Finding::Unwitnessed(evidence)
+            }
+        }
+        Liveness::Unknown => Finding::Unknown,
     }
 }

@@ -7,7 +7,7 @@ use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::watch;
 
 use crate::{
-    Member, MemberInfo, MemberStatus, RecordState, Signer, Swim, Time, driver::Gossip,
+    Member, MemberInfo, MemberStatus, Reach, RecordState, Signer, Swim, Time, driver::Gossip,
     ordered_watch, unpack, unpack_broker,
 };
 
@@ -23,12 +23,19 @@ impl Gossip {
     pub fn watch_records(&self) -> (watch::Receiver<MemberInfo>, watch::Receiver<Vec<MemberInfo>>) {
         (self.own_member.clone(), self.members.unordered())
     }
+
+    /// Returns a receiver of which members this node reaches while most are silent.
+    #[doc(hidden)]
+    pub fn watch_reach(&self) -> watch::Receiver<Reach> {
+        self.reach.clone()
+    }
 }
 
 /// What is published about the members. Each list is sorted by id.
 #[derive(Debug, Default)]
 pub(super) struct MemberList {
     pub(super) members: ordered_watch::Sender<Vec<MemberInfo>>,
+    pub(super) reach: watch::Sender<Reach>,
     /// Since when each member has its status.
     pub(super) status_times: watch::Sender<Vec<(NodeId, Time)>>,
     /// The addresses of the brokers of live members.

@@ -64,6 +64,9 @@ impl Driver {
         self.add_degraded(&changed);
         self.member_list.update(&self.swim, &changed);
         self.remove_degraded();
+        if let Some(reach) = self.swim.take_new_reach() {
+            self.member_list.reach.send_replace(reach);
+        }
         update_own(&self.own_member_sender, &self.swim);
         if let Some(record) = self.swim.successor() {
             let addresses = unpack_all(&record.addresses);

@@ -5,13 +5,17 @@
 //! lives still has the streams that it has dialled to its successors in the ring of ids. It gets the
 //! suspicion there, and its refutation follows the paths of the alert.
 
+pub(crate) mod check;
+mod mass_failure;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use rand::Rng;
-use rumormill_endpoint::{Evidence, Features, Liveness};
-use rumormill_transport_api::{Delivery, NodeId};
+use rumormill_endpoint::{Evidence, Features};
+use rumormill_transport_api::NodeId;
 use tracing::debug;
 
+use self::{check::Deferred, mass_failure::RecentCrashes};
 use crate::{
     encoding::{pack_features, unpack_features},
     signed::{
@@ -36,8 +40,10 @@ pub(super) struct Crashes {
     alerts: BTreeMap<NodeId, Alert>,
     /// The members that have refuted an alert: in which session, and when it or the last refusal came.
     refuted: BTreeMap<NodeId, (u64, Time)>,
-    /// When a message arrived last. A node that gets none may be the one that is cut off.
-    last_received: Time,
+    deferred: Deferred,
+    recent: RecentCrashes,
+    /// The sender of the latest message, which is the likeliest witness.
+    last_sender: Option<NodeId>,
 }
 
 /// The report that a suspected member refuses dials.
@@ -52,8 +58,18 @@ struct Alert {
     refused_at: Option<Time>,
     /// Until when the decision is put off.
     postponed: Option<Time>,
+    confirmation: Confirmation,
     /// The members with which this node has exchanged the alert, and which get the refutation.
     informed: Vec<(NodeId, Via)>,
+}
+
+/// The last dial before a member is declared failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Confirmation {
+    None,
+    Requested,
+    /// The member has refused it at this time, after a witness had accepted one.
+    Refused(Time),
 }
 
 /// The members to which a node keeps a stream, and so those that keep one to it.
@@ -98,15 +114,6 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    /// Returns a member to check, other than those that are being checked.
-    pub(crate) fn next_check(
-        &mut self,
-        is_running: impl Fn(NodeId) -> bool,
-    ) -> Option<(NodeId, Version)> {
-        let node = *self.crashes.wanted.keys().find(|node| !is_running(**node))?;
-        self.crashes.wanted.remove_entry(&node)
-    }
-
     /// Returns the target and the number of the current probe, while it has no ack and a refusal would count.
     pub(crate) fn unacked_probe(&self) -> Option<(NodeId, u32)> {
         let probe = self.prober.current.as_ref().filter(|probe| !probe.is_acked)?;
@@ -116,26 +123,6 @@ impl<S: Signer + ?Sized> Swim<S> {
     /// How long a conn has to answer in a check.
     pub(crate) fn check_timeout(&self) -> Duration {
         self.config.probe_timeout / 5
-    }
-
-    /// Handles the result of a check, which began when the member had this version.
-    pub(crate) fn on_checked(
-        &mut self,
-        node: NodeId,
-        version: Version,
-        liveness: Liveness,
-        now: Time,
-        rng: &mut dyn Rng,
-    ) {
-        if self.checkable(node).is_none_or(|record| record.version != version) {
-            return;
-        }
-        match liveness {
-            Liveness::Answers(Delivery::Stream) => self.inform_alerted(node, Via::Stream),
-            Liveness::Answers(Delivery::Datagram) => self.inform_alerted(node, Via::Packet),
-            Liveness::Refuses(evidence) => self.on_refused(node, evidence, now, rng),
-            Liveness::Unknown => (),
-        }
     }
 
     pub(crate) fn has_alert(&self, node: NodeId) -> bool {
@@ -150,14 +137,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Handles a refusal that is not the network's.
     fn on_refused(&mut self, node: NodeId, evidence: Evidence, now: Time, rng: &mut dyn Rng) {
         debug!(%node, ?evidence, "a member refuses dials");
-        self.crashes.wanted.remove(&node);
-        if self.has_refuted(node, now) {
-            // The cause may last, as forged resets do, and each short suspicion would risk the member.
-            self.crashes.refuted.entry(node).and_modify(|(_, at)| *at = now);
-            return;
-        }
         if evidence != Evidence::None {
             if !self.is_suspected(node) {
                 self.accuse(node, now);
@@ -166,6 +148,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
         if let Some(alert) = self.crashes.alerts.get_mut(&node) {
             alert.refused_at = Some(now);
+            alert.confirmation = Confirmation::None;
         } else if !self.is_suspected(node) && !self.watched().contains(&node) {
             // Its watchers have dialled it before, and can tell what a refusal means.
             let watchers: Vec<_> = self.ring_from(node).rev().take(WATCHED).collect();
@@ -236,6 +219,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         for (to, via) in &targets {
             self.send_with_suspicion(*to, *via, &Body::Refused { node, is_closed }, node);
         }
+        self.crashes.recent.note(node, Evidence::Refused, now);
         let alert = self.crashes.alerts.entry(node).or_insert(Alert {
             version,
             session,
@@ -243,6 +227,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             is_closed,
             refused_at: None,
             postponed: None,
+            confirmation: Confirmation::None,
             informed: Vec::new(),
         });
         alert.is_closed = is_closed;
@@ -270,8 +255,8 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Ends the alerts that a message has settled, and passes refutations on.
-    pub(super) fn review_alerts(&mut self, now: Time) {
-        self.crashes.last_received = now;
+    pub(super) fn review_alerts(&mut self, from: NodeId, now: Time) {
+        self.crashes.last_sender = Some(from);
         let alerts = std::mem::take(&mut self.crashes.alerts);
         let is_settled = |(node, alert): &(NodeId, Alert)| {
             self.table.get(*node).is_none_or(|member| {
@@ -285,6 +270,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             let Some(record) = member.map(|member| encode_record(&member.record)) else { continue };
             self.crashes.refuted.retain(|_, (_, at)| now.since(*at) < REFUTED_TIMEOUT);
             self.crashes.refuted.insert(node, (alert.session, now));
+            self.crashes.recent.remove(node);
             for (to, via) in alert.informed {
                 self.send_record(to, via, &Body::Gossip, &record);
             }
@@ -292,46 +278,60 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     pub(super) fn next_alert_due(&self) -> Option<Time> {
-        self.crashes.alerts.values().filter_map(|alert| self.due(alert)).min()
+        let alerts = self.crashes.alerts.values().filter_map(|alert| self.due(alert));
+        alerts.chain(self.crashes.deferred.next_due()).min()
     }
 
-    /// Declares the members failed that have refused this node's dials, and had time to refute.
+    /// Has the members dialled again that have refused this node's dials and had time to refute, and
+    /// declares those failed that still refuse.
     pub(super) fn on_alert_timer(&mut self, now: Time) {
-        let due = |(node, alert)| Some((node, self.due(alert).filter(|due| *due <= now)?));
-        let due: Vec<_> = self.crashes.alerts.iter().filter_map(due).collect();
-        let due: Vec<(NodeId, Time)> = due.into_iter().map(|(node, due)| (*node, due)).collect();
-        for (node, due) in due {
+        self.check_all_if_many_crash(now);
+        self.crashes.deferred.take_due(now).into_iter().for_each(|node| self.request_check(node));
+        let is_due = |alert: &Alert| self.due(alert).is_some_and(|due| due <= now);
+        let due = self.crashes.alerts.iter().filter(|(_, alert)| is_due(alert));
+        for node in due.map(|(node, _)| *node).collect::<Vec<_>>() {
             let Some(mut alert) = self.crashes.alerts.remove(&node) else { continue };
             if !self.is_suspected(node) {
                 continue;
             }
             let refused_for = now.since(alert.refused_at.unwrap_or(now));
-            let has_witness = self.crashes.last_received >= alert.since || self.live() == 1;
             // A node that wakes late may have the refutation in its queues.
-            let is_late = alert.postponed.is_none() && now.since(due) > self.check_timeout();
+            let is_confirmed = matches!(
+                alert.confirmation,
+                Confirmation::Refused(at) if now.since(at) <= self.check_timeout()
+            );
             if self.signer.silence(node).is_some_and(|silence| silence < refused_for) {
-                alert.refused_at = None;
-                self.crashes.alerts.insert(node, alert);
-                self.request_check(node);
-            } else if is_late || !has_witness {
-                alert.postponed = Some(now + self.check_timeout().max(Duration::from_millis(1)));
-                self.crashes.alerts.insert(node, alert);
-            } else {
+                alert.withdraw_refusal();
+            } else if is_confirmed {
                 self.declare_failed(node, now);
+                continue;
+            } else {
+                alert.confirmation = Confirmation::Requested;
             }
+            self.crashes.wanted.insert(node, alert.version);
+            self.crashes.alerts.insert(node, alert);
         }
     }
 
-    /// Returns when the suspicion of an alert ends. A member whose stream was closed dials out at once.
-    /// Any other learns of the suspicion with its next probe.
+    /// Returns when the suspicion of an alert ends, unless that waits for a check.
     fn due(&self, alert: &Alert) -> Option<Time> {
-        let floor = if alert.is_closed {
+        if alert.confirmation == Confirmation::Requested {
+            return None;
+        }
+        let due = (alert.since + self.time_to_refute(alert.is_closed)).max(alert.refused_at?);
+        Some(due.max(alert.postponed.unwrap_or(due)).max(self.crashes.deferred.held_until()))
+    }
+
+    /// A member whose stream was closed dials out at once. Any other learns of the suspicion with its next
+    /// probe.
+    fn time_to_refute(&self, is_closed: bool) -> Duration {
+        let time = if is_closed {
             self.config.probe_timeout
         } else {
             self.config.probe_interval.saturating_add(self.check_timeout())
         };
-        let due = (alert.since + self.awareness.stretch(floor)).max(alert.refused_at?);
-        Some(alert.postponed.map_or(due, |postponed| postponed.max(due)))
+        // Helpers that have crashed raise the score of a node that is not slow.
+        if self.is_mass_failure() { time } else { self.awareness.stretch(time) }
     }
 
     /// Returns the record of a live member, if both it and this node detect crashes.
@@ -347,6 +347,14 @@ impl<S: Signer + ?Sized> Swim<S> {
         let ring = behind.chain(self.table.range(NodeId([0; 32]), node));
         let ring = ring.filter(|it| it.status().is_live() && detects_crashes(&it.record));
         ring.map(|member| member.record.node).filter(move |other| *other != node)
+    }
+}
+
+impl Alert {
+    /// Leaves the member to the ordinary suspicion, until it refuses again.
+    fn withdraw_refusal(&mut self) {
+        self.refused_at = None;
+        self.confirmation = Confirmation::None;
     }
 }
 
@@ -367,6 +375,7 @@ impl Crashes {
         self.wanted.remove(&node);
         self.alerts.remove(&node);
         self.refuted.remove(&node);
+        self.deferred.take(node);
     }
 }
 

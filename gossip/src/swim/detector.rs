@@ -2,5 +2,6 @@
 
 pub(crate) mod neighbors;
 pub(crate) mod probe;
+pub(crate) mod reach;
 pub(crate) mod suspicion;
 pub(crate) mod sweep;

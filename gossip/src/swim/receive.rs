@@ -58,7 +58,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.inform_other_session(from);
         }
         self.answer_forgotten(from);
-        self.review_alerts(now);
+        self.review_alerts(from, now);
         if self.spares_handshakes(now) {
             self.contacts.add(from);
         }
@@ -74,7 +74,10 @@ impl<S: Signer + ?Sized> Swim<S> {
             Body::PingRequest { number, target } => {
                 self.handle_ping_request(now, from, number, target)
             }
-            Body::Nack { number } => self.prober.on_nack(from, number),
+            Body::Nack { number } => {
+                self.prober.note_straggler(number, now);
+                self.prober.on_nack(from, number);
+            }
             Body::Refused { node, is_closed } => {
                 self.handle_refused(from, node, is_closed, now, rng)
             }
@@ -110,13 +113,15 @@ impl<S: Signer + ?Sized> Swim<S> {
     fn handle_ack(&mut self, now: Time, from: NodeId, number: u32, digest: u64, rng: &mut dyn Rng) {
         self.on_older_check_ack(from, number, now);
         self.prober.late_acks.on_ack(from, number, now);
+        self.prober.note_straggler(number, now);
+        self.sweeper.on_reply(from);
         match self.prober.on_ack(from, number) {
             AckMatch::Own => self.sweeper.last_acked = Some(from),
             AckMatch::Indirect { requester, number } => {
                 let digest = self.digest();
                 self.send(requester, Via::Packet, &Body::Ack { number, digest });
             }
-            AckMatch::Nothing => return self.on_sweep_ack(from, number),
+            AckMatch::Nothing => return self.on_sweep_ack(from, number, now),
         }
         self.compare_member_digest(now, from, digest, rng);
     }

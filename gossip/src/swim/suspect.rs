@@ -6,11 +6,15 @@ use rumormill_transport_api::NodeId;
 use tracing::debug;
 
 use crate::{
+    config::scaled,
     signed::{
         accusation::{Accusation, AccusationKind},
         signer::Signer,
     },
-    swim::{Swim, detector::probe::Probe},
+    swim::{
+        Swim,
+        detector::{probe::Probe, suspicion::Timing},
+    },
     time::Time,
 };
 
@@ -29,12 +33,10 @@ impl<S: Signer + ?Sized> Swim<S> {
             (false, true) => self.awareness.probe_failed(asked, silent),
             (_, false) => (),
         }
-        if !probe.is_acked && silent == asked {
-            self.sweeper.probe_unanswered(asked);
+        if probe.is_acked {
+            self.sweeper.probe_acked();
         } else {
-            self.sweeper.probe_answered();
-        }
-        if !probe.is_acked {
+            self.sweeper.probe_failed(asked, silent);
             let node = probe.target;
             let number = probe.number;
             let health = self.awareness.score();
@@ -62,14 +64,26 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    /// Declares a member failed whose suspicion is over, unless its refutation may be behind a backlog.
+    /// Declares a member failed whose suspicion is over, unless its refutation may be behind a backlog, or late.
     pub(super) fn end_suspicion(&mut self, node: NodeId, now: Time) {
         let moved = self.signer.traffic().and_then(|traffic| traffic.since_backlog_moved(node));
         if moved.is_some_and(|ago| self.table.extend_suspicion(node, ago, now)) {
             debug!(%node, "a full conn to a suspected member makes progress; the suspicion goes on");
+        } else if self.slow_suspicion(now).is_some_and(|it| self.table.stretch(node, it, now)) {
+            debug!(%node, "replies are late or this node was paused; the suspicion goes on");
         } else {
             self.declare_failed(node, now);
         }
+    }
+
+    /// Returns the shortest suspicion of a node that is slow. A refutation takes as long as its probes do.
+    ///
+    /// Failed helpers raise the local health score, too. So it counts only after a late reply or a pause.
+    fn slow_suspicion(&self, now: Time) -> Option<Duration> {
+        let shortest = Timing::new(&self.config, self.size()).shortest();
+        let longest = scaled(shortest, self.config.suspicion_max_mult);
+        let is_slow = self.prober.late_acks.has_stragglers(now);
+        is_slow.then(|| self.awareness.stretch(shortest).min(longest))
     }
 
     /// Declares a member failed whose suspicion has ended.

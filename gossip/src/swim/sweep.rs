@@ -1,5 +1,7 @@
 //! Runs sweeps: sends their pings, and suspects the members that stay silent.
 
+use std::collections::BTreeMap;
+
 use rand::{Rng, seq::IndexedRandom};
 use rumormill_transport_api::NodeId;
 use tracing::debug;
@@ -8,7 +10,12 @@ use crate::{
     signed::{accusation::AccusationKind, signer::Signer},
     swim::{
         Swim,
-        detector::sweep::{MAX_TARGETS, RoundOutcome, Sweep},
+        detector::{
+            neighbors::MAX_NEIGHBORS,
+            reach::Reach,
+            suspicion::Timing,
+            sweep::{MAX_TARGETS, RoundOutcome, Sweep, Target},
+        },
         message::{Body, encode_accusation, encode_body},
         output::Via,
     },
@@ -19,50 +26,89 @@ use crate::{
 const SWEEP_PAUSE: u32 = 5;
 /// The witnesses that are pinged again in each round, and get the accusations, at most.
 const MAX_WITNESSES: usize = 8;
+/// For how many probe intervals after its join the handshakes of a node may explain silent members.
+const JOIN_INTERVALS: u32 = 5;
 
 impl<S: Signer + ?Sized> Swim<S> {
     /// Ends the round of a sweep if that is due, or begins a sweep if there is a reason.
     pub(super) fn on_sweep_timer(&mut self, now: Time, rng: &mut dyn Rng) {
-        let interval = self.config.probe_interval;
-        let Some(sweep) = &mut self.sweeper.current else { return self.maybe_sweep(now, rng) };
-        if now < sweep.round_end {
-            return;
+        if self.sweeper.reach().is_partial()
+            && !self.sweeper.reach().silent().any(|it| self.is_live(it))
+        {
+            self.sweeper.set_reach(Reach::default());
         }
+        let interval = self.config.probe_interval;
+        let Some(mut sweep) = self.sweeper.current.take_if(|sweep| now >= sweep.round_end) else {
+            return self.maybe_sweep(now, rng);
+        };
+        sweep.excuse(|node| self.has_moving_backlog(node));
         let outcome = sweep.end_round(now + interval);
-        if outcome == RoundOutcome::Repeat {
+        match outcome {
+            RoundOutcome::Widen => {
+                let mut nodes = self.prober.random_members(MAX_TARGETS, self.node(), rng);
+                nodes.retain(|node| !sweep.targets().contains(node));
+                nodes.truncate(MAX_TARGETS - sweep.targets().len());
+                sweep.widen(self.sweep_targets(nodes));
+            }
+            RoundOutcome::Suspect | RoundOutcome::Unwitnessed => {
+                debug!(silent = sweep.silent().len(), ?outcome, "most members are silent");
+                self.sweeper.set_reach(sweep.reach());
+            }
+            RoundOutcome::Repeat | RoundOutcome::Void => (),
+        }
+        if matches!(outcome, RoundOutcome::Repeat | RoundOutcome::Widen) {
+            self.sweeper.current = Some(sweep);
             return self.repeat_sweep(now, rng);
         }
-        let sweep = self.sweeper.end(now + interval.saturating_mul(SWEEP_PAUSE));
-        if let Some(sweep) = sweep.filter(|_| outcome == RoundOutcome::Suspect) {
+        self.sweeper.pause_until(now + interval.saturating_mul(SWEEP_PAUSE));
+        if outcome == RoundOutcome::Suspect {
             self.accuse_silent(&sweep, now, rng);
         }
+    }
+
+    /// Returns which members this node reaches, if that has changed since the last call.
+    pub(crate) fn take_new_reach(&mut self) -> Option<Reach> {
+        self.sweeper.take_new_reach()
     }
 
     fn maybe_sweep(&mut self, now: Time, rng: &mut dyn Rng) {
         let is_allowed = self.config.lifeguard.haste && self.config.lifeguard.probe;
         let suspected = self.table.suspected_count();
         let live = self.table.live_count();
+        let has_reason = self.sweeper.is_needed(suspected, live)
+            || (self.sweeper.has_doubt(suspected, live) && !self.is_busy_joining(now));
         // With one other member, there is no witness.
-        if !is_allowed || live < 2 || !self.sweeper.is_due(suspected, live, now) {
+        if !is_allowed || live < 2 || !has_reason || !self.sweeper.may_begin(now) {
             return;
         }
         let survivor = self.sweeper.last_acked.filter(|node| self.is_live(*node));
         let mut nodes =
-            self.prober.random_members(MAX_TARGETS, survivor.unwrap_or(self.own.node), rng);
+            self.prober.random_members(MAX_NEIGHBORS, survivor.unwrap_or(self.own.node), rng);
         nodes.extend(survivor);
         debug!(
             targets = nodes.len(),
             suspected, "many members may have failed; pinging them at once"
         );
-        let targets = nodes.into_iter().filter_map(|node| {
-            Some((self.prober.new_number(), (node, self.table.get(node)?.record.version)))
-        });
-        let sweep = Sweep::new(targets.collect(), now + self.config.probe_interval);
+        let sweep = Sweep::new(self.sweep_targets(nodes), live, now + self.config.probe_interval);
         sweep
             .silent()
             .into_iter()
             .for_each(|(number, (node, _))| self.ping_alone(node, Via::Packet, number));
         self.sweeper.current = Some(sweep);
+    }
+
+    /// Whether members may be silent because this node is new and slow. A sweep would add handshakes to that.
+    fn is_busy_joining(&self, now: Time) -> bool {
+        let join = self.config.probe_interval.saturating_mul(JOIN_INTERVALS);
+        let is_joining = self.process.member_since.is_some_and(|since| now.since(since) < join);
+        self.spares_handshakes(now) && (is_joining || self.prober.late_acks.is_recent(now))
+    }
+
+    fn sweep_targets(&mut self, nodes: Vec<NodeId>) -> BTreeMap<u32, Target> {
+        let targets = nodes.into_iter().filter_map(|node| {
+            Some((self.prober.new_number(), (node, self.table.get(node)?.record.version)))
+        });
+        targets.collect()
     }
 
     /// Pings the silent members again, in the last round in all the ways of a probe, and some witnesses.
@@ -109,6 +155,12 @@ impl<S: Signer + ?Sized> Swim<S> {
             }
             packets.last_mut().into_iter().for_each(|packet| packet.extend_from_slice(&encoded));
         }
+        // Too few members are left to confirm the suspicions, and the witnesses have done that already.
+        if sweep.witnesses().len() < Timing::new(&self.config, self.size()).confirmations() {
+            for (_, (node, version)) in sweep.silent() {
+                self.table.hasten(node, version);
+            }
+        }
         let packets: Vec<_> = packets.into_iter().map(|packet| packet.freeze()).collect();
         for (_, witness) in sweep.witnesses().sample(rng, MAX_WITNESSES) {
             self.push_all(*witness, Via::Packet, packets.clone());
@@ -116,9 +168,13 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Handles an ack that may belong to the current sweep.
-    pub(super) fn on_sweep_ack(&mut self, from: NodeId, number: u32) {
-        if self.sweeper.current.as_mut().is_some_and(|sweep| sweep.on_ack(from, number)) {
-            self.sweeper.last_acked = Some(from);
+    pub(super) fn on_sweep_ack(&mut self, from: NodeId, number: u32, now: Time) {
+        let sweep = self.sweeper.current.as_mut();
+        let Some(target) = sweep.and_then(|sweep| sweep.on_ack(from, number)) else { return };
+        self.sweeper.last_acked = Some(from);
+        self.sweeper.on_reply(target);
+        // An ack counts in any round, so it does not show that a slow node has recovered.
+        if !self.prober.late_acks.has_stragglers(now) {
             self.awareness.probe_acked();
         }
     }

@@ -73,6 +73,7 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.prober.current = None;
             self.sweeper.current = None;
             self.table.postpone(late);
+            self.prober.late_acks.on_straggler(now);
         }
         if self.config.lifeguard.pause && self.config.lifeguard.probe {
             self.awareness.paused();

@@ -81,6 +81,8 @@ pub(crate) struct LateAcks {
     overdue: VecDeque<Overdue>,
     /// When a packet was late last.
     last: Option<Time>,
+    /// When a reply last came after its probe had ended, or this node was too slow to wait for one.
+    last_straggler: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -228,6 +230,14 @@ impl Prober {
         }
     }
 
+    /// Notes an ack or a nack, if the probe with this number has ended before it came.
+    pub(crate) fn note_straggler(&mut self, number: u32, now: Time) {
+        let has_ended = self.current.as_ref().is_none_or(|probe| probe.number != number);
+        if has_ended && self.late_acks.overdue.iter().any(|probe| probe.number == number) {
+            self.late_acks.on_straggler(now);
+        }
+    }
+
     /// Handles a nack of a helper.
     pub(crate) fn on_nack(&mut self, from: NodeId, number: u32) {
         if let Some(probe) = &mut self.current
@@ -325,6 +335,15 @@ impl LateAcks {
     /// Whether a packet was late recently.
     pub(crate) fn is_recent(&self, now: Time) -> bool {
         self.last.is_some_and(|last| now.since(last) < LATE_TIMEOUT)
+    }
+
+    /// Whether a reply has recently missed the end of its probe.
+    pub(crate) fn has_stragglers(&self, now: Time) -> bool {
+        self.last_straggler.is_some_and(|last| now.since(last) < LATE_TIMEOUT)
+    }
+
+    pub(crate) fn on_straggler(&mut self, now: Time) {
+        self.last_straggler = Some(now);
     }
 
     /// Notes that a probe had no ack in time, and whether it is repeated over a stream.

@@ -25,7 +25,7 @@ pub(crate) struct Suspicion {
     /// How often the suspicion was extended.
     postponements: u8,
     is_hastened: bool,
-    /// Until when the progress of a full conn keeps it open.
+    /// Until when the progress of a full conn, or the slowness of this node, keeps it open.
     extended: Time,
 }
 
@@ -65,6 +65,11 @@ impl Timing {
     /// The timeout after all confirmations.
     pub(crate) fn shortest(&self) -> Duration {
         self.min
+    }
+
+    /// The number of confirmations that make it shortest.
+    pub(crate) fn confirmations(&self) -> usize {
+        self.confirmations
     }
 
     /// The timeout after this many confirmations.
@@ -125,6 +130,12 @@ impl Suspicion {
     pub(crate) fn extend(&mut self, since_progress: Duration, now: Time) -> bool {
         let end = self.since + self.timing.min.saturating_mul(MAX_EXTENDED_TIMEOUTS);
         self.extended = end.min(now + self.timing.min.saturating_sub(since_progress));
+        self.extended > now
+    }
+
+    /// Lets it last for at least `timeout` in all. Returns whether it goes on.
+    pub(crate) fn stretch(&mut self, timeout: Duration, now: Time) -> bool {
+        self.extended = self.since + timeout.saturating_add(self.grace);
         self.extended > now
     }
 

@@ -4,13 +4,16 @@
 //! itself is slow. So the few survivors of an outage would need minutes to suspect all the others.
 //! A sweep pings many members together, for several rounds. Members that ack are witnesses: they show
 //! that this node is neither slow nor cut off, and ping the silent members on its behalf. Only if
-//! a witness acks in every round, and most members in none, are those suspected.
+//! a witness acks in every round, and most members in none, are those suspected. With or without
+//! witnesses, the node then knows its [`Reach`].
+//!
+//! A sweep begins with the neighbors, whose conns are open, so one that is not needed costs little.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill_transport_api::NodeId;
 
-use crate::{signed::record::Version, time::Time};
+use crate::{signed::record::Version, swim::detector::reach::Reach, time::Time};
 
 /// Decides when a sweep begins, and has the current one.
 #[derive(Debug, Default)]
@@ -18,6 +21,11 @@ pub(crate) struct Sweeper {
     pub(crate) current: Option<Sweep>,
     /// The targets and helpers of the latest probes, as long as none of them has answered.
     unanswered: usize,
+    /// Whether the target of the latest probe was silent, and one of its helpers, too.
+    has_silent_helper: bool,
+    reach: Reach,
+    /// Whether the reach has changed since the driver took it.
+    has_news: bool,
     /// The earliest time of the next sweep.
     not_before: Time,
     /// The member that has acked last. In a large cluster, a random choice may have no survivor.
@@ -31,9 +39,13 @@ pub(crate) struct Sweep {
     silent: BTreeMap<u32, Target>,
     /// The members that have acked themselves, by the number of their probe.
     witnesses: BTreeMap<u32, NodeId>,
-    /// How many members were pinged at first.
-    size: usize,
+    /// All members that were pinged.
+    targets: BTreeSet<NodeId>,
+    /// Whether further members can be added after the first round.
+    may_widen: bool,
     rounds: u32,
+    /// Whether a witness has acked in each earlier round.
+    is_witnessed: bool,
     /// Whether a witness has acked in this round.
     is_heard: bool,
     /// When this round ends.
@@ -48,9 +60,13 @@ pub(crate) type Target = (NodeId, Version);
 pub(crate) enum RoundOutcome {
     /// The silent members are pinged again.
     Repeat,
+    /// Many neighbors are silent, so the sweep begins again with further members.
+    Widen,
     /// The silent members are suspected.
     Suspect,
-    /// The sweep ends without a result: most members answer, or this node may be the one that is cut off.
+    /// Most members are silent, but this node may be the one that is cut off.
+    Unwitnessed,
+    /// The sweep ends without a result, since most members answer.
     Void,
 }
 
@@ -65,72 +81,144 @@ const MIN_UNANSWERED: usize = 8;
 const MIN_SUSPECTED: usize = 4;
 
 impl Sweeper {
-    /// Notes a probe to which neither the target nor any of these helpers has answered.
-    pub(crate) fn probe_unanswered(&mut self, helpers: usize) {
-        self.unanswered = self.unanswered.saturating_add(1 + helpers);
+    /// Notes a probe without an ack. Of the `asked` helpers, `silent` did not even send a nack.
+    pub(crate) fn probe_failed(&mut self, asked: usize, silent: usize) {
+        self.has_silent_helper = silent > 0;
+        self.unanswered =
+            if silent == asked { self.unanswered.saturating_add(1 + asked) } else { 0 };
     }
 
-    /// Notes a probe that got an ack or a nack.
-    pub(crate) fn probe_answered(&mut self) {
+    pub(crate) fn probe_acked(&mut self) {
+        self.has_silent_helper = false;
         self.unanswered = 0;
     }
 
-    /// Whether a sweep should begin: this node hears of nobody, or most members are suspected, and the
-    /// suspicions need confirmations.
-    pub(crate) fn is_due(&self, suspected: usize, live: usize, now: Time) -> bool {
+    /// Whether a sweep should begin: this node hears no member, or most members are silent or suspected.
+    pub(crate) fn is_needed(&self, suspected: usize, live: usize) -> bool {
         let is_majority = suspected >= MIN_SUSPECTED && 2 * suspected > live;
-        let has_reason = self.unanswered >= MIN_UNANSWERED || is_majority;
-        has_reason && self.current.is_none() && now >= self.not_before
+        self.unanswered >= MIN_UNANSWERED || is_majority || self.reach.is_partial()
     }
 
-    /// Ends the current sweep, and returns it. No other begins before `not_before`.
-    pub(crate) fn end(&mut self, not_before: Time) -> Option<Sweep> {
+    /// Whether there is a first sign that several members are silent at once.
+    pub(crate) fn has_doubt(&self, suspected: usize, live: usize) -> bool {
+        self.has_silent_helper || (suspected >= 2 && 8 * suspected >= live)
+    }
+
+    pub(crate) fn may_begin(&self, now: Time) -> bool {
+        self.current.is_none() && now >= self.not_before
+    }
+
+    /// Notes that a sweep has ended. No other begins before `not_before`.
+    pub(crate) fn pause_until(&mut self, not_before: Time) {
+        self.has_silent_helper = false;
         self.unanswered = 0;
         self.not_before = not_before;
-        self.current.take()
+    }
+
+    /// Whether most members have been silent for a round or longer.
+    pub(crate) fn is_outage(&self) -> bool {
+        self.reach.is_partial() || self.current.as_ref().is_some_and(|sweep| sweep.rounds > 0)
+    }
+
+    pub(crate) fn reach(&self) -> &Reach {
+        &self.reach
+    }
+
+    pub(crate) fn set_reach(&mut self, reach: Reach) {
+        self.has_news |= self.reach != reach;
+        self.reach = reach;
+    }
+
+    /// Returns the reach if it has changed since the last call.
+    pub(crate) fn take_new_reach(&mut self) -> Option<Reach> {
+        std::mem::take(&mut self.has_news).then(|| self.reach.clone())
+    }
+
+    /// Notes that a member has acked a ping.
+    pub(crate) fn on_reply(&mut self, from: NodeId) {
+        if self.reach.on_reply(from) {
+            self.has_news = true;
+            // The network may have healed, which the next sweep shows at once.
+            self.not_before = Time::default();
+        }
     }
 }
 
 impl Sweep {
-    /// Begins a sweep of these targets, by the numbers of their probes.
-    pub(crate) fn new(silent: BTreeMap<u32, Target>, round_end: Time) -> Self {
-        let size = silent.len();
-        let witnesses = BTreeMap::new();
-        Self { silent, witnesses, size, rounds: 0, is_heard: false, round_end }
+    /// Begins a sweep of these targets, by the numbers of their probes, among so many live members.
+    pub(crate) fn new(silent: BTreeMap<u32, Target>, live: usize, round_end: Time) -> Self {
+        Self {
+            targets: silent.values().map(|(node, _)| *node).collect(),
+            may_widen: silent.len() < live,
+            silent,
+            witnesses: BTreeMap::new(),
+            rounds: 0,
+            is_witnessed: true,
+            is_heard: false,
+            round_end,
+        }
     }
 
-    /// Handles an ack of a target, or one that a witness has passed on. Returns whether it is the
-    /// first one of its probe.
-    pub(crate) fn on_ack(&mut self, from: NodeId, number: u32) -> bool {
+    pub(crate) fn targets(&self) -> &BTreeSet<NodeId> {
+        &self.targets
+    }
+
+    /// Adds targets after [`RoundOutcome::Widen`].
+    pub(crate) fn widen(&mut self, more: BTreeMap<u32, Target>) {
+        self.targets.extend(more.values().map(|(node, _)| *node));
+        self.silent.extend(more);
+    }
+
+    /// Handles an ack of a target, or one that a witness has passed on. Returns the target if it is the
+    /// first ack of its probe.
+    pub(crate) fn on_ack(&mut self, from: NodeId, number: u32) -> Option<NodeId> {
         self.is_heard |= self.witnesses.get(&number) == Some(&from);
-        let Some(&(target, _)) = self.silent.get(&number) else { return false };
+        let (target, _) = *self.silent.get(&number)?;
         if target == from {
             self.witnesses.insert(number, from);
         } else if !self.witnesses.values().any(|witness| *witness == from) {
-            return false;
+            return None;
         }
         self.is_heard = true;
         self.silent.remove(&number);
-        true
+        Some(target)
+    }
+
+    /// Takes the silent members for which `is_late` holds as if they had acked.
+    pub(crate) fn excuse(&mut self, is_late: impl Fn(NodeId) -> bool) {
+        self.silent.retain(|_, (node, _)| !is_late(*node));
     }
 
     /// Ends a round. Another one would last until `next_end`.
     pub(crate) fn end_round(&mut self, next_end: Time) -> RoundOutcome {
         let is_heard = std::mem::take(&mut self.is_heard);
-        self.rounds += 1;
         self.round_end = next_end;
-        if !is_heard || 2 * self.silent.len() <= self.size {
+        // The neighbors are a small sample, in which a narrow majority may look like a minority.
+        if std::mem::take(&mut self.may_widen) && 8 * self.silent.len() > 3 * self.targets.len() {
+            return RoundOutcome::Widen;
+        }
+        self.rounds += 1;
+        self.is_witnessed &= is_heard;
+        if 2 * self.silent.len() <= self.targets.len() {
             RoundOutcome::Void
         } else if self.rounds < ROUNDS {
             RoundOutcome::Repeat
-        } else {
+        } else if self.is_witnessed {
             RoundOutcome::Suspect
+        } else {
+            RoundOutcome::Unwitnessed
         }
     }
 
     /// Whether the members that stay silent in this round are suspected.
     pub(crate) fn is_last_round(&self) -> bool {
-        self.rounds + 1 == ROUNDS
+        self.is_witnessed && self.rounds + 1 == ROUNDS
+    }
+
+    pub(crate) fn reach(&self) -> Reach {
+        let silent: BTreeSet<_> = self.silent.values().map(|(node, _)| *node).collect();
+        let replied = self.targets.difference(&silent).copied().collect();
+        Reach::new(silent, replied)
     }
 
     /// The members that have not acked, with the numbers of their probes.
@@ -155,7 +243,7 @@ mod tests {
     /// A sweep of the nodes 1 to 9, whose probes have the same numbers.
     fn sweep() -> Sweep {
         let targets = (1..=9).map(|byte| (u32::from(byte), (node(byte), Version::default())));
-        Sweep::new(targets.collect(), Time::default())
+        Sweep::new(targets.collect(), 9, Time::default())
     }
 
     /// Runs a round in which these nodes ack.
@@ -166,21 +254,22 @@ mod tests {
 
     #[test]
     fn members_are_suspected_only_if_a_witness_acks_in_every_round() {
-        use RoundOutcome::{Repeat, Suspect, Void};
+        use RoundOutcome::{Repeat, Suspect, Unwitnessed, Void};
         let mut heard = sweep();
         assert_eq!([(); 4].map(|()| round(&mut heard, &[1])), [Repeat, Repeat, Repeat, Suspect]);
         assert_eq!(heard.silent().len(), 8);
         let mut cut_off = sweep();
-        assert_eq!([round(&mut cut_off, &[1]), round(&mut cut_off, &[])], [Repeat, Void]);
-        assert_eq!(round(&mut sweep(), &[]), Void);
+        let outcomes = [&[1][..], &[], &[1], &[1]].map(|acks| round(&mut cut_off, acks));
+        assert_eq!(outcomes, [Repeat, Repeat, Repeat, Unwitnessed]);
         assert_eq!(round(&mut sweep(), &[1, 2, 3, 4, 5]), Void, "most members answer");
     }
 
     #[test]
     fn only_witnesses_pass_on_acks() {
         let mut sweep = sweep();
-        assert!(!sweep.on_ack(node(1), 2) && !sweep.on_ack(node(77), 2));
-        assert!(sweep.on_ack(node(1), 1) && sweep.on_ack(node(1), 2));
+        let acks = [(1, 2), (77, 2), (1, 1), (1, 2)];
+        let targets = acks.map(|(from, number)| sweep.on_ack(node(from), number));
+        assert_eq!(targets, [None, None, Some(node(1)), Some(node(2))]);
         assert_eq!((sweep.silent().len(), sweep.witnesses()), (7, vec![(1, node(1))]));
     }
 }

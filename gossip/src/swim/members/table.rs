@@ -335,13 +335,30 @@ impl MemberTable {
         since_progress: Duration,
         now: Time,
     ) -> bool {
-        let Some(mut member) = self.take(node) else { return false };
-        let is_extended = member
-            .suspicion
-            .as_mut()
-            .is_some_and(|suspicion| suspicion.extend(since_progress, now));
+        self.change_suspicion(node, |it| it.extend(since_progress, now)).unwrap_or(false)
+    }
+
+    /// [Stretches](Suspicion::stretch) the suspicion of a member. Returns whether it goes on.
+    pub(crate) fn stretch(&mut self, node: NodeId, timeout: Duration, now: Time) -> bool {
+        self.change_suspicion(node, |it| it.stretch(timeout, now)).unwrap_or(false)
+    }
+
+    /// [Hastens](Suspicion::hasten) the suspicion of this version of a member, if there is one.
+    pub(crate) fn hasten(&mut self, node: NodeId, version: Version) {
+        if self.get(node).is_some_and(|member| member.record.version == version) {
+            self.change_suspicion(node, Suspicion::hasten);
+        }
+    }
+
+    fn change_suspicion<T>(
+        &mut self,
+        node: NodeId,
+        change: impl FnOnce(&mut Suspicion) -> T,
+    ) -> Option<T> {
+        let mut member = self.take(node)?;
+        let result = member.suspicion.as_deref_mut().map(change);
         self.put(member);
-        is_extended
+        result
     }
 
     /// Extends all suspicions.

@@ -1,11 +1,12 @@
 //! Alerts about members that refuse dials, and what shortens a suspicion.
 
-use rumormill_endpoint::{Evidence, Features, Liveness};
+use rumormill_endpoint::{Evidence, Features, Identify};
 
 use super::*;
 use crate::{
     pack_features,
     signed::record::{RecordHeader, RecordState},
+    swim::crash::check::{Check, Finding},
 };
 
 const ALERT: Body = Body::Refused { node: NodeId([5; 32]), is_closed: true };
@@ -31,25 +32,36 @@ fn local() -> TestNode {
 /// Has member 8 report that member 5 refuses dials. Returns whether that causes a check.
 fn alert(local: &mut TestNode, n: u32) -> bool {
     local.receive(8, &ALERT, &[accusation(AccusationKind::Suspect, 5, Version { epoch: 1, n }, 8)]);
-    local.swim.next_check(|_| false).is_some()
+    next_check(local).is_some()
 }
 
-fn end_check(local: &mut TestNode, liveness: Liveness) {
-    local.swim.on_checked(node(5), FIRST, liveness, local.now, &mut local.rng);
+fn next_check(local: &mut TestNode) -> Option<Check> {
+    local.swim.next_check(|_| false, local.now, &mut local.rng)
+}
+
+fn end_check(local: &mut TestNode, finding: Finding) {
+    local.swim.on_checked(node(5), FIRST, finding, local.now, &mut local.rng);
+    local.pass(Duration::ZERO);
 }
 
 #[test]
-fn only_an_own_refusal_shortens_a_suspicion() {
-    for (liveness, status) in [
-        (Liveness::Refuses(Evidence::None), MemberStatus::Failed),
-        (Liveness::Unknown, MemberStatus::Suspected),
+fn only_two_own_refusals_with_a_witness_shorten_a_suspicion() {
+    let refuses = Finding::Refuses(Evidence::None);
+    for (first, last, status) in [
+        (refuses, Some(Finding::StillRefuses), MemberStatus::Failed),
+        (refuses, Some(Finding::Unknown), MemberStatus::Suspected),
+        (refuses, Some(Finding::Unwitnessed(Evidence::None)), MemberStatus::Suspected),
+        (Finding::Unknown, None, MemberStatus::Suspected),
     ] {
         let mut local = local();
         assert!(alert(&mut local, 1));
-        end_check(&mut local, liveness);
+        end_check(&mut local, first);
         local.pass(FLOOR - Duration::from_millis(1));
-        assert_eq!(local.standing(5), MemberStatus::Suspected);
+        assert_eq!(next_check(&mut local), None);
         local.pass(SECOND);
+        assert_eq!(local.standing(5), MemberStatus::Suspected);
+        assert_eq!(next_check(&mut local).map(|check| check.is_last), last.map(|_| true));
+        last.into_iter().for_each(|finding| end_check(&mut local, finding));
         assert_eq!(local.standing(5), status);
     }
 }
@@ -58,7 +70,7 @@ fn only_an_own_refusal_shortens_a_suspicion() {
 fn a_refutation_follows_the_alert_and_a_liar_causes_no_second_check() {
     let mut local = local();
     assert!(alert(&mut local, 1));
-    end_check(&mut local, Liveness::Refuses(Evidence::None));
+    end_check(&mut local, Finding::Refuses(Evidence::None));
     let mut alerted: Vec<u8> = local.sent().into_iter().map(|(to, ..)| to).collect();
     assert!(alerted.contains(&1) && alerted.contains(&2), "its successors: {alerted:?}");
     local.learn(6, &[record_of(5, 2)]);
@@ -74,13 +86,13 @@ fn a_refutation_follows_the_alert_and_a_liar_causes_no_second_check() {
 #[test]
 fn refusals_cause_no_suspicion_of_a_member_that_has_refuted_one_until_they_pause() {
     let mut local = local();
-    end_check(&mut local, Liveness::Refuses(Evidence::Closed));
+    end_check(&mut local, Finding::Refuses(Evidence::Closed));
     local.learn(6, &[record_of(5, 2)]);
     for (seconds, status) in
         [(50, MemberStatus::Alive), (50, MemberStatus::Alive), (60, MemberStatus::Suspected)]
     {
         local.pass(seconds * SECOND);
-        let refusal = Liveness::Refuses(Evidence::Closed);
+        let refusal = Finding::Refuses(Evidence::Closed);
         local.swim.on_checked(
             node(5),
             Version { n: 2, ..FIRST },
@@ -106,21 +118,43 @@ fn an_outdated_alert_is_answered_with_the_refutation_or_the_leave() {
 }
 
 #[test]
-fn a_node_that_hears_no_other_member_drops_none() {
+fn a_refusal_without_a_witness_is_kept_for_a_later_check() {
     let mut local = local();
-    local.pass(SECOND);
-    end_check(&mut local, Liveness::Refuses(Evidence::Closed));
-    local.pass(3 * SECOND);
+    end_check(&mut local, Finding::Unwitnessed(Evidence::Closed));
+    end_check(&mut local, Finding::Refuses(Evidence::None));
+    assert_eq!((local.standing(5), local.sent().len()), (MemberStatus::Alive, 0));
+    local.now = local.swim.next_alert_due().unwrap();
+    local.swim.on_alert_timer(local.now);
+    assert_eq!(next_check(&mut local).map(|check| check.node), Some(node(5)));
+    local.swim.on_checked(
+        node(5),
+        FIRST,
+        Finding::Refuses(Evidence::None),
+        local.now,
+        &mut local.rng,
+    );
     assert_eq!(local.standing(5), MemberStatus::Suspected);
-    local.learn(1, &[]);
-    local.pass(FLOOR);
-    assert_eq!(local.standing(5), MemberStatus::Failed);
+}
+
+#[test]
+fn another_node_at_an_address_counts_unless_members_have_long_shared_it() {
+    let mut local = local();
+    for byte in [5, 6] {
+        let mut profile = profile();
+        profile.addresses.extend(crate::pack(&"tcp://10.0.0.1:1".parse().unwrap()));
+        local.learn(1, &[encode_record(&Record::sign(header(1, 2), profile, &signer(byte)))]);
+    }
+    for (later, identify) in [(0, Identify::AfterEnd), (5, Identify::Never)] {
+        local.now = local.now + later * 3600 * SECOND;
+        local.swim.request_check(node(5));
+        assert_eq!(next_check(&mut local).map(|check| check.identify), Some(identify));
+    }
 }
 
 #[test]
 fn a_refusal_without_evidence_only_goes_to_the_watchers() {
     let mut local = local();
-    end_check(&mut local, Liveness::Refuses(Evidence::None));
+    end_check(&mut local, Finding::Refuses(Evidence::None));
     assert_eq!(local.sent().into_iter().map(|(to, ..)| to).collect::<Vec<_>>(), [4, 3]);
     assert_eq!(local.standing(5), MemberStatus::Alive);
 }
@@ -131,14 +165,14 @@ fn a_suspected_member_is_checked_by_its_watchers_alone() {
     for about in [2, 5] {
         local.learn(8, &[accusation(AccusationKind::Suspect, about, FIRST, 8)]);
     }
-    assert_eq!(local.swim.next_check(|_| false), Some((node(2), FIRST)));
-    assert_eq!(local.swim.next_check(|_| false), None);
+    assert_eq!(next_check(&mut local).map(|check| check.node), Some(node(2)));
+    assert_eq!(next_check(&mut local), None);
 }
 
 #[test]
 fn a_refusal_of_an_earlier_record_does_not_count() {
     let mut local = local();
     local.learn(1, &[record_of(5, 2)]);
-    end_check(&mut local, Liveness::Refuses(Evidence::Closed));
+    end_check(&mut local, Finding::Refuses(Evidence::Closed));
     assert_eq!(local.standing(5), MemberStatus::Alive);
 }
