@@ -37,7 +37,7 @@ pub enum Readiness {
     Ready,
     /// It takes no new work, and hands over what it has before it leaves.
     Draining,
-    /// It loses most of its traffic, and takes no work until that has ended. A ready node finds that out,
+    /// It loses most of its traffic or stalls often, and takes no work until that has ended. A ready node finds that out,
     /// and recovers, by itself. If the program sets it, it lasts until the program sets another readiness.
     Degraded,
 }

@@ -38,14 +38,17 @@ impl Services {
     }
 }
 
-/// Gives a client the ready members of a view that match a selector.
+/// Gives a client the ready members of a view that match a selector. If none of them is free of suspicion,
+/// it also gets the degraded ones, which may fail calls but are better than no member.
 pub(crate) fn send_candidates(
     observer: &Observer,
     sender: &CandidateSender,
     view: &View,
     selector: &Selector,
 ) {
-    let members = view.iter().filter(|member| member.is_ready() && member.matches(selector));
+    let matching = || view.iter().filter(|member| member.matches(selector));
+    let has_healthy = matching().any(|member| member.is_ready() && !member.is_suspected());
+    let members = matching().filter(|it| it.is_ready() || (it.is_degraded() && !has_healthy));
     sender.send(observer.zone(view), members.map(candidate).collect());
 }
 

@@ -172,6 +172,10 @@ impl Member {
         }
     }
 
+    pub(crate) fn is_degraded(&self) -> bool {
+        self.readiness() == Some(Readiness::Degraded)
+    }
+
     pub(crate) fn is_suspected(&self) -> bool {
         self.info.standing == MemberStatus::Suspected
     }
