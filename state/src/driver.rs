@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rumormill_endpoint::{Endpoint, Features};
-use rumormill_gossip::{Gossip, MemberInfo, ZoneSetter};
+use rumormill_gossip::{Gossip, MemberInfo, Reach, ZoneSetter};
 use rumormill_identity::SIGNATURE_LEN;
 use rumormill_protocol::{ErrorKind, Protocols, ServeError};
 use rumormill_transport_api::{NodeId, sync::Mutex, task::boxed};
@@ -42,6 +42,7 @@ pub(crate) struct Driver {
     /// How long a request waits for a member that the endpoint does not reach.
     pub(crate) timeout: Duration,
     pub(crate) zone: ZoneSetter,
+    pub(crate) reach: watch::Receiver<Reach>,
     /// Weak, so that handles do not keep a node running.
     endpoint: Weak<Endpoint>,
     exchange: Exchange,
@@ -122,6 +123,7 @@ impl Driver {
             protocols: protocols.clone(),
             timeout,
             zone: gossip.zone_setter(),
+            reach: gossip.watch_reach(),
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
             large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use rumormill_gossip::Reach;
 use rumormill_protocol::Protocols;
 use rumormill_transport_api::NodeId;
-use tokio::task::JoinHandle;
+use tokio::{sync::watch, task::JoinHandle};
 
 use crate::{
     driver::{Driver, ViewReceiver},
@@ -52,6 +53,14 @@ impl Observer {
         match self {
             Self::Member(driver) => Views::Member(driver.views()),
             Self::Client(mirror) => Views::Client(mirror.views()),
+        }
+    }
+
+    /// Returns which members it reaches. A client owns nothing, and counts all of them.
+    pub(crate) fn reach(&self) -> watch::Receiver<Reach> {
+        match self {
+            Self::Member(driver) => driver.reach.clone(),
+            Self::Client(_) => watch::Sender::default().subscribe(),
         }
     }
 

@@ -166,7 +166,9 @@ async fn follow(
     }
     let mut views = observer.views();
     let mut view = views.current();
-    let mut candidates = placement.candidates(&view);
+    let mut reach = observer.reach();
+    let own = observer.node();
+    let mut candidates = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
     // When the candidates count as settled, and when they are taken in any case.
     let mut due = Some((Instant::now(), Instant::now()));
     loop {
@@ -178,20 +180,22 @@ async fn follow(
             () = sleep_until_some(due.map(|(settled, latest)| settled.min(latest))) => {
                 due = None;
                 if publisher.0.ownership.read().candidates() != candidates {
-                    publisher.publish(Ownership::among(candidates.clone(), placement, observer.node()));
+                    publisher.publish(Ownership::among(candidates.clone(), placement, own));
                 }
+                continue;
             }
             changed = views.changed() => {
                 let Some(changed) = changed else { return };
                 view = changed;
-                let new = placement.candidates(&view);
-                let now = Instant::now();
-                if new != candidates {
-                    let latest = due.map_or(now + placement.settle * MAX_SETTLES, |due| due.1);
-                    candidates = new;
-                    due = Some((now + placement.settle, latest));
-                }
             }
+            Ok(()) = reach.changed() => (),
+        }
+        let new = placement.reached_candidates(&view, &reach.borrow_and_update(), own);
+        if new != candidates {
+            let now = Instant::now();
+            let latest = due.map_or(now + placement.settle * MAX_SETTLES, |due| due.1);
+            candidates = new;
+            due = Some((now + placement.settle, latest));
         }
     }
 }

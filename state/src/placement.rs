@@ -6,6 +6,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use bytes::Buf;
+use rumormill_gossip::Reach;
 use rumormill_transport_api::NodeId;
 
 use crate::{
@@ -35,6 +36,7 @@ pub struct Placement {
     is_by_name: bool,
     is_one_per_name: bool,
     min_members: usize,
+    has_degraded_fallback: bool,
     pub(crate) settle: Duration,
 }
 
@@ -62,6 +64,7 @@ impl Placement {
             is_by_name: false,
             is_one_per_name: false,
             min_members: 1,
+            has_degraded_fallback: false,
             settle: DEFAULT_SETTLE,
         }
     }
@@ -115,9 +118,18 @@ impl Placement {
     }
 
     /// Lets no member own anything while this node sees fewer candidates; one by default. With more than
-    /// half of the cluster, the smaller side of a partition stops once it has noticed the failures.
+    /// half of the cluster, the smaller side of a partition stops at about the time at which the larger one
+    /// takes its keys: while most members are silent, [`Owners`](crate::Owners) count only those that reply.
     pub fn min_members(self, min_members: usize) -> Self {
         Self { min_members, ..self }
+    }
+
+    /// Lets [degraded](crate::Readiness::Degraded) members be candidates while there are too few ready ones:
+    /// none, or fewer than [`min_members`](Self::min_members). By default, no member owns anything then.
+    ///
+    /// Nodes of 0.4 and earlier lack this step, and see no owners in that case.
+    pub fn fall_back_to_degraded(self) -> Self {
+        Self { has_degraded_fallback: true, ..self }
     }
 
     /// Sets how long the candidates have to be unchanged before keys move, which is at most an hour; 1 s
@@ -128,9 +140,31 @@ impl Placement {
 
     /// Returns the candidates, by id.
     pub(crate) fn candidates(&self, view: &View) -> Vec<Candidate> {
+        let ready = self.candidates_among(view, Member::is_ready);
+        if ready.is_empty() && self.has_degraded_fallback {
+            self.candidates_among(view, |member| member.is_ready() || member.is_degraded())
+        } else {
+            ready
+        }
+    }
+
+    /// Returns the candidates for the node `own`; none if it reaches fewer of them than the minimum.
+    pub(crate) fn reached_candidates(
+        &self,
+        view: &View,
+        reach: &Reach,
+        own: NodeId,
+    ) -> Vec<Candidate> {
+        let candidates = self.candidates(view);
+        let reached = reach.count(own, candidates.iter().map(|candidate| candidate.node));
+        // Without a minimum, keys move only when their owners have failed.
+        if self.min_members > 1 && reached < self.min_members { Vec::new() } else { candidates }
+    }
+
+    fn candidates_among(&self, view: &View, wants_work: fn(&Member) -> bool) -> Vec<Candidate> {
         let mut groups = BTreeMap::new();
         let ready =
-            view.iter().filter(|member| member.is_ready() && member.matches(&self.selector));
+            view.iter().filter(|member| wants_work(member) && member.matches(&self.selector));
         let mut members: Vec<_> = ready.filter(|member| self.weight(member) > 0).collect();
         if self.is_one_per_name {
             members.sort_by_key(|member| (member.name(), member.epoch(), member.id()));
