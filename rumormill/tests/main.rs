@@ -11,6 +11,7 @@ mod deep_values;
 mod degraded;
 mod dependencies;
 mod event_loops;
+mod failures;
 mod features;
 mod identity;
 mod leave;
