@@ -68,6 +68,8 @@ impl Features {
     pub const LARGE_STATE: Self = Self(1 << 14);
     /// Acks say when their latest frame has arrived, and idle streams give their window back.
     pub const WINDOWS: Self = Self(1 << 15);
+    /// A call may ask not to be queued, and its handler may reply that it is unavailable.
+    pub const BALANCING: Self = Self(1 << 16);
     /// All features of this version.
     pub const SUPPORTED: Self = Self::KNOWN.difference(Self::IS_CLIENT);
     const KNOWN: Self = {
@@ -144,6 +146,7 @@ const NAMES: &[(Features, &str)] = &[
     (Features::CLIENTS, "clients"),
     (Features::LARGE_STATE, "large-state"),
     (Features::WINDOWS, "windows"),
+    (Features::BALANCING, "balancing"),
 ];
 
 #[cfg(test)]
