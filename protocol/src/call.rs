@@ -21,8 +21,8 @@ use crate::{
     link::{Link, ReplyTo, too_long},
     metadata::Metadata,
     send_queue::{Outgoing, Queued, time_left},
-    service_client::Destination,
-    wire::{Message, Request, RequestKind, Status},
+    service_client::{Destination, Hedging, Queueing},
+    wire::{Message, NO_QUEUE, Request, RequestKind, Status},
 };
 
 /// A call that is made when it is awaited. `T` is its reply, and `E` the error of its handler.
@@ -68,6 +68,24 @@ impl<T, E> PendingCall<T, E> {
         self.call.add_metadata(key, value);
         self
     }
+
+    /// Sets when a late call is also sent to another member. It concerns only calls to a service or to an
+    /// owner whose type is `IDEMPOTENT`; no other call is ever hedged.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use rumormill_protocol::{Hedging, PendingCall};
+    /// # async fn example(find: PendingCall, report: PendingCall) {
+    /// let hits = find.hedging(Hedging::After(Duration::from_millis(50))).await;
+    /// let report = report.hedging(Hedging::Off).await;
+    /// # }
+    /// ```
+    pub fn hedging(mut self, hedging: Hedging) -> Self {
+        if let Destination::Service(selection) = &mut self.to {
+            selection.work.hedging = hedging;
+        }
+        self
+    }
 }
 
 impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
@@ -85,7 +103,10 @@ impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
                 Box::pin(call.run(local, deadline))
             }
             Destination::Service(selection) => Box::pin(async move {
-                selection.run(&call.name, deadline, |to| call.clone().run(to, deadline)).await
+                let timer = call.dispatcher.called.start(&call.name);
+                let attempt =
+                    |to, queueing| call.attempt(to, queueing, call.request.clone(), deadline);
+                timer.stop(selection.run(&call.name, deadline, attempt).await)
             }),
         }
     }
@@ -117,26 +138,56 @@ impl<T, E> EncodedCall<T, E> {
         }
     }
 
-    pub(crate) async fn run(self, to: NodeId, deadline: Instant) -> Result<T, CallError<E>> {
-        let Self { dispatcher, name, request, metadata, decode, .. } = self;
-        let span = info_span!("call", protocol = &*name, %to, call = Empty);
-        let explain = |kind| explain(&dispatcher, to, kind);
+    /// Makes the call to one node.
+    pub(crate) async fn run(mut self, to: NodeId, deadline: Instant) -> Result<T, CallError<E>> {
+        let request = std::mem::replace(&mut self.request, Ok(Vec::new()));
+        let timer = self.dispatcher.called.start(&self.name);
+        timer.stop(self.attempt(to, Queueing::Allowed, request, deadline).await)
+    }
+
+    async fn attempt(
+        &self,
+        to: NodeId,
+        queueing: Queueing,
+        request: Result<Vec<u8>, Failure>,
+        deadline: Instant,
+    ) -> Result<T, CallError<E>> {
+        let Self { dispatcher, name, .. } = self;
+        let metadata = self.metadata_for(to, queueing);
+        let span = info_span!("call", protocol = &**name, %to, call = Empty);
+        let explain = |kind| explain(dispatcher, to, kind);
         let reply = match request {
             Ok(request) if metadata.is_empty() => {
-                let exchange = exchange(&dispatcher, to, &name, request, deadline);
+                let exchange = exchange(dispatcher, to, name, request, deadline);
                 exchange.instrument(span).await.map_err(explain)
             }
             Ok(request) => {
                 let exchange =
-                    exchange_with_metadata(&dispatcher, to, &name, request, &metadata, deadline);
+                    exchange_with_metadata(dispatcher, to, name, request, &metadata, deadline);
                 // Boxed, so that calls without metadata have no larger future.
                 Box::pin(exchange.instrument(span)).await.map_err(explain)
             }
             Err(failure) => Err(failure),
         };
-        let decoded = reply.and_then(|reply| decode_reply(reply, decode));
-        let result = decoded.inspect_err(|failure| dispatcher.count_error(failure.kind));
-        result.map_err(|failure| failure.at(to, &name))?.map_err(CallError::Failed)
+        let decoded = reply.and_then(|reply| decode_reply(reply, self.decode));
+        let result = decoded.inspect_err(|failure| {
+            // A call that has asked not to be queued expects this answer.
+            if failure.kind != ErrorKind::Busy || queueing == Queueing::Allowed {
+                dispatcher.count_error(failure.kind);
+            }
+        });
+        result.map_err(|failure| failure.at(to, name))?.map_err(CallError::Failed)
+    }
+
+    /// Returns the metadata of an attempt. If they have no room, or the node is older, it may be queued anyway.
+    fn metadata_for(&self, to: NodeId, queueing: Queueing) -> Cow<'_, Metadata> {
+        let mut metadata = Cow::Borrowed(&self.metadata);
+        if queueing == Queueing::Refused
+            && self.dispatcher.link(to).is_ok_and(|link| !link.lacks_balancing())
+        {
+            metadata.to_mut().insert(NO_QUEUE, "").unwrap_or_default();
+        }
+        metadata
     }
 }
 

@@ -1,11 +1,12 @@
 //! What a handler knows of its caller.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
+    error::Cause,
     handlers::{Key, Phase, reached},
     metadata::Metadata,
     service::ServiceId,
@@ -37,6 +38,34 @@ impl Caller {
     pub fn metadata(&self) -> Metadata {
         let service = self.has_metadata.then(|| self.service.get()).flatten();
         service.map(|service| service.metadata(self.handler)).unwrap_or_default()
+    }
+
+    /// Marks the error that the handler is about to return as "unavailable, try another member", and returns it.
+    ///
+    /// The handler thereby promises that the call has had no effect. A [service](crate::ServiceClient) repeats
+    /// it at another member, even if it is not idempotent, and leaves this one out for a while. If no member
+    /// takes it, the caller gets [`Unavailable`](crate::ErrorKind::Unavailable) with the error as its text. The
+    /// mark has no effect if the handler returns a reply after all.
+    ///
+    /// ```
+    /// # use bytes::Bytes;
+    /// # use rumormill_protocol::Caller;
+    /// # #[derive(Clone)]
+    /// # struct Pool;
+    /// # impl Pool { async fn connect(&self) -> Result<Self, Bytes> { Ok(Self) } }
+    /// # impl Pool { async fn insert(&self, row: Bytes) -> Result<Bytes, Bytes> { Ok(row) } }
+    /// async fn insert(pool: Pool, caller: Caller, row: Bytes) -> Result<Bytes, Bytes> {
+    ///     let database = pool.connect().await.map_err(|error| caller.unavailable(error))?;
+    ///     database.insert(row).await
+    /// }
+    /// ```
+    #[must_use = "the handler has to return the error"]
+    pub fn unavailable<E: fmt::Debug>(&self, error: E) -> E {
+        if let Some(service) = self.service.get() {
+            let cause = Cause::new(format_args!("its handler is unavailable: {error:?}"));
+            service.set_unavailable(self.handler, cause);
+        }
+        error
     }
 
     /// Waits until the caller waits no more: it has dropped the call, has left, failed or restarted, or the

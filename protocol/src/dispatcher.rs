@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, info_span};
 
 use crate::{
+    called::Called,
     error::{ErrorKind, ServeError},
     handlers::Origin,
     link::{Link, ReplyTo},
@@ -28,7 +29,7 @@ use crate::{
     stats::Stats,
     stream::{Stream, slots::Slots, table::StreamTable},
     tasks::{Tasks, TrackedStream},
-    wire::{MAX_NAME, Message, RESERVED, Request, RequestKind, Status, TICKETS_PROTOCOL},
+    wire::{MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status, TICKETS_PROTOCOL},
 };
 
 /// Everything that the protocols of a node share.
@@ -46,6 +47,7 @@ pub(crate) struct Dispatcher {
     /// Begins at random, so that streams of an earlier start have other ids.
     next_id: AtomicU64,
     stats: Mutex<Stats>,
+    pub(crate) called: Called,
 }
 
 /// A protocol that is served.
@@ -77,6 +79,7 @@ impl Dispatcher {
             propagation,
             next_id: AtomicU64::new(rand::random::<u64>() >> 2 << 1),
             stats: Mutex::default(),
+            called: Called::default(),
         })
     }
 
@@ -165,11 +168,12 @@ impl Dispatcher {
             Handler::Calls(service) => (name.clone(), service.stats()),
             Handler::Streams(slots, _) => (name.clone(), slots.stats()),
         });
-        Stats { served: served.collect(), ..self.stats.lock().clone() }
+        Stats { served: served.collect(), called: self.called.stats(), ..self.stats.lock().clone() }
     }
 
     /// Handles a request of another node or of this one. Never waits.
-    pub(crate) fn dispatch(&self, from: Origin, request: Request, reply_to: ReplyTo) {
+    pub(crate) fn dispatch(&self, from: Origin, mut request: Request, reply_to: ReplyTo) {
+        let may_queue = !request.metadata.pop_flag(NO_QUEUE);
         let name = str::from_utf8(&request.name).unwrap_or_default();
         let served = self.served.read().get(name).cloned();
         let served = served.as_deref();
@@ -180,7 +184,8 @@ impl Dispatcher {
                     let Request { id, metadata, body, timeout, .. } = request;
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;
-                    let job = Job { from, id, metadata, body, arrival, deadline, reply_to };
+                    let job =
+                        Job { from, id, metadata, body, arrival, deadline, reply_to, may_queue };
                     return service.offer(job);
                 }
                 service.count(Status::Denied);

@@ -87,6 +87,10 @@ pub enum ErrorKind {
         "the request is longer than the routes carry or endpoint.max_message allows; use a stream"
     )]
     TooLarge,
+    /// The handler cannot serve calls now, and [has said](crate::Caller::unavailable) that this one has had no
+    /// effect. So it counts as not run.
+    #[error("its handler is unavailable; try again later, or try another node")]
+    Unavailable,
     /// The other node does not serve this name for calls, or not for streams. No handler has run.
     #[error("the node does not serve this protocol")]
     UnknownProtocol,
@@ -195,6 +199,7 @@ impl ErrorKind {
                 | Self::NoMember
                 | Self::NotSent
                 | Self::TooLarge
+                | Self::Unavailable
                 | Self::UnknownProtocol
                 | Self::Unreachable
                 | Self::Unsupported
@@ -209,6 +214,7 @@ impl ErrorKind {
             Status::Denied => Self::Denied,
             Status::InvalidRequest => Self::InvalidRequest,
             Status::Panicked => Self::Panicked,
+            Status::Unavailable => Self::Unavailable,
             Status::UnknownProtocol => Self::UnknownProtocol,
             Status::Ok | Status::Failed | Status::InvalidReply => Self::InvalidReply,
         }

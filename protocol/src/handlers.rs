@@ -9,7 +9,7 @@ use std::time::Duration;
 use rumormill_transport_api::NodeId;
 use tokio::{sync::watch, time::Instant};
 
-use crate::metadata::Metadata;
+use crate::{error::Cause, metadata::Metadata};
 
 /// The running handlers of one protocol. Adding and removing one allocates nothing once the table has grown.
 #[derive(Debug)]
@@ -66,6 +66,7 @@ struct Entry {
     serial: u64,
     phase: Phase,
     metadata: Metadata,
+    unavailable: Option<Cause>,
     /// Made when it is first needed, since most handlers end before.
     watchers: Option<watch::Sender<Phase>>,
 }
@@ -133,8 +134,15 @@ impl Handlers {
             self.entries.len() - 1
         });
         let metadata = Metadata::new();
-        self.entries[index] =
-            Some(Entry { id, origin, serial, phase: Phase::Attended, metadata, watchers: None });
+        self.entries[index] = Some(Entry {
+            id,
+            origin,
+            serial,
+            phase: Phase::Attended,
+            metadata,
+            unavailable: None,
+            watchers: None,
+        });
         Key { index, serial }
     }
 
@@ -176,6 +184,11 @@ impl Handlers {
     /// Returns the metadata of a handler's call; `None` if it has ended.
     pub(crate) fn metadata(&mut self, key: Key) -> Option<&mut Metadata> {
         self.entry(key).map(|entry| &mut entry.metadata)
+    }
+
+    /// Returns why a handler is unavailable, if it has said so; `None` if it has ended.
+    pub(crate) fn unavailable(&mut self, key: Key) -> Option<&mut Option<Cause>> {
+        self.entry(key).map(|entry| &mut entry.unavailable)
     }
 
     fn entry(&mut self, key: Key) -> Option<&mut Entry> {

@@ -37,6 +37,7 @@ mod tower;
 #[cfg(feature = "typed")]
 mod typed;
 
+mod called;
 mod error;
 mod stats;
 
@@ -61,12 +62,12 @@ pub use protocols::Protocols;
 pub use query::{Query, QuorumError};
 #[cfg(feature = "typed")]
 pub use rumormill_codec::{Codec, CodecError, LimitedCodec};
-pub use service_client::ServiceClient;
 #[cfg(feature = "tower")]
 pub use service_client::ServiceDiscover;
 #[doc(hidden)]
 pub use service_client::{Candidate, CandidateSender};
-pub use stats::{ProtocolStats, Stats};
+pub use service_client::{Hedging, ServiceClient};
+pub use stats::{CallStats, ProtocolStats, Stats};
 pub use stream::Stream;
 #[cfg(feature = "tower")]
 pub use tower::Client;

@@ -14,6 +14,7 @@ use tokio::{sync::oneshot, time::Instant};
 use crate::{
     error::{Cause, ErrorKind},
     send_queue::{Outgoing, Queued, SendQueues},
+    wire::Status,
 };
 
 /// The way to one node.
@@ -97,6 +98,11 @@ impl Link {
         matches!(self, Self::Remote(sender) if sender.lacks(Features::METADATA))
     }
 
+    /// Whether the other node is known to run a version that queues each call.
+    pub(crate) fn lacks_balancing(&self) -> bool {
+        matches!(self, Self::Remote(sender) if sender.lacks(Features::BALANCING))
+    }
+
     /// Whether the other node may take back the window of an idle stream.
     pub(crate) fn takes_windows_back(&self) -> bool {
         !matches!(self, Self::Remote(sender) if sender.lacks(Features::WINDOWS))
@@ -136,6 +142,14 @@ impl ReplyTo {
     pub(crate) fn report_dropped(&self) {
         if let Self::Remote(sender, id) = self {
             sender.report_dropped(*id);
+        }
+    }
+
+    /// Returns the status of a handler that is unavailable. An older caller tries another member after `Busy`.
+    pub(crate) fn unavailable(&self) -> Status {
+        match self {
+            Self::Remote(sender, _) if sender.lacks(Features::BALANCING) => Status::Busy,
+            _ => Status::Unavailable,
         }
     }
 

@@ -114,6 +114,15 @@ impl Metadata {
         self.encoded.is_empty()
     }
 
+    /// Removes the pair that was inserted last if it has this key and no value. Returns whether it has.
+    pub(crate) fn pop_flag(&mut self, key: &str) -> bool {
+        let is_last = self.iter().last() == Some((key, ""));
+        if is_last {
+            self.encoded.truncate(self.encoded.len() - 3 - key.len());
+        }
+        is_last
+    }
+
     pub(crate) fn encoded(&self) -> &[u8] {
         &self.encoded
     }

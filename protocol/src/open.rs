@@ -54,6 +54,14 @@ impl PendingOpen {
 
     /// Opens the stream at its node, or at a member of its service.
     pub(crate) async fn open(&self, deadline: Instant) -> Result<Stream, Error> {
+        let timer = self.protocols.0.called.start(&self.name);
+        let opened = self.open_at_destination(deadline).await;
+        timer
+            .stop(opened.map_err(CallError::Other))
+            .map_err(|CallError::<Infallible>::Other(error)| error)
+    }
+
+    async fn open_at_destination(&self, deadline: Instant) -> Result<Stream, Error> {
         let open_at = |to| async move {
             self.open_at(to, deadline).await.map_err(|failure| self.fail(to, failure))
         };
@@ -64,7 +72,8 @@ impl PendingOpen {
                 open_at(self.protocols.0.node).await
             }
             Destination::Service(selection) => {
-                let attempt = |to| async move { Ok(open_at(to).await?) };
+                // Streams have no queue.
+                let attempt = |to, _| async move { Ok(open_at(to).await?) };
                 let opened = selection.run(&self.name, deadline, attempt).await;
                 opened.map_err(|CallError::<Infallible>::Other(error)| error)
             }

@@ -26,6 +26,7 @@ use tokio::{sync::watch, time::Instant};
 use self::{pace::Pace, queue::FairQueue, turns::Turns};
 use crate::{
     caller::Caller,
+    error::Cause,
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
     metadata::{Metadata, Propagation},
@@ -71,6 +72,7 @@ pub(crate) struct Job {
     pub(crate) arrival: Instant,
     pub(crate) deadline: Instant,
     pub(crate) reply_to: ReplyTo,
+    pub(crate) may_queue: bool,
 }
 
 struct State {
@@ -142,6 +144,11 @@ impl Service {
         let is_ready = state.handlers.has_room_for(job.from) && !is_blocked(&state.unsent, from);
         // Room for a turn belongs to the calls that wait for one.
         let can_start = is_ready && self.turns.room() > state.queue.len();
+        if !can_start && !job.may_queue {
+            state.stats.spilled += 1;
+            drop(state);
+            return job.reply_to.send_now(Status::Busy.encode());
+        }
         let ahead = if can_start { 0 } else { state.queue.ahead_of(from) };
         // A call that would wait too long is refused now, while its caller can still try another node.
         // Otherwise an overloaded node would finish each call just too late.
@@ -215,6 +222,13 @@ impl Service {
     /// Returns the metadata of a handler's call, which are empty if it has ended.
     pub(crate) fn metadata(&self, key: Key) -> Metadata {
         self.state.lock().handlers.metadata(key).cloned().unwrap_or_default()
+    }
+
+    /// Notes why the error of a handler will mean that it is unavailable.
+    pub(crate) fn set_unavailable(&self, key: Key, cause: Cause) {
+        if let Some(unavailable) = self.state.lock().handlers.unavailable(key) {
+            *unavailable = Some(cause);
+        }
     }
 
     /// The calls that are queued, that run, or whose replies wait for room.

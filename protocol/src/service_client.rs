@@ -8,19 +8,28 @@ mod candidates;
 #[cfg(feature = "tower")]
 mod discover;
 mod health;
+mod hedging;
 mod load;
-mod refusals;
+mod members;
+mod outcome;
+mod zones;
 
 use std::{fmt, sync::Arc};
 
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::{Notify, oneshot};
 
-pub(crate) use self::attempts::{Destination, Work};
-pub use self::candidates::{Candidate, CandidateSender};
 #[cfg(feature = "tower")]
 pub use self::discover::ServiceDiscover;
-use self::{attempts::Selection, balancer::Balancer};
+use self::{attempts::Selection, members::Members};
+pub(crate) use self::{
+    attempts::{Destination, Work},
+    zones::Queueing,
+};
+pub use self::{
+    candidates::{Candidate, CandidateSender},
+    hedging::Hedging,
+};
 use crate::{
     call::{EncodedCall, PendingCall},
     open::PendingOpen,
@@ -35,11 +44,13 @@ use crate::{
 /// Calls a service: any one of the ready members that match a selector. `node.service` returns it.
 ///
 /// Each call goes to the less loaded of two random members, first in the caller's own `zone`. Members that
-/// fail calls are left out for a while. While there is no member, a call waits for one until its deadline.
+/// fail calls are left out for a while. Each protocol is balanced on its own. While there is no member, a call
+/// waits for one until its deadline.
 ///
 /// A call that has not run is repeated at another member, within its deadline and a retry budget. One that
 /// may have run is repeated only if its type is idempotent. The error of a handler is a reply, and ends the
-/// call. [`may_have_run`](crate::CallError::may_have_run) covers all attempts.
+/// call, unless the handler marks it as [unavailable](crate::Caller::unavailable).
+/// [`may_have_run`](crate::CallError::may_have_run) covers all attempts.
 ///
 /// It is cheap to clone and does not keep its node running, so it suits the state of a handler.
 #[derive(Clone)]
@@ -49,7 +60,7 @@ struct Inner {
     protocols: Protocols,
     /// What the members have in common, for errors and logs.
     description: Box<str>,
-    balancer: Mutex<Balancer>,
+    members: Mutex<Members>,
     /// Notified when the candidates change or end. It wakes tasks in order, so a simulation repeats.
     changed: Notify,
     /// Dropping it ends [`CandidateSender::closed`].
@@ -65,7 +76,7 @@ impl ServiceClient {
         let inner = Arc::new(Inner {
             protocols,
             description: description.into(),
-            balancer: Mutex::new(Balancer::new(seed)),
+            members: Mutex::new(Members::new(seed)),
             changed: Notify::new(),
             _in_use,
         });
@@ -101,7 +112,7 @@ impl ServiceClient {
 
     /// Returns the members that it knows now, by id, including those that it leaves out.
     pub fn members(&self) -> Vec<NodeId> {
-        self.0.balancer.lock().candidates().map(|candidate| candidate.id).collect()
+        self.0.members.lock().candidates().map(|candidate| candidate.id).collect()
     }
 
     /// Calls the first healthy one of the members that `order` returns. It is asked for each attempt.

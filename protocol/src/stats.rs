@@ -12,6 +12,9 @@ use crate::{error::ErrorKind, wire::Status};
 pub struct Stats {
     /// The protocols that this node serves now, by name.
     pub served: BTreeMap<Box<str>, ProtocolStats>,
+    /// The protocols that this node has called, by name. Those beyond the first 256 share `other protocols`,
+    /// and so do calls to one node for a name that no node has served.
+    pub called: BTreeMap<Box<str>, CallStats>,
     /// Requests of other nodes for names that this node does not serve.
     pub unknown: u64,
     /// Messages of other nodes that could not be decoded.
@@ -32,6 +35,10 @@ pub struct ProtocolStats {
     pub panicked: u64,
     /// Requests that were refused for overload, or since this node leaves.
     pub busy: u64,
+    /// Calls whose handler has said that it is unavailable. Those of callers before version 0.5 count as busy.
+    pub unavailable: u64,
+    /// Calls from the own zone that went on to other members, since no handler was free.
+    pub spilled: u64,
     /// Requests of nodes that the protocol does not allow.
     pub denied: u64,
     /// Requests that did not decode, and replies that did not encode or were too long.
@@ -48,6 +55,29 @@ pub struct ProtocolStats {
     pub latency: Histogram,
 }
 
+/// The counters of a protocol that this node calls, or to which it opens streams. A call counts once, however
+/// many attempts it takes.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CallStats {
+    /// Calls that have got a reply, or streams that were opened.
+    pub ok: u64,
+    /// Calls that have got the error of their handler.
+    pub failed: u64,
+    /// Calls that have ended with another error, by reason.
+    pub errors: BTreeMap<ErrorKind, u64>,
+    /// Calls that were dropped before their end.
+    pub cancelled: u64,
+    /// Attempts that have followed a failed or refused one.
+    pub retries: u64,
+    /// Attempts that have begun beside a late one.
+    pub hedges: u64,
+    /// How often a member was left out, since it failed calls, was unavailable, or refused the protocol.
+    pub left_out: u64,
+    /// The time from the start of a call to its reply or error.
+    pub latency: Histogram,
+}
+
 impl ProtocolStats {
     pub(crate) fn count(&mut self, status: Status) {
         *match status {
@@ -55,6 +85,7 @@ impl ProtocolStats {
             Status::Failed | Status::Aborted => &mut self.failed,
             Status::Panicked => &mut self.panicked,
             Status::Busy | Status::UnknownProtocol => &mut self.busy,
+            Status::Unavailable => &mut self.unavailable,
             Status::Denied => &mut self.denied,
             Status::InvalidRequest | Status::InvalidReply => &mut self.invalid,
         } += 1;

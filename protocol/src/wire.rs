@@ -46,6 +46,8 @@ pub(crate) enum Status {
     InvalidReply = 7,
     /// Only on a stream of items: the handler has ended with an error that is not of its type.
     Aborted = 8,
+    /// Only to a node with the feature `BALANCING`.
+    Unavailable = 9,
 }
 
 /// A message that expects no reply.
@@ -98,6 +100,8 @@ pub(crate) struct Ack {
 
 /// The beginning of the names that rumormill keeps for itself. A drain neither refuses nor waits for them.
 pub(crate) const RESERVED: &str = "rumormill/";
+/// The key in the metadata of a call that gets `Busy` unless a handler is free. Its handler does not see it.
+pub(crate) const NO_QUEUE: &str = "rumormill/no-queue";
 /// The protocol by which nodes ask an issuer for tickets. It is the only one that an invited peer can call.
 #[doc(hidden)]
 pub const TICKETS_PROTOCOL: &str = "rumormill/tickets/1";
@@ -165,7 +169,7 @@ impl Request {
 impl Status {
     /// Returns a reply without a body.
     pub(crate) fn encode(self) -> Bytes {
-        Bytes::from_static(&[0, 1, 2, 3, 4, 5, 6, 7, 8][self as usize..=self as usize])
+        Bytes::from_static(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9][self as usize..=self as usize])
     }
 
     pub(crate) fn with_body(self, body: &[u8]) -> Bytes {
@@ -303,7 +307,7 @@ const BLOCKED: u8 = 2;
 const NO_ACK: u8 = 4;
 const IDLE: u8 = 8;
 
-const STATUSES: [Status; 9] = [
+const STATUSES: [Status; 10] = [
     Status::Ok,
     Status::Failed,
     Status::UnknownProtocol,
@@ -313,6 +317,7 @@ const STATUSES: [Status; 9] = [
     Status::Panicked,
     Status::InvalidReply,
     Status::Aborted,
+    Status::Unavailable,
 ];
 
 #[cfg(test)]
@@ -334,6 +339,7 @@ mod tests {
         let vectors = [
             (0, Request::with_metadata(&request(RequestKind::Call, b"hi"), &metadata).into()),
             (1, Status::InvalidRequest.with_body(b"why")),
+            (1, Status::Unavailable.with_body(b"why")),
             (0, request(RequestKind::Call, b"hi")),
             (0, request(RequestKind::Open, &9_u64.to_be_bytes())),
             (1, Status::Ok.with_body(b"hi")),

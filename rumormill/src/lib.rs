@@ -286,7 +286,7 @@ pub use rumormill_protocol as protocol;
 pub use rumormill_protocol::{Call, Codec, ItemSender, Never, StreamCall};
 #[cfg(feature = "node")]
 #[doc(no_inline)]
-pub use rumormill_protocol::{CallError, Caller, Protocol, ServiceClient, Stream};
+pub use rumormill_protocol::{CallError, Caller, Hedging, Protocol, ServiceClient, Stream};
 pub use rumormill_registry::{Error as RegistryError, Registry};
 #[cfg(feature = "node")]
 #[doc(inline)]

@@ -184,6 +184,13 @@ impl Service {
         pending().await
     }
 
+    /// Returns the reply that replaces an error which its handler has marked as unavailable.
+    fn unavailable(&self, key: Key, reply: &[u8], reply_to: &ReplyTo) -> Option<Bytes> {
+        Status::of_reply(reply).filter(|status| *status == Status::Failed)?;
+        let cause = self.state.lock().handlers.unavailable(key)?.take()?;
+        Some(reply_to.unavailable().with_body(cause.as_bytes()))
+    }
+
     /// Counts the end of a handler, and sends its reply.
     fn finish(
         self: &Arc<Self>,
@@ -193,6 +200,7 @@ impl Service {
         [start, end]: [Instant; 2],
     ) {
         let Job { from, arrival, deadline, reply_to, .. } = job;
+        let reply = reply.map(|reply| self.unavailable(key, &reply, &reply_to).unwrap_or(reply));
         let reply = reply.map(|reply| match reply_to.too_long(reply.len()) {
             Some(cause) => Status::InvalidReply.with_body(cause.as_bytes()),
             None => reply,

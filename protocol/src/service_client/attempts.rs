@@ -1,18 +1,22 @@
 //! Sends one encoded call to one member after another, until one replies.
 //!
 //! The retry budget is for retries that add load. Those that replace a member which is gone, or which
-//! does not serve the protocol, are free: a crash must not fail calls because many were in flight.
+//! cannot serve the call, are free: a crash must not fail calls because many were in flight.
 
 use std::{fmt, future::poll_fn, pin::Pin, task::Poll, time::Duration};
 
 use rumormill_endpoint::{Jitter, Retry};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, excerpt, sync::Mutex};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, warn};
 
 use super::{
     Inner, ServiceClient,
-    balancer::{Attempt, Outcome},
+    balancer::{Attempt, Balancer, Preference},
+    health::{LeftOut, Rank},
+    hedging::Hedging,
+    outcome::Outcome,
+    zones::Queueing,
 };
 use crate::error::{CallError, Error, ErrorKind, Failure};
 
@@ -28,15 +32,14 @@ pub(crate) struct Selection {
     pub(super) client: ServiceClient,
     /// Returns the members to try, the best first. Without it, all members are balanced.
     pub(super) order: Option<Box<dyn Fn() -> Vec<NodeId> + Send + Sync>>,
-    pub(super) work: Work,
+    pub(crate) work: Work,
 }
 
 /// What an attempt does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Work {
     is_idempotent: bool,
-    /// Whether its time is the latency of a handler.
-    is_timed: bool,
+    pub(crate) hedging: Hedging,
 }
 
 /// Why a call wants an attempt.
@@ -45,18 +48,25 @@ enum Cause {
     First,
     /// The member is gone. If no other is left, the call waits for one.
     Gone,
-    /// The member does not serve this call.
+    /// This member is late, and its attempt goes on. The next one is taken from the budget.
+    Late(NodeId),
+    /// The member does not serve this call, or has no free handler for a call of its zone.
     Refused,
-    /// This member is busy or late, or has failed the call. The attempt is taken from the budget.
+    /// This member is busy, or has failed the call. The attempt is taken from the budget.
     Trouble(NodeId),
+    /// The attempt is free if a healthy member is left. Otherwise all members may share the cause.
+    Unavailable,
 }
 
 /// The attempts of one call.
 struct Attempts<'a, F> {
     selection: &'a Selection,
     protocol: &'a str,
+    balancer: &'a Mutex<Balancer>,
     deadline: Instant,
     running: Vec<Running<'a, F>>,
+    preference: Preference,
+    has_begun: bool,
     /// The members whose attempts have failed or are late, since the call last had to wait.
     tried: Vec<NodeId>,
     /// The failed attempts that may have run.
@@ -71,7 +81,9 @@ struct Attempts<'a, F> {
 struct Running<'a, F> {
     client: &'a Inner,
     protocol: &'a str,
+    balancer: &'a Mutex<Balancer>,
     attempt: Attempt,
+    queueing: Queueing,
     outcome: Outcome,
     future: Pin<Box<F>>,
 }
@@ -88,13 +100,13 @@ impl Destination {
 }
 
 impl Work {
-    pub(super) const OPEN: Self = Self { is_idempotent: false, is_timed: false };
+    pub(super) const OPEN: Self = Self::of_call(false);
     /// The request is sent only after the stream is open, so opening it runs no handler.
     #[cfg(feature = "typed")]
-    pub(super) const OPEN_FOR_ITEMS: Self = Self { is_idempotent: true, is_timed: false };
+    pub(super) const OPEN_FOR_ITEMS: Self = Self::of_call(true);
 
-    pub(super) fn of_call(is_idempotent: bool) -> Self {
-        Self { is_idempotent, is_timed: true }
+    pub(super) const fn of_call(is_idempotent: bool) -> Self {
+        Self { is_idempotent, hedging: Hedging::Auto }
     }
 }
 
@@ -104,16 +116,20 @@ impl Selection {
         &self,
         protocol: &str,
         deadline: Instant,
-        attempt: impl Fn(NodeId) -> F,
+        attempt: impl Fn(NodeId, Queueing) -> F,
     ) -> Result<T, CallError<E>>
     where
         F: Future<Output = Result<T, CallError<E>>>,
     {
+        let balancer = self.client.0.members.lock().balancer(protocol);
         let mut attempts = Attempts {
             selection: self,
             protocol,
+            balancer: &balancer,
             deadline,
             running: Vec::with_capacity(1),
+            preference: Preference::OwnZone,
+            has_begun: false,
             tried: Vec::new(),
             runs: 0,
             error: None,
@@ -134,8 +150,8 @@ impl Selection {
                 return Err(attempts.into_error().into());
             }
             cause = match attempts.next_result().await {
-                Ok(Err(CallError::Other(error))) => attempts.on_error(error),
-                Ok(reply) => return reply,
+                Ok((Err(CallError::Other(error)), outcome)) => attempts.on_error(error, outcome),
+                Ok((reply, _)) => return reply,
                 Err(late) => attempts.on_late(late),
             };
         }
@@ -144,8 +160,7 @@ impl Selection {
 
 impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
     /// Starts an attempt, if a member is left and the limits allow it.
-    fn begin(&mut self, cause: &mut Cause, attempt: impl Fn(NodeId) -> F) {
-        let client: &'a Inner = &self.selection.client.0;
+    fn begin(&mut self, cause: &mut Cause, attempt: impl Fn(NodeId, Queueing) -> F) {
         let now = Instant::now();
         let is_spent =
             self.tried.len() >= MAX_MEMBERS || self.runs + self.running.len() >= MAX_RUNS;
@@ -153,74 +168,111 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             return;
         }
         let order = self.selection.order.as_ref().map(|order| order());
-        let mut balancer = client.balancer.lock();
-        if matches!(*cause, Cause::Trouble(member) if balancer.is_gone(member)) {
+        let mut balancer = self.balancer.lock();
+        let is_hedge = matches!(cause, Cause::Late(_));
+        if matches!(*cause, Cause::Late(member) | Cause::Trouble(member) if balancer.is_gone(member))
+        {
             *cause = Cause::Gone;
         }
         let picked = match &order {
-            Some(order) => balancer.pick_in_order(self.protocol, order, &self.tried, now),
-            None => balancer.pick(self.protocol, &self.tried, now),
+            Some(order) => balancer.pick_in_order(order, &self.tried, now),
+            None => balancer.pick(self.preference, &self.tried, now),
         };
-        let Some(to) = picked else { return };
-        match cause {
-            Cause::First => balancer.budget.earn(),
-            Cause::Trouble(_) if !balancer.budget.spend() => return,
-            Cause::Gone | Cause::Refused | Cause::Trouble(_) => (),
+        let Some(pick) = picked else { return };
+        let is_free = match cause {
+            Cause::First | Cause::Gone | Cause::Refused => true,
+            Cause::Late(_) | Cause::Trouble(_) => false,
+            Cause::Unavailable => pick.rank == Rank::Healthy,
+        };
+        if !self.has_begun {
+            balancer.budget.earn();
+        } else if !is_free && !balancer.budget.spend() {
+            return debug!(protocol = self.protocol, ?cause, "the retry budget is spent");
         }
-        let begun = balancer.begin(to, now);
+        let begun = balancer.begin(pick.to, now);
         drop(balancer);
-        let future = Box::pin(attempt(to));
+
+        let client: &'a Inner = &self.selection.client.0;
+        if std::mem::replace(&mut self.has_begun, true) {
+            debug!(protocol = self.protocol, ?cause, to = %pick.to, "a call gets another attempt");
+            client.protocols.0.called.update(self.protocol, |stats| {
+                *(if is_hedge { &mut stats.hedges } else { &mut stats.retries }) += 1;
+            });
+        }
         self.running.push(Running {
             client,
             protocol: self.protocol,
+            balancer: self.balancer,
             attempt: begun,
+            queueing: pick.queueing,
             outcome: Outcome::Abandoned,
-            future,
+            future: Box::pin(attempt(pick.to, pick.queueing)),
         });
     }
 
-    /// Waits until an attempt ends. For an idempotent call, the error is the member that is late.
+    /// Waits until an attempt ends. For a call that is hedged, the error is the member that is late.
     ///
     /// A member that has crashed is silent for longer than many calls may take. Its attempt goes on beside
     /// the next one, since it may only be slow.
-    async fn next_result(&mut self) -> Result<F::Output, NodeId> {
-        let work = self.selection.work;
-        let last = self.running.last().map(|running| running.attempt);
-        let late = last.filter(|_| work.is_idempotent);
-        let ending = poll_fn(|context| {
+    async fn next_result(&mut self) -> Result<(F::Output, Outcome), NodeId> {
+        let Work { is_idempotent, hedging } = self.selection.work;
+        let last = self.running.last().expect("invariant: an attempt runs").attempt;
+        // If a hedge is late, too, the call itself is likely to be slow.
+        let factor = 1 << (self.running.len() - 1);
+        let mut ending = poll_fn(|context| {
             for index in 0..self.running.len() {
                 if let Poll::Ready(result) = self.running[index].future.as_mut().poll(context) {
                     let mut ended = self.running.remove(index);
-                    // A call that had no time left says nothing about its member.
-                    if ended.attempt.start < self.deadline {
-                        ended.outcome = outcome(&result, work);
-                    }
-                    return Poll::Ready(result);
+                    ended.outcome = Outcome::of(&result, ended.queueing);
+                    return Poll::Ready((result, ended.outcome));
                 }
             }
             Poll::Pending
         });
-        let Some(late) = late else { return Ok(ending.await) };
-        let delay = ((self.deadline - late.start) / 4).clamp(MIN_LATE_TIME, MAX_LATE_TIME);
-        let delay = delay.max(late.latency.unwrap_or_default() * 2);
-        timeout_at(Instant::now() + delay, ending).await.map_err(|_| late.to)
+        let timeout = self.deadline.saturating_duration_since(last.start);
+        let Some(min_delay) = hedging.min_delay(timeout).filter(|_| is_idempotent) else {
+            return Ok(ending.await);
+        };
+        let mut until = last.start + min_delay * factor;
+        // A hedge that could not begin is tried again later.
+        if self.tried.contains(&last.to) {
+            until = until.max(Instant::now() + min_delay.max(MIN_HEDGE_INTERVAL));
+        }
+        loop {
+            if let Ok(ended) = timeout_at(until, &mut ending).await {
+                return Ok(ended);
+            }
+            // Other calls may have shown meanwhile how long this one takes.
+            let now = Instant::now();
+            let balancer = self.balancer.lock();
+            let due = last.start + balancer.latencies.hedge_delay(timeout) * factor;
+            if hedging != Hedging::Auto || due <= now || balancer.is_suspected(last.to) {
+                return Err(last.to);
+            }
+            until = due.min(now + min_delay);
+        }
     }
 
     fn on_late(&mut self, member: NodeId) -> Option<Cause> {
         self.note_tried(member);
-        Some(Cause::Trouble(member))
+        Some(Cause::Late(member))
     }
 
     /// Notes the error of an attempt. Returns why another one is made, unless that is unsafe or useless.
-    fn on_error(&mut self, error: Error) -> Option<Cause> {
+    fn on_error(&mut self, error: Error, outcome: Outcome) -> Option<Cause> {
         debug!(%error, "an attempt of a call has failed");
         let kind = error.kind();
         let member = error.node();
-        self.note_tried(member);
         self.runs += usize::from(kind.may_have_run());
         if self.error.as_ref().is_none_or(|last| weight(last.kind()) <= weight(kind)) {
             self.error = Some(error);
         }
+        // The member is not noted as tried, since its queue may still be the shortest.
+        if outcome == Outcome::Full {
+            self.preference = Preference::None;
+            return Some(Cause::Refused);
+        }
+        self.note_tried(member);
         if kind.may_have_run() && !self.selection.work.is_idempotent {
             return None;
         }
@@ -230,11 +282,10 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             | ErrorKind::PeerGone
             | ErrorKind::PeerRestarted
             | ErrorKind::Unreachable => Some(Cause::Gone),
-            kind if is_refusal(kind) => Some(Cause::Refused),
-            ErrorKind::Busy | ErrorKind::InvalidRequest | ErrorKind::Panicked => {
-                Some(Cause::Trouble(member))
-            }
-            _ => None,
+            ErrorKind::Busy | ErrorKind::Panicked => Some(Cause::Trouble(member)),
+            ErrorKind::InvalidRequest => Some(Cause::Refused),
+            ErrorKind::Unavailable => Some(Cause::Unavailable),
+            _ => (outcome == Outcome::Refused).then_some(Cause::Refused),
         }
     }
 
@@ -246,10 +297,10 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
 
     /// Waits for other members, or until the tried ones may be tried again. Returns whether to go on.
     async fn wait(&mut self, changed: impl Future<Output = ()>) -> bool {
-        if self.runs >= MAX_RUNS || self.selection.client.0.balancer.lock().is_closed {
+        if self.runs >= MAX_RUNS || self.selection.client.0.members.lock().is_closed {
             return false;
         }
-        let delay = BACK_OFF.wait(self.waits + 1, &mut self.selection.client.0.balancer.lock().rng);
+        let delay = BACK_OFF.wait(self.waits + 1, &mut self.selection.client.0.members.lock().rng);
         let until = self.deadline.min(Instant::now() + delay);
         // Boxed, since the future of each call is moved, and few of them wait here.
         if Box::pin(timeout_at(until, changed)).await.is_err() {
@@ -262,7 +313,7 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
     fn into_error(self) -> Error {
         let client = &self.selection.client;
         self.error.unwrap_or_else(|| {
-            let is_closed = client.0.balancer.lock().is_closed;
+            let is_closed = client.0.members.lock().is_closed;
             let kind = if is_closed { ErrorKind::Closed } else { ErrorKind::NoMember };
             client.0.protocols.0.count_error(kind);
             let failure = if is_closed {
@@ -281,12 +332,17 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
 
 impl<F> Drop for Running<'_, F> {
     fn drop(&mut self) {
-        let now = Instant::now();
-        let ejection =
-            self.client.balancer.lock().end(self.protocol, self.attempt, self.outcome, now);
-        if let Some(time) = ejection {
-            let service = &*self.client.description;
-            warn!(member = %self.attempt.to, service, ?time, "a member fails calls, and is left out");
+        let left_out = self.balancer.lock().end(self.attempt, self.outcome, Instant::now());
+        let Some(LeftOut { time, is_new_failure }) = left_out else { return };
+        self.client.protocols.0.called.update(self.protocol, |stats| stats.left_out += 1);
+        let member = self.attempt.to;
+        let service = &*self.client.description;
+        let protocol = excerpt(self.protocol);
+        let reason = self.outcome;
+        if is_new_failure {
+            warn!(%member, service, %protocol, ?reason, ?time, "a member fails calls, and is left out");
+        } else {
+            debug!(%member, service, %protocol, ?reason, ?time, "a member is left out");
         }
     }
 }
@@ -297,28 +353,11 @@ impl fmt::Debug for Selection {
     }
 }
 
-fn outcome<T, E>(result: &Result<T, CallError<E>>, work: Work) -> Outcome {
-    match result.as_ref().map_err(CallError::kind) {
-        Ok(_) if work.is_timed => Outcome::Replied,
-        Ok(_) | Err(None) => Outcome::RepliedUntimed,
-        Err(Some(ErrorKind::Busy)) => Outcome::Busy,
-        Err(Some(ErrorKind::Closed | ErrorKind::InvalidRequest | ErrorKind::TooLarge)) => {
-            Outcome::Abandoned
-        }
-        Err(Some(kind)) if is_refusal(kind) => Outcome::Refused,
-        Err(Some(_)) => Outcome::Failed,
-    }
-}
-
-fn is_refusal(kind: ErrorKind) -> bool {
-    matches!(kind, ErrorKind::Denied | ErrorKind::UnknownProtocol | ErrorKind::Unsupported)
-}
-
 /// How much an error says about a call that has failed at several members.
 fn weight(kind: ErrorKind) -> u8 {
     match kind {
         // Other members may serve the protocol, and the last attempt may only have had little time.
-        kind if is_refusal(kind) => 0,
+        kind if Outcome::of_error(kind) == Outcome::Refused => 0,
         ErrorKind::NotSent => 1,
         kind if !kind.may_have_run() => 2,
         _ => 3,
@@ -329,8 +368,8 @@ fn weight(kind: ErrorKind) -> u8 {
 const MAX_MEMBERS: usize = 10;
 /// How often the handler of an idempotent call may run.
 const MAX_RUNS: usize = 4;
-const MIN_LATE_TIME: Duration = Duration::from_millis(10);
-const MAX_LATE_TIME: Duration = Duration::from_secs(1);
+/// How often a late call looks for a member and for budget, at most.
+const MIN_HEDGE_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a call waits before it tries the same members again.
 const BACK_OFF: Retry = Retry {
     attempts: u32::MAX,

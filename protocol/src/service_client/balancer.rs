@@ -1,6 +1,9 @@
-//! Picks the member for each attempt of a call, and learns from its outcome. Pure.
+//! Picks the member for each attempt of the calls of one protocol, and learns from its outcome. Pure.
+//!
+//! The members with the lowest [`Rank`] may get the call, and the better of two random ones does. Those of
+//! the caller's zone are drawn first.
 
-use std::{mem, time::Duration};
+use std::mem;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::RetryBudget;
@@ -9,24 +12,41 @@ use tokio::time::Instant;
 
 use super::{
     candidates::Candidate,
-    health::Health,
-    load::{Load, Pick},
-    refusals::Refusals,
+    health::{Health, LeftOut, Rank},
+    hedging::Latencies,
+    load::{InFlight, Load, Moment, Sample},
+    outcome::Outcome,
+    zones::{OtherZones, Queueing},
 };
 
-/// The members of a service, with what one caller has learned of them.
+/// The members of a service, with what one caller has learned of them from the calls of one protocol.
 #[derive(Debug)]
 pub(super) struct Balancer {
     /// By id.
     members: Vec<Member>,
     /// The choice for first attempts, which is kept so that a call need not look at all members.
     choice: Option<Choice>,
+    other_zones: OtherZones,
+    pub(super) latencies: Latencies,
     pub(super) budget: RetryBudget,
-    /// Whether the candidates will not change any more.
-    pub(super) is_closed: bool,
     picks: u64,
     next_serial: u64,
-    pub(super) rng: StdRng,
+    rng: StdRng,
+}
+
+/// The member for an attempt.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pick {
+    pub(super) to: NodeId,
+    pub(super) rank: Rank,
+    pub(super) queueing: Queueing,
+}
+
+/// The members that an attempt prefers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Preference {
+    None,
+    OwnZone,
 }
 
 /// An attempt that counts as in flight.
@@ -34,59 +54,30 @@ pub(super) struct Balancer {
 pub(super) struct Attempt {
     pub(super) to: NodeId,
     pub(super) start: Instant,
-    /// The usual latency of the member.
-    pub(super) latency: Option<Duration>,
-    /// `None` if the member is no candidate.
-    serial: Option<u64>,
-}
-
-/// How an attempt has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// The caller has stopped waiting, or the fault is its own.
-    Abandoned,
-    Busy,
-    Failed,
-    /// The member does not serve this protocol, or not for this caller.
-    Refused,
-    Replied,
-    /// A reply whose time is not that of a call: the error of a handler, or an opened stream.
-    RepliedUntimed,
+    /// The serial of the member, and its record of the attempt; `None` if it is no candidate.
+    counted: Option<(u64, InFlight)>,
 }
 
 #[derive(Debug)]
 struct Member {
-    candidate: Candidate,
+    id: NodeId,
+    epoch: u64,
     /// Differs from that of any earlier entry for the same id, whose attempts may still end.
     serial: u64,
     is_in_own_zone: bool,
+    is_suspected: bool,
     health: Health,
     load: Load,
-    refusals: Refusals,
 }
 
-/// A member gets calls only if none has a lower rank.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    Healthy,
-    Busy,
-    Suspected,
-    Ejected,
-    /// An owner that is no longer ready, and whose keys have not moved yet.
-    NoCandidate,
-    /// It has refused the protocol of this call.
-    Refusing,
-}
-
-/// The indices of the members with the lowest rank.
+/// The indices of the members that may get an attempt.
 #[derive(Debug, Default)]
 struct Choice {
+    all: Vec<usize>,
+    /// The healthy ones among them that are in the caller's zone.
     own_zone: Vec<usize>,
-    others: Vec<usize>,
     /// When the rank of a member changes by itself.
     expiry: Option<Instant>,
-    /// The only protocol for which it holds, while a member is avoided for some protocol.
-    protocol: Option<Box<str>>,
 }
 
 impl Balancer {
@@ -94,38 +85,30 @@ impl Balancer {
         Self {
             members: Vec::new(),
             choice: None,
+            other_zones: OtherZones::default(),
+            latencies: Latencies::default(),
             budget: RetryBudget::new(RETRIES_PER_THOUSAND_CALLS, MAX_SAVED_RETRIES),
-            is_closed: false,
             picks: 0,
             next_serial: 0,
             rng: StdRng::seed_from_u64(seed),
         }
     }
 
-    /// Returns the candidates, by id.
-    pub(super) fn candidates(&self) -> impl Iterator<Item = &Candidate> {
-        self.members.iter().map(|member| &member.candidate)
-    }
-
-    /// Replaces the members. What is known of those that stay is kept.
-    pub(super) fn set_candidates(&mut self, own_zone: Option<&str>, mut new: Vec<Candidate>) {
-        new.sort_by_key(|candidate| candidate.id);
-        new.dedup_by_key(|candidate| candidate.id);
+    /// Replaces the members by candidates that are sorted by id. What is known of those that stay is kept.
+    pub(super) fn set_candidates(&mut self, own_zone: Option<&str>, candidates: &[Candidate]) {
         let mut old = mem::take(&mut self.members).into_iter().peekable();
-        for candidate in new {
-            while old.next_if(|member| member.candidate.id < candidate.id).is_some() {}
-            let is_in_own_zone = own_zone.is_some() && candidate.zone.as_deref() == own_zone;
-            let same = old.next_if(|member| member.candidate.id == candidate.id);
-            let (serial, health, load, refusals) = match same {
-                Some(old) if old.candidate.epoch == candidate.epoch => {
-                    (old.serial, old.health, old.load, old.refusals)
-                }
+        for &Candidate { id, ref zone, epoch, is_suspected } in candidates {
+            while old.next_if(|member| member.id < id).is_some() {}
+            let (serial, health, load) = match old.next_if(|member| member.id == id) {
+                Some(old) if old.epoch == epoch => (old.serial, old.health, old.load),
                 _ => {
                     self.next_serial += 1;
-                    (self.next_serial, Health::default(), Load::default(), Refusals::default())
+                    (self.next_serial, Health::default(), Load::default())
                 }
             };
-            self.members.push(Member { candidate, serial, is_in_own_zone, health, load, refusals });
+            let is_in_own_zone = own_zone.is_some() && zone.as_deref() == own_zone;
+            let member = Member { id, epoch, serial, is_in_own_zone, is_suspected, health, load };
+            self.members.push(member);
         }
         self.choice = None;
     }
@@ -133,114 +116,118 @@ impl Balancer {
     /// Returns the better of two random members that are not among `tried`.
     pub(super) fn pick(
         &mut self,
-        protocol: &str,
+        preference: Preference,
         tried: &[NodeId],
         now: Instant,
-    ) -> Option<NodeId> {
+    ) -> Option<Pick> {
+        let moment = self.moment(now);
         let for_retry;
-        let pick = self.next_pick(now);
         let choice = if tried.is_empty() {
-            self.choice.take_if(|choice| !choice.holds(protocol, now));
-            self.choice
-                .get_or_insert_with(|| Choice::among(&mut self.members, protocol, tried, now))
+            self.choice.take_if(|choice| choice.expiry.is_some_and(|expiry| expiry <= now));
+            self.choice.get_or_insert_with(|| Choice::among(&self.members, tried, now))
         } else {
-            for_retry = Choice::among(&mut self.members, protocol, tried, now);
+            for_retry = Choice::among(&self.members, tried, now);
             &for_retry
         };
-        let mut better = |indices| better_of_two(&self.members, indices, pick, &mut self.rng);
-        let member = match better(&choice.own_zone) {
-            Some(own) if own.load.is_congested(now) => {
-                let other = better(&choice.others);
-                other.filter(|other| other.load.relieves(&own.load, pick)).unwrap_or(own)
-            }
-            Some(own) => own,
-            None => better(&choice.others)?,
+        let mut draw = |indices| better_of_two(&self.members, indices, moment, &mut self.rng);
+        if preference == Preference::None
+            || choice.own_zone.is_empty()
+            || choice.own_zone.len() == choice.all.len()
+            || self.other_zones.take_probe(moment)
+        {
+            return Some(draw(&choice.all)?.pick(tried, now));
+        }
+        let with_precedence = |own: &Member| {
+            let queueing = self.other_zones.yield_to(&own.load, moment)?;
+            Some(Pick { queueing, ..own.pick(tried, now) })
         };
-        Some(member.candidate.id)
+        if let Some(pick) = draw(&choice.own_zone).and_then(with_precedence) {
+            return Some(pick);
+        }
+        // A member without precedence still gets its share, or it could never regain it.
+        let any = draw(&choice.all)?;
+        let own = if any.is_in_own_zone { None } else { draw(&choice.own_zone) };
+        own.and_then(with_precedence).or_else(|| Some(any.pick(tried, now)))
     }
 
     /// Returns the first member of `order` with the lowest rank that is not among `tried`.
     pub(super) fn pick_in_order(
         &self,
-        protocol: &str,
         order: &[NodeId],
         tried: &[NodeId],
         now: Instant,
-    ) -> Option<NodeId> {
-        let rank = |id: &NodeId| {
-            self.get(*id).map_or(Rank::NoCandidate, |member| member.rank_for(protocol, tried, now))
+    ) -> Option<Pick> {
+        let pick = |&to: &NodeId| match self.get(to) {
+            Some(member) => member.pick(tried, now),
+            None => Pick { to, rank: Rank::NoCandidate, queueing: Queueing::Allowed },
         };
-        order.iter().copied().filter(|id| !tried.contains(id)).min_by_key(rank)
+        order.iter().filter(|id| !tried.contains(id)).map(pick).min_by_key(|pick| pick.rank)
     }
 
     /// Counts an attempt as in flight, until [`end`](Self::end).
     pub(super) fn begin(&mut self, to: NodeId, now: Instant) -> Attempt {
-        let pick = self.next_pick(now);
+        let moment = self.moment(now);
         self.picks += 1;
-        let Some(index) = self.index(to) else {
-            return Attempt { to, start: now, latency: None, serial: None };
-        };
-        let member = &mut self.members[index];
-        member.load.begin(pick);
-        Attempt { to, start: now, latency: member.load.latency(), serial: Some(member.serial) }
+        let counted = self.index(to).map(|index| {
+            let member = &mut self.members[index];
+            (member.serial, member.load.begin(moment))
+        });
+        Attempt { to, start: now, counted }
     }
 
-    /// Counts the end of an attempt. If that ejects the member, returns for how long.
+    /// Counts the end of an attempt. Returns whether that leaves its member out.
     pub(super) fn end(
         &mut self,
-        protocol: &str,
         attempt: Attempt,
         outcome: Outcome,
         now: Instant,
-    ) -> Option<Duration> {
-        let index = self.index(attempt.to)?;
-        let Member { serial, health, load, refusals, .. } = &mut self.members[index];
-        if attempt.serial != Some(*serial) {
-            return None;
-        }
-        load.end(matches!(outcome, Outcome::Replied | Outcome::RepliedUntimed), now);
-        match outcome {
-            Outcome::Replied => load.record(now - attempt.start),
-            // A member must not attract calls by failing them quickly.
-            Outcome::Abandoned | Outcome::Failed => load.record_at_least(now - attempt.start),
-            Outcome::Busy | Outcome::Refused | Outcome::RepliedUntimed => (),
-        }
-        let changes_rank = match outcome {
-            Outcome::Replied | Outcome::RepliedUntimed => {
-                let had_refused = refusals.remove(protocol);
-                health.on_reply() || had_refused
-            }
-            Outcome::Refused => {
-                refusals.add(protocol, now);
-                true
-            }
-            Outcome::Busy => health.on_busy(now, &mut self.rng),
-            Outcome::Failed if health.on_failure(now) => return self.eject(index, now),
-            Outcome::Abandoned | Outcome::Failed => false,
+    ) -> Option<LeftOut> {
+        let time = now - attempt.start;
+        let is_overdue = time > self.latencies.limit();
+        let outcome = match outcome {
+            // The caller has not waited for as long as a healthy member may take.
+            Outcome::Abandoned | Outcome::TimedOut if !is_overdue => Outcome::Inconclusive,
+            outcome => outcome,
         };
-        if changes_rank {
+        if outcome == Outcome::Replied || (outcome == Outcome::Rejected && is_overdue) {
+            self.latencies.record(time);
+        }
+        let sample = match outcome {
+            Outcome::Replied => Some(Sample::Reply(time)),
+            Outcome::Busy | Outcome::Full | Outcome::Inconclusive | Outcome::Refused => None,
+            // A quick error does not count as a quick reply.
+            _ => Some(Sample::Error(is_overdue.then_some(time))),
+        };
+
+        let (serial, in_flight) = attempt.counted?;
+        let index = self.index(attempt.to)?;
+        let member = Some(&mut self.members[index]).filter(|member| member.serial == serial)?;
+        member.load.end(in_flight, outcome, sample, now);
+        match sample {
+            Some(sample) if member.is_in_own_zone => self.other_zones.record_own(sample),
+            Some(sample) => self.other_zones.record(sample),
+            None => (),
+        }
+        let rank = member.health.rank(now);
+        let left_out = member.health.record(outcome, now, &mut self.rng);
+        if member.health.rank(now) != rank {
             self.choice = None;
         }
-        None
+        left_out
+    }
+
+    pub(super) fn is_suspected(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(|member| member.is_suspected)
     }
 
     /// Whether a member is suspected, or takes no more calls.
     pub(super) fn is_gone(&self, id: NodeId) -> bool {
-        self.get(id).is_none_or(|member| member.candidate.is_suspected)
+        self.get(id).is_none_or(|member| member.is_suspected)
     }
 
-    /// Ejects a member, unless more than half would then be ejected.
-    fn eject(&mut self, index: usize, now: Instant) -> Option<Duration> {
-        let ejected = self.members.iter().filter(|member| member.rank(now) == Rank::Ejected);
-        if ejected.count() >= self.members.len() / 2 {
-            return None;
-        }
-        self.choice = None;
-        Some(self.members[index].health.eject(now, &mut self.rng))
-    }
-
-    fn next_pick(&self, now: Instant) -> Pick {
-        Pick { now, number: self.picks, members: self.members.len() as u64 }
+    fn moment(&self, now: Instant) -> Moment {
+        let members = self.members.len() as u64;
+        Moment { now, picks: self.picks, members, limit: self.latencies.limit() }
     }
 
     fn get(&self, id: NodeId) -> Option<&Member> {
@@ -248,75 +235,49 @@ impl Balancer {
     }
 
     fn index(&self, id: NodeId) -> Option<usize> {
-        self.members.binary_search_by(|member| member.candidate.id.cmp(&id)).ok()
+        self.members.binary_search_by(|member| member.id.cmp(&id)).ok()
     }
 }
 
 impl Member {
-    /// Only a first attempt finds out whether a refusal still holds, so a call meets few of them.
-    fn rank_for(&self, protocol: &str, tried: &[NodeId], now: Instant) -> Rank {
-        let end = self.refusals.end_of(protocol);
-        if end.is_some_and(|end| end > now || !tried.is_empty()) {
-            Rank::Refusing
-        } else {
-            self.rank(now)
-        }
+    fn pick(&self, tried: &[NodeId], now: Instant) -> Pick {
+        Pick { to: self.id, rank: self.rank(tried, now), queueing: Queueing::Allowed }
     }
 
-    fn rank(&self, now: Instant) -> Rank {
-        if self.health.ejected_until(now).is_some() {
-            Rank::Ejected
-        } else if self.candidate.is_suspected {
-            Rank::Suspected
-        } else if self.health.busy_until(now).is_some() {
-            Rank::Busy
-        } else {
-            Rank::Healthy
-        }
+    /// Only a first attempt finds out whether a member has recovered, so a call meets few that have not.
+    fn rank(&self, tried: &[NodeId], now: Instant) -> Rank {
+        let rank = if tried.is_empty() { self.health.rank(now) } else { self.health.last_rank() };
+        if self.is_suspected { rank.max(Rank::Suspected) } else { rank }
     }
 }
 
 impl Choice {
-    fn among(members: &mut [Member], protocol: &str, tried: &[NodeId], now: Instant) -> Self {
-        // Healthy members may have gone since the others were ejected.
-        let max_ejected = members.len() / 2;
-        let ejected = members.iter_mut().filter(|member| member.rank(now) == Rank::Ejected);
-        ejected.skip(max_ejected).for_each(|member| member.health.readmit());
-
-        let ends = members
-            .iter()
-            .flat_map(|member| [member.health.busy_until(now), member.health.ejected_until(now)]);
-        let refusal_end = members.iter().filter_map(|member| member.refusals.next_end(now)).min();
-        let mut choice = Self {
-            expiry: ends.flatten().chain(refusal_end).min(),
-            protocol: refusal_end.map(|_| protocol.into()),
-            ..Self::default()
-        };
-        let rank = |member: &Member| member.rank_for(protocol, tried, now);
-        let untried =
-            members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.candidate.id));
-        let lowest = untried.clone().map(|(_, member)| rank(member)).min();
-        for (index, member) in untried.filter(|(_, member)| Some(rank(member)) == lowest) {
-            // If all are busy, the caller's zone has no more room than the others.
-            if member.is_in_own_zone && lowest == Some(Rank::Healthy) {
+    fn among(members: &[Member], tried: &[NodeId], now: Instant) -> Self {
+        let expiry = members.iter().filter_map(|member| member.health.avoided_until(now)).min();
+        let mut choice = Self { expiry, ..Self::default() };
+        let untried = members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.id));
+        let ranks = untried.map(|(index, member)| (index, member.rank(tried, now)));
+        let lowest = ranks.clone().map(|(_, rank)| rank).min();
+        // As in Envoy's panic mode: if most members fail, the calls are the likely cause, and the few others
+        // could not carry them all.
+        let failing = ranks.clone().filter(|(_, rank)| *rank == Rank::Failing).count();
+        let takes_failing = tried.is_empty() && failing > members.len() / 2;
+        for (index, rank) in ranks {
+            if Some(rank) == lowest || (takes_failing && rank == Rank::Failing) {
+                choice.all.push(index);
+            }
+            if rank == Rank::Healthy && members[index].is_in_own_zone {
                 choice.own_zone.push(index);
-            } else {
-                choice.others.push(index);
             }
         }
         choice
-    }
-
-    fn holds(&self, protocol: &str, now: Instant) -> bool {
-        self.expiry.is_none_or(|expiry| expiry > now)
-            && self.protocol.as_deref().is_none_or(|only| only == protocol)
     }
 }
 
 fn better_of_two<'a>(
     members: &'a [Member],
     indices: &[usize],
-    pick: Pick,
+    moment: Moment,
     rng: &mut StdRng,
 ) -> Option<&'a Member> {
     let len = indices.len();
@@ -324,11 +285,18 @@ fn better_of_two<'a>(
         return members.get(*indices.first()?);
     }
     let position = rng.random_range(0..len);
-    let first = &members[indices[position]];
-    let second = &members[indices[(position + rng.random_range(1..len)) % len]];
-    Some(if second.load.is_better_than(&first.load, pick) { second } else { first })
+    let mut better = &members[indices[position]];
+    let mut worse = &members[indices[(position + rng.random_range(1..len)) % len]];
+    if worse.load.is_lower_than(&better.load, moment) {
+        mem::swap(&mut better, &mut worse);
+    }
+    Some(if rng.random_bool(better.load.odds_against(&worse.load, moment)) {
+        better
+    } else {
+        worse
+    })
 }
 
 const RETRIES_PER_THOUSAND_CALLS: u32 = 100;
-/// The retries with which a client begins, and the most that it saves up.
+/// The retries with which a protocol begins, and the most that it saves up.
 const MAX_SAVED_RETRIES: u32 = 20;

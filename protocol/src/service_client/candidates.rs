@@ -40,7 +40,7 @@ impl CandidateSender {
     /// Replaces the caller's own zone and the members, and wakes the calls that wait for a member.
     pub fn send(&self, own_zone: Option<&str>, candidates: Vec<Candidate>) {
         if let Some(client) = self.client.upgrade() {
-            client.balancer.lock().set_candidates(own_zone, candidates);
+            client.members.lock().set_candidates(own_zone, candidates);
             client.changed.notify_waiters();
         }
     }
@@ -54,7 +54,7 @@ impl CandidateSender {
 impl Drop for CandidateSender {
     fn drop(&mut self) {
         if let Some(client) = self.client.upgrade() {
-            client.balancer.lock().is_closed = true;
+            client.members.lock().is_closed = true;
             client.changed.notify_waiters();
         }
     }

@@ -52,12 +52,12 @@ impl ServiceClient {
         loop {
             let changed = self.0.changed.notified();
             {
-                let balancer = self.0.balancer.lock();
-                if balancer.is_closed {
+                let current = self.0.members.lock();
+                if current.is_closed {
                     return None;
                 }
                 let members: Epochs =
-                    balancer.candidates().map(|member| (member.id, member.epoch)).collect();
+                    current.candidates().map(|member| (member.id, member.epoch)).collect();
                 if members != known {
                     return Some(members);
                 }

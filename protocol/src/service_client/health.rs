@@ -1,7 +1,6 @@
-//! For how long a member is left out because it fails or refuses calls. Pure.
+//! For how long a member is avoided because it fails or refuses the calls of a protocol. Pure.
 //!
-//! Failures follow Envoy's outlier detection. A busy member is no outlier: in an overload all are busy, and
-//! ejecting half of them would halve the capacity.
+//! Failures follow Envoy's outlier detection. A busy member is no outlier: in an overload all are busy.
 
 use std::time::Duration;
 
@@ -9,83 +8,116 @@ use rand::rngs::StdRng;
 use rumormill_endpoint::{Jitter, Retry};
 use tokio::time::Instant;
 
+use super::outcome::Outcome;
+
 /// What one caller knows of the failures of one member.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     /// The failures since the last reply.
     failures: u32,
-    ejection: Option<BackOff>,
-    busy: Option<BackOff>,
+    /// The last back-off, until a reply shows that the member has recovered.
+    back_off: Option<BackOff>,
+}
+
+/// A member gets calls only if none has a lower rank.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Healthy,
+    Busy,
+    Suspected,
+    /// It has failed several calls in a row, or is unavailable.
+    Failing,
+    /// An owner that is no longer ready, and whose keys have not moved yet.
+    NoCandidate,
+    /// It lacks or denies the protocol.
+    Refusing,
+}
+
+/// A member gets no calls for a while.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LeftOut {
+    pub(super) time: Duration,
+    /// Whether it has only now begun to fail.
+    pub(super) is_new_failure: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct BackOff {
+    rank: Rank,
     /// How many there were in a row, including this one.
     count: u32,
     until: Instant,
 }
 
 impl Health {
-    /// Counts a reply. Returns whether the member was busy.
-    pub(super) fn on_reply(&mut self) -> bool {
-        self.failures = 0;
-        self.busy.take().is_some()
-    }
-
-    /// Counts a refusal for overload. Returns whether a back-off begins.
-    pub(super) fn on_busy(&mut self, now: Instant, rng: &mut StdRng) -> bool {
-        let begins = self.busy_until(now).is_none();
-        if begins {
-            self.busy = Some(BackOff::after(self.busy, BUSY, now, rng));
+    /// Counts the outcome of an attempt. Returns whether that leaves the member out.
+    pub(super) fn record(
+        &mut self,
+        outcome: Outcome,
+        now: Instant,
+        rng: &mut StdRng,
+    ) -> Option<LeftOut> {
+        let (rank, retry) = match outcome {
+            Outcome::Rejected | Outcome::Replied => {
+                self.failures = 0;
+                // A member that fails most calls still replies to some.
+                if self.rank(now) != Rank::Failing {
+                    self.back_off = None;
+                }
+                return None;
+            }
+            Outcome::Failed | Outcome::TimedOut => {
+                self.failures = self.failures.saturating_add(1);
+                if self.failures < MAX_FAILURES {
+                    return None;
+                }
+                (Rank::Failing, FAILURE)
+            }
+            Outcome::Busy => (Rank::Busy, BUSY),
+            Outcome::Refused => (Rank::Refusing, REFUSAL),
+            Outcome::Unavailable => (Rank::Failing, REFUSAL),
+            Outcome::Abandoned | Outcome::Full | Outcome::Inconclusive => return None,
+        };
+        // The calls that were in flight when a back-off began do not prolong it.
+        if self.rank(now) >= rank {
+            return None;
         }
-        begins
-    }
-
-    /// Counts a failure. Returns whether the member should be ejected.
-    pub(super) fn on_failure(&mut self, now: Instant) -> bool {
-        self.failures = self.failures.saturating_add(1);
-        self.failures >= MAX_FAILURES && self.ejected_until(now).is_none()
-    }
-
-    /// Leaves the member out, for about twice as long as the last time unless that is long ago. Returns the time.
-    pub(super) fn eject(&mut self, now: Instant, rng: &mut StdRng) -> Duration {
-        let recent = self.ejection.filter(|last| now < last.until + EJECTION.cap);
-        self.ejection.insert(BackOff::after(recent, EJECTION, now, rng)).until - now
-    }
-
-    /// Ends an ejection early.
-    pub(super) fn readmit(&mut self) {
-        self.ejection = None;
-    }
-
-    pub(super) fn ejected_until(&self, now: Instant) -> Option<Instant> {
-        Some(self.ejection?.until).filter(|until| *until > now)
-    }
-
-    pub(super) fn busy_until(&self, now: Instant) -> Option<Instant> {
-        Some(self.busy?.until).filter(|until| *until > now)
-    }
-}
-
-impl BackOff {
-    fn after(last: Option<Self>, retry: Retry, now: Instant, rng: &mut StdRng) -> Self {
+        let last = self.back_off.filter(|last| last.rank == rank);
         let count = last.map_or(1, |last| last.count.saturating_add(1));
-        Self { count, until: now + retry.wait(count, rng) }
+        let time = retry.wait(count, rng);
+        self.back_off = Some(BackOff { rank, count, until: now + time });
+        let is_new_failure = rank == Rank::Failing && count == 1;
+        (rank != Rank::Busy).then_some(LeftOut { time, is_new_failure })
+    }
+
+    pub(super) fn rank(&self, now: Instant) -> Rank {
+        self.avoided_until(now).map_or(Rank::Healthy, |_| self.last_rank())
+    }
+
+    /// The rank of the last back-off, even if that has ended.
+    pub(super) fn last_rank(&self) -> Rank {
+        self.back_off.map_or(Rank::Healthy, |back_off| back_off.rank)
+    }
+
+    pub(super) fn avoided_until(&self, now: Instant) -> Option<Instant> {
+        Some(self.back_off?.until).filter(|until| *until > now)
     }
 }
 
-/// The failures in a row that eject a member.
+/// The failures in a row that leave a member out.
 const MAX_FAILURES: u32 = 5;
 /// How long a member that fails calls is left out.
-const EJECTION: Retry = Retry {
+const FAILURE: Retry = Retry {
     attempts: u32::MAX,
     base: Duration::from_secs(1),
     cap: Duration::from_secs(60),
     jitter: Jitter::Half,
 };
+/// How long a member that refuses calls is left out. It is asked again sooner, since that fails no call.
+const REFUSAL: Retry = Retry { cap: Duration::from_secs(5), ..FAILURE };
 /// How long a busy member is avoided.
 const BUSY: Retry =
-    Retry { base: Duration::from_millis(100), cap: Duration::from_secs(10), ..EJECTION };
+    Retry { base: Duration::from_millis(100), cap: Duration::from_secs(10), ..FAILURE };
 
 #[cfg(test)]
 mod tests {
@@ -96,10 +128,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn callers_that_eject_a_member_together_return_apart_as_their_seeds_decide() {
+    fn callers_that_leave_a_member_out_together_return_apart_as_their_seeds_decide() {
         let now = Instant::now();
-        let eject = |seed| Health::default().eject(now, &mut StdRng::seed_from_u64(seed));
-        let times: BTreeSet<Duration> = (0..20).chain(0..20).map(eject).collect();
+        let leave_out = |seed| {
+            let rng = &mut StdRng::seed_from_u64(seed);
+            Health::default().record(Outcome::Unavailable, now, rng).unwrap().time
+        };
+        let times: BTreeSet<Duration> = (0..20).chain(0..20).map(leave_out).collect();
         assert_eq!(times.len(), 20);
         assert!(times.iter().all(|time| (1000..=1500).contains(&time.as_millis())), "{times:?}");
     }

@@ -1,4 +1,4 @@
-//! The calls in flight to one member, and their latency. Pure.
+//! The calls of one protocol that are in flight to one member, their latency and their errors. Pure.
 //!
 //! As in Finagle and tower, the cost of a member is its latency times its calls in flight. Unlike their
 //! peak EWMA, the estimate ignores single slow calls and small differences, since noise would otherwise
@@ -8,72 +8,173 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::outcome::Outcome;
+
 /// What one caller knows of the load of one member.
 #[derive(Debug, Default)]
 pub(super) struct Load {
+    pub(super) averages: Averages,
     in_flight: u32,
-    /// The moving average of the latency.
-    latency: Duration,
-    /// The lowest that the average has been.
-    lowest: Option<Duration>,
-    samples: u32,
-    /// Since when calls are in flight and none has had a reply.
+    /// Only the attempts of this generation count as in flight.
+    generation: u64,
+    /// The start of the first attempt since the last reply.
     silent_since: Option<Instant>,
+    /// Until when the member probably has no free handler.
+    full_until: Option<Instant>,
     /// When the member was last picked.
-    picked: Option<Pick>,
-    /// Whether the average is outdated, so that a lower sample replaces it.
-    is_outdated: bool,
+    picked: Option<Moment>,
+}
+
+/// The moving averages of the attempts that have ended.
+#[derive(Debug, Default)]
+pub(super) struct Averages {
+    pub(super) latency: Duration,
+    /// The number of latencies so far, up to [`MAX_SAMPLES`].
+    pub(super) samples: u32,
+    /// The share of errors, up to [`MAX_ERRORS`].
+    pub(super) errors: f64,
+}
+
+/// What one attempt adds to the averages.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sample {
+    /// It has its time only if it took longer than replies do.
+    Error(Option<Duration>),
+    Reply(Duration),
+}
+
+/// The record of an attempt that has begun.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct InFlight {
+    generation: u64,
+    /// Whether the member had been avoided, so that its reply outweighs what was known before.
+    is_probe: bool,
 }
 
 /// The moment of a pick.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pick {
+pub(super) struct Moment {
     pub(super) now: Instant,
     /// The number of picks so far, among all members.
-    pub(super) number: u64,
+    pub(super) picks: u64,
     /// The number of members.
     pub(super) members: u64,
+    /// The time after which a reply is overdue.
+    pub(super) limit: Duration,
 }
 
 impl Load {
     /// Counts the start of an attempt.
-    pub(super) fn begin(&mut self, pick: Pick) {
-        self.is_outdated |= self.needs_probe(pick);
+    pub(super) fn begin(&mut self, moment: Moment) -> InFlight {
+        let is_probe = self.is_avoided(moment);
         self.in_flight += 1;
-        self.silent_since.get_or_insert(pick.now);
-        self.picked = Some(pick);
+        self.silent_since.get_or_insert(moment.now);
+        self.picked = Some(moment);
+        InFlight { generation: self.generation, is_probe }
     }
 
     /// Counts the end of an attempt.
-    pub(super) fn end(&mut self, has_reply: bool, now: Instant) {
-        self.in_flight -= 1;
-        if self.in_flight == 0 {
-            self.silent_since = None;
-        } else if has_reply {
-            self.silent_since = Some(now);
+    pub(super) fn end(
+        &mut self,
+        attempt: InFlight,
+        outcome: Outcome,
+        sample: Option<Sample>,
+        now: Instant,
+    ) {
+        self.in_flight -= u32::from(attempt.generation == self.generation);
+        match outcome {
+            Outcome::Abandoned | Outcome::Failed | Outcome::TimedOut => (),
+            Outcome::Inconclusive if self.in_flight > 0 => (),
+            _ => self.silent_since = None,
         }
-    }
-
-    /// Adds the latency of a call.
-    pub(super) fn record(&mut self, sample: Duration) {
-        let sample = sample.max(MIN_LATENCY);
-        let is_outdated = std::mem::take(&mut self.is_outdated);
-        // The first call may have included a dial.
-        if self.samples == 0
-            || ((self.samples < MIN_SAMPLES || is_outdated) && sample < self.latency)
+        if outcome == Outcome::Full {
+            self.full_until = Some(now + self.averages.latency.max(MIN_FULL_TIME));
+        }
+        let Some(sample) = sample else { return };
+        if let Sample::Reply(time) = sample
+            && attempt.is_probe
+            && time <= self.averages.latency().unwrap_or(time) * SIMILAR_FACTOR
         {
-            self.latency = sample;
-        } else {
-            self.latency = (self.latency * 3 + sample.min(self.latency * MAX_SAMPLE_FACTOR)) / 4;
+            // What is still in flight does not hold calls up, so it waits for something else, as a long poll does.
+            self.generation += 1;
+            self.in_flight = 0;
+            if time * SIMILAR_FACTOR < self.averages.latency {
+                self.averages.latency = time.max(MIN_LATENCY);
+            }
         }
-        self.samples = self.samples.saturating_add(1);
-        self.lowest = Some(self.lowest.map_or(self.latency, |lowest| lowest.min(self.latency)));
+        self.averages.record(sample);
     }
 
-    /// Adds the time of a call that has ended without a reply. Its latency would have been higher.
-    pub(super) fn record_at_least(&mut self, waited: Duration) {
-        if waited > self.latency.max(MIN_LATENCY) {
-            self.record(waited);
+    /// Whether this member would reply sooner than `other`. Of two equal ones, neither would.
+    pub(super) fn is_lower_than(&self, other: &Self, moment: Moment) -> bool {
+        if self.needs_probe(moment) || other.needs_probe(moment) {
+            return !other.needs_probe(moment);
+        }
+        match (self.averages.latency(), other.averages.latency()) {
+            (Some(own), Some(others)) if own.max(others) > own.min(others) * SIMILAR_FACTOR => {
+                own.saturating_mul(self.calls(moment)) < others.saturating_mul(other.calls(moment))
+            }
+            _ => self.calls(moment) < other.calls(moment),
+        }
+    }
+
+    /// Returns the probability with which this member gets a call, if its load is lower than that of `other`.
+    ///
+    /// A member that returns errors at once has few calls in flight, and would attract calls. Errors that all
+    /// members return alike change nothing, and neither does the lack of errors at one that returns nothing.
+    pub(super) fn odds_against(&self, other: &Self, moment: Moment) -> f64 {
+        if other.is_silent(moment) {
+            return 1.0;
+        }
+        ((1.0 - self.averages.errors) / (1.0 - other.averages.errors)).powi(2).min(1.0)
+    }
+
+    /// Whether a reply is overdue, and none has come since.
+    pub(super) fn is_silent(&self, moment: Moment) -> bool {
+        self.silent_since.is_some_and(|since| moment.now - since > moment.limit)
+    }
+
+    pub(super) fn is_full(&self, now: Instant) -> bool {
+        self.full_until.is_some_and(|until| until > now)
+    }
+
+    /// The calls that a further one would make, with itself.
+    fn calls(&self, moment: Moment) -> u32 {
+        // A single long call must not keep all others away for as long as it lasts.
+        let is_ignored = self.in_flight == 1 && self.is_avoided(moment);
+        self.in_flight - u32::from(is_ignored) + u32::from(self.is_full(moment.now)) + 1
+    }
+
+    /// Whether the member was passed over far more often than by chance.
+    fn is_avoided(&self, moment: Moment) -> bool {
+        self.picked.is_some_and(|last| moment.picks - last.picks > moment.members * 8)
+    }
+
+    /// Whether the member was avoided for so long that it may have recovered.
+    fn needs_probe(&self, moment: Moment) -> bool {
+        self.picked.filter(|_| self.is_avoided(moment)).is_some_and(|last| {
+            let idle = moment.now - last.now;
+            idle >= MAX_PROBE_INTERVAL
+                || (moment.picks - last.picks > MIN_PROBE_PICKS && idle >= MIN_PROBE_INTERVAL)
+        })
+    }
+}
+
+impl Averages {
+    pub(super) fn record(&mut self, sample: Sample) {
+        let (error, time) = match sample {
+            Sample::Error(time) => (1.0, time.filter(|time| *time > self.latency)),
+            Sample::Reply(time) => (0.0, Some(time)),
+        };
+        self.errors = MAX_ERRORS.min(self.errors + (error - self.errors) / 16.0);
+        let Some(time) = time.map(|time| time.max(MIN_LATENCY)) else { return };
+        self.samples = MAX_SAMPLES.min(self.samples + 1);
+        // The first call may have included a dial.
+        if self.samples == 1 || (self.samples == MIN_SAMPLES && time < self.latency) {
+            self.latency = time;
+        } else {
+            let time = time.min(self.latency * MAX_SAMPLE_FACTOR);
+            self.latency = (self.latency * (self.samples - 1) + time) / self.samples;
         }
     }
 
@@ -81,67 +182,21 @@ impl Load {
     pub(super) fn latency(&self) -> Option<Duration> {
         (self.samples >= MIN_SAMPLES).then_some(self.latency)
     }
-
-    /// Whether this member should get a call rather than `other`. Of two equal ones, neither is better.
-    pub(super) fn is_better_than(&self, other: &Self, pick: Pick) -> bool {
-        if self.needs_probe(pick) || other.needs_probe(pick) {
-            return !other.needs_probe(pick);
-        }
-        let own = self.expected(other.latency(), pick.now);
-        let others = other.expected(self.latency(), pick.now);
-        if own.max(others) <= own.min(others) * SIMILAR_FACTOR {
-            self.in_flight < other.in_flight
-        } else {
-            own.saturating_mul(self.in_flight + 1) < others.saturating_mul(other.in_flight + 1)
-        }
-    }
-
-    /// Whether calls queue up at this member, or it has stopped replying.
-    pub(super) fn is_congested(&self, now: Instant) -> bool {
-        let usual = self.lowest.map_or(UNKNOWN_LATENCY, |lowest| lowest * CONGESTED_FACTOR);
-        self.in_flight >= MIN_CONGESTED_CALLS && self.expected(None, now) > usual + CONGESTED_MARGIN
-    }
-
-    /// Whether this member of another zone should take a call from a congested one.
-    pub(super) fn relieves(&self, congested: &Self, pick: Pick) -> bool {
-        if self.latency().is_none() || self.needs_probe(pick) {
-            return self.in_flight == 0;
-        }
-        self.expected(None, pick.now) * CONGESTED_FACTOR < congested.expected(None, pick.now)
-    }
-
-    /// The latency to expect. A member that has stopped replying gets worse without any sample.
-    fn expected(&self, default: Option<Duration>, now: Instant) -> Duration {
-        let latency = self.latency().or(default).unwrap_or(MIN_LATENCY);
-        self.silent_since.map_or(latency, |since| latency.max(now - since))
-    }
-
-    /// Whether the member was avoided for so long that it may have recovered.
-    fn needs_probe(&self, pick: Pick) -> bool {
-        let Some(last) = self.picked.filter(|_| self.in_flight == 0) else { return false };
-        let picks = pick.number - last.number;
-        // Chance alone passes a member over about as often as there are members.
-        let is_avoided = picks > pick.members * 8;
-        is_avoided && {
-            let idle = pick.now - last.now;
-            idle >= MAX_PROBE_INTERVAL || (picks > MIN_PROBE_PICKS && idle >= MIN_PROBE_INTERVAL)
-        }
-    }
 }
 
+/// Latencies within this factor count as equal.
+pub(super) const SIMILAR_FACTOR: u32 = 2;
+/// Keeps the probes of a slow member out of the 99th percentile.
+pub(super) const MIN_PROBE_PICKS: u64 = 300;
+pub(super) const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Lower latencies count as this one.
 const MIN_LATENCY: Duration = Duration::from_micros(50);
 const MIN_SAMPLES: u32 = 2;
+const MAX_SAMPLES: u32 = 8;
 /// A sample counts as at most so many times the average, so one slow call keeps a member similar.
 const MAX_SAMPLE_FACTOR: u32 = 4;
-/// Latencies within this factor count as equal.
-const SIMILAR_FACTOR: u32 = 2;
-const CONGESTED_FACTOR: u32 = 3;
-const CONGESTED_MARGIN: Duration = Duration::from_millis(10);
-const MIN_CONGESTED_CALLS: u32 = 4;
-/// How long a member that has never replied may take before it counts as congested.
-const UNKNOWN_LATENCY: Duration = Duration::from_secs(1);
-/// Keeps the probes of a slow member out of the 99th percentile.
-const MIN_PROBE_PICKS: u64 = 300;
-const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(60);
+/// A member that returns only errors still wins one draw in 16, which shows when it has recovered.
+const MAX_ERRORS: f64 = 0.75;
+/// A member counts as full for the time of a call, and at least for this long.
+const MIN_FULL_TIME: Duration = Duration::from_millis(10);

@@ -156,7 +156,9 @@ fn call_reason(error: &CallError) -> String {
 fn call_status(kind: Option<ErrorKind>) -> StatusCode {
     match kind {
         None => StatusCode::UNPROCESSABLE_ENTITY,
-        Some(ErrorKind::Busy | ErrorKind::Closed) => StatusCode::SERVICE_UNAVAILABLE,
+        Some(ErrorKind::Busy | ErrorKind::Closed | ErrorKind::Unavailable) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         Some(ErrorKind::InvalidRequest) => StatusCode::BAD_REQUEST,
         Some(ErrorKind::NotSent | ErrorKind::Timeout) => StatusCode::GATEWAY_TIMEOUT,
         Some(ErrorKind::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
