@@ -175,6 +175,9 @@ async fn served_names_are_labels_and_unknown_ones_are_not() {
     let page = node.prometheus();
     for line in [
         r#"rumormill_protocol_requests_total{protocol="a\"b/1",outcome="ok"} 1"#,
+        r#"rumormill_caller_calls_total{protocol="a\"b/1",outcome="ok"} 1"#,
+        r#"rumormill_caller_call_seconds_count{protocol="a\"b/1"} 1"#,
+        r#"rumormill_caller_calls_total{protocol="other protocols",outcome="unknown_protocol"} 1"#,
         r#"rumormill_protocol_refused_total{reason="unknown"} 1"#,
         r#"rumormill_protocol_call_errors_total{reason="unknown_protocol"} 1"#,
     ] {

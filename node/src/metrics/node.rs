@@ -3,7 +3,7 @@
 use rumormill_endpoint::{ClassSnapshot, Endpoint, Snapshot, TransportSnapshot, pool};
 use rumormill_gossip::{BroadcastCounters, Counters, Gossip, MemberInfo, MemberStatus};
 use rumormill_identity::Timestamp;
-use rumormill_protocol::ProtocolStats;
+use rumormill_protocol::{CallStats, ProtocolStats};
 use rumormill_transport_api::NodeId;
 
 use super::{Family, VERSION, by_variant, families, page, process_page};
@@ -166,7 +166,7 @@ pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters
 
 pub(crate) const PROTOCOLS: &[Family<rumormill_protocol::Stats>] = families! { |stats|
     /// Calls and streams that this node was asked to serve: ok, failed, panicked, busy, denied, invalid,
-    /// expired or cancelled.
+    /// expired, cancelled, unavailable, or spilled from the caller's zone to other members.
     Counter "rumormill_protocol_requests_total" ["protocol", "outcome"] => by_protocol(stats, outcomes);
     /// Calls that wait for a handler.
     Gauge "rumormill_protocol_queued" ["protocol"] => by_protocol(stats, |protocol| protocol.queued);
@@ -180,6 +180,17 @@ pub(crate) const PROTOCOLS: &[Family<rumormill_protocol::Stats>] = families! { |
         [("unknown", stats.unknown), ("malformed", stats.malformed)];
     /// Calls and streams of this node that got no reply of their handler.
     Counter "rumormill_protocol_call_errors_total" ["reason"] => by_variant(&stats.errors);
+    /// Calls and opens of this node, each once for all its attempts: ok, failed with the handler's error,
+    /// cancelled, or the kind of another error.
+    Counter "rumormill_caller_calls_total" ["protocol", "outcome"] => by_called(stats, call_outcomes);
+    /// The time from the start of a call of this node to its reply or error.
+    Histogram "rumormill_caller_call_seconds" ["protocol"] => by_called(stats, |calls| &calls.latency);
+    /// Attempts of calls to a service or an owner that have followed a failed or refused one.
+    Counter "rumormill_caller_retries_total" ["protocol"] => by_called(stats, |calls| calls.retries);
+    /// Attempts that have begun beside a late one.
+    Counter "rumormill_caller_hedges_total" ["protocol"] => by_called(stats, |calls| calls.hedges);
+    /// How often this node has left a member out that failed calls, was unavailable, or refused the protocol.
+    Counter "rumormill_caller_members_left_out_total" ["protocol"] => by_called(stats, |calls| calls.left_out);
 };
 
 pub(crate) const STATE: &[Family<rumormill_state::Stats>] = families! { |stats|
@@ -278,6 +289,13 @@ fn by_protocol<'a, S>(
     stats.served.iter().map(|(name, protocol)| (&**name, samples(protocol))).collect()
 }
 
+fn by_called<'a, S>(
+    stats: &'a rumormill_protocol::Stats,
+    samples: impl Fn(&'a CallStats) -> S,
+) -> Vec<(&'a str, S)> {
+    stats.called.iter().map(|(name, calls)| (&**name, samples(calls))).collect()
+}
+
 fn by_reason(counts: &[(impl std::fmt::Debug, u64)]) -> Vec<(String, u64)> {
     by_variant(counts.iter().map(|(reason, count)| (reason, *count)))
 }
@@ -311,7 +329,7 @@ fn rumors_refused(gossip: &Counters) -> [(&'static str, u64); 4] {
     ]
 }
 
-fn outcomes(stats: &ProtocolStats) -> [(&'static str, u64); 8] {
+fn outcomes(stats: &ProtocolStats) -> [(&'static str, u64); 10] {
     [
         ("ok", stats.ok),
         ("failed", stats.failed),
@@ -321,7 +339,15 @@ fn outcomes(stats: &ProtocolStats) -> [(&'static str, u64); 8] {
         ("invalid", stats.invalid),
         ("expired", stats.expired),
         ("cancelled", stats.cancelled),
+        ("unavailable", stats.unavailable),
+        ("spilled", stats.spilled),
     ]
+}
+
+fn call_outcomes(stats: &CallStats) -> Vec<(String, u64)> {
+    let ends = [("ok", stats.ok), ("failed", stats.failed), ("cancelled", stats.cancelled)];
+    let ends = ends.into_iter().map(|(outcome, count)| (outcome.to_owned(), count));
+    ends.chain(by_variant(stats.errors.iter().map(|(kind, count)| (kind, *count)))).collect()
 }
 
 /// The classes in the order of [`Class`](rumormill_endpoint::Class).
