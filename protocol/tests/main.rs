@@ -1,5 +1,7 @@
 //! The integration tests of this crate: endpoints on a simulated network, in virtual time.
 
+#[cfg(feature = "typed")]
+mod balancing;
 mod calls;
 mod drain;
 mod gone_callers;

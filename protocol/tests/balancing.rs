@@ -1,0 +1,6 @@
+//! Calls to a service under mixed, uneven and failing load.
+
+mod cases;
+mod random;
+
+mod fleet;
