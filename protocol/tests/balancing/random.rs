@@ -1,6 +1,7 @@
 //! Random services, each called once through the balancer, and once with a random member for each call.
 //!
-//! `SEED=7` repeats one seed, and `SEED_FACTOR=5` runs five times as many.
+//! `SEED=7` repeats one seed, and `SEED_FACTOR=5` runs five times as many. Callers that each make only a few
+//! calls learn little, so a rare seed with many of them exceeds the limit.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{env, time::Duration};
