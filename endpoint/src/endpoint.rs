@@ -1,6 +1,7 @@
 //! The public handle of an endpoint.
 
 pub(crate) mod admit;
+mod awaited;
 pub(crate) mod builder;
 pub(crate) mod clock;
 pub(crate) mod error;

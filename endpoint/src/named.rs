@@ -21,7 +21,7 @@ use crate::{
     },
     features::Features,
     flow::{Flow, FlowStatus},
-    frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
+    frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload},
     peer::{
         Peer,
         requests::{Attempt, OutcomeReceiver, Progress},
@@ -67,6 +67,7 @@ impl Endpoint {
     #[doc(hidden)]
     pub fn set_named_receiver(&self, receiver: Weak<dyn NamedReceiver>) {
         *self.inner.named_receiver.write() = Some(receiver);
+        self.inner.lost_replies.enable();
     }
 
     /// Returns the runtime on which the endpoint was started.
@@ -176,9 +177,12 @@ impl NamedSender {
     }
 
     /// Queues a payload that is not worth waiting for. If the queue is full, it is counted as displaced.
-    /// Returns whether it was queued.
+    /// Returns whether it was queued. A reply that was not is sent later, like one that is lost.
     pub fn send_or_drop(&self, kind: NamedKind, bytes: Bytes) -> bool {
-        let sent = self.try_send(kind, bytes);
+        let sent = self.try_send(kind, bytes.clone());
+        if let (NamedKind::Reply(id), Err(_)) = (kind, sent) {
+            self.current_peer().lose_reply(id, Some(&bytes));
+        }
         if sent == Err(SendError::Full) {
             self.endpoint.counters.sent(Class::Bulk, 1);
             self.endpoint.counters.dropped(Class::Bulk, Dropped::Displaced, 1);
@@ -186,9 +190,9 @@ impl NamedSender {
         sent.is_ok()
     }
 
-    /// Reports to the peer, if it is connected, that its request `id` gets no reply.
+    /// Reports to the peer, once it is connected, that its request `id` gets no reply.
     pub fn report_dropped(&self, id: u64) {
-        self.endpoint.signal(&self.peer, REPLY_DROPPED, Bytes::copy_from_slice(&id.to_be_bytes()));
+        self.current_peer().lose_reply(id, None);
     }
 
     /// Whether [`wait_for_room`](Self::wait_for_room) would return at once.
@@ -227,7 +231,9 @@ impl NamedSender {
 
     /// Adds a request to those that wait for a reply of the peer.
     pub fn open_request(&self) -> OpenRequest<'_> {
-        self.add_request(Attempt::First)
+        let open = self.add_request(Attempt::First);
+        self.endpoint.await_replies(&self.peer);
+        open
     }
 
     /// Waits until a session of the peer is over, or this endpoint is closed. The session is known to have
@@ -245,6 +251,11 @@ impl NamedSender {
             self.endpoint.spawn(end_requests_after_leave(self.endpoint.clone(), self.peer.clone()));
         }
         open.reply().await.err().unwrap_or(RequestFailure::Lost)
+    }
+
+    /// Returns the peer, or its successor if it was removed and has returned.
+    fn current_peer(&self) -> Arc<Peer> {
+        self.endpoint.peer(self.peer.node).unwrap_or_else(|| self.peer.clone())
     }
 
     fn add_request(&self, attempt: Attempt) -> OpenRequest<'_> {
@@ -318,4 +329,4 @@ impl Drop for OpenRequest<'_> {
 }
 
 /// No protocol has an empty name.
-const SIGNALS: Flow = Flow::named(b"");
+pub(crate) const SIGNALS: Flow = Flow::named(b"");

@@ -3,6 +3,7 @@
 pub(crate) mod conns;
 mod features;
 pub(crate) mod long_losses;
+pub(crate) mod lost_replies;
 pub(crate) mod outbox;
 pub(crate) mod pause;
 pub(crate) mod requests;
@@ -41,6 +42,7 @@ use crate::{
     inbox::Backlog,
     peer::{
         conns::{ConnRole, Declined, PeerConns},
+        lost_replies::LostReplies,
         outbox::{Outbox, QueueLimits},
         pause::Pause,
         requests::{RefusedReplies, Requests},
@@ -76,6 +78,9 @@ pub(crate) struct Peer {
     pub(crate) counters: Arc<EndpointCounters>,
     pub(crate) requests: Requests,
     pub(crate) refused_replies: RefusedReplies,
+    /// The table of the endpoint, and whether it may have replies to this peer.
+    lost_replies: Arc<LostReplies>,
+    has_lost_replies: AtomicBool,
     pub(crate) pause: Pause,
     pub(crate) backlog: Backlog,
     pub(crate) long_losses: long_losses::LongLosses,
@@ -167,6 +172,7 @@ impl Peer {
         node: NodeId,
         limits: QueueLimits,
         counters: Arc<EndpointCounters>,
+        lost_replies: Arc<LostReplies>,
         session: Option<Arc<Session>>,
     ) -> Self {
         Self {
@@ -176,6 +182,9 @@ impl Peer {
             state: Mutex::new(PeerState { session, ..PeerState::default() }),
             requests: Requests::default(),
             refused_replies: RefusedReplies::default(),
+            lost_replies,
+            // It may have been a peer before.
+            has_lost_replies: AtomicBool::new(true),
             pause: Pause::default(),
             backlog: Backlog::default(),
             retransmits: Mutex::default(),
@@ -685,7 +694,7 @@ mod tests {
             (Cluster::named("test"), NodeSession { node: NodeId([1; 32]), session: 1 });
         let node = SecretKey::from_bytes(&[2; 32]).node();
         let limits = QueueLimits { messages: 1, bytes: 1 };
-        let peer = Peer::new(node, limits, Arc::default(), None);
+        let peer = Peer::new(node, limits, Arc::default(), Arc::default(), None);
         let enter = |session| {
             let session = peer.session_for(&cluster, ours, NodeSession { node, session });
             peer.adopt(session.expect("it is a key"), 0).expect("it is not forgotten")

@@ -57,9 +57,9 @@ pub enum ErrorKind {
         "the request is of another type than the handler takes; a changed type needs a new name"
     )]
     InvalidRequest,
-    /// The request was lost with its connection or datagram, or the other node has taken this one for failed
-    /// and has dropped the handler. The handler may have run.
-    #[error("the request was not acked, or its handler was dropped")]
+    /// The request or its reply was lost with a connection or a datagram, or the other node has taken this one
+    /// for failed and has dropped the handler. The handler may have run.
+    #[error("the request was not acked, its reply was lost, or its handler was dropped")]
     Lost,
     /// No ready member has matched the service, or has owned the key, until the deadline. Nothing was sent.
     #[error("no member was ready for it in time; check the members' tags and readiness")]

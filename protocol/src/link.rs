@@ -128,7 +128,7 @@ impl Link {
 }
 
 impl ReplyTo {
-    /// Sends a short reply without waiting. If the queue to the peer is full, its call times out.
+    /// Sends a short reply without waiting. If the queue to the peer is full, the endpoint sends it later.
     pub(crate) fn send_now(self, reply: Bytes) {
         match self {
             Self::Local(sender) => sender.send(reply).unwrap_or_default(),
@@ -172,8 +172,9 @@ impl ReplyTo {
             self.send_now(reply);
             return None;
         };
-        // An error means that the peer was removed, or that this node has left.
-        let queued = queues.send(sender, Outgoing::Reply(*id, reply), deadline).ok()??;
+        let sent = queues.send(sender, Outgoing::Reply(*id, reply), deadline);
+        // A peer that was removed may return, and still wait.
+        let queued = sent.inspect_err(|_| self.report_dropped()).ok()??;
         Some((self, queued))
     }
 }

@@ -175,7 +175,7 @@ async fn repeat(
     loop {
         match timeout_at(until, open.reply()).await {
             Ok(Ok(reply)) => return Status::of_reply(&reply).ok_or(ErrorKind::InvalidReply),
-            Ok(Err(RequestFailure::Lost)) if open.bind() => (),
+            Ok(Err(RequestFailure::Lost | RequestFailure::ReplyDropped)) if open.bind() => (),
             Ok(Err(failure)) => return Err(error_of(sender, failure)),
             // The reply is lost, and the peer may forget the stream before it gets a repetition.
             Err(_) if driver.is_accepted() => return Ok(Status::Ok),

@@ -8,6 +8,7 @@ mod gone_callers;
 mod inbox;
 #[cfg(feature = "typed")]
 mod items;
+mod lost_replies;
 mod metadata;
 mod overload;
 mod queries;

@@ -444,3 +444,19 @@ async fn a_long_list_arrives_over_a_slow_link() {
     let client = builder.join("mem://a:1").start_client().await.unwrap();
     assert!(client.view().iter().map(|member| member.state().unwrap().len()).eq([201; 3]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn replies_reach_clients_whose_conns_are_evicted() {
+    let mut cluster = Cluster::new(shifted(18));
+    let a =
+        cluster.start_with("a", |node| server(node).set("endpoint.max_conns", 8)).await.unwrap();
+    let mut calls = tokio::task::JoinSet::new();
+    for number in 0..12 {
+        let client = cluster.client(&format!("client-{number}")).await.unwrap();
+        let call = client.call_bytes(a.id(), "work/1", [0; 20]).timeout(300 * SECOND);
+        calls.spawn(async move { (call.await.is_ok(), client) });
+        pause(SECOND).await;
+    }
+    let results = timeout(25 * SECOND, calls.join_all()).await.unwrap();
+    assert!(results.iter().all(|(is_ok, _)| *is_ok));
+}

@@ -106,6 +106,9 @@ impl<'a> WriteLoop<'a> {
                     self.give_up_pieces(frame.lane);
                 }
             }
+            if link.state() == OPEN {
+                endpoint.report_lost_replies(peer);
+            }
             if self.is_lossy() && link.state() == OPEN && link.sent_frames().has_lost_piece() {
                 tracing::debug!("a piece was given up, so the acks of later ones cannot count");
                 return CloseReason::LocallyClosed;

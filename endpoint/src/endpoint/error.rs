@@ -240,8 +240,11 @@ pub enum RequestFailure {
     /// The peer has restarted.
     #[error("the peer restarted before it replied; it may have received the request")]
     PeerRestarted,
-    /// The peer has handled the request, and its reply was too long or found the queue to this node full.
-    #[error("the peer could not send its reply: it was too long, or too many others were queued")]
+    /// The peer has handled the request, and its reply was too long, found the queue to this node full, or was
+    /// lost with its conn.
+    #[error(
+        "the peer could not send its reply: it was too long, too many others were queued, or it was lost"
+    )]
     ReplyDropped,
     /// The deadline has passed.
     #[error("no reply came in time; the peer may have received the request")]

@@ -50,7 +50,8 @@ use crate::{
     handshake::message::{CookieKey, HandshakeMessage, Hello, Nonce},
     inbox::{self, NamedReceiver, reassembly::StalledMessages},
     peer::{
-        Peer, conns::ConnRole, long_losses, route::Route, session::Session, status::dial_problem,
+        Peer, conns::ConnRole, long_losses, lost_replies::LostReplies, route::Route,
+        session::Session, status::dial_problem,
     },
     pool::{Pool, dialer::Dialer},
     seal::{Cluster, NodeSession},
@@ -89,6 +90,7 @@ pub(crate) struct EndpointInner {
     pub(super) retired: Mutex<VecDeque<(NodeId, Arc<Session>)>>,
     pub(super) counter_floor: AtomicU64,
     request_ids: AtomicU64,
+    pub(crate) lost_replies: Arc<LostReplies>,
     pub(crate) named_receiver: RwLock<Option<Weak<dyn NamedReceiver>>>,
     listeners: Mutex<Vec<Addr>>,
     /// `None` once the endpoint is aborted.
@@ -161,6 +163,7 @@ impl EndpointInner {
             counter_floor: AtomicU64::new(0),
             // The highest ids are reserved.
             request_ids: AtomicU64::new(rng.next_u64() >> 1),
+            lost_replies: Arc::default(),
             named_receiver: RwLock::default(),
             listeners: Mutex::default(),
             tasks: Mutex::new(Some(JoinSet::new())),

@@ -96,17 +96,24 @@ impl Endpoint {
     async fn search(&self, node: NodeId) -> bool {
         let Some(peer) = self.inner.peer(node) else { return false };
         self.reset_backoff(node);
+        self.inner.search(&peer).await
+    }
+}
+
+impl EndpointInner {
+    /// Dials a peer at all its addresses, unless it is connected. Returns whether it is connected now.
+    pub(super) async fn search(self: &Arc<Self>, peer: &Arc<Peer>) -> bool {
         for role in [ConnRole::UrgentStream, ConnRole::Packets] {
-            if peer.is_connected() || self.inner.is_closed() {
+            if peer.is_connected() || self.is_closed() {
                 break;
             }
             let addrs =
                 peer.with_routes(|routes| routes.to_search(role.delivery(), Instant::now()));
-            let dialling = pin!(self.inner.dial_fastest(&addrs, &peer, role, None));
-            if let Some((established, addr)) = self.inner.in_runtime(dialling).await {
-                let inner = self.inner.clone();
+            let dialling = pin!(self.dial_fastest(&addrs, peer, role, None));
+            if let Some((established, addr)) = self.in_runtime(dialling).await {
+                let inner = self.clone();
                 let run = async move { inner.run_dialled(established, addr, role).await };
-                return self.inner.try_spawn(run).is_ok();
+                return self.try_spawn(run).is_ok();
             }
         }
         peer.is_connected()

@@ -109,7 +109,9 @@ impl EndpointInner {
                 removed = self.make_room(&mut peers, interest)?;
                 let limits = self.config.outbox;
                 let counters = self.counters.clone();
-                let peer = Arc::new(Peer::new(node, limits, counters, self.revive(node)));
+                let lost_replies = self.lost_replies.clone();
+                let peer =
+                    Arc::new(Peer::new(node, limits, counters, lost_replies, self.revive(node)));
                 peer.set_routes(self.routes(routes()));
                 peers.insert(node, peer.clone());
                 tracing::debug!(%node, "a new peer");

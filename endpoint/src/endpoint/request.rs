@@ -66,7 +66,7 @@ impl Endpoint {
     }
 
     /// Like [`request`](Self::request), for a request that may safely arrive several times. It is
-    /// sent again if it was lost with its conn, the peer has restarted or the reply is late, up to the
+    /// sent again if it or its reply was lost, the peer has restarted or the reply is late, up to the
     /// attempts of [`Config::retry`](crate::Config::retry).
     ///
     /// # Errors
@@ -93,7 +93,10 @@ impl Endpoint {
         let Some(id) = to.question else { return Ok(()) };
         let payload = Payload { class: Class::Bulk, kind: Kind::Reply(id), bytes: reply.into() };
         let sent = self.send_in(to.from, Lane::Bulk, payload);
-        let Some(peer) = self.inner.peer(to.from) else { return sent };
+        let Some(peer) = self.inner.peer(to.from) else {
+            self.inner.lost_replies.add(to.from, id, None, Instant::now());
+            return sent;
+        };
         match sent {
             Ok(()) => peer.refused_replies.remove(id),
             Err(_) if peer.refused_replies.add(id) => {
@@ -122,6 +125,9 @@ impl Endpoint {
         loop {
             let kind = if attempt == 1 { Attempt::First } else { Attempt::Repeated };
             let mut reply = peer.requests.add(guard.id, kind);
+            if endpoint.has_protocols() {
+                endpoint.await_replies(&peer);
+            }
             let payload = Payload {
                 class: Class::Bulk,
                 kind: Kind::Request(guard.id),
@@ -142,6 +148,7 @@ impl Endpoint {
                 Err(
                     failure @ (RequestFailure::Lost
                     | RequestFailure::PeerRestarted
+                    | RequestFailure::ReplyDropped
                     | RequestFailure::Timeout),
                 ) => failure,
                 result => return result,

@@ -3,7 +3,10 @@
 //! A queued request is sent only if it still waits here. One lock decides that and notes that it has left, so
 //! a caller that gives up knows for certain whether the peer can have received it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::{AtomicBool, Ordering::SeqCst},
+};
 
 use bytes::Bytes;
 use rumormill_transport_api::sync::Mutex;
@@ -15,6 +18,8 @@ use crate::endpoint::error::RequestFailure;
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     pending: Mutex<BTreeMap<u64, PendingRequest>>,
+    /// Whether a task keeps the peer connected for them.
+    is_watched: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -89,6 +94,22 @@ impl Requests {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.pending.lock().is_empty()
+    }
+
+    /// Returns whether the caller has to start the task that keeps the peer connected.
+    pub(crate) fn begin_watch(&self) -> bool {
+        !self.is_watched.load(SeqCst) && !self.is_watched.swap(true, SeqCst)
+    }
+
+    /// Returns since when the oldest request waits. After `None`, that task has to end.
+    pub(crate) fn oldest_or_end_watch(&self) -> Option<Instant> {
+        let pending = self.pending.lock();
+        // A bound request is repeated by its caller, or only stands for a session.
+        let is_unbound =
+            |request: &&PendingRequest| !matches!(request.attempt, Attempt::BoundTo(_));
+        let oldest = pending.values().find(is_unbound).map(|request| request.sent_at);
+        self.is_watched.store(oldest.is_some(), SeqCst);
+        oldest
     }
 
     /// Notes that requests are about to be sealed for this session of the peer. Returns those that must not

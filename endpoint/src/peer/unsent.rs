@@ -24,6 +24,10 @@ impl Peer {
         self.counters.dropped(payload.class, why, 1);
         if let Some(id) = payload.kind.request_id(&payload.bytes) {
             self.complete_request(id, RequestOutcome::Unreachable);
+        } else if why == Dropped::TooLarge {
+            self.on_reply_too_long(payload);
+        } else {
+            self.on_reply_lost(payload);
         }
     }
 
@@ -32,9 +36,7 @@ impl Peer {
         self.drop_all(&given_up.dropped, why);
         for payload in &given_up.uncertain {
             self.counters.uncertain(payload.class.one_message());
-            if let Some(id) = payload.kind.request_id(&payload.bytes) {
-                self.complete_request(id, RequestOutcome::Lost);
-            }
+            self.on_uncertain(payload);
         }
     }
 
@@ -59,10 +61,14 @@ impl Peer {
         } else {
             self.counters.uncertain(frame.messages)
         }
-        for payload in frame.payloads() {
-            if let Some(id) = payload.kind.request_id(&payload.bytes) {
-                self.complete_request(id, RequestOutcome::Lost);
-            }
+        frame.payloads().iter().for_each(|payload| self.on_uncertain(payload));
+    }
+
+    /// Notifies the caller whose request or reply may or may not have arrived.
+    fn on_uncertain(&self, payload: &Payload) {
+        match payload.kind.request_id(&payload.bytes) {
+            Some(id) => _ = self.complete_request(id, RequestOutcome::Lost),
+            None => self.on_reply_lost(payload),
         }
     }
 

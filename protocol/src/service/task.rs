@@ -228,7 +228,7 @@ impl Service {
             let sending = timeout_at(deadline, queued.sent());
             let Some(sent) = service.tasks.until_closed(sending).await else { return };
             let is_too_late = sent == Ok(Err(ErrorKind::Busy));
-            if is_too_late {
+            if matches!(sent, Ok(Err(_))) {
                 reply_to.report_dropped();
             }
             let mut state = service.state.lock();
