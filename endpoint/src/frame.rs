@@ -154,6 +154,8 @@ pub(crate) const INBOX_RESUME: u64 = u64::MAX - 3;
 pub(crate) const INBOX_CANCEL: u64 = u64::MAX - 4;
 /// The id of a reply that names a request whose own reply could not be sent.
 pub(crate) const REPLY_DROPPED: u64 = u64::MAX - 5;
+/// Follows the id of that request if its receiver has no inbox. Older nodes ignore it.
+pub(crate) const NO_INBOX: u8 = 1;
 
 const SEALED: u8 = 0x10;
 const PLAIN: u8 = 0x11;
@@ -467,6 +469,7 @@ mod tests {
             ("inbox resume", INBOX_RESUME, &[]),
             ("inbox cancel", INBOX_CANCEL, &request),
             ("reply dropped", REPLY_DROPPED, &request),
+            ("no inbox", REPLY_DROPPED, &[&request[..], &[NO_INBOX]].concat()),
         ] {
             let head =
                 PayloadHead { class: Class::Bulk, kind: Kind::Reply(id), len: contents.len() };

@@ -297,6 +297,10 @@ impl InboxSender {
         count > 0
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.lock().is_closed
+    }
+
     pub(crate) fn close(&self) {
         let mut queue = self.lock();
         queue.is_closed = true;

@@ -131,6 +131,14 @@ async fn a_backlog_of_one_peer_does_not_delay_the_message_of_another() {
     assert!(start.elapsed() < 6 * SECOND, "it waits for one filling: {:?}", start.elapsed());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_request_to_a_node_without_an_inbox_fails_at_once() {
+    let (a, mut b) = pair(&network(), "stream").await;
+    b.inbox = None;
+    let result = a.endpoint.request_with_reason(b.id, "", 100 * MS).await;
+    assert_eq!(result, Err(RequestFailure::NoInbox));
+}
+
 /// Sends numbered messages, and waits for room.
 fn flood(from: &Peer, to: NodeId, count: u32) -> JoinHandle<()> {
     let sender = from.endpoint.sender(to).unwrap();

@@ -15,7 +15,7 @@ use crate::{
     endpoint::error::RequestFailure,
     frame::{
         Class, INBOX_CANCEL, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST,
-        REPLY_DROPPED, opened_frame::OpenedFrame, piece::Piece,
+        NO_INBOX, REPLY_DROPPED, opened_frame::OpenedFrame, piece::Piece,
     },
     inbox::{message_batch::MessageBatch, reassembly::Reassembled},
     peer::RequestOutcome,
@@ -65,7 +65,18 @@ impl ConnContext<'_> {
             self.deliver_reply(id, reply);
         }
         for (class, messages) in frame.batches(self.peer.node, &self.via) {
+            if class == Class::Bulk && self.endpoint.inbox(class).is_closed() {
+                self.refuse_requests(&messages);
+            }
             self.deliver_messages(class, messages).await;
+        }
+    }
+
+    /// Reports to their callers that no inbox takes these requests.
+    fn refuse_requests(&self, messages: &MessageBatch) {
+        for id in messages.iter().filter_map(|message| message.question) {
+            let contents = [&id.to_be_bytes()[..], &[NO_INBOX]].concat();
+            self.endpoint.signal(self.peer, REPLY_DROPPED, contents.into());
         }
     }
 
@@ -91,8 +102,11 @@ impl ConnContext<'_> {
             },
             REPLY_DROPPED => match bytes.try_get_u64() {
                 Ok(id) => {
-                    _ = peer
-                        .complete_request(id, RequestOutcome::Ended(RequestFailure::ReplyDropped))
+                    let why = match bytes.first() {
+                        Some(&NO_INBOX) => RequestFailure::NoInbox,
+                        _ => RequestFailure::ReplyDropped,
+                    };
+                    peer.complete_request(id, RequestOutcome::Ended(why));
                 }
                 Err(_) => endpoint.counters.rejected(Rejected::Malformed),
             },

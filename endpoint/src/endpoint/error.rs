@@ -214,8 +214,8 @@ pub enum RequestError {
 
 /// Why a request has no reply, in more detail than [`RequestError`].
 ///
-/// Except after [`NotSent`](Self::NotSent) and [`Unreachable`](Self::Unreachable), the peer may have
-/// received the request and acted on it.
+/// Except after [`NoInbox`](Self::NoInbox), [`NotSent`](Self::NotSent) and [`Unreachable`](Self::Unreachable),
+/// the peer may have received the request and acted on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestFailure {
@@ -225,6 +225,9 @@ pub enum RequestFailure {
     /// The request was sent, and the peer has not acked it.
     #[error("the request was not acked; the peer may have received it")]
     Lost,
+    /// The peer has no inbox, or has dropped it. No code of its program has seen the request.
+    #[error("the peer has no inbox; start it with one, or call a protocol that it serves")]
+    NoInbox,
     /// The request was not queued.
     #[error(transparent)]
     NotSent(#[from] SendError),
