@@ -146,17 +146,17 @@ impl NamedSender {
 
     /// The length of the longest payload.
     pub fn max_message(&self) -> usize {
-        self.endpoint.max_message_to(&self.peer, usize::MAX)
+        self.endpoint.max_message_to(&self.peer, usize::MAX).min(self.peer.max_call())
     }
 
     /// Whether it is the routes to the peer that limit a payload, and not a setting of either node.
     pub fn is_limited_by_routes(&self) -> bool {
-        self.max_message() == self.peer.max_message()
+        self.max_message() == self.peer.max_message().min(self.peer.max_call())
     }
 
     /// Whether a payload of this length can be sent at all. For a short one, that takes no lock.
     pub fn carries(&self, len: usize) -> bool {
-        len <= self.endpoint.max_message_to(&self.peer, len)
+        len <= self.endpoint.max_message_to(&self.peer, len).min(self.peer.max_call())
     }
 
     /// Queues a payload. Never waits.

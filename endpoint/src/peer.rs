@@ -4,6 +4,7 @@ pub(crate) mod conns;
 mod features;
 pub(crate) mod long_losses;
 pub(crate) mod lost_replies;
+mod only_datagrams;
 pub(crate) mod outbox;
 pub(crate) mod pause;
 pub(crate) mod requests;
@@ -43,6 +44,7 @@ use crate::{
     peer::{
         conns::{ConnRole, Declined, PeerConns},
         lost_replies::LostReplies,
+        only_datagrams::Streams,
         outbox::{Outbox, QueueLimits},
         pause::Pause,
         requests::{RefusedReplies, Requests},
@@ -92,6 +94,8 @@ pub(crate) struct Peer {
     is_wanted: AtomicBool,
     /// The length of the longest message that any known route can carry.
     max_message: AtomicUsize,
+    /// The length of the longest call that the routes which work can carry.
+    max_call: AtomicUsize,
     /// Whether a dial was not requested because too many others were.
     has_missed_dial: AtomicBool,
     /// Whether its membership is [`Presence::Left`], for calls to read without the lock.
@@ -121,6 +125,7 @@ struct PeerState {
     /// its counters began anew, frames that were opened before would be opened again.
     former: VecDeque<Arc<Session>>,
     conns: PeerConns,
+    streams: Streams,
     /// The features that the peer advertises, and for which of its sessions.
     advertised_features: Option<(u64, Features)>,
     /// All its conns, including those that are closing.
@@ -191,6 +196,7 @@ impl Peer {
             failures: AtomicU32::new(0),
             is_wanted: AtomicBool::new(false),
             max_message: AtomicUsize::new(usize::MAX),
+            max_call: AtomicUsize::new(usize::MAX),
             has_missed_dial: AtomicBool::new(false),
             is_reported_left: AtomicBool::new(false),
             long_losses: long_losses::LongLosses::default(),
@@ -302,6 +308,7 @@ impl Peer {
         let mut state = self.lock();
         state.last_heard = state.last_heard.max(Some(link.health().0));
         state.conns.withdraw(link);
+        self.on_conns_changed(&mut state);
         if !state.conns.carries(Lane::Bulk) {
             self.outbox.follow(None);
         }
@@ -529,7 +536,10 @@ impl Peer {
         link: &Arc<Link>,
     ) -> Result<Option<Arc<Link>>, Declined> {
         let mut state = self.lock();
-        if state.is_forgotten { Err(Declined) } else { state.conns.offer(role, link) }
+        if state.is_forgotten {
+            return Err(Declined);
+        }
+        state.conns.offer(role, link).inspect(|_| self.on_conns_changed(&mut state))
     }
 
     /// Marks the roles that no known route can serve as substituted, so that other conns carry

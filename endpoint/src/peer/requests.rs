@@ -199,7 +199,11 @@ impl PendingRequest {
     fn resolve(self, outcome: RequestOutcome) -> Option<Instant> {
         let outcome = match outcome {
             // An earlier attempt may have arrived.
-            RequestOutcome::Unreachable if self.attempt != Attempt::First => RequestOutcome::Lost,
+            RequestOutcome::Unreachable | RequestOutcome::Ended(RequestFailure::NotSent(_))
+                if self.attempt != Attempt::First =>
+            {
+                RequestOutcome::Lost
+            }
             outcome => outcome,
         };
         self.reply.send((outcome, self.progress)).ok().map(|()| self.sent_at)

@@ -3,6 +3,7 @@
 
 use crate::{
     conn::sent_frames::SentFrame,
+    endpoint::error::SendError,
     frame::{Lane, Payload},
     peer::{Peer, RequestOutcome, outbox::long::GivenUp, retransmits::Retransmit},
     stats::Dropped,
@@ -28,6 +29,19 @@ impl Peer {
             self.on_reply_too_long(payload);
         } else {
             self.on_reply_lost(payload);
+        }
+    }
+
+    /// Fails the queued requests beyond `max` bytes, for which no stream is expected.
+    pub(crate) fn refuse_long_requests(&self, max: usize) {
+        for request in self.outbox.take_long_requests(max) {
+            let len = request.bytes.len();
+            tracing::debug!(len, max, "refused a request: only datagrams lead to the peer");
+            self.counters.dropped(request.class, Dropped::TooLarge, 1);
+            if let Some(id) = request.kind.request_id(&request.bytes) {
+                let failure = SendError::TooLarge { len, max }.into();
+                self.complete_request(id, RequestOutcome::Ended(failure));
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill_endpoint::{Class, Dropped, SendError};
+use rumormill_endpoint::{Class, Dropped, RequestFailure, SendError};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
@@ -97,6 +97,31 @@ async fn a_message_that_only_a_failed_route_carries_is_counted() {
         assert_eq!(b.expect_message(&a, &format!("up {class:?}")).await.scheme, "tcp");
     }
     close_and_check(a, b).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_only_a_failed_route_carries_fails_at_once() {
+    for (traffic, first) in [(Traffic::Refused, millis(100)), (Traffic::Blackholed, millis(3500))] {
+        let (a, b) = two(&["udp", "tcp"]).await;
+        for node in [&a, &b] {
+            node.set_traffic("tcp", traffic);
+        }
+        a.send(&b, Class::Control, "small");
+        b.expect_message(&a, "small").await;
+        for within in [first, millis(1), millis(1)] {
+            let result = a.endpoint.request_with_reason(b.id(), vec![0; MIB], within).await;
+            let failure = result.map(drop).unwrap_err();
+            assert!(
+                matches!(failure, RequestFailure::NotSent(SendError::TooLarge { .. })),
+                "{failure}"
+            );
+        }
+        for node in [&a, &b] {
+            node.set_traffic("tcp", Traffic::Open);
+        }
+        pause(Duration::from_secs(6)).await;
+        a.endpoint.request(b.id(), vec![0; MIB], millis(1000)).await.unwrap();
+    }
 }
 
 /// The link of the streams is busy for two seconds, and all lanes but that of packets share it.

@@ -257,6 +257,9 @@ impl WriteLoop<'_> {
     /// up if none comes. A peer that was paused answers datagrams before a stream is dialled again.
     pub(super) fn watch_too_long(&mut self, now: Instant) {
         let ConnContext { endpoint, peer, session, link, .. } = self.context;
+        if peer.limit_calls_to(link, self.max_message()) {
+            peer.refuse_long_requests(self.max_message());
+        }
         let lanes = self.lanes();
         let max_cut = self.max_datagram_piece().map_or(0, |_| self.max_message());
         for lane in [Lane::Heavy, Lane::Bulk] {

@@ -164,6 +164,29 @@ impl Outbox {
         long.messages.get(long.count_up_to(max_len)).map(|first| first.has_begun)
     }
 
+    /// Removes and returns the requests beyond `max_len` that wait for a stream, and of which nothing has left.
+    pub(crate) fn take_long_requests(&self, max_len: usize) -> Vec<Payload> {
+        let mut queues = self.lock();
+        let slot = &mut queues[queues_of(Lane::Bulk)[0]].long;
+        let Some(long) = slot else { return Vec::new() };
+        let mut taken = Vec::new();
+        long.messages.retain(|message| {
+            let Payload { kind, bytes, .. } = &message.payload;
+            let is_taken =
+                !message.has_begun && bytes.len() > max_len && kind.request_id(bytes).is_some();
+            if is_taken {
+                long.unsent -= message.total - message.sent;
+                taken.push(message.payload.clone());
+            }
+            !is_taken
+        });
+        slot.take_if(|long| long.messages.is_empty());
+        if !taken.is_empty() {
+            self.on_taken(Lane::Bulk);
+        }
+        taken
+    }
+
     /// Removes and returns the long messages of a lane, from the first one beyond `max_len` on.
     pub(crate) fn take_long(&self, lane: Lane, max_len: usize) -> GivenUp {
         let mut queues = self.lock();
