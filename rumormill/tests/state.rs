@@ -258,6 +258,40 @@ async fn a_node_without_room_for_states_has_tags_and_owners() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_of_a_state_without_room_are_removed_only_by_their_member() {
+    for is_held_again in [false, true] {
+        let mut cluster = Cluster::new(shifted(23));
+        let full =
+            cluster.start_with("full", |node| node.set("state.max_total", "20KiB")).await.unwrap();
+        let mut watch = full.state().watch_keys("task/");
+        let mut changes = async || {
+            let mut changes = Vec::new();
+            while let Ok(change) = tokio::time::timeout(MINUTE, watch.next()).await {
+                changes.extend(
+                    change.map(|it| format!("{}:{:?}", it.key, it.value.map(|it| it.len()))),
+                );
+            }
+            changes
+        };
+        let tasks =
+            |edit: &mut Edit| (0..3).for_each(|n| _ = edit.set(&format!("task/{n}"), [0; 5000]));
+        let worker = cluster.start_with("worker", |node| node.state(tasks)).await.unwrap();
+        assert_eq!(changes().await.len(), 3);
+
+        let large = |edit: &mut Edit| _ = edit.set("other", [0; 10_000]);
+        cluster.start_with("other", |node| node.state(large)).await.unwrap();
+        assert_eq!((changes().await, full.state().of(worker.id())), (vec![], None));
+        if is_held_again {
+            worker.state().update(|edit| _ = edit.remove("task/0").set("task/1", "new")).unwrap();
+            assert_eq!(changes().await, ["task/0:None", "task/1:Some(3)"]);
+        } else {
+            cluster.leave("worker").await;
+            assert_eq!(changes().await, ["task/0:None", "task/1:None", "task/2:None"]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reload_changes_the_configured_tags_and_keeps_the_others() {
     let builder = || Node::builder("tags", Admission::Open).preset(Preset::Local).tag("kept", 1);
     let node = builder().tag("role", "db").tag("old", 1).start().await.unwrap();

@@ -3,7 +3,11 @@
 //! A reader keeps the last view that it has seen, and compares it with the present one. So there is no
 //! queue that could overflow, and a slow reader skips the steps in between.
 
-use std::{collections::VecDeque, fmt, mem, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt, mem,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use rumormill_gossip::MemberStatus;
@@ -74,12 +78,20 @@ pub enum Removal {
 
 /// The keys with a prefix, of all live members: first those that are there, and then their changes. A slow
 /// reader gets the present values.
+///
+/// While this node has no room for the state of a member, only the changes of its tags are reported. Its other
+/// keys stay as they were reported last, until the state is held again or the member ends.
 #[derive(Debug)]
 pub struct KeyChanges {
     members: MemberChanges,
     prefix: Box<str>,
     unread: VecDeque<KeyChange>,
+    /// The keys that the reader has of the members whose state this node has let go.
+    unheld: BTreeMap<NodeId, KeyHashes>,
 }
+
+/// Keys with the hashes of their values. The values themselves would defeat `state.max_total`.
+type KeyHashes = BTreeMap<Box<str>, blake3::Hash>;
 
 /// A key of a member was set or removed. The keys of a member that fails, leaves or restarts are removed,
 /// even if its next start sets the same ones.
@@ -167,7 +179,7 @@ impl KeyChanges {
     pub(crate) fn start(views: ViewReceiver, prefix: &str) -> Self {
         let (view, mut members) = MemberChanges::start(views, Selector::default());
         members.unread.extend(view.iter().cloned().map(MemberChange::Added));
-        Self { members, prefix: prefix.into(), unread: VecDeque::new() }
+        Self { members, prefix: prefix.into(), unread: VecDeque::new(), unheld: BTreeMap::new() }
     }
 
     /// Waits for the next change. Returns `None` once this node has left. Cancel-safe.
@@ -201,8 +213,22 @@ impl KeyChanges {
             old.changes_to(new, &self.prefix)
         };
         let tags = changes(|member| member.summary.as_ref()).filter(|(key, _)| is_in_summary(key));
-        let others = changes(Member::state).filter(|(key, _)| !is_in_summary(key));
-        let mut keys: Vec<Entry<'_>> = tags.chain(others).collect();
+        let mut keys: Vec<Entry<'_>> = tags.collect();
+        let reported;
+        if new.is_some_and(|new| new.state().is_none()) {
+            // The member is live, so a missing state says nothing about its keys.
+            if let Some(old) = old.and_then(Member::state) {
+                let hashes = other_keys(old, &self.prefix)
+                    .map(|(key, value)| (key.into(), blake3::hash(value)));
+                self.unheld.insert(node, hashes.collect());
+            }
+        } else if let Some(hashes) = self.unheld.remove(&node) {
+            reported = hashes;
+            let state = new.and_then(Member::state).unwrap_or(&empty);
+            keys.extend(changes_since(&reported, state, &self.prefix));
+        } else {
+            keys.extend(changes(Member::state).filter(|(key, _)| !is_in_summary(key)));
+        }
         keys.sort_by_key(|(key, _)| *key);
         self.unread.extend(keys.into_iter().map(|(key, value)| KeyChange {
             node,
@@ -210,6 +236,26 @@ impl KeyChanges {
             value: value.map(Bytes::copy_from_slice),
         }));
     }
+}
+
+/// Returns the keys with a prefix that are not in the summary.
+fn other_keys<'a>(
+    state: &'a MemberState,
+    prefix: &str,
+) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    state.with_prefix(prefix).filter(|(key, _)| !is_in_summary(key))
+}
+
+/// Returns those of such keys that differ from what a reader has, with their new values.
+fn changes_since<'a>(
+    reported: &'a KeyHashes,
+    state: &'a MemberState,
+    prefix: &str,
+) -> impl Iterator<Item = Entry<'a>> {
+    let reported = reported.iter().map(|(key, hash)| (&**key, *hash));
+    join(reported, other_keys(state, prefix))
+        .filter(|(_, old, new)| *old != new.map(blake3::hash))
+        .map(|(key, _, new)| (key, new))
 }
 
 fn removal(all: &View, node: NodeId) -> Removal {
