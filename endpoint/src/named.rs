@@ -76,6 +76,19 @@ impl Endpoint {
         &self.inner.runtime
     }
 
+    /// Ends all requests with [`RequestFailure::Closed`]. Returns those that a connected peer may be handling.
+    #[doc(hidden)]
+    pub fn abandon_requests(&self) -> Vec<(NodeId, u64)> {
+        let mut sent = Vec::new();
+        for peer in self.inner.peers() {
+            let ids = peer.requests.abandon();
+            if peer.is_connected() {
+                sent.extend(ids.into_iter().map(|id| (peer.node, id)));
+            }
+        }
+        sent
+    }
+
     /// Returns a sender of the payloads of named protocols.
     ///
     /// # Errors

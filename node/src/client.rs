@@ -153,8 +153,8 @@ impl Client {
         self.0.parts.endpoint.node()
     }
 
-    /// Ends the client for all its handles. Calls and streams that are under way fail, and the conns are closed
-    /// within a second. If the future is dropped, they are cut at once.
+    /// Ends the client for all its handles. Calls and streams that are under way fail, their handlers see that
+    /// their caller has gone, and the conns are closed within a second. If the future is dropped, they are cut at once.
     pub async fn close(&self) {
         self.0.tasks.lock().abort_all();
         self.0.parts.close(FollowError::Closed).await;
@@ -244,6 +244,7 @@ impl Parts {
         drop(followed);
         self.mirror.close();
         self.protocols.close();
+        self.protocols.cancel_calls();
     }
 }
 

@@ -10,7 +10,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{Endpoint, named::NamedReceiver};
+use rumormill_endpoint::{
+    Endpoint,
+    named::{NamedKind, NamedReceiver},
+};
 use rumormill_transport_api::{
     NodeId,
     sync::{Mutex, RwLock},
@@ -156,6 +159,16 @@ impl Dispatcher {
         let served = std::mem::take(&mut *self.served.write());
         drop(served);
         self.streams.fail_all(ErrorKind::Closed);
+    }
+
+    /// Ends the calls of this node, and queues their cancels now: their futures may be polled too late for that.
+    pub(crate) fn cancel_calls(&self) {
+        let Some(endpoint) = self.endpoint.upgrade() else { return };
+        for (node, id) in endpoint.abandon_requests() {
+            if let Ok(sender) = endpoint.named_sender(node) {
+                sender.send_or_drop(NamedKind::Message, Message::Cancel { id }.encode());
+            }
+        }
     }
 
     pub(crate) fn count_error(&self, kind: ErrorKind) {

@@ -122,6 +122,12 @@ impl Protocols {
         has_ended
     }
 
+    /// Fails the calls that this node has under way, and tells their handlers. A client does that before it
+    /// closes, since no member reports its end.
+    pub fn cancel_calls(&self) {
+        self.0.cancel_calls();
+    }
+
     /// The queued calls that the drain has refused.
     pub fn refused_calls(&self) -> usize {
         self.0.tasks.refused_calls.load(Relaxed)

@@ -460,3 +460,26 @@ async fn replies_reach_clients_whose_conns_are_evicted() {
     let results = timeout(25 * SECOND, calls.join_all()).await.unwrap();
     assert!(results.iter().all(|(is_ok, _)| *is_ok));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_closes_ends_its_calls_and_streams_at_once() {
+    let mut cluster = Cluster::new(shifted(19));
+    let poll = Protocol::bytes("poll/1", (), async |(), caller: Caller, request| {
+        caller.gone().await;
+        Ok(request)
+    });
+    let tail = Protocol::streams("tail/1", (), async |(), stream| stream.closed().await);
+    let a = cluster.start_with("a", |node| node.serve(poll).serve(tail)).await.unwrap();
+    let running = || ["poll/1", "tail/1"].map(|name| a.protocols().stats().served[name].running);
+    let client = cluster.client("client").await.unwrap();
+    let call = client.call_bytes(a.id(), "poll/1", "").timeout(3600 * SECOND);
+    let call = tokio::spawn(call.into_future());
+    let dropped = client.open(a.id(), "tail/1").await.unwrap();
+    let _kept = client.open(a.id(), "tail/1").await.unwrap();
+    WAIT.until(|| running() == [1, 2]).await;
+    drop(dropped);
+    client.close().await;
+    pause(SECOND / 10).await;
+    assert_eq!(running(), [0, 0]);
+    assert_eq!(call.await.unwrap().unwrap_err().kind(), Some(ErrorKind::Closed));
+}

@@ -174,6 +174,19 @@ impl Requests {
         all.into_values().for_each(|request| _ = request.resolve(RequestOutcome::Ended(why)));
     }
 
+    /// Ends all requests because this node closes. Returns the ids of those that the peer may be handling.
+    pub(crate) fn abandon(&self) -> Vec<u64> {
+        let all = std::mem::take(&mut *self.pending.lock());
+        let mut sent = Vec::new();
+        for (id, request) in all {
+            if request.attempt == Attempt::First && request.progress != Progress::Queued {
+                sent.push(id);
+            }
+            request.resolve(RequestOutcome::Ended(RequestFailure::Closed));
+        }
+        sent
+    }
+
     /// Ends the requests that were sealed for another session than `current`. Those in `unopened`
     /// go on: the peer is known not to have read them, so they are sent again.
     pub(crate) fn end_earlier_sessions(&self, current: u64, unopened: &[u64]) {

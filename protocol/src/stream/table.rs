@@ -98,12 +98,16 @@ impl StreamTable {
         last.unwrap_or(Message::Reset { stream: id ^ 1, received: 0 })
     }
 
+    /// Fails all streams, and queues their resets now: the endpoint may close before their tasks run again.
     pub(crate) fn fail_all(&self, kind: ErrorKind) {
         let state = self.state.lock();
-        let all = state.peers.values().flat_map(|(_, streams)| streams.values().cloned());
+        let all = state.peers.iter().flat_map(|(peer, (_, streams))| {
+            streams.values().map(|driver| (*peer, driver.clone()))
+        });
         let all: Vec<_> = all.collect();
         drop(state);
-        all.iter().for_each(|driver| driver.fail(kind));
+        all.iter().for_each(|(_, driver)| driver.fail(kind));
+        all.iter().for_each(|(peer, driver)| self.remove(*peer, driver.id()));
     }
 }
 
