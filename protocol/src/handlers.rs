@@ -2,7 +2,8 @@
 //!
 //! A handler whose caller has gone is an orphan. It goes on, since it may be in the middle of a write. It
 //! counts against the limit only for its own caller, which can therefore neither exceed the limit by giving up
-//! calls, nor keep other members out. Twice the limit bounds all handlers: there, the oldest orphan is dropped.
+//! calls, nor keep other members out. That of a stream has no deadline and may never notice, so it counts only
+//! during its grace. Twice the limit bounds all handlers: there, the oldest orphan is dropped.
 
 use std::time::Duration;
 
@@ -99,6 +100,19 @@ impl Handlers {
     pub(crate) fn has_room_for(&self, origin: Origin) -> bool {
         self.has_room()
             && (self.attended + self.orphans < self.share || self.len_of(origin) < self.share)
+    }
+
+    /// Like [`has_room_for`](Self::has_room_for), without the orphans whose grace has passed.
+    pub(crate) fn has_room_for_stream(&self, origin: Origin, now: Instant) -> bool {
+        let counts = |entry: &&Entry| match entry.phase {
+            _ if entry.origin != origin => false,
+            Phase::Attended => true,
+            Phase::Orphaned(since) => now.saturating_duration_since(since) < self.grace,
+            Phase::Evicted => false,
+        };
+        self.has_room_for(origin)
+            || (self.has_room()
+                && self.entries.iter().flatten().filter(counts).count() < self.share)
     }
 
     /// The number of a caller's handlers.

@@ -82,7 +82,7 @@ impl Protocol {
     ///
     /// A handler whose caller has gone counts only for that caller, so it keeps no other member out. Up to
     /// twice as many handlers then run. Beyond that, the one that has been without a caller for longest is
-    /// dropped; that of a stream not before 10 s have passed.
+    /// dropped. That of a stream is not dropped for 10 s, and after those it does not count for its caller either.
     pub fn concurrency(mut self, concurrency: usize) -> Self {
         self.concurrency = concurrency.max(1);
         self

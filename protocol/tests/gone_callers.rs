@@ -174,3 +174,15 @@ async fn streams_without_a_peer_keep_no_member_out_for_long() {
     half_close(&last, &server).await.unwrap();
     assert_eq!(counts(&server, "tail/1"), (2, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_a_member_has_dropped_do_not_keep_it_out_for_long() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::streams("tail/1", (), async |(), _stream| pending().await).concurrency(1));
+    for _ in 0..5 {
+        half_close(&a, &b).await.unwrap();
+        assert_eq!(half_close(&a, &b).await, Err(ErrorKind::Busy));
+        pause(10 * SECOND).await;
+    }
+    assert_eq!(counts(&b, "tail/1"), (2, 3));
+}

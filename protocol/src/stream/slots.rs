@@ -28,7 +28,8 @@ impl Slots {
 
     pub(crate) fn take(self: &Arc<Self>, from: Origin, id: u64) -> Option<Slot> {
         let (handlers, _) = &mut *self.state.lock();
-        let has_room = handlers.has_room_for(from) && handlers.make_room(Instant::now());
+        let now = Instant::now();
+        let has_room = handlers.has_room_for_stream(from, now) && handlers.make_room(now);
         has_room.then(|| Slot(self.clone(), handlers.add(from, id)))
     }
 
