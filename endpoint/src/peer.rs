@@ -431,6 +431,11 @@ impl Peer {
         self.lock().membership.as_ref().map(|it| (it.session, it.ticket.clone()))
     }
 
+    /// Whether the peer is a member that is alive, or only suspected.
+    pub(crate) fn is_live_member(&self) -> bool {
+        self.lock().membership.as_ref().is_some_and(|it| it.presence == Presence::Live)
+    }
+
     /// Whether the peer is a member that has left, and no conn shows that it has started again.
     pub(crate) fn has_left(&self) -> bool {
         if !self.is_reported_left.load(Relaxed) {

@@ -70,7 +70,7 @@ pub enum Rejected {
     Forged,
     /// It cannot be read.
     Malformed,
-    /// It claims to be from this node itself.
+    /// It claims to be from this node itself, or is from a client with the key of a live member.
     Myself,
     /// It is older than the replay window.
     Old,

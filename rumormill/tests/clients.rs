@@ -483,3 +483,30 @@ async fn a_client_that_closes_ends_its_calls_and_streams_at_once() {
     assert_eq!(running(), [0, 0]);
     assert_eq!(call.await.unwrap().unwrap_err().kind(), Some(ErrorKind::Closed));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_is_refused_for_the_key_of_a_member_does_that_member_no_harm() {
+    for transports in [Transports::Stream, Transports::Datagram] {
+        let mut cluster = Cluster::new(shifted(20)).with_transports(transports);
+        let key = SecretKey::from_bytes(&[9; 32]);
+        let a = cluster.start("a").await.unwrap();
+        let b = cluster.start_with("b", |node| server(node).identity(key.clone())).await.unwrap();
+        cluster.converged().await;
+        let call = a.call_bytes(b.id(), "work/1", [0; 20]).timeout(30 * SECOND);
+        let call = tokio::spawn(call.into_future());
+        pause(SECOND).await;
+        let client = || cluster.builder("client", Admission::Open).unwrap().identity(key.clone());
+        for member in [&a, &b] {
+            assert_eq!(
+                follow_error(client().join_all(member.addresses())).await,
+                FollowError::SameKey
+            );
+        }
+        call.await.unwrap().unwrap();
+
+        let id = b.id();
+        b.leave().await;
+        WAIT.until(|| a.state().view().get(id).is_none()).await;
+        client().join_all(a.addresses()).start_client().await.unwrap();
+    }
+}

@@ -92,6 +92,9 @@ pub(crate) const NO_LISTENER: &str = "no node listens there";
 /// The [`NoPeer`](Error::NoPeer) problem of an address that leads to a cluster of another name.
 pub(crate) const OTHER_CLUSTER: &str =
     "it is of another cluster; compare the names of both clusters";
+/// The [`NoPeer`](Error::NoPeer) problem of a node that knows another process with this node's key.
+pub(crate) const SAME_KEY: &str =
+    "another process uses the key of this node; give each node its own";
 
 impl Error {
     /// Whether the address that was dialled leads to this node itself.
@@ -131,6 +134,13 @@ impl Error {
             Self::Registry(RegistryError::Transport(TransportError::Unproven { .. })) => true,
             _ => false,
         }
+    }
+
+    /// Whether the node at the address reports that another process has the key of this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_same_key(&self) -> bool {
+        matches!(self, Self::NoPeer { problem, .. } if *problem == SAME_KEY)
     }
 
     /// Whether the same dial may succeed a moment later.

@@ -24,7 +24,7 @@ use crate::{
     conn::limit::Permit,
     dial::race::begin_confirming,
     endpoint::{
-        error::{Error, NO_LISTENER, OTHER_CLUSTER, OTHER_NODE, OWN_NODE},
+        error::{Error, NO_LISTENER, OTHER_CLUSTER, OTHER_NODE, OWN_NODE, SAME_KEY},
         inner::EndpointInner,
     },
     frame::{Frame, Lane},
@@ -262,7 +262,6 @@ impl EndpointInner {
 const HUNG_UP: &str = "it hung up: it may be of another cluster, not admit this node, be full, or use another transport; see its log";
 const SPEAKS_TLS: &str =
     "it speaks TLS; dial it by tls://, or give the source the option scheme=tls";
-const SAME_KEY: &str = "another process uses the key of this node; give each node its own";
 const UNENCRYPTED: &str = "it does not encrypt its messages, and this endpoint is confidential; update it, or use tls or quic";
 const FORGED: HandshakeError = HandshakeError::Rejected(Rejected::Forged);
 /// How long a conn waits for the session key of another one, before it agrees on one itself.

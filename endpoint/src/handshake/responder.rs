@@ -18,6 +18,7 @@ use super::{
 use crate::{
     conn::input_limiter::LastFlight,
     endpoint::inner::EndpointInner,
+    features::Features,
     frame::{Frame, Lane},
     peer::{Peer, session::Session},
     session::{
@@ -273,16 +274,26 @@ impl HandshakeConn<'_> {
         let Some(pending) = pending else { return Err(HandshakeError::Silent) };
         let PendingHandshake { hello, expires, session, .. } = pending;
         check_expected(expected, session.theirs.node)?;
+        let offer = match &proof {
+            DialerProof::Frame(frame) => offer_in(frame),
+            DialerProof::Exchange(confirmed, _) => confirmed.offer,
+        };
+        // A new session would count as a restart of the member, and end the calls to it.
+        if offer.features.contains(Features::IS_CLIENT)
+            && self.endpoint.peer(session.theirs.node).is_some_and(|peer| peer.is_live_member())
+        {
+            return rejected(Rejected::Myself);
+        }
         let turn = timeout_at(deadline, self.endpoint.turn_of(session.theirs, &hello.claim.ticket));
         self.turn = turn.await.map_err(|_| HandshakeError::Silent)?;
         let (peer, session) = self.register_peer(session, expected, &hello.claim)?;
         let (lane, key, reply, confirm) = match proof {
             DialerProof::Frame(frame) => {
-                self.on_offer(&session, offer_in(&frame), None);
+                self.on_offer(&session, offer, None);
                 let reply = self.confirm(&session, frame.lane, &hello.nonce);
                 (frame.lane, None, reply, frame.whole().clone())
             }
-            DialerProof::Exchange(Confirmed { lane, key, reply, offer, transcript }, confirm) => {
+            DialerProof::Exchange(Confirmed { lane, key, reply, transcript, .. }, confirm) => {
                 self.on_offer(&session, offer, Some(&transcript));
                 // The dialer may send frames as soon as it has the reply.
                 session.keys.add(&key);

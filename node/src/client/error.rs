@@ -28,7 +28,8 @@ pub enum FollowError {
         /// What was tried.
         attempts: Box<str>,
     },
-    /// A live member has the key of the client. The client is closed, since the two would displace each other.
+    /// A live member has the key of the client. Members refuse it, and it is closed if their list shows that
+    /// member, since the two would displace each other.
     #[error("a live member has the key of this client; give the client a key of its own")]
     SameKey,
     /// No member has sent its list.
@@ -57,6 +58,7 @@ pub(super) struct Failure {
 /// The kind of a [`Failure`]. Of several, the first decides the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
+    SameKey,
     Refused,
     Unsupported,
     Unreachable,
@@ -71,12 +73,15 @@ impl Failure {
     }
 
     pub(super) fn of_dial(addr: &Addr, error: &EndpointError) -> Self {
-        let is_refused = match error {
-            EndpointError::Refused { refusal, .. } => refusal.why != RefusalReason::NoRoom,
-            EndpointError::Denied { .. } => true,
-            error => error.is_other_cluster(),
+        let cause = match error {
+            _ if error.is_same_key() => Cause::SameKey,
+            _ if error.is_other_cluster() => Cause::Refused,
+            EndpointError::Refused { refusal, .. } if refusal.why != RefusalReason::NoRoom => {
+                Cause::Refused
+            }
+            EndpointError::Denied { .. } => Cause::Refused,
+            _ => Cause::Unreachable,
         };
-        let cause = if is_refused { Cause::Refused } else { Cause::Unreachable };
         Self::new(cause, addr, dial_reason(addr, error))
     }
 }
@@ -88,6 +93,7 @@ impl FollowError {
         let texts: Vec<_> = failures.iter().take(MAX_NAMED).map(|it| it.text.as_str()).collect();
         let attempts = texts.join("; ").into();
         match failures.first().map(|failure| failure.cause) {
+            Some(Cause::SameKey) => Self::SameKey,
             Some(Cause::Refused) => Self::Refused { attempts },
             Some(Cause::Unsupported) => Self::Unsupported { attempts },
             Some(Cause::Unreachable) => Self::Unreachable { attempts },

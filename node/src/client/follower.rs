@@ -44,6 +44,8 @@ pub(super) struct Follower {
     mirror: Mirror,
     status: Arc<Status>,
     has_warned_of_reach: bool,
+    /// Whether a list had a live member with the key of the client.
+    is_listed: bool,
     rng: StdRng,
 }
 
@@ -62,7 +64,16 @@ impl Follower {
     ) -> Self {
         let rng = StdRng::seed_from_u64(search.endpoint.session());
         let list = List::default();
-        Self { search, seeds, list, mirror, status, has_warned_of_reach: false, rng }
+        Self {
+            search,
+            seeds,
+            list,
+            mirror,
+            status,
+            has_warned_of_reach: false,
+            is_listed: false,
+            rng,
+        }
     }
 
     /// Makes one round of attempts, and takes the list of the first member that sends one. `lost` comes late.
@@ -102,7 +113,8 @@ impl Follower {
                 failures = failures.saturating_add(1);
                 match self.connect(Some(lost)).await {
                     Ok(feed) => break feed,
-                    Err(FollowError::SameKey) => return FollowError::SameKey,
+                    // A refusal is not authenticated, so only a list closes the client.
+                    Err(error) if self.is_listed => return error,
                     Err(error) => self.report(error),
                 }
             };
@@ -205,6 +217,7 @@ impl Follower {
     fn apply(&mut self, update: Update) -> Result<(), End> {
         let own = self.search.endpoint.node();
         if update.entries().any(|entry| entry.info.node == own && entry.info.standing.is_live()) {
+            self.is_listed = true;
             return Err(End::SameKey);
         }
         let changed = self.list.apply(update).map_err(|error| End::Lost(error.into()))?;
