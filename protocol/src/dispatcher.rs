@@ -32,7 +32,10 @@ use crate::{
     stats::Stats,
     stream::{Stream, slots::Slots, table::StreamTable},
     tasks::{Tasks, TrackedStream},
-    wire::{MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status, TICKETS_PROTOCOL},
+    wire::{
+        LEAVING, MAX_NAME, Message, NO_QUEUE, RESERVED, Request, RequestKind, Status,
+        TICKETS_PROTOCOL,
+    },
 };
 
 /// Everything that the protocols of a node share.
@@ -190,7 +193,7 @@ impl Dispatcher {
         let name = str::from_utf8(&request.name).unwrap_or_default();
         let served = self.served.read().get(name).cloned();
         let served = served.as_deref();
-        let status = match (request.kind, served) {
+        let reply = match (request.kind, served) {
             (RequestKind::Open, _) => self.open(from, served, &request.body, request.metadata),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
                 if served.allows(from.node) {
@@ -202,11 +205,11 @@ impl Dispatcher {
                     return service.offer(job);
                 }
                 service.count(Status::Denied);
-                Status::Denied
+                Status::Denied.encode()
             }
             (RequestKind::Call, _) => self.count_unknown(),
         };
-        reply_to.send_now(status.encode());
+        reply_to.send_now(reply);
     }
 
     /// Handles a request to open a stream. A repetition gets the same reply, whatever has changed meanwhile.
@@ -216,27 +219,27 @@ impl Dispatcher {
         served: Option<&Served>,
         body: &[u8],
         metadata: Metadata,
-    ) -> Status {
+    ) -> Bytes {
         let id = body.try_into().map(u64::from_be_bytes).ok().filter(|id| id % 2 == 1);
-        if let Some(status) = id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
-            return status;
+        if let Some(reply) = id.and_then(|id| self.streams.earlier_reply(from.node, id)) {
+            return reply;
         }
-        let status = match served {
+        let reply = match served {
             Some(served @ Served { handler: Handler::Streams(slots, handler), .. }) => {
-                let status = match id {
-                    _ if !served.allows(from.node) => Status::Denied,
+                let reply = match id {
+                    _ if !served.allows(from.node) => Status::Denied.encode(),
                     Some(id) => self.accept(from, &served.name, id, metadata, slots, handler),
-                    None => Status::InvalidRequest,
+                    None => Status::InvalidRequest.encode(),
                 };
-                slots.count(status);
-                status
+                slots.count(Status::of_reply(&reply).expect("invariant: a reply has a status"));
+                reply
             }
             _ => self.count_unknown(),
         };
-        if let Some(id) = id.filter(|_| status != Status::Ok) {
-            self.streams.on_refused(from.node, id, status);
+        if let Some(id) = id.filter(|_| reply != Status::Ok.encode()) {
+            self.streams.on_refused(from.node, id, reply.clone());
         }
-        status
+        reply
     }
 
     /// Accepts a stream, and starts its handler, which ends at the latest with the node.
@@ -248,15 +251,15 @@ impl Dispatcher {
         metadata: Metadata,
         slots: &Arc<Slots>,
         handler: &StreamHandler,
-    ) -> Status {
+    ) -> Bytes {
         let tracked = self.track_stream(name);
         if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {
-            return Status::Busy;
+            return Status::Busy.with_body(LEAVING);
         }
-        let Ok(link) = self.link(from.node) else { return Status::Busy };
-        let Some(slot) = slots.take(from, id).map(Arc::new) else { return Status::Busy };
+        let Ok(link) = self.link(from.node) else { return Status::Busy.encode() };
+        let Some(slot) = slots.take(from, id).map(Arc::new) else { return Status::Busy.encode() };
         let Some(driver) = self.streams.add(from.node, id, link.for_protocol(name)) else {
-            return Status::Ok;
+            return Status::Ok.encode();
         };
         let span =
             info_span!(parent: None, "handle", protocol = name, from = %from.node, stream = id ^ 1);
@@ -280,12 +283,12 @@ impl Dispatcher {
             drop(tracked);
         };
         self.tasks.spawn(task.instrument(span));
-        Status::Ok
+        Status::Ok.encode()
     }
 
-    fn count_unknown(&self) -> Status {
+    fn count_unknown(&self) -> Bytes {
         self.stats.lock().unknown += 1;
-        Status::UnknownProtocol
+        Status::UnknownProtocol.encode()
     }
 }
 

@@ -10,7 +10,7 @@ use rumormill_transport_api::{NodeId, excerpt};
 
 use crate::{
     metadata::MetadataError,
-    wire::{MAX_NAME, Status},
+    wire::{LEAVING, MAX_NAME, Status},
 };
 
 /// Why a call has no reply. `E` is the error of the handler.
@@ -39,7 +39,7 @@ pub struct Error {
 #[non_exhaustive]
 pub enum ErrorKind {
     /// The call would wait too long for a handler or for the link, the protocol has as many streams as it may,
-    /// or its node is leaving. The handler has not run.
+    /// or its node is [leaving](Error::is_leaving). The handler has not run.
     #[error("it is busy; try again later, or try another node")]
     Busy,
     /// This node has left. The handler may have run.
@@ -152,6 +152,11 @@ impl<E> CallError<E> {
     pub fn may_have_run(&self) -> bool {
         self.kind().is_none_or(ErrorKind::may_have_run)
     }
+
+    /// See [`Error::is_leaving`].
+    pub fn is_leaving(&self) -> bool {
+        matches!(self, Self::Other(error) if error.is_leaving())
+    }
 }
 
 impl Error {
@@ -185,6 +190,13 @@ impl Error {
     /// Whether the handler may have run. If not, it is safe to repeat the call.
     pub fn may_have_run(&self) -> bool {
         self.kind.may_have_run()
+    }
+
+    /// Whether the node is [`Busy`](ErrorKind::Busy) because it is leaving, and not for overload. Then there is
+    /// no need to back off, and no use in trying that node again. Nodes before version 0.5 do not say so.
+    pub fn is_leaving(&self) -> bool {
+        self.kind == ErrorKind::Busy
+            && self.cause.as_ref().is_some_and(|it| it.as_bytes() == LEAVING)
     }
 }
 

@@ -84,15 +84,14 @@ impl PendingOpen {
     async fn open_at(&self, to: NodeId, deadline: Instant) -> Result<Stream, Failure> {
         let dispatcher = &*self.protocols.0;
         let metadata = self.metadata.as_ref().map_err(Clone::clone)?;
-        let explain = |kind| explain(dispatcher, to, kind);
         let link = dispatcher.link_for_request(to, &self.name)?;
         if !metadata.is_empty() && !link.lacks_metadata() {
             match self.attempt(to, metadata, deadline).await {
-                Err(ErrorKind::UnknownProtocol) if link.lacks_metadata() => (),
-                opened => return opened.map_err(explain),
+                Err(Failure { kind: ErrorKind::UnknownProtocol, .. }) if link.lacks_metadata() => {}
+                opened => return opened,
             }
         }
-        self.attempt(to, &Metadata::new(), deadline).await.map_err(explain)
+        self.attempt(to, &Metadata::new(), deadline).await
     }
 
     /// Counts a failure, and returns its error.
@@ -106,7 +105,7 @@ impl PendingOpen {
         to: NodeId,
         metadata: &Metadata,
         deadline: Instant,
-    ) -> Result<Stream, ErrorKind> {
+    ) -> Result<Stream, Failure> {
         let dispatcher = &*self.protocols.0;
         let link = dispatcher.link_for_request(to, &self.name)?;
         // Added before the request, since the other side may write before its reply arrives.
@@ -117,12 +116,13 @@ impl PendingOpen {
         let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);
         request.extend_from_slice(&(id ^ 1).to_be_bytes());
         let request = Request::with_metadata(&request, metadata);
-        let (status, session) = match &link {
-            Link::Local(..) => (local(dispatcher, &link, request, deadline).await?.0, 0),
-            Link::Remote(sender) => remote(sender, &driver, request, deadline).await?,
+        let replied = match &link {
+            Link::Local(..) => local(dispatcher, &link, request, deadline).await.map(|it| (it, 0)),
+            Link::Remote(sender) => remote(sender, &driver, request, deadline).await,
         };
+        let ((status, body), session) = replied.map_err(|kind| explain(dispatcher, to, kind))?;
         if status != Status::Ok {
-            return Err(ErrorKind::of_status(status));
+            return Err(Failure::of_reply(status, &body));
         }
         std::mem::forget(unopened);
         let peer = Origin { session, node: to };
@@ -139,22 +139,22 @@ impl IntoFuture for PendingOpen {
     }
 }
 
-/// Sends a request until it has a reply. Returns its status, and the session that has sent it.
+/// Sends a request until it has a reply. Returns its status and body, and the session that has sent it.
 async fn remote(
     sender: &NamedSender,
     driver: &Driver,
     mut request: Vec<u8>,
     deadline: Instant,
-) -> Result<(Status, u64), ErrorKind> {
+) -> Result<((Status, Bytes), u64), ErrorKind> {
     let mut open = sender.open_request();
     Request::stamp(&mut request, open.id(), time_left(deadline)?);
     let attempts = repeat(sender, &mut open, driver, request.into());
-    let Ok(status) = timeout_at(deadline, attempts).await else {
+    let Ok(reply) = timeout_at(deadline, attempts).await else {
         return Err(if open.withdraw() { ErrorKind::Timeout } else { ErrorKind::NotSent });
     };
-    let status = status?;
+    let reply = reply?;
     open.withdraw();
-    Ok((status, open.session().ok_or(ErrorKind::Lost)?))
+    Ok((reply, open.session().ok_or(ErrorKind::Lost)?))
 }
 
 async fn repeat(
@@ -162,7 +162,7 @@ async fn repeat(
     open: &mut OpenRequest<'_>,
     driver: &Driver,
     request: Bytes,
-) -> Result<Status, ErrorKind> {
+) -> Result<(Status, Bytes), ErrorKind> {
     loop {
         sender.wait_for_room(request.len()).await.map_err(ErrorKind::of_send)?;
         match sender.try_send(NamedKind::Request, request.clone()) {
@@ -174,11 +174,11 @@ async fn repeat(
     let mut until = Instant::now() + wait;
     loop {
         match timeout_at(until, open.reply()).await {
-            Ok(Ok(reply)) => return Status::of_reply(&reply).ok_or(ErrorKind::InvalidReply),
+            Ok(Ok(reply)) => return Status::decode(reply).ok_or(ErrorKind::InvalidReply),
             Ok(Err(RequestFailure::Lost | RequestFailure::ReplyDropped)) if open.bind() => (),
             Ok(Err(failure)) => return Err(error_of(sender, failure)),
             // The reply is lost, and the peer may forget the stream before it gets a repetition.
-            Err(_) if driver.is_accepted() => return Ok(Status::Ok),
+            Err(_) if driver.is_accepted() => return Ok((Status::Ok, Bytes::new())),
             Err(_) => {
                 if open.bind() {
                     sender.send_or_drop(NamedKind::Request, request.clone());

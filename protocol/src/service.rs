@@ -34,7 +34,7 @@ use crate::{
     send_queue::Backlog,
     stats::ProtocolStats,
     tasks::Tasks,
-    wire::{RESERVED, Status},
+    wire::{LEAVING, RESERVED, Status},
 };
 
 /// Handles the body of a call. Returns the encoded reply.
@@ -138,7 +138,7 @@ impl Service {
             && matches!(job.reply_to, ReplyTo::Remote(..))
             && !self.name.starts_with(RESERVED)
         {
-            return Self::refuse(state, vec![job]);
+            return Self::refuse_with(state, vec![job], &Status::Busy.with_body(LEAVING));
         }
         let from = job.from.node;
         let is_ready = state.handlers.has_room_for(job.from) && !is_blocked(&state.unsent, from);
@@ -272,7 +272,7 @@ impl Service {
     fn refuse_queued_in(&self, mut state: MutexGuard<'_, State>) {
         let jobs: Vec<_> = from_fn(|| state.queue.pop(|_| true)).collect();
         self.tasks.refused_calls.fetch_add(jobs.len(), Relaxed);
-        Self::refuse(state, jobs);
+        Self::refuse_with(state, jobs, &Status::Busy.with_body(LEAVING));
         self.tasks.on_idle();
     }
 
@@ -283,10 +283,14 @@ impl Service {
             && self.tasks.drain_end().is_some_and(|end| Instant::now() + time > end)
     }
 
-    fn refuse(mut state: MutexGuard<'_, State>, jobs: Vec<Job>) {
+    fn refuse(state: MutexGuard<'_, State>, jobs: Vec<Job>) {
+        Self::refuse_with(state, jobs, &Status::Busy.encode());
+    }
+
+    fn refuse_with(mut state: MutexGuard<'_, State>, jobs: Vec<Job>, reply: &Bytes) {
         state.stats.busy += jobs.len() as u64;
         drop(state);
-        jobs.into_iter().for_each(|job| job.reply_to.send_now(Status::Busy.encode()));
+        jobs.into_iter().for_each(|job| job.reply_to.send_now(reply.clone()));
     }
 
     /// Starts jobs that are counted as running.

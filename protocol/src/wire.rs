@@ -102,6 +102,8 @@ pub(crate) struct Ack {
 pub(crate) const RESERVED: &str = "rumormill/";
 /// The key in the metadata of a call that gets `Busy` unless a handler is free. Its handler does not see it.
 pub(crate) const NO_QUEUE: &str = "rumormill/no-queue";
+/// The text after [`Status::Busy`] by which a node says that it is leaving. Older callers only show it.
+pub(crate) const LEAVING: &[u8] = b"it is leaving";
 /// The protocol by which nodes ask an issuer for tickets. It is the only one that an invited peer can call.
 #[doc(hidden)]
 pub const TICKETS_PROTOCOL: &str = "rumormill/tickets/1";
@@ -340,6 +342,7 @@ mod tests {
             (0, Request::with_metadata(&request(RequestKind::Call, b"hi"), &metadata).into()),
             (1, Status::InvalidRequest.with_body(b"why")),
             (1, Status::Unavailable.with_body(b"why")),
+            (1, Status::Busy.with_body(LEAVING)),
             (0, request(RequestKind::Call, b"hi")),
             (0, request(RequestKind::Open, &9_u64.to_be_bytes())),
             (1, Status::Ok.with_body(b"hi")),

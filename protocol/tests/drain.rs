@@ -31,7 +31,8 @@ async fn accepted_calls_finish_and_only_new_ones_of_the_program_are_refused() {
     };
     let (took, refused, own) = tokio::join!(biased; drain, call("inner/1").into_future(), call("rumormill/own/1").into_future());
     assert!((1900 * MS..2000 * MS).contains(&took), "{took:?}");
-    assert_eq!(refused.unwrap_err().kind(), Some(ErrorKind::Busy));
+    let refused = refused.unwrap_err();
+    assert_eq!((refused.kind(), refused.is_leaving()), (Some(ErrorKind::Busy), true));
     own.unwrap();
     for call in accepted {
         call.await.unwrap().unwrap();
@@ -55,7 +56,8 @@ async fn streams_of_both_directions_finish_and_new_ones_are_refused() {
     let open = a.protocols.open(b.id, "slow/1").into_future();
     let (has_ended, refused) = tokio::join!(biased; b.protocols.drain(start + 60 * SECOND), open);
     assert!(has_ended);
-    assert_eq!(refused.unwrap_err().kind(), ErrorKind::Busy);
+    let refused = refused.unwrap_err();
+    assert_eq!((refused.kind(), refused.is_leaving()), (ErrorKind::Busy, true));
     assert!((1900 * MS..2100 * MS).contains(&start.elapsed()), "{:?}", start.elapsed());
 }
 

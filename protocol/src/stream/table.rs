@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use rumormill_transport_api::{NodeId, sync::Mutex};
 use tokio::sync::Semaphore;
 
@@ -32,7 +33,7 @@ struct State {
     /// The last messages of the streams that ended last. They are repeated, since they can be lost.
     ended: VecDeque<(NodeId, u64, Message)>,
     /// The opens that were refused last. A repetition that is under way must not run a handler after all.
-    refused: VecDeque<(NodeId, u64, Status)>,
+    refused: VecDeque<(NodeId, u64, Bytes)>,
 }
 
 impl StreamTable {
@@ -54,21 +55,21 @@ impl StreamTable {
     }
 
     /// Returns the reply that an open has got before, if it is repeated.
-    pub(crate) fn earlier_reply(&self, peer: NodeId, id: u64) -> Option<Status> {
+    pub(crate) fn earlier_reply(&self, peer: NodeId, id: u64) -> Option<Bytes> {
         let state = self.state.lock();
         if state.get(peer, id).is_some() || state.last_message(peer, id).is_some() {
-            return Some(Status::Ok);
+            return Some(Status::Ok.encode());
         }
         let refused = state.refused.iter().find(|refused| refused.1 == id && refused.0 == peer);
-        refused.map(|(_, _, status)| *status)
+        refused.map(|(_, _, reply)| reply.clone())
     }
 
-    pub(crate) fn on_refused(&self, peer: NodeId, id: u64, status: Status) {
+    pub(crate) fn on_refused(&self, peer: NodeId, id: u64, reply: Bytes) {
         let refused = &mut self.state.lock().refused;
         if refused.len() == MAX_REFUSED {
             refused.pop_front();
         }
-        refused.push_back((peer, id, status));
+        refused.push_back((peer, id, reply));
     }
 
     pub(crate) fn get(&self, peer: NodeId, id: u64) -> Option<Arc<Driver>> {
