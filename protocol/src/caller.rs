@@ -87,4 +87,12 @@ impl Caller {
         let gone = reached(phases, |phase| *phase != Phase::Attended);
         timeout_at(self.deadline, gone).await.unwrap_or_default();
     }
+
+    /// Waits until this node, which is leaving, waits for its handlers to end. A long poll can then reply early,
+    /// and its caller polls another member. Cancel-safe.
+    pub async fn draining(self) {
+        if let Some(tasks) = self.service.get().map(|service| service.tasks.clone()) {
+            tasks.draining().await;
+        }
+    }
 }

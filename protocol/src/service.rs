@@ -46,7 +46,7 @@ pub(crate) struct Service {
     name: Box<str>,
     handler: CallHandler,
     limits: Limits,
-    tasks: Arc<Tasks>,
+    pub(crate) tasks: Arc<Tasks>,
     propagation: Propagation,
     turns: Turns,
     state: Mutex<State>,

@@ -25,7 +25,7 @@ use crate::{
     error::{Error, ErrorKind},
     handlers::Origin,
     metadata::Metadata,
-    tasks::TrackedStream,
+    tasks::{Tasks, TrackedStream},
 };
 
 /// A stream of bytes in both directions between two nodes, like a TCP connection.
@@ -43,6 +43,7 @@ pub struct Stream {
     peer: NodeId,
     protocol: Box<str>,
     metadata: Metadata,
+    pub(crate) tasks: Arc<Tasks>,
     _slot: Option<Arc<Slot>>,
 }
 
@@ -69,7 +70,8 @@ impl Stream {
             table.remove(peer.node, running.id());
             drop(tracked);
         });
-        Self { driver, peer: peer.node, protocol: protocol.into(), metadata, _slot: slot }
+        let tasks = dispatcher.tasks.clone();
+        Self { driver, peer: peer.node, protocol: protocol.into(), metadata, tasks, _slot: slot }
     }
 
     /// Waits until the stream is over: both directions have ended, the other side has dropped it, or its node
@@ -93,6 +95,29 @@ impl Stream {
     pub fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
         let driver = self.driver.clone();
         async move { driver.ended().await }
+    }
+
+    /// Waits until this node, which is leaving, waits for its streams to end. Callers have had time to learn of
+    /// that, so a stream that they open again goes to another member. A stream that never ends by itself holds
+    /// the leave up until its deadline, and is then cut off.
+    ///
+    /// The future does not borrow the stream. Cancel-safe.
+    ///
+    /// ```
+    /// # use rumormill_protocol::Stream;
+    /// # use tokio::io::AsyncWriteExt;
+    /// # async fn next_line() -> Vec<u8> { Vec::new() }
+    /// async fn tail(_state: (), mut stream: Stream) {
+    ///     loop {
+    ///         tokio::select! {
+    ///             line = next_line() => if stream.write_all(&line).await.is_err() { return },
+    ///             () = stream.draining() => return stream.shutdown().await.unwrap_or_default(),
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    pub fn draining(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.tasks.clone().draining()
     }
 
     /// The node at the other end.

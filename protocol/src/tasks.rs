@@ -19,6 +19,7 @@ pub(crate) struct Tasks {
     /// Wakes the tasks in order. A `watch` would not, and a simulation would not repeat.
     on_close: Notify,
     is_draining: AtomicBool,
+    on_drain: Notify,
     /// When a drain stops waiting.
     drain_end: Mutex<Option<Instant>>,
     /// The queued calls that a drain has refused, since it has no time left for them.
@@ -46,6 +47,7 @@ impl Tasks {
             is_closed: AtomicBool::new(false),
             on_close: Notify::new(),
             is_draining: AtomicBool::new(false),
+            on_drain: Notify::new(),
             drain_end: Mutex::default(),
             refused_calls: AtomicUsize::new(0),
             streams: AtomicUsize::new(0),
@@ -88,6 +90,15 @@ impl Tasks {
     pub(crate) fn begin_drain(&self, until: Instant) {
         *self.drain_end.lock() = Some(until);
         self.is_draining.store(true, SeqCst);
+        self.on_drain.notify_waiters();
+    }
+
+    /// Waits until a drain has begun, or the protocols are closed.
+    pub(crate) async fn draining(self: Arc<Self>) {
+        let notified = self.on_drain.notified();
+        if !self.is_draining() {
+            self.until_closed(notified).await;
+        }
     }
 
     pub(crate) fn is_draining(&self) -> bool {

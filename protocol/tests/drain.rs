@@ -1,6 +1,6 @@
 //! What a drain refuses, and what it waits for.
 
-use rumormill_protocol::{ErrorKind, Protocol, Protocols, Stream};
+use rumormill_protocol::{Caller, ErrorKind, Protocol, Protocols, Stream};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     task::JoinSet,
@@ -88,4 +88,25 @@ async fn streams_that_the_node_opens_meanwhile_do_not_prolong_the_drain() {
     let drain = b.protocols.drain(Instant::now() + 60 * SECOND);
     let (has_ended, _later) = tokio::join!(biased; drain, replace);
     assert_eq!((has_ended, b.protocols.unfinished_streams()), (true, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_that_await_the_drain_end_with_it() {
+    let (a, b) = pair(&network(), "stream").await;
+    b.serve(Protocol::streams("tail/1", (), async |(), mut stream: Stream| {
+        stream.draining().await;
+        stream.shutdown().await.unwrap();
+    }));
+    b.serve(Protocol::bytes("poll/1", (), async |(), caller: Caller, request| {
+        caller.draining().await;
+        Ok(request)
+    }));
+    let mut stream = a.protocols.open(b.id, "tail/1").await.unwrap();
+    let tail = tokio::spawn(async move { stream.read_to_end(&mut Vec::new()).await });
+    let poll = tokio::spawn(a.protocols.call_bytes(b.id, "poll/1", "").into_future());
+    pause(5 * SECOND).await;
+    assert!(!tail.is_finished() && !poll.is_finished());
+    assert!(b.protocols.drain(Instant::now() + 100 * MS).await);
+    tail.await.unwrap().unwrap();
+    poll.await.unwrap().unwrap();
 }

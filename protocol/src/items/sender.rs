@@ -17,6 +17,7 @@ use crate::{
     protocol::Protocol,
     service::task::catch_panic,
     stream::Stream,
+    tasks::Tasks,
     wire::{
         Status,
         item::{self, MAX_ITEM},
@@ -31,6 +32,7 @@ pub struct ItemSender<T> {
     peer: NodeId,
     protocol: &'static str,
     metadata: Metadata,
+    tasks: Arc<Tasks>,
     item: PhantomData<fn(&T)>,
 }
 
@@ -97,6 +99,11 @@ impl<T> ItemSender<T> {
     pub fn metadata(&self) -> &Metadata {
         &self.metadata
     }
+
+    /// Waits until this node, which is leaving, waits for the handler to return, as [`Stream::draining`] does.
+    pub fn draining(&self) -> impl Future<Output = ()> + Send + use<T> {
+        self.tasks.clone().draining()
+    }
 }
 
 impl Writer {
@@ -161,6 +168,7 @@ where
     }
     let peer = stream.peer();
     let metadata = stream.metadata().clone();
+    let tasks = stream.tasks.clone();
     let writer = Writer { stream, frame: Vec::new(), written: 0, refused: None };
     let writer = Arc::new(Mutex::new(Some(writer)));
     let items = ItemSender {
@@ -169,6 +177,7 @@ where
         peer,
         protocol: C::NAME,
         metadata,
+        tasks,
         item: PhantomData,
     };
     let handling = async {
