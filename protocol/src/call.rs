@@ -15,6 +15,7 @@ use tokio::{
 use tracing::{Instrument, Span, field::Empty, info_span};
 
 use crate::{
+    caller::Caller,
     dispatcher::Dispatcher,
     error::{CallError, Cause, ErrorKind, Failure},
     handlers::Origin,
@@ -22,6 +23,7 @@ use crate::{
     metadata::Metadata,
     send_queue::{Outgoing, Queued, time_left},
     service_client::{Destination, Hedging, Queueing},
+    time_limit::TimeLimit,
     wire::{Message, NO_QUEUE, Request, RequestKind, Status},
 };
 
@@ -47,7 +49,7 @@ pub(crate) struct EncodedCall<T, E> {
     /// The request without its metadata, or why the call cannot be made.
     pub(crate) request: Result<Vec<u8>, Failure>,
     pub(crate) metadata: Metadata,
-    pub(crate) timeout: Duration,
+    pub(crate) limit: TimeLimit,
     pub(crate) decode: (Decode<T>, Decode<E>),
 }
 
@@ -57,7 +59,7 @@ impl<T, E> PendingCall<T, E> {
     /// Sets how long the call may take; 10 s by default, and a day at most. The handler gets the same
     /// deadline.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.call.timeout = timeout;
+        self.call.limit.timeout = Some(timeout);
         self
     }
 
@@ -86,6 +88,25 @@ impl<T, E> PendingCall<T, E> {
         }
         self
     }
+
+    /// Makes this call on behalf of the one that a handler serves: it ends by the same deadline, and has the
+    /// same metadata. A [`timeout`](Self::timeout) can only shorten it. Pairs of the propagator and of
+    /// [`metadata`](Self::metadata) take the place of inherited ones.
+    ///
+    /// Call it while the handler runs, since [its metadata](Caller::metadata) end with it.
+    ///
+    /// ```
+    /// # use bytes::Bytes;
+    /// # use rumormill_protocol::{Caller, ServiceClient};
+    /// async fn checkout(stock: ServiceClient, caller: Caller, order: Bytes) -> Result<Bytes, Bytes> {
+    ///     let reserved = stock.call_bytes("reserve/1", order).inherit(caller).await;
+    ///     reserved.map_err(|error| error.to_string().into())
+    /// }
+    /// ```
+    pub fn inherit(mut self, caller: Caller) -> Self {
+        self.call.inherit(caller);
+        self
+    }
 }
 
 impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
@@ -93,7 +114,7 @@ impl<T: Send + 'static, E: Send + 'static> IntoFuture for PendingCall<T, E> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let deadline = deadline(self.call.timeout);
+        let deadline = self.call.limit.deadline();
         let Self { to, call } = self;
         match to {
             Destination::Node(to) => Box::pin(call.run(to, deadline)),
@@ -129,11 +150,18 @@ impl<T, E> EncodedCall<T, E> {
         decode: (Decode<T>, Decode<E>),
     ) -> Self {
         let metadata = dispatcher.propagation.inject(&name);
-        Self { dispatcher, name, request, metadata, timeout: DEFAULT_TIMEOUT, decode }
+        Self { dispatcher, name, request, metadata, limit: TimeLimit::default(), decode }
     }
 
     pub(crate) fn add_metadata(&mut self, key: &str, value: &str) {
         if let Err(error) = self.metadata.insert(key, value) {
+            self.request = Err(error.into());
+        }
+    }
+
+    pub(crate) fn inherit(&mut self, caller: Caller) {
+        self.limit.inherited = Some(caller.deadline);
+        if let Err(error) = self.metadata.inherit(&caller.metadata()) {
             self.request = Err(error.into());
         }
     }
@@ -268,11 +296,6 @@ async fn exchange(
     Status::decode(reply).ok_or(ErrorKind::InvalidReply)
 }
 
-/// Returns the end of a timeout that begins now.
-pub(crate) fn deadline(timeout: Duration) -> Instant {
-    Instant::now() + timeout.min(MAX_TIMEOUT)
-}
-
 /// Returns the error of a request that has no reply.
 pub(crate) fn error_of(sender: &NamedSender, failure: RequestFailure) -> ErrorKind {
     match ErrorKind::of_request(failure) {
@@ -381,7 +404,5 @@ impl<T, E> fmt::Debug for PendingCall<T, E> {
     }
 }
 
-pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A refusal of this node takes about as long as one of its peer.
 const MAX_REFUSAL_DELAY: Duration = Duration::from_millis(50);
-const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

@@ -28,7 +28,7 @@ impl Caller {
         self.node
     }
 
-    /// How much longer the caller waits. Calls that the handler makes should take no longer.
+    /// How much longer the caller waits. Calls that the handler makes [inherit](crate::PendingCall::inherit) that.
     pub fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }

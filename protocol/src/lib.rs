@@ -48,6 +48,7 @@ mod overload;
 mod send_queue;
 mod service;
 mod tasks;
+mod time_limit;
 mod wire;
 
 pub use call::PendingCall;

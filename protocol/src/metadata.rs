@@ -1,6 +1,6 @@
 //! The pairs that travel beside a request, and the hook that fills them.
 
-use std::{fmt, iter::from_fn, sync::Arc};
+use std::{collections::BTreeSet, fmt, iter::from_fn, sync::Arc};
 
 use bytes::BufMut;
 use rumormill_transport_api::excerpt;
@@ -82,19 +82,8 @@ impl Metadata {
         if !is_key(key) {
             return Err(MetadataError::InvalidKey { key: excerpt(key).into() });
         }
-        let pairs = || self.iter().filter(|(other, _)| *other != key).chain([(key, value)]);
-        let len = pairs().map(|(key, value)| 3 + key.len() + value.len()).sum();
-        if len > MAX_METADATA {
-            return Err(MetadataError::TooLarge { len });
-        }
-        let mut encoded = Vec::with_capacity(len);
-        for (key, value) in pairs() {
-            encoded.put_u8(key.len() as u8);
-            encoded.put_slice(key.as_bytes());
-            encoded.put_u16(value.len() as u16);
-            encoded.put_slice(value.as_bytes());
-        }
-        self.encoded = encoded;
+        let others = self.iter().filter(|(other, _)| *other != key);
+        self.encoded = encode(others.chain([(key, value)]))?;
         Ok(())
     }
 
@@ -121,6 +110,14 @@ impl Metadata {
             self.encoded.truncate(self.encoded.len() - 3 - key.len());
         }
         is_last
+    }
+
+    /// Adds the pairs of `other` whose keys are missing here.
+    pub(crate) fn inherit(&mut self, other: &Self) -> Result<(), MetadataError> {
+        let own: BTreeSet<_> = self.iter().map(|(key, _)| key).collect();
+        let missing = other.iter().filter(|(key, _)| !own.contains(key));
+        self.encoded = encode(self.iter().chain(missing))?;
+        Ok(())
     }
 
     pub(crate) fn encoded(&self) -> &[u8] {
@@ -168,6 +165,21 @@ impl fmt::Debug for Metadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.iter().map(|(key, _)| key)).finish()
     }
+}
+
+fn encode<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Vec<u8>, MetadataError> {
+    let mut encoded = Vec::new();
+    let mut len = 0;
+    for (key, value) in pairs {
+        len += 3 + key.len() + value.len();
+        if len <= MAX_METADATA {
+            encoded.put_u8(key.len() as u8);
+            encoded.put_slice(key.as_bytes());
+            encoded.put_u16(value.len() as u16);
+            encoded.put_slice(value.as_bytes());
+        }
+    }
+    if len > MAX_METADATA { Err(MetadataError::TooLarge { len }) } else { Ok(encoded) }
 }
 
 fn is_key(key: &str) -> bool {

@@ -14,7 +14,8 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::{deadline, error_of, explain, local},
+    call::{error_of, explain, local},
+    caller::Caller,
     dispatcher::Dispatcher,
     error::{CallError, Error, ErrorKind, Failure},
     handlers::Origin,
@@ -24,6 +25,7 @@ use crate::{
     send_queue::time_left,
     service_client::Destination,
     stream::{Stream, driver::Driver},
+    time_limit::TimeLimit,
     wire::{Request, RequestKind, Status},
 };
 
@@ -35,13 +37,13 @@ pub struct PendingOpen {
     pub(crate) to: Destination,
     pub(crate) name: Box<str>,
     pub(crate) metadata: Result<Metadata, MetadataError>,
-    pub(crate) timeout: Duration,
+    pub(crate) limit: TimeLimit,
 }
 
 impl PendingOpen {
     /// Sets how long opening may take; 10 s by default. The stream itself has no deadline.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
+        self.limit.timeout = Some(timeout);
         self
     }
 
@@ -49,6 +51,15 @@ impl PendingOpen {
     pub fn metadata(mut self, key: &str, value: &str) -> Self {
         self.metadata =
             self.metadata.and_then(|mut metadata| metadata.insert(key, value).map(|()| metadata));
+        self
+    }
+
+    /// Takes on the deadline and the metadata of a handler's call, as
+    /// [`PendingCall::inherit`](crate::PendingCall::inherit) does. The deadline applies to the opening.
+    pub fn inherit(mut self, caller: Caller) -> Self {
+        self.limit.inherited = Some(caller.deadline);
+        self.metadata =
+            self.metadata.and_then(|mut own| own.inherit(&caller.metadata()).map(|()| own));
         self
     }
 
@@ -135,7 +146,7 @@ impl IntoFuture for PendingOpen {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.open(deadline(self.timeout)).await })
+        Box::pin(async move { self.open(self.limit.deadline()).await })
     }
 }
 

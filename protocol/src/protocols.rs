@@ -10,7 +10,7 @@ use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::{DEFAULT_TIMEOUT, EncodedCall, PendingCall},
+    call::{EncodedCall, PendingCall},
     dispatcher::Dispatcher,
     error::ServeError,
     metadata::{Propagation, Propagator},
@@ -19,6 +19,7 @@ use crate::{
     query::Query,
     service_client::Destination,
     stats::Stats,
+    time_limit::TimeLimit,
 };
 
 /// Serves the protocols of a node, and calls those of all nodes, including its own.
@@ -79,7 +80,7 @@ impl Protocols {
             to: Destination::Node(to),
             name: name.into(),
             metadata,
-            timeout: DEFAULT_TIMEOUT,
+            limit: TimeLimit::default(),
         }
     }
 

@@ -8,7 +8,8 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use tracing::Instrument;
 
 use crate::{
-    call::{EncodedCall, deadline},
+    call::EncodedCall,
+    caller::Caller,
     error::{CallError, Error, ErrorKind},
 };
 
@@ -54,13 +55,20 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
 
     /// Sets how long the whole query may take; 10 s by default.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.call.timeout = timeout;
+        self.call.limit.timeout = Some(timeout);
         self
     }
 
     /// Adds a pair to the metadata, as [`PendingCall::metadata`](crate::PendingCall::metadata) does.
     pub fn metadata(mut self, key: &str, value: &str) -> Self {
         self.call.add_metadata(key, value);
+        self
+    }
+
+    /// Takes on the deadline and the metadata of a handler's call, as
+    /// [`PendingCall::inherit`](crate::PendingCall::inherit) does.
+    pub fn inherit(mut self, caller: Caller) -> Self {
+        self.call.inherit(caller);
         self
     }
 
@@ -127,7 +135,7 @@ impl<T: Send + 'static, E: Send + 'static> Query<T, E> {
             return;
         }
         let call = Arc::new(self.call.clone());
-        let deadline = deadline(self.call.timeout);
+        let deadline = self.call.limit.deadline();
         let permits = Arc::new(Semaphore::new(self.concurrency));
         for &node in &self.open {
             let call = call.clone();

@@ -10,12 +10,8 @@ use rumormill_transport_api::NodeId;
 use tower_service::Service;
 
 use crate::{
-    call::{DEFAULT_TIMEOUT, PendingCall},
-    caller::Caller,
-    error::CallError,
-    protocol::Protocol,
-    protocols::Protocols,
-    typed::Call,
+    call::PendingCall, caller::Caller, error::CallError, protocol::Protocol, protocols::Protocols,
+    time_limit::DEFAULT_TIMEOUT, typed::Call,
 };
 
 /// The calls to one node, as a `tower::Service` of each type of [`Call`].

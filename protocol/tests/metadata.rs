@@ -10,7 +10,7 @@ use rumormill_protocol::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::Span;
 
-use crate::peer::{MS, network, pair, pause};
+use crate::peer::{MS, SECOND, network, pair, pause};
 
 tokio::task_local!(static USER: &str);
 
@@ -118,4 +118,37 @@ async fn a_node_without_the_feature_gets_the_request_alone() {
     assert_eq!(call().await, Ok(Bytes::new()));
     // The handshake has overruled what was advertised.
     assert_eq!(call().await.unwrap(), "k=v;");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_nested_request_inherits_the_deadline_and_the_metadata() {
+    let (a, b) = pair(&network(), "stream").await;
+    a.serve(stream_mirror());
+    a.serve(Protocol::bytes("inner/1", (), async |(), caller: Caller, _| {
+        Ok(format!("{}{}", text(&caller.metadata()), caller.time_left().as_secs()).into())
+    }));
+    let outer = async |protocols: Protocols, caller: Caller, _| {
+        let to = caller.node();
+        let call = || protocols.call_bytes(to, "inner/1", "");
+        let (early, late) = (call().inherit(caller), call().inherit(caller));
+        assert_eq!(early.await.unwrap(), "user=ann;n=1;59");
+        pause(20 * SECOND).await;
+        assert_eq!(late.await.unwrap(), "user=ann;n=1;39");
+        let own = call().metadata("n", "2").timeout(600 * SECOND).inherit(caller);
+        assert_eq!(own.await.unwrap(), "n=2;user=ann;39");
+        let own = call().inherit(caller).metadata("n", "2").timeout(1500 * MS);
+        assert_eq!(own.await.unwrap(), "user=ann;n=2;1");
+        let full = call().metadata("k", &"x".repeat(MAX_METADATA - 4)).inherit(caller);
+        assert_eq!(full.await.unwrap_err().kind(), Some(ErrorKind::InvalidRequest));
+
+        let query = protocols.query_bytes([to], "inner/1", "").inherit(caller);
+        assert_eq!(query.first(1).await.unwrap()[0].1, "user=ann;n=1;39");
+        let mut read = Vec::new();
+        let mut stream = protocols.open(to, "stream/1").inherit(caller).await.unwrap();
+        stream.read_to_end(&mut read).await.unwrap();
+        Ok(read.into())
+    };
+    b.serve(Protocol::bytes("outer/1", b.protocols.clone(), outer));
+    let call = a.protocols.call_bytes(b.id, "outer/1", "").timeout(59_900 * MS);
+    assert_eq!(call.metadata("user", "ann").metadata("n", "1").await.unwrap(), "user=ann;n=1;");
 }

@@ -17,7 +17,8 @@ use tokio::{
 
 use super::{MAX_REQUEST, StreamCall};
 use crate::{
-    call::{Decode, deadline, decode_reply},
+    call::{Decode, decode_reply},
+    caller::Caller,
     error::{CallError, Cause, Error, ErrorKind, Failure},
     open::PendingOpen,
     protocols::Protocols,
@@ -93,6 +94,13 @@ impl<T, E> PendingItems<T, E> {
         self.open = self.open.metadata(key, value);
         self
     }
+
+    /// Takes on the deadline and the metadata of a handler's call, as
+    /// [`PendingCall::inherit`](crate::PendingCall::inherit) does. The items have no deadline.
+    pub fn inherit(mut self, caller: Caller) -> Self {
+        self.open = self.open.inherit(caller);
+        self
+    }
 }
 
 impl<T: 'static, E: 'static> IntoFuture for PendingItems<T, E> {
@@ -165,7 +173,7 @@ async fn send_request(
 ) -> Result<Stream, Error> {
     let to = open.to.node().unwrap_or(open.protocols.0.node);
     let request = request.map_err(|failure| open.fail(to, failure))?;
-    let deadline = deadline(open.timeout);
+    let deadline = open.limit.deadline();
     let mut stream = open.open(deadline).await?;
     let sending = async {
         stream.write_all(&request).await?;
