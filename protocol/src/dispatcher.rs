@@ -26,6 +26,7 @@ use crate::{
     called::Called,
     error::{ErrorKind, ServeError},
     handlers::Origin,
+    interceptor::{self, Incoming, Interceptor},
     link::{Link, ReplyTo},
     metadata::{Metadata, Propagation},
     service::{Job, Service, task::catch_panic},
@@ -50,6 +51,7 @@ pub(crate) struct Dispatcher {
     services: Mutex<Vec<Weak<Service>>>,
     pub(crate) tasks: Arc<Tasks>,
     pub(crate) propagation: Propagation,
+    interceptor: Option<Arc<dyn Interceptor>>,
     /// Begins at random, so that streams of an earlier start have other ids.
     next_id: AtomicU64,
     stats: Mutex<Stats>,
@@ -73,7 +75,11 @@ pub(crate) type Allow = Box<dyn Fn(NodeId) -> bool + Send + Sync>;
 pub(crate) type StreamHandler = Arc<dyn Fn(Stream) -> Boxed<Status> + Send + Sync>;
 
 impl Dispatcher {
-    pub(crate) fn new(endpoint: &Arc<Endpoint>, propagation: Propagation) -> Arc<Self> {
+    pub(crate) fn new(
+        endpoint: &Arc<Endpoint>,
+        propagation: Propagation,
+        interceptor: Option<Arc<dyn Interceptor>>,
+    ) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             node: endpoint.node(),
             endpoint: Arc::downgrade(endpoint),
@@ -83,6 +89,7 @@ impl Dispatcher {
             services: Mutex::default(),
             tasks: Arc::new(Tasks::new(endpoint.runtime().clone())),
             propagation,
+            interceptor,
             next_id: AtomicU64::new(rand::random::<u64>() >> 2 << 1),
             stats: Mutex::default(),
             called: Called::default(),
@@ -196,20 +203,34 @@ impl Dispatcher {
         let reply = match (request.kind, served) {
             (RequestKind::Open, _) => self.open(from, served, &request.body, request.metadata),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
-                if served.allows(from.node) {
+                let Some(refusal) = self.refusal(served, from.node, &request.metadata) else {
                     let Request { id, metadata, body, timeout, .. } = request;
                     let arrival = Instant::now();
                     let deadline = arrival + timeout;
                     let job =
                         Job { from, id, metadata, body, arrival, deadline, reply_to, may_queue };
                     return service.offer(job);
-                }
+                };
                 service.count(Status::Denied);
-                Status::Denied.encode()
+                refusal
             }
             (RequestKind::Call, _) => self.count_unknown(),
         };
         reply_to.send_now(reply);
+    }
+
+    /// Returns the interceptor of the protocol `name`.
+    pub(crate) fn interceptor_of(&self, name: &str) -> Option<&Arc<dyn Interceptor>> {
+        self.interceptor.as_ref().filter(|_| !name.starts_with(RESERVED))
+    }
+
+    /// Returns the reply to a request that its protocol does not allow, or that the interceptor refuses.
+    fn refusal(&self, served: &Served, caller: NodeId, metadata: &Metadata) -> Option<Bytes> {
+        if !served.allows(caller) {
+            return Some(Status::Denied.encode());
+        }
+        let request = Incoming { caller, protocol: &served.name, metadata };
+        interceptor::refusal(&**self.interceptor_of(&served.name)?, &request)
     }
 
     /// Handles a request to open a stream. A repetition gets the same reply, whatever has changed meanwhile.
@@ -226,10 +247,12 @@ impl Dispatcher {
         }
         let reply = match served {
             Some(served @ Served { handler: Handler::Streams(slots, handler), .. }) => {
-                let reply = match id {
-                    _ if !served.allows(from.node) => Status::Denied.encode(),
-                    Some(id) => self.accept(from, &served.name, id, metadata, slots, handler),
-                    None => Status::InvalidRequest.encode(),
+                let reply = match (self.refusal(served, from.node, &metadata), id) {
+                    (Some(refusal), _) => refusal,
+                    (None, Some(id)) => {
+                        self.accept(from, &served.name, id, metadata, slots, handler)
+                    }
+                    (None, None) => Status::InvalidRequest.encode(),
                 };
                 slots.count(Status::of_reply(&reply).expect("invariant: a reply has a status"));
                 reply

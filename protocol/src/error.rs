@@ -45,7 +45,8 @@ pub enum ErrorKind {
     /// This node has left. The handler may have run.
     #[error("this node has left, or its last Node or Client was dropped")]
     Closed,
-    /// The protocol does not allow this node. The handler has not run.
+    /// The protocol does not allow this node, or an [`Interceptor`](crate::Interceptor) has refused the request.
+    /// The handler has not run.
     #[error("it does not allow this node")]
     Denied,
     /// The handler has run, and its reply is too long, has no encoding, or does not have the expected type.

@@ -25,6 +25,7 @@ mod protocols;
 
 mod call;
 mod caller;
+mod interceptor;
 #[cfg(feature = "typed")]
 mod items;
 mod metadata;
@@ -54,6 +55,7 @@ mod wire;
 pub use call::PendingCall;
 pub use caller::Caller;
 pub use error::{CallError, Error, ErrorKind, ServeError};
+pub use interceptor::{Denial, Handled, Handling, Incoming, Interceptor};
 #[cfg(feature = "typed")]
 pub use items::{ItemSender, Items, PendingItems, StreamCall};
 pub use metadata::{MAX_METADATA, Metadata, MetadataError, Propagator};

@@ -10,6 +10,7 @@ use crate::{
     dispatcher::{Allow, Dispatcher, Handler, Served, StreamHandler},
     error::ServeError,
     handlers::Cancellation,
+    interceptor::{around_calls, around_streams},
     service::{CallHandler, Limits, Service},
     stream::{Stream, slots::Slots},
     wire::{MAX_NAME, RESERVED, Status},
@@ -156,6 +157,15 @@ impl Protocol {
         if !is_text || name.starts_with(RESERVED) != is_reserved {
             return Err(ServeError::InvalidName { name: excerpt(&name).into() });
         }
+        let handler = match (handler, dispatcher.interceptor_of(&name).cloned()) {
+            (handler, None) => handler,
+            (Unstarted::Calls(handler), Some(interceptor)) => {
+                Unstarted::Calls(around_calls(interceptor, name.clone(), handler))
+            }
+            (Unstarted::Streams(handler), Some(interceptor)) => {
+                Unstarted::Streams(around_streams(interceptor, name.clone(), handler))
+            }
+        };
         let handler = match handler {
             Unstarted::Calls(handler) => {
                 let limits = Limits { concurrency, queue, cancellation };

@@ -13,6 +13,7 @@ use crate::{
     call::{EncodedCall, PendingCall},
     dispatcher::Dispatcher,
     error::ServeError,
+    interceptor::Interceptor,
     metadata::{Propagation, Propagator},
     open::PendingOpen,
     protocol::Protocol,
@@ -37,7 +38,17 @@ impl Protocols {
 
     /// Like [`start`](Self::start), with a hook that fills and reads the metadata of all requests.
     pub fn start_with(endpoint: &Arc<Endpoint>, propagator: Option<Arc<dyn Propagator>>) -> Self {
-        let dispatcher = Dispatcher::new(endpoint, Propagation(propagator));
+        Self::start_with_hooks(endpoint, propagator, None)
+    }
+
+    /// Like [`start_with`](Self::start_with), with a further hook around all handlers.
+    #[doc(hidden)]
+    pub fn start_with_hooks(
+        endpoint: &Arc<Endpoint>,
+        propagator: Option<Arc<dyn Propagator>>,
+        interceptor: Option<Arc<dyn Interceptor>>,
+    ) -> Self {
+        let dispatcher = Dispatcher::new(endpoint, Propagation(propagator), interceptor);
         endpoint.set_named_receiver(Arc::<Dispatcher>::downgrade(&dispatcher));
         Self(dispatcher)
     }

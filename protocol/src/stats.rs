@@ -39,7 +39,7 @@ pub struct ProtocolStats {
     pub unavailable: u64,
     /// Calls from the own zone that went on to other members, since no handler was free.
     pub spilled: u64,
-    /// Requests of nodes that the protocol does not allow.
+    /// Requests of nodes that the protocol does not allow, and those that the interceptor has refused.
     pub denied: u64,
     /// Requests that did not decode, and replies that did not encode or were too long.
     pub invalid: u64,

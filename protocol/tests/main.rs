@@ -6,6 +6,7 @@ mod calls;
 mod drain;
 mod gone_callers;
 mod inbox;
+mod interceptor;
 #[cfg(feature = "typed")]
 mod items;
 mod lost_replies;

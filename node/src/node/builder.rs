@@ -9,7 +9,7 @@ use std::{
 
 use rumormill_discovery::{AnySource, Source};
 use rumormill_endpoint::{Clock, Inbox};
-use rumormill_protocol::{Propagator, Protocol};
+use rumormill_protocol::{Interceptor, Propagator, Protocol};
 use rumormill_registry::Registry;
 use rumormill_state::Readiness;
 
@@ -233,6 +233,23 @@ impl NodeBuilder {
     /// ```
     pub fn propagator(mut self, propagator: impl Propagator) -> Self {
         self.options.propagator = Some(Arc::new(propagator));
+        self
+    }
+
+    /// Sets the hook around all handlers of the program, including those that the node serves later.
+    ///
+    /// ```
+    /// use rumormill::{Admission, Node, protocol::{Denial, Incoming}};
+    ///
+    /// let builder = Node::builder("shop", Admission::Open).interceptor(|request: &Incoming<'_>| {
+    ///     if request.protocol().starts_with("orders/") && request.metadata().get("tenant").is_none() {
+    ///         return Err(Denial::new("the call names no tenant"));
+    ///     }
+    ///     Ok(())
+    /// });
+    /// ```
+    pub fn interceptor(mut self, interceptor: impl Interceptor) -> Self {
+        self.options.interceptor = Some(Arc::new(interceptor));
         self
     }
 

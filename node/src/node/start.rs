@@ -14,7 +14,7 @@ use bytes::Bytes;
 use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Clock, Endpoint, Inbox, Inboxes};
 use rumormill_gossip::Gossip;
-use rumormill_protocol::{Propagator, Protocol, Protocols};
+use rumormill_protocol::{Interceptor, Propagator, Protocol, Protocols};
 use rumormill_registry::Registry;
 use rumormill_state::Edit;
 use rumormill_transport_api::{Addr, HostPort, sync::Mutex, task::boxed};
@@ -44,6 +44,7 @@ pub(crate) struct StartOptions {
     /// The protocols that are served before the node listens.
     pub(crate) protocols: Vec<Protocol>,
     pub(crate) propagator: Option<Arc<dyn Propagator>>,
+    pub(crate) interceptor: Option<Arc<dyn Interceptor>>,
     /// The first keys and the readiness of the node.
     pub(crate) state: Edit,
     /// The sources that the program has built, with their names.
@@ -55,7 +56,7 @@ pub(crate) struct StartOptions {
 impl StartOptions {
     /// Starts the protocols, and returns them with the seed.
     fn apply(self, endpoint: &Arc<Endpoint>) -> Result<(Protocols, Option<u64>), StartError> {
-        let protocols = Protocols::start_with(endpoint, self.propagator);
+        let protocols = Protocols::start_with_hooks(endpoint, self.propagator, self.interceptor);
         self.protocols.into_iter().try_for_each(|protocol| protocols.serve(protocol))?;
         Ok((protocols, self.simulation.map(|(seed, _)| seed)))
     }
