@@ -11,7 +11,7 @@ use tower_service::Service;
 
 use crate::{
     call::PendingCall, caller::Caller, error::CallError, protocol::Protocol, protocols::Protocols,
-    time_limit::DEFAULT_TIMEOUT, typed::Call,
+    service_client::ServiceClient, time_limit::DEFAULT_TIMEOUT, typed::Call,
 };
 
 /// The calls to one node, as a `tower::Service` of each type of [`Call`].
@@ -50,6 +50,22 @@ impl<C: Call> Service<C> for Client {
 
     fn call(&mut self, request: C) -> Self::Future {
         self.protocols.call(self.to, request).timeout(self.timeout).into_future()
+    }
+}
+
+/// Each call is balanced and repeated as with [`ServiceClient::call`], within its default timeout of 10 s.
+impl<C: Call> Service<C> for ServiceClient {
+    type Response = C::Reply;
+    type Error = CallError<C::Error>;
+    type Future = <PendingCall<C::Reply, C::Error> as IntoFuture>::IntoFuture;
+
+    /// Is always ready, since each call waits for a member itself.
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: C) -> Self::Future {
+        Self::call(self, request).into_future()
     }
 }
 

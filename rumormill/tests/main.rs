@@ -26,6 +26,7 @@ mod program;
 mod relay;
 mod reverse_proxies;
 mod seeds;
+mod service_handles;
 mod services;
 mod shared_values;
 mod started_programs;
