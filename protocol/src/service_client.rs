@@ -11,6 +11,7 @@ mod health;
 mod hedging;
 mod load;
 mod members;
+mod order;
 mod outcome;
 mod zones;
 
@@ -113,19 +114,6 @@ impl ServiceClient {
     /// Returns the members that it knows now, by id, including those that it leaves out.
     pub fn members(&self) -> Vec<NodeId> {
         self.0.members.lock().candidates().map(|candidate| candidate.id).collect()
-    }
-
-    /// Calls the first healthy one of the members that `order` returns. It is asked for each attempt.
-    #[cfg(feature = "typed")]
-    #[doc(hidden)]
-    pub fn call_in_order<C: Call>(
-        &self,
-        order: impl Fn() -> Vec<NodeId> + Send + Sync + 'static,
-        request: C,
-    ) -> PendingCall<C::Reply, C::Error> {
-        let work = Work::of_call(C::IDEMPOTENT);
-        let selection = Selection { client: self.clone(), order: Some(Box::new(order)), work };
-        PendingCall { to: Destination::Service(selection), call: self.0.protocols.encode(&request) }
     }
 
     fn any(&self, work: Work) -> Destination {

@@ -6,9 +6,9 @@ use std::sync::{
 };
 
 #[cfg(feature = "typed")]
-use rumormill_protocol::{Call, PendingCall};
-use rumormill_protocol::{CandidateSender, ServiceClient};
-use rumormill_transport_api::sync::RwLock;
+use rumormill_protocol::{Call, PendingItems, StreamCall};
+use rumormill_protocol::{CandidateSender, PendingCall, PendingOpen, ServiceClient};
+use rumormill_transport_api::{NodeId, sync::RwLock};
 use tokio::{task::AbortHandle, time::Instant};
 
 use crate::{
@@ -45,7 +45,6 @@ pub struct Owners {
     latest: Arc<Latest>,
     /// What [`changed`](Self::changed) has last returned.
     reported: Ownership,
-    #[cfg_attr(not(feature = "typed"), expect(dead_code, reason = "only typed calls use it"))]
     client: ServiceClient,
     _task: Arc<AbortOnDrop>,
 }
@@ -99,17 +98,47 @@ impl Owners {
         key: impl AsRef<[u8]>,
         request: C,
     ) -> PendingCall<C::Reply, C::Error> {
+        self.client.call(request).in_order(self.order(key.as_ref()))
+    }
+
+    /// Calls the protocol `name` of an owner with bytes, and chooses that owner as `call` does. The call counts
+    /// as not idempotent.
+    pub fn call_bytes(
+        &self,
+        key: impl AsRef<[u8]>,
+        name: &str,
+        request: impl AsRef<[u8]>,
+    ) -> PendingCall {
+        self.client.call_bytes(name, request).in_order(self.order(key.as_ref()))
+    }
+
+    /// Calls an owner for a stream of items. The call stays with that member, even if the key moves.
+    #[cfg(feature = "typed")]
+    pub fn call_stream<C: StreamCall>(
+        &self,
+        key: impl AsRef<[u8]>,
+        request: C,
+    ) -> PendingItems<C::Item, C::Error> {
+        self.client.call_stream(request).in_order(self.order(key.as_ref()))
+    }
+
+    /// Opens a stream to the protocol `name` of an owner. It stays with that member, even if the key moves.
+    pub fn open(&self, key: impl AsRef<[u8]>, name: &str) -> PendingOpen {
+        self.client.open(name).in_order(self.order(key.as_ref()))
+    }
+
+    /// Returns a function that returns the live owners of a key at each moment.
+    fn order(&self, key: &[u8]) -> impl Fn() -> Vec<NodeId> + Send + Sync + use<> {
         let partition = self.reported.partition(key);
         // The clone keeps the owners current for as long as the call lasts.
         let owners = self.clone();
-        let order = move || {
+        move || {
             let mut order = owners.current().partition_owners(partition).to_vec();
             // A call to a failed owner would wait for its dial, even after the key has moved.
             let view = owners.latest.view.read();
             order.retain(|owner| view.get(*owner).is_some());
             order
-        };
-        self.client.call_in_order(order, request)
+        }
     }
 
     /// Waits until the owners differ from what the last call has returned, or a candidate has restarted.
