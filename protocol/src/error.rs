@@ -193,6 +193,11 @@ impl Error {
         self.kind.may_have_run()
     }
 
+    /// Whether an interceptor has refused this very request. `Denied` without a reason concerns the caller.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.kind == ErrorKind::Denied && self.cause.is_some()
+    }
+
     /// Whether the node is [`Busy`](ErrorKind::Busy) because it is leaving, and not for overload. Then there is
     /// no need to back off, and no use in trying that node again. Nodes before version 0.5 do not say so.
     pub fn is_leaving(&self) -> bool {

@@ -13,6 +13,7 @@ mod lost_replies;
 mod metadata;
 mod overload;
 mod queries;
+mod refusals;
 mod sessions;
 mod streams;
 mod tasks;

@@ -263,6 +263,7 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
         debug!(%error, "an attempt of a call has failed");
         let kind = error.kind();
         let member = error.node();
+        let is_leaving = error.is_leaving();
         self.runs += usize::from(kind.may_have_run());
         if self.error.as_ref().is_none_or(|last| weight(last.kind()) <= weight(kind)) {
             self.error = Some(error);
@@ -277,13 +278,15 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             return None;
         }
         match kind {
+            ErrorKind::Busy if is_leaving => Some(Cause::Gone),
             ErrorKind::Lost
             | ErrorKind::NotSent
             | ErrorKind::PeerGone
             | ErrorKind::PeerRestarted
             | ErrorKind::Unreachable => Some(Cause::Gone),
             ErrorKind::Busy | ErrorKind::Panicked => Some(Cause::Trouble(member)),
-            ErrorKind::InvalidRequest => Some(Cause::Refused),
+            // Another member may have a newer version, a higher limit, or a stream.
+            ErrorKind::InvalidRequest | ErrorKind::TooLarge => Some(Cause::Refused),
             ErrorKind::Unavailable => Some(Cause::Unavailable),
             _ => (outcome == Outcome::Refused).then_some(Cause::Refused),
         }

@@ -26,11 +26,15 @@ pub(super) enum Outcome {
 
 impl Outcome {
     pub(super) fn of<T, E>(result: &Result<T, CallError<E>>, queueing: Queueing) -> Self {
-        match result.as_ref().map_err(CallError::kind) {
-            Ok(_) => Self::Replied,
-            Err(None) => Self::Rejected,
-            Err(Some(ErrorKind::Busy)) if queueing == Queueing::Refused => Self::Full,
-            Err(Some(kind)) => Self::of_error(kind),
+        let error = match result {
+            Ok(_) => return Self::Replied,
+            Err(CallError::Failed(_)) => return Self::Rejected,
+            Err(CallError::Other(error)) => error,
+        };
+        match error.kind() {
+            ErrorKind::Busy if queueing == Queueing::Refused && !error.is_leaving() => Self::Full,
+            ErrorKind::Denied if error.is_denial() => Self::Inconclusive,
+            kind => Self::of_error(kind),
         }
     }
 
