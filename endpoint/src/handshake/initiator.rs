@@ -105,7 +105,7 @@ impl HandshakeConn<'_> {
         &mut self,
         expected: Option<&Arc<Peer>>,
         lane: Lane,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> HandshakeResult<HandshakeData> {
         let mut nonce = self.endpoint.new_nonce();
         if is_marked(&nonce) {
@@ -119,6 +119,11 @@ impl HandshakeConn<'_> {
             let request = self.encode_hello(&hello);
             let is_reply = |conn: &Self, reply: &ListenerReply| conn.is_reply_to(reply, &nonce);
             let (whole, reply) = self.send_hello(request, deadline, is_reply).await?;
+            // Delays of seconds end a conn of datagrams, and its three round trips would never fit one
+            // timeout. The dials of a known peer have a second limit, of twice that.
+            if self.is_lossy() && expected.is_some() {
+                deadline = deadline.max(Instant::now() + self.endpoint.config.timeouts.dial);
+            }
             let message = match reply {
                 ListenerReply::Message(message) => message,
                 ListenerReply::Key(answer) => {
