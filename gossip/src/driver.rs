@@ -5,6 +5,7 @@ mod crash_checks;
 mod degraded;
 #[cfg(feature = "stream")]
 mod event_stream;
+mod gap_log;
 mod hold;
 mod member_list;
 mod outputs;

@@ -7,7 +7,7 @@ mod process;
 
 pub(crate) use self::{
     encoder::{Family, MetricType, Samples, by_variant, families, page, reference_rows},
-    node::{ADMISSION, AdmissionMetrics, BROADCAST, NODE, POOL, PROTOCOLS, STATE},
+    node::{ADMISSION, AdmissionMetrics, BROADCAST, GAPS, NODE, POOL, PROTOCOLS, STATE},
     process::{PROCESS, process_page},
 };
 pub use self::{

@@ -30,6 +30,13 @@ async fn next<T>(subscription: &mut Subscription<T>) -> TopicEvent<T> {
     timeout(DEADLINE, subscription.recv()).await.expect("in time").expect("the node runs")
 }
 
+/// Returns the labels and values of the counters of gaps that are not 0.
+fn gap_reasons(node: &Node) -> Vec<String> {
+    let page = node.prometheus();
+    let gaps = page.lines().filter_map(|it| it.strip_prefix("rumormill_cluster_topic_gaps_total"));
+    gaps.filter(|line| !line.ends_with(" 0")).map(Into::into).collect()
+}
+
 async fn value<T>(subscription: &mut Subscription<T>) -> T {
     match next(subscription).await {
         TopicEvent::Message(message) => message.value,
@@ -78,6 +85,31 @@ async fn publishing_waits_for_the_quota_and_a_slow_subscriber_holds_up_no_other(
     let TopicEvent::Gap(gap) = next(&mut slow).await else { panic!("no gap") };
     assert_eq!((gap.cause, gap.count), (GapCause::Slow, u64::from(COUNT) - 16_384));
     assert_eq!(value(&mut slow).await, COUNT - 16_384);
+    assert_eq!(gap_reasons(&bob), [r#"{reason="slow"} 1"#]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gap_is_counted_once_with_its_reason_where_there_are_subscribers() {
+    let (mut cluster, [alice, bob, carol]) = start(["alice", "bob", "carol"]).await;
+    let mut subscriptions = ["news", "other"].map(|name| bob.topic(name).unwrap().subscribe());
+    alice.topic("news").unwrap().publish("first").await.unwrap();
+    value(&mut subscriptions[0]).await;
+    drop(alice);
+    cluster.crash("alice").await;
+    let alice = cluster.start("alice").await.unwrap();
+    cluster.converged().await;
+    alice.topic("news").unwrap().publish("second").await.unwrap();
+    for subscription in &mut subscriptions {
+        assert!(matches!(next(subscription).await, TopicEvent::Gap(_)));
+    }
+    value(&mut subscriptions[0]).await;
+    assert_eq!(gap_reasons(&bob), [r#"{reason="origin_ended"} 1"#]);
+
+    cluster.crash("alice").await;
+    let silent = timeout(3 * DEADLINE, subscriptions[0].recv()).await;
+    assert!(matches!(silent, Ok(Some(TopicEvent::Gap(_)))), "{silent:?}");
+    assert_eq!(gap_reasons(&bob)[1..], [r#"{reason="origin_silent"} 1"#]);
+    assert_eq!(gap_reasons(&carol), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]

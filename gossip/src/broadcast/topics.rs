@@ -8,6 +8,7 @@
 //! asked what they have kept, and the rest is a gap of unknown size.
 
 pub(crate) mod baseline;
+pub(crate) mod gap_reason;
 pub(crate) mod marker;
 mod origin;
 mod start;
@@ -26,6 +27,7 @@ use crate::{
         rumors::{RumorPrecheck, delivery_window::NumberRange},
         topics::{
             baseline::Baseline,
+            gap_reason::GapReason,
             origin::{Inquiry, Origin, Timeouts},
             start::{Phase, Sink, Start},
             strangers::Strangers,
@@ -73,9 +75,9 @@ pub(crate) enum Delivery {
         batch: Batch,
         after: u64,
     },
-    Gap(Gap),
+    Gap(Gap, GapReason),
     /// An unknown number of messages may be missing, of this origin or of any.
-    Uncertain(Option<NodeId>),
+    Uncertain(Option<NodeId>, GapReason),
     /// The messages from before the join are left out. That is a gap if the node was ready before.
     Skipped,
 }
@@ -111,6 +113,9 @@ struct CatchUp {
 
 /// How many times `pull_timeout` a held batch waits if repair brings nothing.
 const GAP_TIMEOUT_MULT: u32 = 5;
+/// Beyond these origins or held bytes, a debug build does not sum all batches after each change.
+const MAX_SUMMED_ORIGINS: usize = 8;
+const MAX_SUMMED_BYTES: usize = 16 << 10;
 
 impl Topics {
     pub(crate) fn new(config: &Config, own: NodeId, epoch: u64) -> Self {
@@ -164,7 +169,7 @@ impl Topics {
         }
         let overdue = std::iter::from_fn(|| self.strangers.take_due(now));
         if overdue.filter(|by| !is_member(*by)).count() > 0 {
-            self.sink.emit(Delivery::Uncertain(None));
+            self.sink.emit(Delivery::Uncertain(None, GapReason::OriginUnknown));
         }
     }
 
@@ -187,7 +192,29 @@ impl Topics {
             self.due.extend(origin.due.map(|due| (due, node)));
             self.origins.insert(node, origin);
         }
+        if cfg!(debug_assertions) {
+            self.assert_invariants(node);
+        }
         result
+    }
+
+    /// Checks what holds after each change of an origin.
+    fn assert_invariants(&self, changed: NodeId) {
+        let Sink { held_bytes, last_bytes, max_bytes, .. } = self.sink;
+        assert!(held_bytes.max(last_bytes) <= max_bytes, "invariant: batches are bounded");
+        assert!(self.origins.len() <= self.origins_max.max(2), "invariant: origins are bounded");
+        assert!(self.due.len() <= self.origins.len(), "invariant: an origin has one timer");
+        if let Some(origin) = self.origins.get(&changed) {
+            origin.assert_invariants();
+            let is_set = origin.due.is_none_or(|due| self.due.contains(&(due, changed)));
+            assert!(is_set, "invariant: the timer of an origin is set");
+        }
+        if self.origins.len() <= MAX_SUMMED_ORIGINS && held_bytes <= MAX_SUMMED_BYTES {
+            let starts = || self.origins.values().flat_map(|origin| &origin.starts);
+            let held: usize = starts().map(Start::held_bytes).sum();
+            let last: usize = starts().map(Start::last_bytes).sum();
+            assert_eq!((held, last), (held_bytes, last_bytes), "invariant: all bytes are counted");
+        }
     }
 
     fn take(&mut self, node: NodeId) -> Option<Origin> {

@@ -71,6 +71,12 @@ impl Gossip {
     pub fn broadcast_counters(&self) -> BroadcastCounters {
         self.topics.counters()
     }
+
+    /// The number of gaps that subscribers of topics got, for each reason.
+    #[doc(hidden)]
+    pub fn topic_gaps(&self) -> Vec<(&'static str, u64)> {
+        self.topics.gaps.counts()
+    }
 }
 
 impl Driver {

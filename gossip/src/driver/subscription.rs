@@ -12,7 +12,10 @@ use std::{
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
-use crate::{Gap, RumorEvent, RumorReceiver, driver::topic_hub::TopicHub};
+use crate::{
+    Gap, RumorEvent, RumorReceiver, broadcast::topics::gap_reason::GapReason,
+    driver::topic_hub::TopicHub,
+};
 
 /// Receives the messages of a [`Topic`](crate::Topic).
 ///
@@ -92,6 +95,12 @@ pub(super) fn uncertain_gap(origin: Option<NodeId>) -> Gap {
     Gap { origin: origin.unwrap_or(ANY_ORIGIN), epoch: 0, from: 0, to: 0 }
 }
 
+/// Returns the origin of a gap in the channel and the number of its messages, as far as they are known.
+pub(super) fn origin_and_count(gap: Gap) -> (Option<NodeId>, Option<u64>) {
+    let origin = Some(gap.origin).filter(|origin| *origin != ANY_ORIGIN);
+    (origin, (gap.from > 0).then(|| gap.to - gap.from + 1))
+}
+
 impl<T> Subscription<T> {
     pub(super) fn new(
         receiver: RumorReceiver,
@@ -121,15 +130,21 @@ impl<T> Subscription<T> {
                 }
                 None => (GapCause::Undecodable, Some(rumor.origin), 1),
             },
-            RumorEvent::Gap(Gap { origin, from: 0, .. }) => {
-                let origin = Some(origin).filter(|origin| *origin != ANY_ORIGIN);
-                (GapCause::Uncertain, origin, TopicGap::UNKNOWN_COUNT)
-            }
-            RumorEvent::Gap(gap) => (GapCause::Lost, Some(gap.origin), gap.to - gap.from + 1),
+            RumorEvent::Gap(gap) => match origin_and_count(gap) {
+                (origin, Some(count)) => (GapCause::Lost, origin, count),
+                (origin, None) => (GapCause::Uncertain, origin, TopicGap::UNKNOWN_COUNT),
+            },
             RumorEvent::Missed(count) => (GapCause::Slow, None, count),
         };
-        if matches!(cause, GapCause::Slow | GapCause::Undecodable) {
+        let own_reason = match cause {
+            GapCause::Slow => Some(GapReason::Slow),
+            GapCause::Undecodable => Some(GapReason::Undecodable),
+            // The hub has recorded these once, for all subscribers.
+            GapCause::Lost | GapCause::Uncertain => None,
+        };
+        if let Some(reason) = own_reason {
             self.hub.missed.fetch_add(count, Relaxed);
+            self.hub.gaps.record(reason, origin, Some(count));
         }
         TopicEvent::Gap(TopicGap { cause, origin, count })
     }

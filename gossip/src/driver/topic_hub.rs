@@ -17,9 +17,12 @@ use tokio::sync::Notify;
 
 use crate::{
     BroadcastCounters, RumorEvent, RumorReceiver,
-    broadcast::topics::Delivery,
+    broadcast::topics::{Delivery, gap_reason::GapReason},
     driver::{
-        publish_queue::PublishQueue, rumor_channel::RumorSender, subscription::uncertain_gap,
+        gap_log::GapLog,
+        publish_queue::PublishQueue,
+        rumor_channel::RumorSender,
+        subscription::{origin_and_count, uncertain_gap},
     },
 };
 
@@ -33,6 +36,7 @@ pub(super) struct TopicHub {
     pub(super) counters: Mutex<BroadcastCounters>,
     /// Messages that subscribers have missed.
     pub(super) missed: AtomicU64,
+    pub(super) gaps: GapLog,
     /// Whether the node waits for the watermarks of the members that it has joined.
     awaits_watermarks: AtomicBool,
     /// Wakes in the order of waiting, which a seed repeats. A `watch` channel wakes in a random one.
@@ -58,6 +62,7 @@ impl TopicHub {
             new_zone: Mutex::default(),
             counters: Mutex::default(),
             missed: AtomicU64::new(0),
+            gaps: GapLog::default(),
             awaits_watermarks: AtomicBool::new(false),
             watermarks_changed: Notify::new(),
             is_promised: AtomicBool::new(false),
@@ -78,7 +83,7 @@ impl TopicHub {
 
     pub(super) fn deliver(&self, delivery: Delivery) {
         let subscribers = self.subscribers.lock();
-        let gap = match delivery {
+        let (gap, reason) = match delivery {
             Delivery::Batch { .. } if subscribers.channels.is_empty() => return,
             Delivery::Batch { batch, after } => {
                 for (topic, rumor) in batch.entries().filter(|(_, rumor)| rumor.number > after) {
@@ -89,11 +94,18 @@ impl TopicHub {
                 }
                 return;
             }
-            Delivery::Gap(gap) => gap,
-            Delivery::Uncertain(origin) => uncertain_gap(origin),
-            Delivery::Skipped if self.is_promised.load(Relaxed) => uncertain_gap(None),
+            Delivery::Gap(gap, reason) => (gap, reason),
+            Delivery::Uncertain(origin, reason) => (uncertain_gap(origin), reason),
+            Delivery::Skipped if self.is_promised.load(Relaxed) => {
+                (uncertain_gap(None), GapReason::LateJoin)
+            }
             Delivery::Skipped => return,
         };
+        // A node that only forwards has missed nothing that its program wants.
+        if subscribers.channels.values().any(|sender| Arc::strong_count(&sender.0) > 1) {
+            let (origin, missed) = origin_and_count(gap);
+            self.gaps.record(reason, origin, missed);
+        }
         // The topics of lost messages are not known.
         subscribers.channels.values().for_each(|sender| sender.send(RumorEvent::Gap(gap)));
     }

@@ -164,6 +164,12 @@ pub(crate) const BROADCAST: &[Family<BroadcastCounters>] = families! { |counters
         [("lost", counters.topic_lost), ("subscriber", counters.topic_missed)];
 };
 
+pub(crate) const GAPS: &[Family<Gossip>] = families! { |gossip|
+    /// Gaps that subscribers of topics got. One that all subscribers get counts once. The guide to broadcasts
+    /// explains the reasons.
+    Counter "rumormill_cluster_topic_gaps_total" ["reason"] => gossip.topic_gaps();
+};
+
 pub(crate) const PROTOCOLS: &[Family<rumormill_protocol::Stats>] = families! { |stats|
     /// Calls and streams that this node was asked to serve: ok, failed, panicked, busy, denied, invalid,
     /// expired, cancelled, unavailable, or spilled from the caller's zone to other members.

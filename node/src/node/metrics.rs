@@ -7,7 +7,7 @@ use super::{
 use crate::{
     client::CLIENTS,
     metrics::{
-        ADMISSION, AdmissionMetrics, BROADCAST, NODE, POOL, PROCESS, PROTOCOLS, STATE, page,
+        ADMISSION, AdmissionMetrics, BROADCAST, GAPS, NODE, POOL, PROCESS, PROTOCOLS, STATE, page,
         reference_rows,
     },
 };
@@ -20,6 +20,7 @@ pub fn metrics_reference() -> String {
         &reference_rows(POOL),
         &reference_rows(HEALTH),
         &reference_rows(BROADCAST),
+        &reference_rows(GAPS),
         &reference_rows(PROTOCOLS),
         &reference_rows(CLIENTS),
         &reference_rows(STATE),
@@ -51,6 +52,7 @@ pub(super) fn node_page(node: &Node) -> String {
         + &page(POOL, node.endpoint().pool())
         + &page(HEALTH, &Health::of(node))
         + &page(BROADCAST, &node.0.gossip.broadcast_counters())
+        + &page(GAPS, node.gossip())
         + &page(PROTOCOLS, &node.0.protocols.stats())
         + &page(CLIENTS, &node.0.clients)
         + &page(STATE, &node.0.state.stats())

@@ -9,6 +9,7 @@ use crate::{
         quota::QuotaUsage,
         topics::{
             Delivery, Presence, Standing,
+            gap_reason::GapReason,
             marker::Marker,
             start::{Phase, Sink, Start},
         },
@@ -98,7 +99,7 @@ impl Origin {
         }
         if start.epoch < self.front {
             start.phase = Phase::Abandoned;
-            sink.emit(Delivery::Uncertain(Some(self.node)));
+            sink.emit(Delivery::Uncertain(Some(self.node), GapReason::LateStart));
         }
         self.place(start);
     }
@@ -110,7 +111,7 @@ impl Origin {
             let start = &mut self.starts[index];
             start.deliver(now, sink);
             if start.phase == Phase::Ending && self.inquiry.is_none() && start.is_exhausted() {
-                start.abandon(sink);
+                start.abandon(GapReason::OriginEnded, sink);
             }
             if start.settled > 0 || !start.is_open() {
                 self.front = start.epoch;
@@ -131,7 +132,7 @@ impl Origin {
         if self.inquiry.is_some() {
             self.finish_inquiry(now);
         } else {
-            self.give_up(sink);
+            self.give_up(GapReason::Overflow, sink);
         }
         self.advance(now, sink);
         true
@@ -160,7 +161,7 @@ impl Origin {
                 if was_removed {
                     self.rewind(standing.epoch, sink);
                 }
-                self.follow(standing, timeouts, now);
+                self.follow(standing, timeouts, now, sink);
             }
             None => self.starts.iter_mut().for_each(|start| {
                 // No member can request or verify it any more.
@@ -189,7 +190,7 @@ impl Origin {
         }
         for start in &mut self.starts {
             if start.silence_due(timeouts.gap).is_some_and(|due| due <= now) {
-                start.report_silence(sink);
+                start.report_silence(GapReason::OriginSilent, sink);
             }
         }
         let is_overdue = |start: &&Start| start.wait_ends(timeouts.gap).is_some_and(|at| at <= now);
@@ -197,7 +198,8 @@ impl Origin {
         if !start.has_held() && !start.is_inquired {
             return true;
         }
-        self.give_up(sink);
+        let reason = if start.has_held() { GapReason::Unrepaired } else { GapReason::OriginEnded };
+        self.give_up(reason, sink);
         false
     }
 
@@ -206,6 +208,16 @@ impl Origin {
         let wait = self.waiting().and_then(|start| start.wait_ends(timeouts.gap));
         let inquiry = self.inquiry.as_ref().map(|inquiry| inquiry.deadline);
         silences.chain(wait).chain(inquiry).chain(self.overtaken.map(|(_, due)| due)).min()
+    }
+
+    /// Checks what holds after [`advance`](Self::advance), once the timer is set.
+    pub(super) fn assert_invariants(&self) {
+        assert!(self.starts.is_sorted_by_key(|start| start.epoch), "invariant: starts are sorted");
+        self.starts.iter().for_each(Start::assert_invariants);
+        let can_deliver = self.active().is_some_and(|index| self.starts[index].can_deliver());
+        assert!(!can_deliver, "invariant: what is in order is delivered");
+        let waits = self.inquiry.is_some() || self.waiting().is_some_and(Start::has_held);
+        assert!(!waits || self.due.is_some(), "invariant: each wait has a deadline");
     }
 
     fn place(&mut self, start: Start) {
@@ -226,20 +238,23 @@ impl Origin {
     }
 
     /// Gives up the first missing messages of the earliest open start, or its end.
-    fn give_up(&mut self, sink: &mut Sink) {
+    fn give_up(&mut self, reason: GapReason, sink: &mut Sink) {
         let Some(start) = self.starts.iter_mut().find(|start| start.is_open()) else { return };
         self.front = start.epoch;
-        if start.has_held() { start.skip(sink) } else { start.abandon(sink) }
+        if start.has_held() { start.skip(reason, sink) } else { start.abandon(reason, sink) }
     }
 
-    fn follow(&mut self, standing: Standing, timeouts: Timeouts, now: Time) {
+    fn follow(&mut self, standing: Standing, timeouts: Timeouts, now: Time, sink: &mut Sink) {
         let is_heard = |start: &&Start| start.is_open() && start.received > 0;
         let signed = self.starts.iter().filter(is_heard).map(|start| start.epoch);
         let newest = signed.fold(standing.epoch, u64::max);
         let is_accounted = |start: &Start| {
             start.epoch == standing.epoch && !matches!(standing.presence, Presence::Failed { .. })
         };
-        self.starts.retain(|start| !(start.is_open() && start.is_unheard() && is_accounted(start)));
+        let is_empty =
+            |start: &mut Start| start.is_open() && start.is_unheard() && is_accounted(start);
+        // One that was withdrawn and has resumed may still have its last batch.
+        self.starts.extract_if(.., is_empty).for_each(|mut start| start.keep_last(None, sink));
         for start in self.starts.iter_mut().filter(|start| start.is_open()) {
             if start.epoch == standing.epoch {
                 start.announces_end = standing.announces_end;
@@ -290,7 +305,8 @@ impl Origin {
         let known = self.start(epoch);
         let settled = known.map_or(0, |start| start.settled);
         if settled < last {
-            sink.report(Gap { origin: self.node, epoch, from: settled + 1, to: last });
+            let gap = Gap { origin: self.node, epoch, from: settled + 1, to: last };
+            sink.report(gap, GapReason::EpochMoved);
         }
         let mut start = Start::new(self.node, epoch, 1, now);
         start.phase = Phase::Abandoned;
@@ -299,7 +315,7 @@ impl Origin {
 
     fn drop_oldest(&mut self, now: Time, sink: &mut Sink) {
         while self.starts.iter().all(Start::is_open) {
-            self.give_up(sink);
+            self.give_up(GapReason::Overflow, sink);
             self.advance(now, sink);
         }
         let ended = self.starts.iter().enumerate().filter(|(_, start)| !start.is_open());

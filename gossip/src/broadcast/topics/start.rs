@@ -11,7 +11,7 @@ use crate::{
     broadcast::{
         cost,
         rumors::delivery_window::NumberRange,
-        topics::{Delivery, marker::Marker},
+        topics::{Delivery, gap_reason::GapReason, marker::Marker},
         wire::DigestEntry,
     },
     signed::{
@@ -155,9 +155,9 @@ impl Start {
 
     /// Replaces the last batch, if there is room for the new one.
     pub(super) fn keep_last(&mut self, batch: Option<Batch>, sink: &mut Sink) {
-        sink.last_bytes -= self.last_batch.as_ref().map_or(0, cost);
+        sink.last_bytes -= self.last_bytes();
         self.last_batch = batch.filter(|batch| sink.last_bytes + cost(batch) <= sink.max_bytes);
-        sink.last_bytes += self.last_batch.as_ref().map_or(0, cost);
+        sink.last_bytes += self.last_bytes();
     }
 
     /// Whether the batch with this first number is held, and the message before it is missing.
@@ -167,9 +167,14 @@ impl Start {
         first > self.next() && self.held.contains_key(&first) && !follows
     }
 
+    /// Whether nothing is missing before the first held batch.
+    pub(super) fn can_deliver(&self) -> bool {
+        self.held.first_key_value().is_some_and(|(first, _)| *first <= self.next())
+    }
+
     /// Delivers the held batches before which nothing is missing.
     pub(super) fn deliver(&mut self, now: Time, sink: &mut Sink) {
-        while self.held.first_key_value().is_some_and(|(first, _)| *first <= self.next())
+        while self.can_deliver()
             && let Some((_, (_, batch))) = self.held.pop_first()
         {
             sink.held_bytes -= cost(&batch);
@@ -177,7 +182,7 @@ impl Start {
             self.settled = after.max(batch.last);
             self.last_progress = now;
             if std::mem::take(&mut self.is_doubted) {
-                sink.emit(Delivery::Uncertain(Some(self.origin)));
+                sink.emit(Delivery::Uncertain(Some(self.origin), GapReason::UnconfirmedJoin));
             }
             if unnamed_payload(&batch.whole).is_none() {
                 sink.emit(Delivery::Batch { batch, after });
@@ -189,29 +194,29 @@ impl Start {
 
     /// Gives up the messages before the first held batch. That is no progress, so the next missing ones
     /// do not wait again.
-    pub(super) fn skip(&mut self, sink: &mut Sink) {
+    pub(super) fn skip(&mut self, reason: GapReason, sink: &mut Sink) {
         if let Some(&first) = self.held.keys().next().filter(|first| **first > self.next()) {
             let Self { origin, epoch, .. } = *self;
-            sink.report(Gap { origin, epoch, from: self.next(), to: first - 1 });
+            sink.report(Gap { origin, epoch, from: self.next(), to: first - 1 }, reason);
             self.settled = first - 1;
         }
         self.deliver(self.last_progress, sink);
     }
 
     /// Ends it without its last number.
-    pub(super) fn abandon(&mut self, sink: &mut Sink) {
+    pub(super) fn abandon(&mut self, reason: GapReason, sink: &mut Sink) {
         while self.has_held() {
-            self.skip(sink);
+            self.skip(reason, sink);
         }
         if self.is_open() {
-            self.report_silence(sink);
+            self.report_silence(reason, sink);
             self.close(Phase::Abandoned, sink);
         }
     }
 
     /// Ends it, and keeps it out of digests from now on.
     pub(super) fn withdraw(&mut self, sink: &mut Sink) {
-        self.abandon(sink);
+        self.abandon(GapReason::ClockSetBack, sink);
         self.received = 0;
     }
 
@@ -232,10 +237,10 @@ impl Start {
     }
 
     /// Reports that the origin may have published more than has arrived.
-    pub(super) fn report_silence(&mut self, sink: &mut Sink) {
+    pub(super) fn report_silence(&mut self, reason: GapReason, sink: &mut Sink) {
         self.phase = Phase::Reported { after: self.settled };
         if self.announces_end {
-            sink.emit(Delivery::Uncertain(Some(self.origin)));
+            sink.emit(Delivery::Uncertain(Some(self.origin), reason));
         }
     }
 
@@ -268,11 +273,28 @@ impl Start {
         }
     }
 
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held.values().map(|(_, batch)| cost(batch)).sum()
+    }
+
+    pub(super) fn last_bytes(&self) -> usize {
+        self.last_batch.as_ref().map_or(0, cost)
+    }
+
+    pub(super) fn assert_invariants(&self) {
+        assert!(
+            self.is_open() || !self.has_held(),
+            "invariant: a start that has ended holds nothing"
+        );
+        let last_held = self.held.values().next_back().map_or(0, |(_, batch)| batch.last);
+        assert!(last_held <= self.received, "invariant: what is held counts as received");
+    }
+
     fn close(&mut self, phase: Phase, sink: &mut Sink) {
         self.phase = phase;
         // Only a faulty origin signs messages behind its end marker.
-        let held = std::mem::take(&mut self.held);
-        sink.held_bytes -= held.values().map(|(_, batch)| cost(batch)).sum::<usize>();
+        sink.held_bytes -= self.held_bytes();
+        self.held.clear();
     }
 
     /// The lowest owed number that is not settled.
@@ -292,8 +314,9 @@ impl Sink {
         }
     }
 
-    pub(super) fn report(&mut self, gap: Gap) {
+    pub(super) fn report(&mut self, gap: Gap, reason: GapReason) {
+        debug_assert!(gap.from <= gap.to, "invariant: a gap has messages");
         self.lost = self.lost.saturating_add(gap.to - gap.from + 1);
-        self.emit(Delivery::Gap(gap));
+        self.emit(Delivery::Gap(gap, reason));
     }
 }

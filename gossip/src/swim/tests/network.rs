@@ -362,8 +362,8 @@ impl World {
                 Delivery::Batch { batch, after } => {
                     topics.extend((batch.id.first.max(after + 1)..=batch.last).map(Ok))
                 }
-                Delivery::Gap(gap) => topics.push(Err((gap.from, gap.to))),
-                Delivery::Uncertain(_) => topics.push(UNCERTAIN),
+                Delivery::Gap(gap, _) => topics.push(Err((gap.from, gap.to))),
+                Delivery::Uncertain(..) => topics.push(UNCERTAIN),
                 Delivery::Skipped => (),
             }
         }
