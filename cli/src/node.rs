@@ -15,7 +15,10 @@ mod state;
 
 use std::{collections::BTreeSet, ops::ControlFlow, process::ExitCode};
 
-use rumormill_node::{Node, node::StartError};
+use rumormill_node::{
+    Node,
+    node::{StartError, StatusEvents},
+};
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, NodeId};
 use tracing::level_filters::LevelFilter;
@@ -117,6 +120,7 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         NonBlockingPrinter::of_stdout(format).map_err(|source| CliError::Start { source })?;
     let node_loop = NodeLoop {
         events: node.gossip().events(),
+        statuses: StatusEvents::new(&node),
         rumors: node.rumors(),
         node,
         inbox,
@@ -125,7 +129,7 @@ async fn run(args: Args, log: Option<LevelFilter>) -> Result<ExitCode> {
         prints_messages,
         initial_members: BTreeSet::new(),
         has_changed: true,
-        has_joined: false,
+        not_ready: None,
     };
     node_loop.run().await
 }

@@ -7,6 +7,7 @@ mod degraded;
 mod event_stream;
 mod gap_log;
 mod hold;
+mod incidents;
 mod member_list;
 mod outputs;
 mod peers;
@@ -45,8 +46,8 @@ use tokio::{
 use tracing::{Instrument, debug_span};
 
 use crate::{
-    Config, Counters, Event, ForgetError, Grant, Input, LeaveReport, MAX_METADATA, MemberInfo,
-    Profile, ProfileError, Reach, RelayCounters, Signer, Start, Swim, Time, Via,
+    Config, Counters, Event, ForgetError, Grant, Incidents, Input, LeaveReport, MAX_METADATA,
+    MemberInfo, Profile, ProfileError, Reach, RelayCounters, Signer, Start, Swim, Time, Via,
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         crash_checks::CrashChecks,
@@ -77,13 +78,14 @@ pub struct Gossip {
     members: ordered_watch::Receiver<Vec<MemberInfo>>,
     own_member: watch::Receiver<MemberInfo>,
     /// Since when each member has its status, by id.
-    status_times: watch::Receiver<Vec<(NodeId, Time)>>,
+    status_times: watch::Receiver<Vec<member_list::StatusTime>>,
     brokers: watch::Receiver<Vec<(NodeId, Addr)>>,
     reach: watch::Receiver<Reach>,
     events: broadcast::Sender<Event>,
     rumor_channel: Arc<RumorChannel>,
     topics: Arc<topic_hub::TopicHub>,
     counters: watch::Receiver<Counters>,
+    incidents: watch::Receiver<Incidents>,
     key_conflict: watch::Receiver<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
     degraded: Arc<degraded::Degraded>,
@@ -214,6 +216,7 @@ impl Gossip {
         let unsent = Arc::default();
         let rumor_channel = Arc::<RumorChannel>::default();
         let (counters_sender, counters) = watch::channel(swim.counters());
+        let (incidents_sender, incidents) = watch::channel(swim.incidents());
         let (key_conflict_sender, key_conflict) = watch::channel(None);
         let (own_member_sender, own_member) = watch::channel(member_list::own_info(&swim));
         let endpoint_events = endpoint.events();
@@ -233,6 +236,7 @@ impl Gossip {
             rumor_sender: RumorSender(Arc::clone(&rumor_channel)),
             broadcasts,
             counters_sender,
+            incidents_sender,
             key_conflict_sender,
             unsent: Arc::clone(&unsent),
             degraded: Arc::default(),
@@ -258,6 +262,7 @@ impl Gossip {
             rumor_channel,
             topics,
             counters,
+            incidents,
             key_conflict,
             unsent,
             degraded,
@@ -315,11 +320,12 @@ impl Gossip {
     }
 
     /// How long a member has had its status, as far as this node knows; `None` if it knows no such
-    /// member. A member that had failed or left before this node joined counts from the join.
+    /// member. A member that had failed or left before this node joined counts from the join. That of a
+    /// [degraded](Self::degraded_members) member counts from its degradation.
     pub fn status_since(&self, node: NodeId) -> Option<Duration> {
         let times = self.status_times.borrow();
-        let index = times.binary_search_by_key(&node, |(node, _)| *node).ok()?;
-        Some(now(&self.endpoint.clock()).since(times[index].1))
+        let index = times.binary_search_by_key(&node, |time| time.node).ok()?;
+        Some(now(&self.endpoint.clock()).since(times[index].since))
     }
 
     /// Forgets a member that has failed or left and will not return, in the whole cluster: no member
@@ -493,6 +499,7 @@ struct Driver {
     rumor_sender: RumorSender,
     broadcasts: Broadcasts,
     counters_sender: watch::Sender<Counters>,
+    incidents_sender: watch::Sender<Incidents>,
     key_conflict_sender: watch::Sender<Option<KeyConflict>>,
     unsent: Arc<AtomicU64>,
     degraded: Arc<degraded::Degraded>,
@@ -587,7 +594,7 @@ impl Driver {
                 None => self.swim.wake(now, &mut rng),
             }
             self.check_crashes(now, &mut rng);
-            self.handle_outputs();
+            self.handle_outputs(now);
             self.check_reachability();
         }
     }

@@ -107,6 +107,7 @@ pub use signed::{
     rumor::{BroadcastError, Gap, MAX_RUMOR, Rumor, RumorId},
 };
 pub use swim::{
+    incidents::{Incident, Incidents},
     members::{
         forget::ForgetError,
         leave::LeaveReport,

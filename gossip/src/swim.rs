@@ -17,6 +17,7 @@ mod degradation;
 mod exchange;
 mod forget;
 mod identity;
+pub(crate) mod incidents;
 mod suspect;
 mod sweep;
 mod update;
@@ -78,6 +79,7 @@ pub struct Swim<S: ?Sized> {
     awareness: Awareness,
     crashes: crash::Crashes,
     degradation: degradation::Degradation,
+    incident_log: incidents::IncidentLog,
     member_queue: BroadcastQueue<UpdateKey>,
     /// Members that were forgotten on request, for those that do not know it yet.
     forget_queue: BroadcastQueue<NodeId>,
@@ -175,6 +177,7 @@ impl<S: Signer> Swim<S> {
             rumors: RumorState::new(&config.rumors, own.node, start.epoch, config.members_max, now),
             tree: Tree::new(&config, own.node, start.epoch, now),
             legacy: Legacy::new(&config.rumors),
+            incident_log: incidents::IncidentLog::default(),
             leave: None,
             exchanges: exchange::Exchanges::default(),
             contacts: Contacts::default(),

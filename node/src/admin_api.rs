@@ -10,7 +10,6 @@ mod routes;
 mod event_log;
 mod event_recorder;
 mod event_stream;
-mod state_events;
 
 #[cfg(feature = "broker")]
 mod broker_json;
@@ -29,7 +28,6 @@ use self::{
     event_log::EventLog,
     event_recorder::{EventRecorder, MemberLookup},
     handler::Handler,
-    state_events::StateEvents,
 };
 #[cfg(feature = "broker")]
 use crate::broker::{metrics::broker_page, server::BrokerServer};
@@ -41,6 +39,7 @@ use crate::{
         server::{AdminListeners, AdminServer, keep_inherited},
     },
     config::{self, AdminTokens},
+    node::StatusEvents,
 };
 
 /// What an admin server serves.
@@ -98,10 +97,9 @@ impl ListeningServer {
     ) -> watch::Receiver<EventLog> {
         let (log, receiver) = watch::channel(EventLog::default());
         let recorder = EventRecorder {
-            node: node.downgrade(),
             log,
             events,
-            states: StateEvents::new(node.state()),
+            states: StatusEvents::new(node),
             rumors: node.rumors(),
             messages: self.server.hooks().messages(),
             shutdown: self.server.shutdown(),

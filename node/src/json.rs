@@ -25,7 +25,8 @@ pub use event::{
 };
 pub use member::{AddressFailure, Member};
 pub use node::{
-    JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, Source, Status, TransportCounts,
+    Incident, JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, Source, Status,
+    TransportCounts,
 };
 pub use process::{LastReload, Process, ReloadOutcome};
 #[cfg(feature = "admin")]

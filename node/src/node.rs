@@ -9,11 +9,14 @@ mod error;
 mod health;
 mod leave;
 mod metrics;
+mod not_ready;
 mod operator;
 mod reload;
 pub(crate) mod replaced;
 mod start;
 mod state;
+#[cfg(feature = "json")]
+mod status_events;
 
 use std::{
     fmt,
@@ -80,8 +83,12 @@ pub use deprecated::*;
 pub use error::{ReloadError, StartError};
 pub use leave::DrainReport;
 pub use metrics::metrics_reference;
+pub use not_ready::NotReady;
 pub use operator::Operator;
 pub(crate) use start::StartOptions;
+#[cfg(feature = "json")]
+#[doc(hidden)]
+pub use status_events::{StatusEvents, Tags};
 
 /// A member of a cluster.
 ///

@@ -7,6 +7,7 @@ use std::time::Duration;
 use rumormill::{
     MemberChange, Node, NodeBuilder, Owners, Placement, Preset, Readiness,
     gossip::Event,
+    node::NotReady,
     testing::{Cluster, Link, Transports},
 };
 use tokio::{
@@ -173,8 +174,10 @@ async fn assert_taken_out(fault: Fault) {
     assert!(tables[19..].iter().all(|count| *count == 0), "{tables:?}");
     assert!(events <= 4, "{events}");
     let (first, observer) = (service.first(), &service.nodes[1].0);
-    assert!(!first.operator().is_ready());
+    assert_eq!(first.operator().why_not_ready(), Some(NotReady::Degraded));
     assert_eq!(observer.gossip().degraded_members(), [first.id()]);
+    let since = observer.gossip().status_since(first.id());
+    assert!(since >= Some(40 * SECOND), "its refutations change nothing: {since:?}");
     assert_eq!(observer.state().of(first.id()).unwrap().readiness(), Readiness::Degraded);
     assert!(first.prometheus().contains("\nrumormill_degraded 1\n"));
     assert!(observer.prometheus().contains("\nrumormill_members_degraded 1\n"));

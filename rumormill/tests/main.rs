@@ -14,6 +14,7 @@ mod event_loops;
 mod failures;
 mod features;
 mod identity;
+mod incidents;
 mod leave;
 mod loopback;
 mod no_listener;

@@ -81,11 +81,7 @@ impl Page {
         self.push_all("ticket", status.ticket_expires.iter().map(ends));
         self.push_all("cert", status.certificate_expires.iter().map(ends));
         self.push_admission(status);
-        let count = |name: &str| self.style.number(status.members.get(name).copied().unwrap_or(0));
-        let replaced = status.members.contains_key("replaced").then_some("replaced");
-        let names = ["alive", "suspected", "failed", "left"].into_iter().chain(replaced);
-        let counts: Vec<_> = names.map(|name| format!("{} {name}", count(name))).collect();
-        self.push("members", &format!("{} (without this node)", counts.join(", ")));
+        self.push_members(status);
         if status.unreachable > 0 {
             let count = status.unreachable;
             let hint = "`rumormill members` has the reasons";
@@ -93,6 +89,10 @@ impl Page {
                 "",
                 &format!("{} live ones cannot be reached; {hint}", self.style.number(count)),
             );
+        }
+        for incident in &status.incidents {
+            let age = self.style.age(incident.age_seconds);
+            self.push(&escape(&incident.what), &format!("{age} ago: {}", incident.reason));
         }
         self.push_messages(status);
         self.push_losses(status);
@@ -114,8 +114,9 @@ impl Page {
         self.push("name", if info.name.is_empty() { "-" } else { &info.name });
         self.push("cluster", &info.cluster);
         self.push("version", &info.version);
-        let not_ready = "no, it has not joined, is refused, or is starting, draining or degraded";
-        self.push("ready", if info.ready { "yes" } else { not_ready });
+        let any_reason = "it has not joined, is refused, or is starting, draining or degraded";
+        let not_ready = format!("no, {}", info.not_ready.as_deref().unwrap_or(any_reason));
+        self.push("ready", if info.ready { "yes" } else { &not_ready });
         // Nodes of version 0.1 report only where they listen.
         let addresses = info.advertised.as_ref().unwrap_or(&info.addresses);
         self.push_all("addresses", addresses);
@@ -123,6 +124,20 @@ impl Page {
         if info.listen != *addresses {
             self.push_all("listens at", &info.listen);
         }
+    }
+
+    /// Adds the numbers of members. As in `rumormill members`, a degraded one is neither alive nor suspected.
+    fn push_members(&mut self, status: &Status) {
+        let of =
+            |counts: &BTreeMap<String, u64>, name: &str| counts.get(name).copied().unwrap_or(0);
+        let count =
+            |name| (name, of(&status.members, name).saturating_sub(of(&status.degraded, name)));
+        let usual = ["alive", "suspected", "failed", "left"].map(count);
+        let rare = [("degraded", status.degraded.values().sum()), count("replaced")];
+        let counts = usual.into_iter().chain(rare.into_iter().filter(|(_, count)| *count > 0));
+        let texts: Vec<_> =
+            counts.map(|(name, count)| format!("{} {name}", self.style.number(count))).collect();
+        self.push("members", &format!("{} (without this node)", texts.join(", ")));
     }
 
     /// Adds the secrets of the node, and which issuers the tickets of the members are from.
@@ -355,6 +370,21 @@ mod tests {
             sizes,
             ["0 B", "999 B", "1.0 kB", "9.9 kB", "10 kB", "999 kB", "1.0 MB", "18 EB"]
         );
+    }
+
+    #[test]
+    fn degraded_members_incidents_and_the_reason_for_not_being_ready_are_shown() {
+        let status = json!({ "not_ready": "it is draining", "members": { "alive": 3, "suspected": 1 },
+            "degraded": { "suspected": 1 },
+            "incidents": [{ "what": "stalled", "reason": "for 7 s", "age_seconds": 5 }] });
+        let lines = page(&status, &json!({}), Style::Terminal(100));
+        for expected in [
+            "ready      no, it is draining",
+            "members    3 alive, 0 suspected, 0 failed, 0 left, 1 degraded (without this node)",
+            "stalled    5s ago: for 7 s",
+        ] {
+            assert!(lines.contains(&expected.into()), "{lines:#?}");
+        }
     }
 
     #[test]

@@ -4,7 +4,11 @@ use std::{collections::BTreeSet, process::ExitCode};
 
 use rumormill_endpoint::{Inbox, Message};
 use rumormill_gossip::{Event, KeyConflict, MemberInfo, MemberStatus, RumorEvent, RumorReceiver};
-use rumormill_node::{Node, config::Loaded, node::ShutdownReport};
+use rumormill_node::{
+    Node,
+    config::Loaded,
+    node::{NotReady, ShutdownReport, StatusEvents},
+};
 use rumormill_transport_api::NodeId;
 use tokio::sync::broadcast::{
     Receiver,
@@ -25,6 +29,7 @@ pub(super) struct NodeLoop {
     pub(super) node: Node,
     pub(super) inbox: Inbox,
     pub(super) events: Receiver<Event>,
+    pub(super) statuses: StatusEvents,
     pub(super) rumors: RumorReceiver,
     pub(super) supervisor: Supervisor<Loaded>,
     pub(super) printer: NonBlockingPrinter,
@@ -35,8 +40,8 @@ pub(super) struct NodeLoop {
     pub(super) initial_members: BTreeSet<NodeId>,
     /// Whether members have changed since the last status.
     pub(super) has_changed: bool,
-    /// Whether the last status said that the node has joined.
-    pub(super) has_joined: bool,
+    /// Why the node was not ready at the last status.
+    pub(super) not_ready: Option<NotReady>,
 }
 
 /// Why a node stops.
@@ -93,7 +98,7 @@ impl NodeLoop {
         let members = self.node.gossip().members();
         for member in members.iter().filter(|member| member.standing.is_live()) {
             self.initial_members.insert(member.node);
-            self.printer.print(&PrintedEvent::Member(&Event::Joined(member.node), &members));
+            self.print_member_event(&Event::Joined(member.node), &members);
         }
         // Joining may take as long as it takes for others to start, and a boot must not wait for it.
         self.supervisor.notifier.ready();
@@ -125,6 +130,7 @@ impl NodeLoop {
                         return reason;
                     }
                 }
+                event = self.statuses.next() => self.printer.print(&PrintedEvent::Status(&event)),
                 Some(rumor) = self.rumors.recv() => self.on_rumor(&rumor),
                 Some(message) = self.inbox.recv() => self.on_message(&message),
             }
@@ -159,8 +165,12 @@ impl NodeLoop {
         match event {
             Event::Joined(node) if self.initial_members.remove(node) => (),
             Event::IdentityConflict { .. } => (),
-            _ => self.printer.print(&PrintedEvent::Member(event, members)),
+            _ => self.print_member_event(event, members),
         }
+    }
+
+    fn print_member_event(&mut self, event: &Event, members: &[MemberInfo]) {
+        self.printer.print(&PrintedEvent::Member(event, members, self.statuses.tags(event)));
     }
 
     fn on_rumor(&mut self, event: &RumorEvent) {
@@ -186,19 +196,19 @@ impl NodeLoop {
 
     fn on_poll(&mut self) {
         self.supervisor.poll(&self.node);
-        if self.has_changed || self.has_joined != self.node.operator().is_ready() {
+        if self.has_changed || self.not_ready != self.node.operator().why_not_ready() {
             self.notify_status();
         }
     }
 
     fn notify_status(&mut self) {
         self.has_changed = false;
-        self.has_joined = self.node.operator().is_ready();
+        self.not_ready = self.node.operator().why_not_ready();
         let notifier = &mut self.supervisor.notifier;
-        if self.node.gossip().degraded_members().contains(&self.node.id()) {
-            notifier.status("degraded: it loses most of its traffic with other members");
-        } else if !self.has_joined {
+        if self.not_ready == Some(NotReady::Joining) {
             notifier.status("listening, and joining the cluster");
+        } else if let Some(reason) = self.not_ready {
+            notifier.status(&format!("not ready: {reason}"));
         } else if notifier.is_enabled() {
             let members = self.node.operator().metrics().members;
             let count = |status| {

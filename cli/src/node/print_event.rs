@@ -4,7 +4,7 @@ use std::io;
 
 use rumormill_endpoint::Message;
 use rumormill_gossip::{Event, Gap, MemberInfo, Rumor, RumorEvent};
-use rumormill_node::json::EventKind;
+use rumormill_node::{json::EventKind, node::Tags};
 use rumormill_transport_api::{Addr, NodeId, json_line};
 use serde_json::{Value, json};
 
@@ -55,8 +55,8 @@ pub(super) enum PrintedEvent<'a> {
     /// Rumors that are lost.
     Gap(&'a Gap),
     Listening(&'a Addr),
-    /// An event of the membership, and all members by id.
-    Member(&'a Event, &'a [MemberInfo]),
+    /// An event of the membership, all members by id, and the tags of the one that it is about.
+    Member(&'a Event, &'a [MemberInfo], Tags),
     Message(&'a Message),
     /// Lines or events that were dropped, because they were not taken in time.
     Missed(u64),
@@ -67,6 +67,8 @@ pub(super) enum PrintedEvent<'a> {
         name: &'a str,
         cluster: &'a str,
     },
+    /// A change of tags or readiness, or an incident.
+    Status(&'a EventKind),
 }
 
 impl OutputFormat {
@@ -98,7 +100,7 @@ impl PrintedEvent<'_> {
         match self {
             Self::Gap(gap) => of_rumor(RumorEvent::Gap(**gap)),
             Self::Listening(addr) => format!("listening on {addr}"),
-            Self::Member(event, members) => event_text(&membership(event, members)),
+            Self::Member(event, members, tags) => event_text(&membership(event, members, tags)),
             Self::Message(message) => {
                 event_text(&EventKind::of_message(message, MAX_PAYLOAD_BYTES))
             }
@@ -109,6 +111,7 @@ impl PrintedEvent<'_> {
                 let name = if name.is_empty() { "".into() } else { format!(" {name:?}") };
                 format!("node {node}{name} of cluster {cluster:?}")
             }
+            Self::Status(event) => event_text(event),
         }
     }
 
@@ -117,7 +120,9 @@ impl PrintedEvent<'_> {
         match *self {
             Self::Gap(gap) => of_rumor(RumorEvent::Gap(*gap)),
             Self::Listening(addr) => json!({ "event": "listening", "address": addr.to_string() }),
-            Self::Member(event, members) => printed_object(&membership(event, members)),
+            Self::Member(event, members, ref tags) => {
+                printed_object(&membership(event, members, tags))
+            }
             Self::Message(message) => printed_object(&EventKind::of_message(message, usize::MAX)),
             Self::Missed(count) => json!({ "event": "missed", "count": count }),
             Self::Ready => json!({ "event": "ready" }),
@@ -126,6 +131,7 @@ impl PrintedEvent<'_> {
                 let node = node.to_string();
                 json!({ "event": "started", "node": node, "name": name, "cluster": cluster })
             }
+            Self::Status(event) => printed_object(event),
         }
     }
 }
@@ -145,11 +151,12 @@ fn on_error(error: &io::Error, errors_before: u32) -> AfterError {
     after
 }
 
-fn membership(event: &Event, members: &[MemberInfo]) -> EventKind {
+fn membership(event: &Event, members: &[MemberInfo], tags: &Tags) -> EventKind {
     EventKind::of_membership(event, |node| {
         let member = &members[members.binary_search_by_key(&node, |member| member.node).ok()?];
         Some((&*member.name, &*member.addresses))
     })
+    .with_tags(tags)
 }
 
 fn event_text(event: &EventKind) -> String {
@@ -212,7 +219,11 @@ mod tests {
     #[test]
     fn events_have_a_time_and_start_lines_stay_as_scripts_read_them() {
         let node = NodeId([7; 32]);
-        let line = OutputFormat::Text.line(&PrintedEvent::Member(&Event::Left(node), &[]));
+        let line = OutputFormat::Text.line(&PrintedEvent::Member(
+            &Event::Left(node),
+            &[],
+            Tags::default(),
+        ));
         let (time, text) = line.split_once(' ').unwrap();
         assert_eq!(
             (time.len(), text),
@@ -237,7 +248,7 @@ mod tests {
         let line = |event: PrintedEvent<'_>| {
             json_line(&event.object()).replace(&node.to_string(), "A").replace(&by.to_string(), "B")
         };
-        let member = |event: Event| line(PrintedEvent::Member(&event, &[]));
+        let member = |event: Event| line(PrintedEvent::Member(&event, &[], Tags::default()));
         let conflict = |rival| Event::NameConflict { name: "n".into(), holder: node, rival };
         let found = [
             member(Event::Failed { node, by }),
@@ -272,7 +283,7 @@ mod tests {
         let object = parse(&PrintedEvent::Message(&message(vec![0xff; 3])));
         assert_eq!((&object["base64"], &object["text"]), (&json!("////"), &Value::Null));
         let node = NodeId([7; 32]);
-        let joined = parse(&PrintedEvent::Member(&Event::Joined(node), &[]));
+        let joined = parse(&PrintedEvent::Member(&Event::Joined(node), &[], Tags::default()));
         let fields = joined.as_object().map(|it| it.keys().cloned().collect::<Vec<_>>());
         assert_eq!(fields.unwrap(), ["addresses", "by", "event", "name", "node", "time"]);
         let controls = "a\nb\u{9b}2J\u{7f}\u{202e}\u{e0001}é";

@@ -1,5 +1,7 @@
 //! Events as text, in the same words for `rumormill node` and `rumormill events`.
 
+use std::collections::BTreeMap;
+
 use rumormill_node::json::{EventKind, Gap, MemberEvent, NameConflict, Payload};
 
 use super::{columns::escape, quantity::counted};
@@ -62,9 +64,10 @@ impl EventText<'_> {
             }
             EventKind::State(state) => {
                 let member = self.node(&state.node, Some(&state.name));
-                let tags = state.tags.iter().map(|(name, value)| format!(", {name}={value}"));
-                let tags = escape(&tags.collect::<String>());
-                format!("state of {member}: {}{tags}", escape(&state.readiness))
+                format!("state of {member}: {}{}", escape(&state.readiness), tag_list(&state.tags))
+            }
+            EventKind::Incident(incident) => {
+                escape(&format!("{}: {}", incident.what, incident.reason))
             }
             EventKind::Missed(missed) => {
                 format!("missed {} {}", missed.count, escape(&missed.what))
@@ -74,9 +77,9 @@ impl EventText<'_> {
         }
     }
 
-    fn member(&self, what: &str, MemberEvent { node, name, by, .. }: &MemberEvent) -> String {
+    fn member(&self, what: &str, MemberEvent { node, name, by, tags, .. }: &MemberEvent) -> String {
         let by = by.as_ref().map(|by| format!(" by {}", self.node(by, None))).unwrap_or_default();
-        format!("{what} {}{by}", self.node(node, name.as_deref()))
+        format!("{what} {}{by}{}", self.node(node, name.as_deref()), tag_list(tags))
     }
 
     fn node(&self, id: &str, name: Option<&str>) -> String {
@@ -99,4 +102,9 @@ impl EventText<'_> {
             format!("{shown:?}")
         }
     }
+}
+
+/// Formats tags for the end of a line, each behind a comma.
+fn tag_list(tags: &BTreeMap<String, String>) -> String {
+    tags.iter().map(|(name, value)| escape(&format!(", {name}={value}"))).collect()
 }

@@ -82,8 +82,9 @@ impl Gossip {
 impl Driver {
     /// Handles a request, and sends what follows from it at once.
     pub(super) fn broadcast(&mut self, BroadcastRequest { bytes, reply }: BroadcastRequest) {
-        let result = self.swim.as_dyn().broadcast(now(&self.clock), bytes);
-        self.handle_outputs();
+        let now = now(&self.clock);
+        let result = self.swim.as_dyn().broadcast(now, bytes);
+        self.handle_outputs(now);
         // An error means that the caller has stopped waiting.
         reply.send(result).ok();
     }
@@ -133,7 +134,7 @@ impl Driver {
         }
         // The queue is closed before a leave begins, so an error means that another process has the key.
         self.swim.as_dyn().publish(now, entries).ok();
-        self.handle_outputs();
+        self.handle_outputs(now);
         true
     }
 

@@ -37,26 +37,41 @@ pub(super) struct MemberList {
     pub(super) members: ordered_watch::Sender<Vec<MemberInfo>>,
     pub(super) reach: watch::Sender<Reach>,
     /// Since when each member has its status.
-    pub(super) status_times: watch::Sender<Vec<(NodeId, Time)>>,
+    pub(super) status_times: watch::Sender<Vec<StatusTime>>,
     /// The addresses of the brokers of live members.
     pub(super) brokers: watch::Sender<Vec<(NodeId, Addr)>>,
 }
 
+/// Since when users see a member as they do now. Its refutations, and suspicions that are not reported, change nothing.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StatusTime {
+    pub(super) node: NodeId,
+    pub(super) since: Time,
+    /// The epoch of the member, and its status unless it is degraded.
+    shown: (u64, Option<MemberStatus>),
+}
+
 impl MemberList {
     /// Adds, replaces or removes the entries of these nodes.
-    pub(super) fn update(&self, swim: &Swim<impl Signer>, changed: &BTreeSet<NodeId>) {
+    pub(super) fn update(&self, swim: &Swim<impl Signer>, changed: &BTreeSet<NodeId>, now: Time) {
         if changed.is_empty() {
             return;
         }
         let members = || changed.iter().map(|node| (*node, swim.member(*node)));
         self.status_times.send_modify(|times| {
             for (node, member) in members() {
-                replace(
-                    times,
-                    |time| time.0,
-                    node,
-                    member.map(|it| (node, it.since())).into_iter(),
-                );
+                let index = times.binary_search_by_key(&node, |time| time.node);
+                let old = index.ok().map(|index| times[index]);
+                let new = member.map(|member| {
+                    let status = (!swim.is_degraded(node)).then(|| swim.reported_status(member));
+                    let shown = (member.record().version.epoch, status);
+                    old.filter(|old| old.shown == shown).unwrap_or(StatusTime {
+                        node,
+                        since: now,
+                        shown,
+                    })
+                });
+                replace(times, |time| time.node, node, new.into_iter());
             }
         });
         self.members.send_modify(|infos| {
@@ -156,7 +171,7 @@ mod tests {
             let mut bytes = encode_body(&Body::Gossip);
             records.iter().for_each(|(byte, n)| bytes.extend(encode_record(&record(*byte, 1, *n))));
             swim.handle(now, Input::Received { from: node(1), bytes: bytes.freeze() }, &mut rng);
-            list.update(&swim, &changed.iter().copied().map(node).collect());
+            list.update(&swim, &changed.iter().copied().map(node).collect(), now);
             let members = list.members.subscribe();
             members.borrow().iter().map(|info| (info.node.0[0], info.version.n)).collect::<Vec<_>>()
         };

@@ -11,7 +11,7 @@ use rumormill_transport_api::NodeId;
 use tracing::{trace, warn};
 
 use crate::{
-    Event, Member, MemberStatus, Output, Via,
+    Event, Member, MemberStatus, Output, Time, Via,
     broadcast::tree::wire::{FORWARDS, flow_of, required_feature},
     driver::{
         Driver, KeyConflict, RumorEvent,
@@ -22,7 +22,7 @@ use crate::{
 };
 
 impl Driver {
-    pub(super) fn handle_outputs(&mut self) {
+    pub(super) fn handle_outputs(&mut self, now: Time) {
         let mut changed = BTreeSet::new();
         let mut events = Vec::new();
         while let Some(output) = self.swim.poll() {
@@ -62,7 +62,7 @@ impl Driver {
         self.deliver_topics();
         // In this order, a degraded member that returns or fails is never shown as ready.
         self.add_degraded(&changed);
-        self.member_list.update(&self.swim, &changed);
+        self.member_list.update(&self.swim, &changed, now);
         self.remove_degraded();
         if let Some(reach) = self.swim.take_new_reach() {
             self.member_list.reach.send_replace(reach);
@@ -76,6 +76,10 @@ impl Driver {
         // After the members, so that a receiver of an event finds its member there. An error would
         // mean that there is no receiver.
         events.into_iter().for_each(|event| drop(self.events.send(event)));
+        self.incidents_sender.send_if_modified(|published| {
+            let incidents = self.swim.incidents();
+            mem::replace(published, incidents) != incidents
+        });
         self.counters_sender.send_if_modified(|published| {
             let counters = self.swim.counters();
             mem::replace(published, counters) != counters

@@ -8,6 +8,7 @@ mod fan_out;
 mod forget;
 mod former_members;
 mod identity;
+mod incidents;
 mod large;
 mod rumors;
 mod topics;

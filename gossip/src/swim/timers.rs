@@ -68,6 +68,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.last_call = self.last_call.max(now);
         let Some(late) = late.filter(|late| self.config.probe_timeout < *late) else { return };
         debug!(?late, "this node was paused; its current probe is void");
+        self.note_stall(late, now);
         self.degradation.on_pause(late, now);
         if self.config.lifeguard.pause {
             self.prober.current = None;

@@ -164,6 +164,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         let addresses = record.addresses.clone();
         let is_alive = record.state == RecordState::Alive;
         let was_forgotten = self.table.requested_forget(&record).is_some();
+        let failure = self.failure_to_report(&record, sender.node);
         self.on_origin_record(&record, now);
         let (change, evicted) = self.table.admit(record, &grant, now);
         self.review_origin(node, now);
@@ -176,6 +177,9 @@ impl<S: Signer + ?Sized> Swim<S> {
             self.process.member_since.get_or_insert(now);
             self.emit(Output::Learn { node, session, addresses });
             self.metadata.request(node, metadata, sender.node, now);
+        }
+        if let Some(failure) = failure {
+            self.report_failure(&failure);
         }
         match (was_live, is_alive) {
             (false, true) => self.prober.add(node, rng),
@@ -370,6 +374,7 @@ impl<S: Signer + ?Sized> Swim<S> {
         now: Time,
         rng: &mut dyn Rng,
     ) -> bool {
+        self.note_own_failure(&accusation, now);
         let is_about_self = accusation.about == self.node();
         self.owes_record |= is_about_self && accusation.version <= self.own.version;
         let node = accusation.about;

@@ -2,7 +2,7 @@
 
 import { Alerts } from "./alerts.js";
 import { bytes, count, duration, label, millis, plain } from "./format.js";
-import { byName, isFormer, isLive, isSlow, medianRoundTrip } from "./model.js";
+import { byName, isDegraded, isFormer, isLive, isSlow, medianRoundTrip } from "./model.js";
 
 /** @import { Member, Process, Status, Topic, View } from "./model.js" */
 
@@ -37,6 +37,7 @@ export function problems(known) {
     ...sourceProblems(known.status),
     ...partition(known.views),
     ...degradedMembers(known.views[0]),
+    ...incidents(known.status),
     ...memberProblems(known.views),
     ...reloadProblems(known.process),
     ...topicProblems(known.topics),
@@ -111,7 +112,7 @@ export function reason(member, nameOf) {
  */
 function partition(views) {
   const members = others(views[0]).filter((it) => !isFormer(it));
-  const lost = members.filter((it) => it.standing !== "alive" || it.reachable === false);
+  const lost = members.filter((it) => !isDegraded(it) && (it.standing !== "alive" || it.reachable === false));
   if (lost.length < 2 || lost.length * 3 < members.length) return [];
   const part = `${count(lost.length)} of ${count(members.length)} other members`;
   return [{ level: "bad", text: `${part} are out of reach. The network may be divided.` }];
@@ -130,11 +131,12 @@ function degradedMembers(view) {
 }
 
 /**
- * @param {Member} member
- * @returns {boolean}
+ * @param {Status | null} status
+ * @returns {Problem[]}
  */
-function isDegraded(member) {
-  return isLive(member) && member.readiness === "degraded";
+function incidents(status) {
+  const recent = (status?.incidents ?? []).filter((it) => it.age_seconds < INCIDENT_SECONDS);
+  return recent.map((it) => ({ level: "warn", text: `This node was ${plain(it.what, 20)} ${duration(it.age_seconds)} ago.`, advice: plain(it.reason) }));
 }
 
 /**
@@ -269,3 +271,5 @@ export function names(view) {
 const MAX_JOIN_ATTEMPTS = 8;
 // How long a refused peer needs attention.
 const RECENT_SECONDS = 600;
+// For how long a stall or a drop of this node is listed.
+const INCIDENT_SECONDS = 600;

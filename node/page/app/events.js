@@ -2,6 +2,7 @@
 
 import { names } from "./attention.js";
 import { clock, count, plain } from "./format.js";
+import { tagsOf } from "./model.js";
 import { showRows } from "./rows.js";
 
 /** @import { NodeEvent, View } from "./model.js" */
@@ -61,26 +62,30 @@ export class EventList {
 export function describe(event, nameOf) {
   const name = event.name ? plain(event.name, 80) : event.node === undefined ? "" : nameOf(event.node);
   const by = event.by === undefined ? "" : `reported by ${nameOf(event.by)}`;
+  const tags = plain(tagsOf(event).join(", "), 200);
+  const about = [by, tags].filter((it) => it !== "").join("; ");
   const payload = event.payload?.text ?? event.payload?.base64 ?? "";
   switch (event.event) {
     case "joined":
-      return { what: `${name} has joined`, details: "", look: "good" };
+      return { what: `${name} has joined`, details: about, look: "good" };
     case "returned":
-      return { what: `${name} is back`, details: "", look: "good" };
+      return { what: `${name} is back`, details: about, look: "good" };
     case "cleared":
-      return { what: `${name} has refuted the suspicion`, details: "", look: "good" };
+      return { what: `${name} has refuted the suspicion`, details: about, look: "good" };
     case "updated":
       return { what: `${name} has new addresses or a new name`, details: "", look: "" };
     case "described":
       return { what: `${name} has new metadata`, details: "", look: "" };
     case "state":
-      return { what: `${name} has new tags or a new readiness`, details: "", look: "" };
+      return { what: `${name} is ${plain(event.readiness ?? "ready", 20)}`, details: about, look: event.readiness === "degraded" ? "warn" : "" };
+    case "incident":
+      return { what: `this node was ${plain(event.what ?? "", 20)}`, details: plain(event.reason ?? ""), look: "warn" };
     case "left":
-      return { what: `${name} has left`, details: "", look: "quiet" };
+      return { what: `${name} has left`, details: about, look: "quiet" };
     case "suspected":
-      return { what: `${name} is suspected`, details: by, look: "suspected" };
+      return { what: `${name} is suspected`, details: about, look: "suspected" };
     case "failed":
-      return { what: `${name} has failed`, details: by, look: "bad" };
+      return { what: `${name} has failed`, details: about, look: "bad" };
     case "conflict":
       return { what: `two processes have the key of ${name}`, details: "", look: "bad" };
     case "name_conflict":

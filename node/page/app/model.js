@@ -53,6 +53,7 @@ import { compareNames, plain } from "./format.js";
  * @property {Record<string, number>} [rejected_by_reason]
  * @property {number} rumors_lost
  * @property {Refusal[]} [refusals]
+ * @property {{ what: string, reason: string, age_seconds: number }[]} [incidents]
  * @property {{ address: string, reason: string | null }[]} [join_attempts]
  * @property {{ source: string, problem: string | null }[]} [sources]
  */
@@ -122,6 +123,8 @@ import { compareNames, plain } from "./format.js";
  * @property {number} [bytes]
  * @property {boolean} [question]
  * @property {{ text: string | null, base64: string | null }} [payload]
+ * @property {string} [readiness]
+ * @property {Record<string, string>} [tags]
  * @property {Member[]} [members]
  */
 
@@ -162,6 +165,14 @@ export function isLive(member) {
 }
 
 /**
+ * @param {Member} member
+ * @returns {boolean}
+ */
+export function isDegraded(member) {
+  return isLive(member) && member.readiness === "degraded";
+}
+
+/**
  * Returns the median round trip of the members that are reached directly, in seconds.
  * @param {Member[]} members
  * @returns {number | null}
@@ -183,8 +194,8 @@ export function isSlow(member, median) {
 }
 
 /**
- * Returns the tags of a member as `key=value`, by key.
- * @param {Member} member
+ * Returns the tags of a member or of its event as `key=value`, by key.
+ * @param {Member | NodeEvent} member
  * @returns {string[]}
  */
 export function tagsOf(member) {

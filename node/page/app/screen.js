@@ -3,7 +3,7 @@
 import { names, problems } from "./attention.js";
 import { byId, update } from "./elements.js";
 import { byteRate, bytes, clock, count, duration, label, millis, plain, rate } from "./format.js";
-import { isFormer, medianRoundTrip } from "./model.js";
+import { isDegraded, isFormer, medianRoundTrip } from "./model.js";
 import { draw } from "./picture.js";
 import { showHistory } from "./rates.js";
 import { setAttribute, setText, showRows } from "./rows.js";
@@ -62,7 +62,7 @@ function showHead({ status, process, isNode, mayChange }) {
 function showFigures({ views, process, topics, rates, hasBroker, isNode }) {
   const members = [...(views[0]?.members.values() ?? [])];
   const known = members.filter((it) => !isFormer(it));
-  const alive = known.filter((it) => it.standing === "alive");
+  const alive = known.filter((it) => it.standing === "alive" && !isDegraded(it));
   const withHistory = (/** @type {string} */ name, /** @type {string} */ counter, format = rate) => ({ name, value: format(rates.of(counter)), history: rates.history(counter) });
   const reload = process?.last_reload;
   const changes = reload?.changed?.length;

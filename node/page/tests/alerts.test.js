@@ -97,6 +97,13 @@ test("a degraded member is listed once, by its name", () => {
   assert.deepEqual(listed.map((problem) => problem.text), ["member-1 is degraded: it loses most of its traffic."]);
 });
 
+test("a recent stall or drop of the node is listed with its reason", () => {
+  const incidents = [{ what: "stalled", reason: "long ago", age_seconds: 3600 }, { what: "dropped", reason: "it could not be reached", age_seconds: 60 }];
+  const status = { node: "", name: "", cluster: "", transports: {}, messages: {}, rumors_lost: 0, incidents };
+  const listed = problems({ views: [view([member(0)])], status, process: null, topics: [], alerts: null });
+  assert.deepEqual(listed.map((problem) => problem.advice), ["it could not be reached"]);
+});
+
 test("an expired ticket, a lost hub and a source of addresses are listed with their reasons", () => {
   const alerts = new Alerts(parseRules(FILE));
   alerts.record(`rumormill_ticket_expiry_timestamp_seconds ${NOW - 300}\nrumormill_uplink_configured 1\nrumormill_uplink_attached 0\n`, TARGET, NOW);

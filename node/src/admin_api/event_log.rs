@@ -12,6 +12,7 @@ use rumormill_transport_api::{Addr, NodeId};
 use crate::{
     admin::server::MirroredMessage,
     json::{self, EventKind},
+    node::Tags,
 };
 
 /// The last events of a node, in bounded memory. Each stream reads them at its own speed, and learns how
@@ -37,6 +38,7 @@ pub(super) enum LoggedKind {
         event: Event,
         /// The member as it was then, if it is known.
         member: Option<Box<KnownMember>>,
+        tags: Tags,
     },
     Message(MirroredMessage),
     /// Events that a reader or the log itself was too slow for.
@@ -45,7 +47,8 @@ pub(super) enum LoggedKind {
         count: u64,
     },
     Rumor(RumorEvent),
-    State(Arc<json::StateEvent>),
+    /// A change of tags or readiness, or an incident.
+    Status(Arc<EventKind>),
 }
 
 /// The name and the addresses of a member.
@@ -71,9 +74,6 @@ pub(super) struct Position([u64; 4]);
 /// The last report about each suspected or failed member, by its id.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StatusReports(BTreeMap<NodeId, Report>);
-
-/// The tags of a member.
-pub(super) type Tags = Arc<BTreeMap<String, String>>;
 
 #[derive(Clone, Debug)]
 struct Report {
@@ -192,9 +192,10 @@ impl LoggedEvent {
     /// Returns the event as a line of a stream, with at most `max_payload` bytes of a payload.
     pub(super) fn json(&self, max_payload: usize) -> json::Event {
         let kind = match &self.what {
-            LoggedKind::Member { event, member } => EventKind::of_membership(event, |_| {
-                member.as_ref().map(|member| (&*member.name, &*member.addresses))
-            }),
+            LoggedKind::Member { event, member, tags } => {
+                let find = |_| member.as_ref().map(|member| (&*member.name, &*member.addresses));
+                EventKind::of_membership(event, find).with_tags(tags)
+            }
             LoggedKind::Message(MirroredMessage { from, via, is_request, len, bytes }) => {
                 let start = json::Message::new(*from, via, *is_request, bytes, max_payload);
                 EventKind::Message(json::Message { bytes: *len as u64, ..start })
@@ -203,7 +204,7 @@ impl LoggedEvent {
                 EventKind::Missed(json::Missed { what: source.name().into(), count: *count })
             }
             LoggedKind::Rumor(event) => EventKind::of_rumor(event, max_payload),
-            LoggedKind::State(event) => EventKind::State(json::StateEvent::clone(event)),
+            LoggedKind::Status(event) => EventKind::clone(event),
         };
         json::Event { kind, at: self.at.into() }
     }
@@ -214,7 +215,7 @@ impl LoggedEvent {
             LoggedKind::Message(_) => Source::Messages,
             LoggedKind::Missed { source, .. } => *source,
             LoggedKind::Rumor(_) => Source::Rumors,
-            LoggedKind::State(_) => Source::States,
+            LoggedKind::Status(_) => Source::States,
         }
     }
 
@@ -238,9 +239,11 @@ impl LoggedEvent {
         match &self.what {
             LoggedKind::Message(message) => message.bytes.len(),
             LoggedKind::Rumor(RumorEvent::Rumor(rumor)) => rumor.bytes.len(),
-            LoggedKind::State(event) => {
-                event.tags.iter().map(|(name, value)| TAG_COST + name.len() + value.len()).sum()
-            }
+            LoggedKind::Member { tags, .. } => cost_of_tags(tags),
+            LoggedKind::Status(event) => match &**event {
+                EventKind::State(state) => cost_of_tags(&state.tags),
+                _ => 0,
+            },
             _ => 0,
         }
     }
@@ -287,6 +290,10 @@ impl Source {
     }
 }
 
+fn cost_of_tags(tags: &BTreeMap<String, String>) -> usize {
+    tags.iter().map(|(name, value)| TAG_COST + name.len() + value.len()).sum()
+}
+
 /// Events of a source, and bytes of their payloads, at most.
 const MAX_ENTRIES: usize = 4096;
 const MAX_BYTES: usize = 4 << 20;
@@ -303,7 +310,11 @@ mod tests {
     use super::*;
 
     fn member(second: u64) -> LoggedEvent {
-        let what = LoggedKind::Member { event: Event::Joined(NodeId([1; 32])), member: None };
+        let what = LoggedKind::Member {
+            event: Event::Joined(NodeId([1; 32])),
+            member: None,
+            tags: Tags::default(),
+        };
         LoggedEvent { at: SystemTime::UNIX_EPOCH + Duration::from_secs(second), what }
     }
 

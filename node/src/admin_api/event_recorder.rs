@@ -9,19 +9,18 @@ use tokio::sync::{
     watch,
 };
 
-use super::{
-    event_log::{EventLog, KnownMember, LoggedEvent, LoggedKind, Source, Tags},
-    members_json::tags_of,
-    state_events::StateEvents,
+use super::event_log::{EventLog, KnownMember, LoggedEvent, LoggedKind, Source};
+use crate::{
+    admin::server::MirroredMessage,
+    member_lookup::find,
+    node::{StatusEvents, Tags},
 };
-use crate::{admin::server::MirroredMessage, member_lookup::find, node::WeakNode};
 
 /// Records the events of a node, from its start until it has left or the admin server stops.
 pub(super) struct EventRecorder<F> {
-    pub(super) node: WeakNode,
     pub(super) log: watch::Sender<EventLog>,
     pub(super) events: broadcast::Receiver<Event>,
-    pub(super) states: StateEvents,
+    pub(super) states: StatusEvents,
     pub(super) rumors: RumorReceiver,
     pub(super) messages: broadcast::Receiver<MirroredMessage>,
     pub(super) shutdown: watch::Receiver<bool>,
@@ -60,7 +59,7 @@ impl<F: Fn() -> Vec<MemberInfo>> MemberLookup<F> {
 impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
     pub(super) async fn run(mut self) {
         while let Some(what) = self.next().await {
-            let tags = self.reported_tags(&what);
+            let tags = reported_tags(&what);
             let event = LoggedEvent { at: SystemTime::now(), what };
             self.log.send_modify(|log| {
                 log.push(event);
@@ -71,38 +70,37 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
         }
     }
 
-    /// Returns the member that an event reports as suspected or failed, if its tags are still known.
-    fn reported_tags(&self, what: &LoggedKind) -> Option<(NodeId, Tags)> {
-        let LoggedKind::Member {
-            event: Event::Suspected { node, .. } | Event::Failed { node, .. },
-            ..
-        } = what
-        else {
-            return None;
-        };
-        // The view may have lost the member already: a failure can be known before any suspicion.
-        let state = self.node.upgrade()?.state().last_state(*node)?;
-        Some((*node, tags_of(Some(&state)).into()))
-    }
-
     /// Waits for the next event. What was queued before the end is returned before `None`.
     async fn next(&mut self) -> Option<LoggedKind> {
         tokio::select! {
-            biased;
-            event = self.events.recv() => {
-                let queued = self.events.len();
-                logged(event, Source::Members, |event| {
-                    let member = self.members.find(&event, queued);
-                    LoggedKind::Member { event, member }
-                })
-            }
-            event = self.states.next() => Some(LoggedKind::State(event.into())),
-            rumor = self.rumors.recv() => rumor.map(LoggedKind::Rumor),
-            message = self.messages.recv() => {
-                logged(message, Source::Messages, LoggedKind::Message)
-            }
-            _ = self.shutdown.wait_for(|is_shutdown| *is_shutdown) => None,
-        }
+                    biased;
+                    event = self.events.recv() => {
+                        let queued = self.events.len();
+                        logged(event, Source::Members, |event| {
+                            let member = self.members.find(&event, queued);
+                            let tags = self.states.tags(&event);
+        LoggedKind::Member { event, member, tags }
+                        })
+                    }
+                    event = self.states.next() => Some(LoggedKind::Status(event.into())),
+                    rumor = self.rumors.recv() => rumor.map(LoggedKind::Rumor),
+                    message = self.messages.recv() => {
+                        logged(message, Source::Messages, LoggedKind::Message)
+                    }
+                    _ = self.shutdown.wait_for(|is_shutdown| *is_shutdown) => None,
+                }
+    }
+}
+
+/// Returns the member that an event reports as suspected or failed, with its tags.
+fn reported_tags(what: &LoggedKind) -> Option<(NodeId, Tags)> {
+    match what {
+        LoggedKind::Member {
+            event: Event::Suspected { node, .. } | Event::Failed { node, .. },
+            tags,
+            ..
+        } => Some((*node, tags.clone())),
+        _ => None,
     }
 }
 

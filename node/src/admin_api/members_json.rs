@@ -8,12 +8,12 @@ use rumormill_state::{MemberState, Readiness};
 use rumormill_transport_api::{Addr, HostPort, NodeId};
 use tokio::sync::watch;
 
-use super::event_log::{EventLog, Tags};
+use super::event_log::EventLog;
 use crate::{
     Node,
     json::{AddressFailure, Member, Payload, texts},
     member_lookup::is_reachable,
-    node::replaced::successors,
+    node::{Tags, replaced::successors},
 };
 
 /// How the node reaches a member, and for how long the member has had its status.
@@ -98,6 +98,20 @@ pub(super) fn own_addresses(node: &Node) -> Vec<Addr> {
 pub(super) fn tags_of(state: Option<&MemberState>) -> BTreeMap<String, String> {
     let tags = state.into_iter().flat_map(MemberState::tags);
     tags.map(|(name, value)| (name.into(), value.into())).collect()
+}
+
+/// Returns the number of other members that are shown as degraded, by their status.
+pub(super) fn count_degraded(node: &Node, others: &[MemberInfo]) -> BTreeMap<String, u64> {
+    let degraded = node.gossip().degraded_members();
+    let is_degraded = |member: &&MemberInfo| match node.state().known_state(member.node) {
+        Some(state) => member.standing.is_live() && state.readiness() == Readiness::Degraded,
+        None => degraded.contains(&member.node),
+    };
+    let mut counts = BTreeMap::new();
+    for member in others.iter().filter(is_degraded) {
+        *counts.entry(member_status(member.standing)).or_default() += 1;
+    }
+    counts
 }
 
 /// Returns the number of live members that this node cannot reach.

@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, fmt::Debug};
 use rumormill_endpoint::{ClassSnapshot, RecentRefusal, TransportSnapshot};
 use rumormill_transport_api::Histogram;
 
-use super::members_json::{MemberReach, count_unreachable, member_status, own_addresses};
+use super::members_json::{
+    MemberReach, count_degraded, count_unreachable, member_status, own_addresses,
+};
 use crate::{
     json::{self, texts},
     member_lookup::member_ids,
@@ -16,6 +18,7 @@ use crate::{
 /// The node.
 pub(super) fn node(node: &Node) -> json::NodeInfo {
     let operator = node.operator();
+    let not_ready = operator.why_not_ready();
     json::NodeInfo {
         node: node.id().to_string(),
         name: node.name().into(),
@@ -23,7 +26,8 @@ pub(super) fn node(node: &Node) -> json::NodeInfo {
         addresses: texts(&own_addresses(node)),
         advertised: Some(texts(&operator.advertised())),
         listen: texts(&node.addresses()),
-        ready: operator.is_ready(),
+        ready: not_ready.is_none(),
+        not_ready: not_ready.map(|reason| reason.to_string()),
         version: env!("CARGO_PKG_VERSION").into(),
     }
 }
@@ -38,9 +42,12 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let classes = ["control", "gossip", "bulk"].into_iter().zip(&metrics.endpoint.classes);
     let transports = metrics.endpoint.carriers.iter();
     let live = member_ids(node.gossip(), |member| member.status().is_live());
+    let incidents = node.gossip().last_incidents();
     json::Status {
         info: self::node(node),
         members: members.chain(replaced.map(|count| ("replaced".into(), count))).collect(),
+        degraded: count_degraded(node, &others),
+        incidents: incidents.iter().map(|(it, age)| json::Incident::new(it, *age)).collect(),
         unreachable: count_unreachable(&others, |id| MemberReach::of(node, id)) as u64,
         messages: classes.map(|(name, class)| (name.into(), messages(class))).collect(),
         transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),

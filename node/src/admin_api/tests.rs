@@ -376,6 +376,20 @@ async fn changes_of_tags_and_readiness_are_events() {
 }
 
 #[tokio::test]
+async fn the_event_of_a_member_that_has_left_has_its_tags() {
+    let fixture = Fixture::with(1).await;
+    let mut lines = fixture.client.follow("/events").await.unwrap();
+    let mut next = async || event(timeout(DEADLINE, lines.next()).await.unwrap().unwrap());
+    fixture.peers[0].state().set_tag("role", "db").unwrap();
+    while next().await["event"] != "state" {}
+    fixture.let_leave(0).await;
+    fixture.node.state().wait_for(|view| view.len() == 1).await;
+    fixture.events.send(Event::Left(fixture.peers[0].id())).unwrap();
+    let left = next().await;
+    assert_eq!((&left["event"], &left["tags"]), (&json!("left"), &json!({ "role": "db" })));
+}
+
+#[tokio::test]
 async fn a_node_without_its_admin_socket_opens_nothing_else() {
     let fixture = Fixture::with(0).await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     action::RumorId,
     member::Member,
-    node::NodeInfo,
+    node::{Incident, NodeInfo},
     value::{Payload, Time, texts},
 };
 
@@ -70,6 +70,8 @@ pub enum EventKind {
     End(End),
     /// The tags or the readiness of a member have changed, or a new one has tags or is not ready.
     State(StateEvent),
+    /// The node itself was stalled, or learns that members had dropped it.
+    Incident(Incident),
     /// An event of a later version.
     #[serde(other)]
     Unknown,
@@ -101,6 +103,10 @@ pub struct MemberEvent {
     /// The member that has reported it. Only `suspected` and `failed` have the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// Its tags, or those that it had last. The field is missing if none are known. Those of a new member
+    /// usually follow in a `state` event.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
 }
 
 /// The tags and the readiness of a member, which may be the node itself. Quick changes are merged.
@@ -254,6 +260,7 @@ impl EventKind {
                 name: member.map(|(name, _)| name.into()),
                 addresses: member.map(|(_, addresses)| texts(addresses)),
                 by: by.map(ToString::to_string),
+                tags: BTreeMap::new(),
             }
         };
         match event {
@@ -282,6 +289,23 @@ impl EventKind {
                 })
             }
         }
+    }
+
+    /// Adds the tags of its member, if this is an event about a single one.
+    #[must_use]
+    pub fn with_tags(mut self, tags: &BTreeMap<String, String>) -> Self {
+        if let Self::Joined(member)
+        | Self::Suspected(member)
+        | Self::Cleared(member)
+        | Self::Failed(member)
+        | Self::Returned(member)
+        | Self::Updated(member)
+        | Self::Described(member)
+        | Self::Left(member) = &mut self
+        {
+            member.tags.clone_from(tags);
+        }
+        self
     }
 
     /// Encodes a rumor with at most `max_payload` of its bytes, or rumors that were lost or missed.

@@ -37,7 +37,7 @@ pub struct Member {
     pub started_ms: Option<u64>,
     /// The number of its record since that start.
     pub version: Option<u64>,
-    /// For how long it has had its status.
+    /// For how long it has had its status, or has been degraded.
     pub status_seconds: Option<f64>,
     /// The member that has reported it as suspected or failed.
     pub reported_by: Option<String>,

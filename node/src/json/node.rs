@@ -1,6 +1,6 @@
 //! A node and its counters.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,9 @@ pub struct NodeInfo {
     pub listen: Vec<String>,
     /// Whether it has joined or has nothing to join, is admitted, and is not cut off, starting, draining or degraded.
     pub ready: bool,
+    /// Why it is not ready, as a sentence. The field is missing if it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<String>,
     /// Its version of rumormill.
     pub version: String,
 }
@@ -41,6 +44,12 @@ pub struct Status {
     /// The number of other members that are `alive`, `suspected`, `failed` and `left`. Failed ones
     /// whose name another node has taken over count as `replaced`, which is missing if there are none.
     pub members: BTreeMap<String, u64>,
+    /// How many of the `alive` and of the `suspected` members are degraded. The field is missing if none is.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub degraded: BTreeMap<String, u64>,
+    /// The last stall and the last drop of the node. The field is missing if there was neither.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub incidents: Vec<Incident>,
     /// The number of live members that the node cannot reach.
     pub unreachable: u64,
     /// The messages of the classes `control`, `gossip` and `bulk`.
@@ -79,6 +88,19 @@ pub struct Status {
     /// Whether `admission.permissive` admits nodes without a ticket. The field is missing if it does not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub permissive: bool,
+}
+
+/// Something that has happened to the node itself.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Incident {
+    /// `stalled` if it did not run for a second or longer, and `dropped` if members had declared it failed.
+    pub what: String,
+    /// The reason, as a sentence.
+    pub reason: String,
+    /// The time since the node has noticed it; 0 in an event.
+    pub age_seconds: f64,
 }
 
 /// The messages of one class since the node has started.
@@ -188,4 +210,14 @@ pub struct JoinAttempt {
     /// When it happened.
     #[serde(flatten)]
     pub at: Time,
+}
+
+impl Incident {
+    pub(crate) fn new(incident: &rumormill_gossip::Incident, age: Duration) -> Self {
+        Self {
+            what: incident.label().into(),
+            reason: incident.to_string(),
+            age_seconds: age.as_secs_f64(),
+        }
+    }
 }

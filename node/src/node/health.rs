@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use rumormill_gossip::Incidents;
+
 use super::{Node, replaced::successors};
 use crate::{
     member_lookup::{find, is_reachable},
@@ -13,6 +15,7 @@ use crate::{
 pub(super) struct Health {
     is_degraded: bool,
     degraded: usize,
+    incidents: Incidents,
     replaced: usize,
     unreachable: usize,
     without_streams: usize,
@@ -23,6 +26,10 @@ pub(super) struct Health {
 pub(super) const HEALTH: &[Family<Health>] = families! { |health|
     /// 1 while this node loses most of its traffic and takes no work, otherwise 0.
     Gauge "rumormill_degraded" => health.is_degraded;
+    /// Times that members have declared this node failed while it was running (dropped), and that it did not
+    /// run for a second or longer (stalled).
+    Counter "rumormill_incidents_total" ["kind"] =>
+        [("dropped", health.incidents.drops), ("stalled", health.incidents.stalls)];
     /// Other live members that are degraded.
     Gauge "rumormill_members_degraded" => health.degraded;
     /// Failed members whose name another node has taken over. They do not count as failed.
@@ -53,6 +60,7 @@ impl Health {
                 .iter()
                 .filter(|id| **id != node.id())
                 .count(),
+            incidents: node.gossip().incidents(),
             replaced: successors(node, &members).len(),
             unreachable: 0,
             without_streams: 0,

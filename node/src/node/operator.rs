@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::{
     AdmissionRecords, CancelError, Inner, InviteError, JoinAttempt, LastReload, Metrics, Node,
-    OpenInvitation, ReloadError, Removal, RemoveError, SourceStatus,
+    NotReady, OpenInvitation, ReloadError, Removal, RemoveError, SourceStatus,
 };
 #[cfg(feature = "admin")]
 use crate::admin::Hooks;
@@ -67,13 +67,26 @@ impl<'a> Operator<'a> {
     /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
     /// configuration has addresses to join, and its [`Readiness`] is not starting, draining or degraded.
     pub fn is_ready(self) -> bool {
-        *self.inner().is_ready.borrow()
-            && !self.inner().join_status.is_cut_off()
-            && !self.is_removed()
-            && self.inner().admitter.own_denial().is_none()
-            && !self.inner().is_leaving.load(Relaxed)
-            && !self.inner().gossip.is_over()
-            && self.0.state().local().readiness() == Readiness::Ready
+        self.why_not_ready().is_none()
+    }
+
+    /// Why the node is not [ready](Self::is_ready); `None` if it is. Of several reasons, this is the one that
+    /// has to be fixed first.
+    pub fn why_not_ready(self) -> Option<NotReady> {
+        let inner = self.inner();
+        let has_joined = *inner.is_ready.borrow();
+        Some(match self.0.state().local().readiness() {
+            _ if inner.is_leaving.load(Relaxed) || inner.gossip.is_over() => NotReady::Leaving,
+            _ if self.is_removed() => NotReady::Removed,
+            _ if inner.admitter.own_denial().is_some() => NotReady::TicketInvalid,
+            _ if inner.join_status.is_cut_off() => NotReady::Refused,
+            _ if !has_joined => NotReady::Joining,
+            Readiness::Ready => return None,
+            Readiness::Draining => NotReady::Draining,
+            Readiness::Degraded if self.0.is_degraded() => NotReady::Degraded,
+            Readiness::Degraded => NotReady::DegradedByProgram,
+            _ => NotReady::Starting,
+        })
     }
 
     /// Joins the cluster of the node at `addr`, in addition to the configured addresses: see

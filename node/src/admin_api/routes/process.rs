@@ -19,7 +19,7 @@ use crate::{
     admin_api::Target,
     json::{self, LastReload, ReloadOutcome},
     metrics::Process,
-    node::ShutdownReport,
+    node::{NotReady, ShutdownReport},
 };
 
 pub(super) fn health(request: &Request<'_>) -> Reply {
@@ -29,16 +29,16 @@ pub(super) fn health(request: &Request<'_>) -> Reply {
 
 pub(super) fn ready(request: &Request<'_>) -> Reply {
     let target = request.target()?;
-    if target.is_ready() {
-        Ok(bytes_response(StatusCode::OK, TEXT, "ready\n"))
-    } else if target.node().is_some_and(|node| node.is_degraded()) {
-        let text =
-            "not ready: it is degraded, since it loses most of its traffic with other members\n";
-        Ok(bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, text))
-    } else {
-        let text = "not ready: it has not joined yet, is starting or draining, or has left\n";
-        Ok(bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, text))
-    }
+    let reason = match target.node() {
+        Some(node) => node.operator().why_not_ready(),
+        None => (!target.is_ready()).then_some(NotReady::Leaving),
+    };
+    Ok(match reason {
+        None => bytes_response(StatusCode::OK, TEXT, "ready\n"),
+        Some(reason) => {
+            bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {reason}\n"))
+        }
+    })
 }
 
 pub(super) async fn metrics(request: Request<'_>) -> Reply {

@@ -1,0 +1,45 @@
+//! The reasons for which a node is not ready.
+
+use std::fmt;
+
+/// Why a node is not ready: see [`Operator::why_not_ready`](super::Operator::why_not_ready).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum NotReady {
+    /// It has found out that it half works.
+    Degraded,
+    /// Its program has set the readiness `Degraded`.
+    DegradedByProgram,
+    /// Its program or an operator has made it drain.
+    Draining,
+    /// It has not reached a member yet.
+    Joining,
+    /// It leaves or has left, or another process has its key.
+    Leaving,
+    /// It was a member, and the cluster refuses it now.
+    Refused,
+    /// An operator has removed it from the cluster.
+    Removed,
+    /// Its program has not made it ready yet.
+    Starting,
+    /// Its own ticket does not admit it.
+    TicketInvalid,
+}
+
+impl fmt::Display for NotReady {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Degraded => {
+                "it is degraded: it loses most of its traffic, or stalls again and again"
+            }
+            Self::DegradedByProgram => "its program has set its readiness to degraded",
+            Self::Draining => "it is draining",
+            Self::Joining => "it has not joined yet",
+            Self::Leaving => "it leaves or has left",
+            Self::Refused => "the cluster refuses it",
+            Self::Removed => "it was removed from the cluster",
+            Self::Starting => "it is starting",
+            Self::TicketInvalid => "its ticket has expired, was revoked, or is of another issuer",
+        })
+    }
+}
