@@ -14,6 +14,7 @@ mod members;
 mod reload;
 mod remove;
 mod request;
+pub(crate) mod routes;
 mod send;
 mod status;
 mod tags;
@@ -112,7 +113,7 @@ impl Command {
 
 /// The options that find the node.
 #[derive(Debug, clap::Args)]
-struct AdminArgs {
+pub(crate) struct AdminArgs {
     /// The admin address of the node: the path of its socket, or tcp://HOST:PORT [default: RUMORMILL_ADMIN, then
     /// the address in the configuration, then the default socket of `rumormill node`]
     #[arg(long, value_name = "ADDR")]
@@ -129,6 +130,11 @@ struct AdminArgs {
 }
 
 impl AdminArgs {
+    /// Whether the command line has any of these options.
+    pub(crate) fn is_given(&self) -> bool {
+        self.admin.is_some() || self.token.is_some() || self.config.is_some() || self.json
+    }
+
     /// Returns a client of the node's admin interface.
     fn client(&self) -> Result<Client> {
         let (addr, token) = self.resolve()?;

@@ -18,6 +18,7 @@
 mod demo;
 
 mod bench;
+mod ping;
 
 #[cfg(feature = "broker")]
 mod broker;
@@ -105,6 +106,8 @@ enum Command {
     #[cfg(feature = "node")]
     #[command(flatten)]
     Node(node::Command),
+    /// Test the routes to a member, or measure round trips to a `serve`
+    Ping(ping::Args),
 }
 
 /// Runs the program with the arguments of this process, and returns its exit code.
@@ -235,6 +238,7 @@ impl Command {
             Self::Net(command) => command.run().await,
             #[cfg(feature = "node")]
             Self::Node(command) => command.run(log).await,
+            Self::Ping(args) => ping::run(args).await,
         }
     }
 }

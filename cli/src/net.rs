@@ -1,6 +1,6 @@
 //! The commands that test a network, and what all commands need to dial a peer.
 
-mod ping;
+pub(crate) mod ping;
 mod serve;
 mod transports;
 
@@ -11,7 +11,7 @@ pub(crate) mod identity;
 #[cfg(not(feature = "keys"))]
 mod identity_stub;
 pub(crate) mod peer;
-mod pings;
+pub(crate) mod pings;
 pub(crate) mod probe;
 
 use std::process::ExitCode;
@@ -26,8 +26,6 @@ use crate::{Result, error::CommandError};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Measure round trips to a `serve`
-    Ping(ping::Args),
     /// Run a server that returns every message
     Serve(serve::Args),
     /// List the transports of this build
@@ -59,7 +57,6 @@ impl CommandError for Error {
 impl Command {
     pub(crate) async fn run(self) -> Result<ExitCode> {
         match self {
-            Self::Ping(args) => ping::run(args).await,
             Self::Serve(args) => serve::run(args).await,
             Self::Transports(args) => transports::run(&args),
         }

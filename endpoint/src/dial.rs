@@ -5,6 +5,7 @@ pub(crate) mod connector;
 pub(crate) mod policy;
 pub(crate) mod race;
 pub(crate) mod retry;
+pub(crate) mod route_test;
 
 use std::{sync::Arc, time::Duration};
 

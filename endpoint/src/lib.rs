@@ -101,7 +101,10 @@ pub use admission::{
 pub use config::{Config, Signing};
 pub use deprecated::*;
 #[doc(hidden)]
-pub use dial::check::{Evidence, Identify, Liveness};
+pub use dial::{
+    check::{Evidence, Identify, Liveness},
+    route_test::RouteReport,
+};
 pub use dial::{
     policy::{DialDenied, DialPolicy},
     retry::{Jitter, Retry, RetryBudget},

@@ -13,6 +13,7 @@ mod namespaces;
 mod nat;
 mod races;
 mod random_faults;
+mod route_tests;
 mod sizes;
 mod sockets;
 mod status;

@@ -23,7 +23,7 @@ pub use event::{
     End, Event, EventKind, Gap, IdentityConflict, MemberEvent, Message, Missed, NameConflict,
     Rumor, Snapshot, StateEvent, TopicGap, TopicMessage,
 };
-pub use member::{AddressFailure, Member};
+pub use member::{AddressFailure, Member, RouteTest};
 pub use node::{
     Incident, JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, Source, Status,
     TransportCounts,

@@ -5,7 +5,9 @@ use std::{cell::RefCell, process::ExitCode, sync::Arc, time::Duration};
 use rumormill_endpoint::{
     Admission, Config, Endpoint, Error as EndpointError, Inbox, Inboxes, RequestError, SendError,
 };
-use rumormill_transport_api::{Addr, NodeId, Timeouts, with_causes};
+use rumormill_identity::SecretKey;
+use rumormill_registry::Registry;
+use rumormill_transport_api::{Addr, AddrUse, NodeId, Timeouts, with_causes};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{
@@ -123,6 +125,12 @@ impl ClusterNode<'_> {
             }
             Ok(()) => (),
         }
+        if pings.borrow().received == 0 {
+            output::note(format_args!(
+                "{node} admits this node, but its program may not reply to plain requests; \
+                 `rumormill ping NAME` beside a running node needs no replies"
+            ));
+        }
         let code = PingSummary(&pings.borrow()).print(&options.peer_addr)?;
         endpoint.close(CLOSE_TIMEOUT).await;
         Ok(code)
@@ -145,6 +153,21 @@ impl ClusterNode<'_> {
         }
         Ok(node)
     }
+}
+
+/// Whether a node of any cluster answers at an address. It shows that by refusing a cluster of another name.
+pub(super) async fn is_node(addr: &Addr, timeouts: Timeouts) -> bool {
+    let key = SecretKey::generate();
+    let Ok(registry) = Registry::linked() else { return false };
+    let registry = registry.with_credentials(key.credentials().into());
+    // The dial of some addresses starts a program.
+    if registry.check_addr(&addr.clone().without_options(), AddrUse::DialReceived).is_err() {
+        return false;
+    }
+    let mut config = Config::new("rumormill ping", Admission::Open);
+    config.timeouts.dial = timeouts.dial.min(timeouts.read);
+    let Ok((endpoint, _)) = Endpoint::start(Arc::new(registry), key, config) else { return false };
+    endpoint.connect_once(addr).await.is_err_and(|error| error.is_other_cluster())
 }
 
 /// Replies to each request with its own bytes.

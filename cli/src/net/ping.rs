@@ -1,4 +1,4 @@
-//! `rumormill ping`: measures round trips to a peer.
+//! Measures round trips to a peer that returns each message.
 
 use std::{cell::RefCell, future::pending, process::ExitCode, time::Duration};
 
@@ -6,7 +6,10 @@ use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Timeouts, Wri
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 #[cfg(feature = "endpoint")]
-use super::{cluster_node::ClusterNode, pings::PingOptions};
+use super::{
+    cluster_node::{ClusterNode, is_node},
+    pings::PingOptions,
+};
 use super::{
     peer::{self, Peer},
     pings::{PeerAddr, PingReply, PingSummary, Pings, ReplyKind},
@@ -19,14 +22,7 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Exits with 0 if at least one reply has come, else with 1. SIGINT stops it and prints the summary.
-
-Example: rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms")]
-pub(crate) struct Args {
-    /// The address of a `serve`; with --cluster also NODEID@ADDR, to require that node
-    #[arg(value_name = "ADDR")]
-    peer_addr: PeerAddr,
+pub(crate) struct EchoArgs {
     /// Send signed requests to a node of this cluster, which `serve --cluster` runs
     #[cfg(feature = "endpoint")]
     #[arg(long, value_name = "NAME", conflicts_with_all = ["ca", "expect", "expect_name"])]
@@ -44,32 +40,46 @@ pub(crate) struct Args {
     peer: Peer,
 }
 
-pub(super) async fn run(args: Args) -> Result<ExitCode> {
+pub(crate) async fn run(peer_addr: PeerAddr, args: EchoArgs) -> Result<ExitCode> {
     let timeouts = args.peer.timeouts();
     #[cfg(feature = "endpoint")]
     if let Some(cluster) = &args.cluster {
         let node = ClusterNode { cluster, identity: &args.peer.identity, timeouts };
-        let Args { peer_addr, count, interval, size, .. } = args;
+        let EchoArgs { count, interval, size, .. } = args;
         let options = PingOptions { peer_addr, count, interval, size, wait: timeouts.read };
         return node.ping(&options).await;
     }
-    if args.peer_addr.node.is_some() {
-        return Err(super::Error::NoCluster { addr: args.peer_addr.to_string() }.into());
+    if peer_addr.node.is_some() {
+        return Err(super::Error::NoCluster { addr: peer_addr.to_string() }.into());
     }
-    let mut conn = args.peer.dial(&args.peer_addr.addr, args.size).await?;
+    let mut conn = args.peer.dial(&peer_addr.addr, args.size).await?;
     // Not before: until there is something to sum up, a signal simply ends the program.
     let mut signals = Signals::despite_blocked_output()?;
-    let session = Session { args, timeouts, pings: RefCell::new(Pings::new(timeouts.read)) };
-    let result = tokio::select! {
-        result = session.send(&mut conn.writer) => result,
-        result = session.recv(&mut conn.reader) => result,
-        result = session.expire() => result,
-        () = signals.next() => Ok(()),
+    let session =
+        Session { peer_addr, args, timeouts, pings: RefCell::new(Pings::new(timeouts.read)) };
+    let pinging = async {
+        let result = tokio::select! {
+            result = session.send(&mut conn.writer) => result,
+            result = session.recv(&mut conn.reader) => result,
+            result = session.expire() => result,
+            () = session.find_node_early() => return Ok(Responder::Node),
+        };
+        if session.finds_node().await {
+            Ok(Responder::Node)
+        } else {
+            result.map(|()| Responder::Other)
+        }
     };
-    if let Err(error) = result {
-        session.explain(error)?;
+    let result = tokio::select! {
+        result = pinging => result,
+        () = signals.next() => Ok(Responder::Other),
+    };
+    match result {
+        Ok(Responder::Node) => return session.print_node(),
+        Ok(Responder::Other) => (),
+        Err(error) => session.explain(error)?,
     }
-    let code = PingSummary(&session.pings.borrow()).print(&session.args.peer_addr)?;
+    let code = PingSummary(&session.pings.borrow()).print(&session.peer_addr)?;
     tokio::select! {
         () = peer::close(conn, timeouts) => (),
         () = signals.next() => (),
@@ -79,9 +89,17 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
 
 /// One run of `ping`, whose methods run at the same time.
 struct Session {
-    args: Args,
+    peer_addr: PeerAddr,
+    args: EchoArgs,
     timeouts: Timeouts,
     pings: RefCell<Pings>,
+}
+
+/// What answers at the address.
+enum Responder {
+    /// A node, which ignores the messages of strangers.
+    Node,
+    Other,
 }
 
 impl Session {
@@ -121,6 +139,31 @@ impl Session {
         Ok(())
     }
 
+    /// Whether a node is the reason that no reply has come.
+    async fn finds_node(&self) -> bool {
+        let is_unanswered = self.pings.borrow().received == 0;
+        is_unanswered && is_node(&self.peer_addr.addr, self.timeouts).await
+    }
+
+    /// Returns only if the first three pings are lost because of a node. Over datagrams, nothing else would
+    /// end a run without a count.
+    async fn find_node_early(&self) {
+        sleep_until(Instant::now() + 2 * self.args.interval + self.timeouts.read).await;
+        if self.args.count.is_some_and(|count| count <= 3) || !self.finds_node().await {
+            pending().await
+        }
+    }
+
+    fn print_node(&self) -> Result<ExitCode> {
+        let addr = &self.peer_addr;
+        output::line(format_args!("a node answers at {addr}"))?;
+        output::note(format_args!(
+            "a node returns no messages of strangers; to test the route from a running node, run \
+             `rumormill ping NAME` there, or `rumormill ping {addr} --admin SOCKET`"
+        ));
+        Ok(ExitCode::SUCCESS)
+    }
+
     fn has_more_to_send(&self) -> bool {
         self.args.count.is_none_or(|count| self.pings.borrow().sent < count)
     }
@@ -131,7 +174,7 @@ impl Session {
 
     fn print_reply(&self, message: &[u8], now: Instant) -> Result<()> {
         let len = message.len();
-        let addr = &self.args.peer_addr.addr;
+        let addr = &self.peer_addr.addr;
         let number = probe::number(message, self.args.size).unwrap_or_default();
         let Some(reply) = self.pings.borrow_mut().on_reply(number, now) else {
             output::note(format_args!("{addr} sent {len} bytes that are no reply"));
@@ -162,10 +205,16 @@ impl Session {
         match error {
             Error::Output { .. } => Err(error),
             _ => {
-                let addr = &self.args.peer_addr.addr;
+                let addr = &self.peer_addr.addr;
                 output::note(format_args!("{addr} ended: {}", error.text()));
                 Ok(())
             }
         }
     }
+}
+
+/// A build without endpoints cannot find that out.
+#[cfg(not(feature = "endpoint"))]
+async fn is_node(_: &rumormill_transport_api::Addr, _: Timeouts) -> bool {
+    false
 }

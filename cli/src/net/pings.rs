@@ -18,7 +18,7 @@ use crate::{
 
 /// `ADDR`, or `NODEID@ADDR`.
 #[derive(Clone, Debug)]
-pub(super) struct PeerAddr {
+pub(crate) struct PeerAddr {
     pub(super) node: Option<NodeId>,
     pub(super) addr: Addr,
 }

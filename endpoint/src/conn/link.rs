@@ -37,6 +37,7 @@ pub(crate) struct Link {
     /// The address that this node has dialled; `None` if the peer did.
     route: Option<Addr>,
     scope: Scope,
+    max_packet: usize,
     state: AtomicU8,
     is_replaced: AtomicBool,
     /// Whether an ack is overdue, and no other conn to the peer answers.
@@ -82,6 +83,7 @@ impl Link {
             remote: info.remote.clone(),
             route,
             scope,
+            max_packet: info.caps.packet,
             state: AtomicU8::new(OPEN),
             is_replaced: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
@@ -121,6 +123,11 @@ impl Link {
 
     pub(crate) fn scope(&self) -> Scope {
         self.scope
+    }
+
+    /// The longest frame that the transport does not fragment.
+    pub(crate) fn max_packet(&self) -> usize {
+        self.max_packet
     }
 
     /// Whether to keep this conn if both sides have dialled at once. A conn within the machine
@@ -184,6 +191,11 @@ impl Link {
     pub(crate) fn probe(&self) {
         self.sent_frames().request_probe();
         self.wake();
+    }
+
+    /// Whether the conn leads to this address.
+    pub(crate) fn leads_to(&self, addr: &Addr) -> bool {
+        self.route() == Some(addr) || self.remote() == addr
     }
 
     /// Has the conn aborted.
@@ -275,6 +287,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The longest time that a packet or a dial takes to arrive, except on the slowest networks.
-const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
 /// The maximum number of queued handshake messages of a conn.
 const MAX_HANDSHAKE_MESSAGES: usize = 4;

@@ -4,6 +4,7 @@
 //! arrived. Over datagrams, urgent messages are not retransmitted: a late probe is worthless, and
 //! gossip repeats itself.
 
+mod measurement;
 mod pieces;
 mod recovery;
 
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{Delivery, Timeouts, long_buffers};
 use tokio::time::{Duration, Instant};
 
-use self::pieces::DatagramPieces;
+use self::{measurement::Measurement, pieces::DatagramPieces};
 use crate::{
     ack::Ack,
     conn::pacer::{Flight, Pacer},
@@ -45,6 +46,7 @@ pub(crate) struct SentFrames {
     /// The probes since the last ack.
     probes: u8,
     is_probe_requested: bool,
+    measurement: Option<Box<Measurement>>,
     /// Whether frames of the peer, and so its acks, are not read at the moment.
     is_read_paused: bool,
     highest: [u64; 3],
@@ -297,6 +299,7 @@ impl SentFrames {
             round_trip: None,
             probed: None,
             is_probe_requested: false,
+            measurement: None,
             probes: 0,
             is_read_paused: false,
             highest: [0; 3],
@@ -310,6 +313,7 @@ impl SentFrames {
     /// Notes that a frame is about to be sent.
     pub(crate) fn on_sent(&mut self, frame: SentFrame) {
         self.sent += 1;
+        self.begin_measurement(&frame);
         let flight = match frame.lane {
             Lane::Urgent => Flight::default(),
             Lane::Bulk | Lane::Heavy => {
@@ -403,6 +407,7 @@ impl SentFrames {
             is_acked && (ack.spans(frame.counter) || !is_doubtful)
         };
         let is_lossy = timeouts.probe.is_some();
+        self.end_measurement(ack, is_lossy, now);
         let is_far_back = |frame: &SentFrame| frame.lane == ack.lane && ack.acks(frame.counter);
         let latest = self.frames.iter().rfind(|frame| has_arrived(frame)).map(|frame| frame.number);
         // Either the window or the transport has held frames back.

@@ -330,8 +330,9 @@ impl<'a> WriteLoop<'a> {
         let is_probe = matches!(next, NextAction::Probe | NextAction::Retransmit);
         if is_probe {
             let class = self.lane.classes()[0];
-            self.payloads.push(class, Kind::Probe, &[]);
-            link.sent_frames().on_probe_sent(now);
+            let mut sent_frames = link.sent_frames();
+            self.payloads.push(class, Kind::Probe, &vec![0; sent_frames.take_padding()]);
+            sent_frames.on_probe_sent(now);
         }
         if is_probe || (is_due && self.add_acks(self.lane)) {
             self.seal(self.lane, is_probe, now);

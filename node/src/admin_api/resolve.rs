@@ -1,8 +1,8 @@
-//! Finds the member that has an id, an id with a given start, or a name.
+//! Finds the member that has an id, an id with a given start, or a name, and reads the address of another node.
 
 use hyper::StatusCode;
 use rumormill_gossip::MemberInfo;
-use rumormill_transport_api::{NodeId, excerpt};
+use rumormill_transport_api::{Addr, AddrUse, NodeId, excerpt, with_causes};
 
 use crate::{Node, admin::response::HttpError};
 
@@ -44,6 +44,22 @@ pub(super) fn find_member(node: &Node, text: &str) -> Result<NodeId, ResolveErro
     let is_issued = node.admitter().is_name_issued(text);
     let others = without_false_claims(text, is_issued, node.id(), members, name_in_ticket);
     find(text, (node.id(), &node.name()), &others)
+}
+
+/// Parses an address that the node is asked to dial.
+pub(super) fn other_addr(node: &Node, text: &str) -> Result<Addr, HttpError> {
+    if crate::tickets::has_secret(text) {
+        return Err(HttpError::bad_request("addr is a secret or an invitation, and no address"));
+    }
+    let addr = text.parse::<Addr>();
+    let addr = addr.map_err(|error| HttpError::bad_request(format!("addr: {error}")))?;
+    if node.operator().advertised().contains(&addr) || node.addresses().contains(&addr) {
+        let text = format!("{addr} is an address of this very node; choose another node");
+        return Err(HttpError::bad_request(text));
+    }
+    let checked = node.operator().registry().check_addr(&addr, AddrUse::DialReceived);
+    checked.map_err(|error| HttpError::bad_request(with_causes(&error)))?;
+    Ok(addr)
 }
 
 /// Returns the member with this id, known or not; with an id that starts so; or with this name. Ids come

@@ -6,6 +6,7 @@ mod broker;
 mod events;
 mod members;
 mod messages;
+mod ping;
 mod process;
 
 use std::{future::ready, pin::Pin};
@@ -42,6 +43,7 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("POST", "/call", "?to=NODE&protocol=NAME&deadline=5s", |request| {
         Box::pin(messages::call(request))
     }),
+    ("POST", "/ping", "?to=NODE", |request| Box::pin(ping::ping(request))),
     ("POST", "/join", "?addr=ADDR", |request| Box::pin(members::join(request))),
     ("POST", "/forget", "?node=NODE", |request| Box::pin(members::forget(request))),
     ("POST", "/tags", "", |request| Box::pin(members::tags(request))),

@@ -73,3 +73,27 @@ pub struct AddressFailure {
     /// The reason, as a sentence.
     pub reason: String,
 }
+
+/// The result of testing one route.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RouteTest {
+    /// The address.
+    pub address: String,
+    /// Whether this is a connection that the member has dialled, or that another one relays. It is tested only
+    /// if no address of the member admits the node.
+    pub indirect: bool,
+    /// Whether something answers there.
+    pub connects: bool,
+    /// Whether that is the expected node, and both admit each other.
+    pub admitted: bool,
+    /// The id of that node.
+    pub node: Option<String>,
+    /// The time until a short probe had its ack.
+    pub round_trip_seconds: Option<f64>,
+    /// Whether a probe that fills packets had its ack, if one was sent. Only this direction is tested.
+    pub long_messages: Option<bool>,
+    /// Why the test has failed, if it has.
+    pub problem: Option<String>,
+}

@@ -488,3 +488,22 @@ async fn tags_are_changed_by_a_command_and_select_members() {
         assert_eq!(first.run(args).await.code, Some(2));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ping_tests_the_routes_to_a_member_or_an_address() {
+    let (first, second) = pair().await;
+    let addr = second.node.addresses()[0].to_string();
+    for target in ["second", &addr] {
+        let ping = first.run(&["ping", target]).await;
+        assert_eq!((ping.code, ping.stdout.len()), (Some(0), 2), "{ping:?}");
+        let cells: Vec<_> = ping.stdout[1].split_whitespace().collect();
+        assert_eq!([cells[0], cells[1], cells[2], cells[4]], [&addr, "yes", "yes", "yes"]);
+    }
+    let stranger =
+        AdminNode::start_with("stranger", None, |config, _| config.node.cluster = "other".into())
+            .await;
+    let ping = first.run(&["ping", &stranger.node.addresses()[0].to_string()]).await;
+    assert!(ping.code == Some(1) && ping.stdout[2].contains("another cluster"), "{ping:?}");
+    let ping = first.run(&["ping", "stdio://true"]).await;
+    assert_eq!((ping.code, ping.stdout.len()), (Some(2), 0), "it starts no program: {ping:?}");
+}

@@ -24,6 +24,18 @@ fn ping_prints_a_line_for_each_reply_and_a_summary() {
     }
 }
 
+#[cfg(feature = "endpoint")]
+#[test]
+fn a_node_is_reported_instead_of_lost_messages() {
+    let (_node, addrs) =
+        Process::serve(&["--cluster", "c", "tcp://127.0.0.1:0", "udp://127.0.0.1:0"]);
+    for addr in &addrs {
+        let ping = run(&["ping", addr, "-i", "100ms", "-W", "2s"]);
+        assert_eq!(ping.code, Some(0), "{ping:?}");
+        assert_eq!(ping.stdout.last(), Some(&format!("a node answers at {addr}")));
+    }
+}
+
 #[test]
 fn lost_late_and_duplicate_replies_are_distinguished() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use hyper::StatusCode;
 use rumormill_gossip::{ForgetError, JoinError, MemberInfo};
 use rumormill_state::StateError;
-use rumormill_transport_api::{Addr, AddrUse, NodeId, with_causes};
+use rumormill_transport_api::{NodeId, with_causes};
 use tokio::time::timeout;
 
 use super::{Reply, Request};
@@ -38,19 +38,9 @@ pub(super) async fn status(request: Request<'_>) -> Reply {
 
 pub(super) async fn join(mut request: Request<'_>) -> Reply {
     let text = request.query.required("addr")?;
-    if crate::tickets::has_secret(&text) {
-        return Err(HttpError::bad_request("addr is a secret or an invitation, and no address"));
-    }
-    let addr = text.parse::<Addr>();
-    let addr = addr.map_err(|error| HttpError::bad_request(format!("addr: {error}")))?;
     let node = request.node()?;
+    let addr = resolve::other_addr(&node, &text)?;
     let _permit = request.handler.acquire_action().await?;
-    if node.operator().advertised().contains(&addr) || node.addresses().contains(&addr) {
-        let text = format!("{addr} is an address of this very node; choose another node");
-        return Err(HttpError::bad_request(text));
-    }
-    let checked = node.operator().registry().check_addr(&addr, AddrUse::DialReceived);
-    checked.map_err(|error| HttpError::bad_request(with_causes(&error)))?;
     request.lift_deadline();
     let joined = timeout(JOIN_TIMEOUT, node.gossip().join(&addr)).await;
     let joined = joined.map_err(|_| {

@@ -1,0 +1,65 @@
+//! `rumormill ping`: has a running node test its routes to another one, or measures round trips to a `serve`.
+
+use std::{process::ExitCode, str::FromStr};
+
+#[cfg(feature = "admin")]
+use crate::admin::{AdminArgs, routes};
+use crate::{
+    Result,
+    net::{ping, pings::PeerAddr},
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+For a member, the running node of this machine tests each route once: whether it connects, whether both nodes admit
+each other, the round trip, and whether long messages pass. With --admin, --config or --json it does so for an
+address, too. Exits with 0 if a route passes all tests, else with 1.
+
+Otherwise it sends messages to a `serve` at the address, and exits with 0 if at least one reply has come, or if a node
+answers there. SIGINT stops it and prints the summary.
+
+Example: rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms
+         rumormill ping db-1
+         rumormill ping tcp://10.0.0.7:7946 --config node.toml")]
+pub(crate) struct Args {
+    /// An address, or the name or id of a member; with --cluster also NODEID@ADDR, to require that node
+    #[arg(value_name = "ADDR")]
+    target: Target,
+    #[cfg(feature = "admin")]
+    #[command(flatten)]
+    admin: AdminArgs,
+    #[command(flatten)]
+    echo: ping::EchoArgs,
+}
+
+#[derive(Clone, Debug)]
+enum Target {
+    Addr(PeerAddr),
+    #[cfg(feature = "admin")]
+    Member(String),
+}
+
+impl FromStr for Target {
+    type Err = rumormill_transport_api::Error;
+
+    fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
+        // With a colon, it is more likely an address that lacks its scheme than a name.
+        #[cfg(feature = "admin")]
+        if !text.is_empty() && !text.contains(':') {
+            return Ok(Self::Member(text.into()));
+        }
+        text.parse().map(Self::Addr)
+    }
+}
+
+pub(crate) async fn run(args: Args) -> Result<ExitCode> {
+    match args.target {
+        #[cfg(feature = "admin")]
+        Target::Member(member) => routes::run(&args.admin, &member).await,
+        #[cfg(feature = "admin")]
+        Target::Addr(addr) if args.admin.is_given() => {
+            routes::run(&args.admin, &addr.to_string()).await
+        }
+        Target::Addr(addr) => ping::run(addr, args.echo).await,
+    }
+}

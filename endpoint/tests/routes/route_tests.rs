@@ -1,0 +1,94 @@
+//! Tests of `test_route`, by which an operator finds out why two nodes cannot talk.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use rumormill_endpoint::{Admission, Class, Config};
+use rumormill_transport_conformance::Traffic;
+use rumormill_transport_mem::{Link, Network};
+
+use crate::routes::{
+    node::{Node, close_and_check, config, millis, pause},
+    sizes::two_in,
+};
+
+#[tokio::test(start_paused = true)]
+async fn each_route_is_measured_without_losing_a_message_and_the_best_one_is_restored() {
+    let network = Network::new(7);
+    network.set_default_link(Link { latency: millis(10), ..Link::default() });
+    let (a, b) = two_in(&network, &["udp", "tcp", "quic"]).await;
+    for round in 0..2 {
+        for addr in &b.at {
+            let label = format!("{addr} {round}");
+            a.send_long(&b, Class::Gossip, &label, 100_000);
+            let report = a.endpoint.test_route(addr, Some(b.id())).await;
+            assert_eq!(
+                (report.node, report.carries_long),
+                (Some(b.id()), Some(true)),
+                "{report:?}"
+            );
+            assert!(report.round_trip.is_some_and(|it| (millis(20)..millis(50)).contains(&it)));
+            b.expect_message(&a, &label).await;
+        }
+    }
+    pause(Duration::from_secs(20)).await;
+    a.send_long(&b, Class::Gossip, "later", 100_000);
+    assert_eq!(b.expect_message(&a, "later").await.scheme, "tcp");
+    close_and_check(a, b).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_route_passes_although_its_peer_has_just_dialled_a_conn_with_precedence() {
+    for is_swapped in [false, true] {
+        let (a, b) = two_in(&Network::new(7), &["tcp"]).await;
+        let (a, b) = if is_swapped { (b, a) } else { (a, b) };
+        b.endpoint.connect(&a.at[0]).await.expect("a conn");
+        let report = a.endpoint.test_route(&b.at[0], None).await;
+        assert_eq!(report.carries_long, Some(true), "{report:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_route_and_a_refusal_are_told_apart() {
+    let network = Network::new(7);
+    let (a, b) = two_in(&network, &["udp", "tcp"]).await;
+    b.set_traffic("udp", Traffic::Blackholed);
+    let blocked = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+    assert_eq!((blocked.connects, blocked.problem), (false, Some("no answer within 3s".into())));
+
+    let config =
+        Config { admission: Admission::Nodes(BTreeSet::from([b.id()]).into()), ..config(3) };
+    let closed = Node::start_configured((&network, "c", &["udp", "tcp"]), 3, config).await;
+    for addr in &closed.at {
+        let refused = a.endpoint.test_route(addr, None).await;
+        assert_eq!((refused.connects, refused.node), (true, None), "{refused:?}");
+        assert!(refused.problem.is_some_and(|problem| problem.contains("not on the list")));
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_path_that_drops_full_packets_passes_only_the_short_probe() {
+    use rumormill_endpoint::Endpoint;
+    use rumormill_identity::SecretKey;
+    use rumormill_registry::Registry;
+
+    const NETWORK: &str = "PATH=$PATH:/usr/sbin
+        ip link set lo up mtu 1500
+        echo 'table ip t { chain c { type filter hook input priority 0; meta length > 1000 drop; }; }' | nft -f -";
+    let start = || {
+        let factories = [rumormill_transport_udp::FACTORY, rumormill_transport_tcp::FACTORY];
+        let config = Config::new("mtu", Admission::Open);
+        let registry = Registry::of(factories).expect("two schemes");
+        Endpoint::start(registry.into(), SecretKey::generate(), config).expect("a config").0
+    };
+    let test = async |addr: &str| {
+        let (a, b) = (start(), start());
+        let addr = b.listen(&addr.parse().expect("an address")).await.expect("a free port");
+        let report = a.test_route(&addr, None).await;
+        assert!(report.round_trip.is_some() && report.carries_long == Some(false), "{report:?}");
+    };
+    rumormill_testkit::in_namespaces(NETWORK, || {
+        let both = async { tokio::join!(test("udp://127.0.0.1:0"), test("tcp://127.0.0.1:0")) };
+        tokio::runtime::Runtime::new().expect("a runtime").block_on(both);
+    });
+}
