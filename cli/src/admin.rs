@@ -11,11 +11,14 @@ mod invite;
 mod join;
 mod leave;
 mod members;
+mod owners;
+mod readiness;
 mod reload;
 mod remove;
 mod request;
 pub(crate) mod routes;
 mod send;
+mod state;
 mod status;
 mod tags;
 #[cfg(feature = "broker")]
@@ -56,6 +59,8 @@ pub(crate) enum Command {
     Cancel(cancel::Args),
     /// Show the cluster or the broker as a live page in the browser
     Dashboard(dashboard::Args),
+    /// Take a running node out of its work, without leaving
+    Drain(readiness::DrainArgs),
     /// Print the events of a running node as they happen
     Events(events::Args),
     /// Remove a failed member from the list of all nodes
@@ -68,6 +73,10 @@ pub(crate) enum Command {
     Leave(leave::Args),
     /// List the members of the cluster, as a running node sees them
     Members(members::Args),
+    /// Print the members that own a key
+    Owners(owners::Args),
+    /// Let a drained node take work again
+    Ready(readiness::ReadyArgs),
     /// Reload the configuration of a running node
     Reload(reload::Args),
     /// Remove a member from the cluster for good
@@ -76,6 +85,8 @@ pub(crate) enum Command {
     Request(request::Args),
     /// Send a message to a member
     Send(send::Args),
+    /// Print the keys and values of members
+    State(state::Args),
     /// Print the status of a running node, or its metrics
     Status(status::Args),
     /// Print or change the tags of a running node
@@ -93,16 +104,20 @@ impl Command {
             Self::Call(args) => call::run(args).await,
             Self::Cancel(args) => cancel::run(args).await,
             Self::Dashboard(args) => dashboard::run(args).await,
+            Self::Drain(args) => readiness::run(&args.admin, "/drain").await,
             Self::Events(args) => events::run(args).await,
             Self::Forget(args) => forget::run(args).await,
             Self::Invite(args) => invite::run(args).await,
             Self::Join(args) => join::run(args).await,
             Self::Leave(args) => leave::run(args).await,
             Self::Members(args) => members::run(args).await,
+            Self::Owners(args) => owners::run(args).await,
+            Self::Ready(args) => readiness::run(&args.admin, "/ready").await,
             Self::Reload(args) => reload::run(args).await,
             Self::Remove(args) => remove::run(args).await,
             Self::Request(args) => request::run(args).await,
             Self::Send(args) => send::run(args).await,
+            Self::State(args) => state::run(args).await,
             Self::Status(args) => status::run(args).await,
             Self::Tags(args) => tags::run(args).await,
             #[cfg(feature = "broker")]

@@ -107,8 +107,11 @@ fn heading(program: &clap::Command, title: &str) -> String {
 /// The groups, each with its commands in the order in which they are needed.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run a cluster", &["init", "node", "invite", "cancel", "remove", "reset", "demo"]),
-    ("Watch a running node", &["members", "status", "admission", "events", "dashboard"]),
-    ("Change a running node", &["join", "leave", "forget", "tags", "reload"]),
+    (
+        "Watch a running node",
+        &["members", "status", "state", "owners", "admission", "events", "dashboard"],
+    ),
+    ("Change a running node", &["join", "leave", "forget", "tags", "drain", "ready", "reload"]),
     ("Send to members", &["broadcast", "send", "request", "call"]),
     ("Use topics", &["broker", "pub", "sub", "reply", "topics"]),
     ("Manage keys and configurations", &["secret", "keygen", "id", "ticket", "config"]),

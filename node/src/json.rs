@@ -11,6 +11,7 @@ mod event;
 mod member;
 mod node;
 mod process;
+mod state;
 mod value;
 
 pub use action::{
@@ -29,6 +30,7 @@ pub use node::{
     TransportCounts,
 };
 pub use process::{LastReload, Process, ReloadOutcome};
+pub use state::{KeyOwners, MemberState, ReadinessSet};
 #[cfg(feature = "admin")]
 pub(crate) use value::texts;
 pub use value::{Payload, Time};

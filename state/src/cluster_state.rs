@@ -21,7 +21,8 @@ use crate::{
     error::StateError,
     member_state::{MemberState, Readiness},
     observer::Observer,
-    owners::Owners,
+    owners::{Followed, Owners},
+    ownership::Ownership,
     placement::Placement,
     replica::{Replica, Stats},
     selector::Selector,
@@ -41,6 +42,7 @@ use crate::shared::{Merge, Shared, SharedError};
 pub struct ClusterState {
     driver: Arc<Driver>,
     services: Arc<Mutex<Services>>,
+    followed: Arc<Mutex<Followed>>,
 }
 
 impl ClusterState {
@@ -59,7 +61,11 @@ impl ClusterState {
     ) -> Result<Self, ServeError> {
         let rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
         let driver = Driver::start(endpoint, gossip, protocols, has_joined, timeout, limits, rng)?;
-        Ok(Self { driver, services: Arc::new(Mutex::new(Services::new(seed))) })
+        Ok(Self {
+            driver,
+            services: Arc::new(Mutex::new(Services::new(seed))),
+            followed: Arc::default(),
+        })
     }
 
     /// Changes several keys of this node. Other members see all of the changes or none.
@@ -214,7 +220,16 @@ impl ClusterState {
 
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
     pub fn owners(&self, placement: Placement) -> Owners {
-        Owners::start(Observer::Member(self.driver.clone()), placement)
+        let name = placement.name.clone();
+        let owners = Owners::start(Observer::Member(self.driver.clone()), placement);
+        self.followed.lock().add(name, &owners);
+        owners
+    }
+
+    /// Returns the present owners of a placement, if the program [follows](Self::owners) one with this name.
+    #[doc(hidden)]
+    pub fn followed_ownership(&self, name: &str) -> Option<Ownership> {
+        self.followed.lock().current(name)
     }
 
     /// Returns a client that calls any ready member that matches a selector, and follows their changes.

@@ -1,7 +1,7 @@
 //! Follows the members, and computes the owners of keys when they have settled.
 
 use std::sync::{
-    Arc,
+    Arc, Weak,
     atomic::{AtomicBool, Ordering::SeqCst},
 };
 
@@ -58,6 +58,10 @@ struct Latest {
     is_final: AtomicBool,
     changed: Signal,
 }
+
+/// The [`Owners`] that a program follows, each with the name of its placement.
+#[derive(Debug, Default)]
+pub(crate) struct Followed(Vec<(Box<str>, Weak<Latest>)>);
 
 /// The task's side of [`Latest`], which ends all waits when it is dropped.
 struct Publisher(Arc<Latest>);
@@ -161,6 +165,19 @@ impl Owners {
             (enough.is_some() || is_final).then_some(enough)
         };
         self.latest.changed.until(check).await
+    }
+}
+
+impl Followed {
+    pub(crate) fn add(&mut self, name: Box<str>, owners: &Owners) {
+        self.0.retain(|(_, latest)| latest.strong_count() > 0);
+        self.0.push((name, Arc::downgrade(&owners.latest)));
+    }
+
+    /// Returns the present owners of the placement with this name that was started last.
+    pub(crate) fn current(&self, name: &str) -> Option<Ownership> {
+        let mut named = self.0.iter().rev().filter(|(known, _)| **known == *name);
+        named.find_map(|(_, latest)| Some(latest.upgrade()?.ownership.read().clone()))
     }
 }
 

@@ -3,7 +3,7 @@
 //! All nodes have to compute the same owners, so this is a wire format. docs/reference/wire.md specifies
 //! it, with test vectors.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range, time::Duration};
 
 use bytes::Buf;
 use rumormill_gossip::Reach;
@@ -186,11 +186,22 @@ impl Placement {
 
     /// Returns the same number of owners for each partition, the first owner first.
     pub(crate) fn assign(&self, candidates: &[Candidate]) -> Vec<NodeId> {
+        self.assign_range(candidates, 0..self.partitions)
+    }
+
+    /// Returns the partition of a key and its owners in a view, without computing those of other partitions.
+    #[doc(hidden)]
+    pub fn locate(&self, key: &[u8], view: &View) -> (u32, Vec<NodeId>) {
+        let partition = partition_of(key, self.partitions);
+        (partition, self.assign_range(&self.candidates(view), partition..partition + 1))
+    }
+
+    fn assign_range(&self, candidates: &[Candidate], partitions: Range<u32>) -> Vec<NodeId> {
         let replicas = self.replicas.min(candidates.len());
-        let mut owners = Vec::with_capacity(self.partitions as usize * replicas);
+        let mut owners = Vec::with_capacity(partitions.len() * replicas);
         let mut scores = Vec::new();
         let mut used = vec![0_u8; candidates.len()];
-        for partition in 0..self.partitions {
+        for partition in partitions {
             let point = mix(u64::from(partition).wrapping_add(GOLDEN));
             scores.clear();
             scores.extend(candidates.iter().map(|candidate| (candidate.score(point), candidate)));

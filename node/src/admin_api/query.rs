@@ -43,8 +43,14 @@ impl<'a> Query<'a> {
     }
 
     pub(super) fn number(&mut self, name: &str, default: usize) -> Result<usize, HttpError> {
-        let Some(text) = self.0.remove(name) else { return Ok(default) };
-        text.parse()
+        Ok(self.optional_number(name)?.unwrap_or(default))
+    }
+
+    pub(super) fn optional_number(&mut self, name: &str) -> Result<Option<usize>, HttpError> {
+        self.0
+            .remove(name)
+            .map(|text| text.parse())
+            .transpose()
             .map_err(|_| HttpError::bad_request(format!("{name} is a whole number, such as 100")))
     }
 
@@ -57,6 +63,11 @@ impl<'a> Query<'a> {
         deadline.ok_or_else(|| {
             HttpError::bad_request("deadline is a duration such as 500ms, 5s or 2m, up to 10m")
         })
+    }
+
+    /// Whether all parameters were read.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Refuses parameters that were not read.

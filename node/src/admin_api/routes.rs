@@ -8,10 +8,12 @@ mod members;
 mod messages;
 mod ping;
 mod process;
+mod state;
 
 use std::{future::ready, pin::Pin};
 
 use hyper::{Method, StatusCode};
+use rumormill_state::Readiness;
 
 use super::handler::{Reply, Request};
 use crate::admin::response::HttpError;
@@ -27,6 +29,8 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/node", "", |request| at_once(members::node(&request))),
     ("GET", "/members", "", |request| Box::pin(members::list(request))),
     ("GET", "/status", "", |request| Box::pin(members::status(request))),
+    ("GET", "/state", "?prefix=PREFIX", |request| Box::pin(state::states(request))),
+    ("GET", "/owners", "?placement=NAME&key=KEY", |request| Box::pin(state::owners(request))),
     ("GET", "/admission", "", |request| Box::pin(admission::list(request))),
     ("GET", "/metrics", "", |request| Box::pin(process::metrics(request))),
     ("GET", "/process", "", |request| at_once(process::describe(&request))),
@@ -47,6 +51,8 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("POST", "/join", "?addr=ADDR", |request| Box::pin(members::join(request))),
     ("POST", "/forget", "?node=NODE", |request| Box::pin(members::forget(request))),
     ("POST", "/tags", "", |request| Box::pin(members::tags(request))),
+    ("POST", "/drain", "", |request| at_once(state::set_readiness(&request, Readiness::Draining))),
+    ("POST", "/ready", "", |request| at_once(state::set_readiness(&request, Readiness::Ready))),
     ("POST", "/invite", "?seconds=3600", |request| Box::pin(admission::invite(request))),
     ("POST", "/cancel", "?invitation=all", |request| Box::pin(admission::cancel(request))),
     ("POST", "/remove", "?node=NODE", |request| Box::pin(admission::remove(request))),

@@ -40,7 +40,7 @@ pub struct Sent {
     pub bytes: u64,
 }
 
-/// A node that was joined or forgotten.
+/// The id and the name of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -3,10 +3,11 @@
 use std::{fs, path::PathBuf, process::Command};
 
 use rumormill::{
-    Node,
+    Node, NodeId, Placement,
     config::{self, Admission, Config, Loaded, Preset},
     endpoint::Inbox,
     gossip::{MemberInfo, RumorEvent},
+    state::{Edit, View},
 };
 use serde_json::Value;
 use tempfile::TempDir;
@@ -474,7 +475,7 @@ async fn tags_are_changed_by_a_command_and_select_members() {
     assert_eq!(changed.stdout, ["role=search", "zone=b"], "{changed:?}");
     assert_eq!(second.run(&["tags", "--json"]).await.stdout, [r#"{"role":"search","zone":"b"}"#]);
 
-    let has_tag = |view: &rumormill::View| view.iter().any(|member| member.tag("role").is_some());
+    let has_tag = |view: &View| view.iter().any(|member| member.tag("role").is_some());
     timeout(DEADLINE, first.node.state().wait_for(has_tag)).await.unwrap();
     let json = first.run(&["members", "--tag", "role=search,zone!=a", "--json"]).await;
     let members: Vec<Value> = serde_json::from_str(&json.stdout.concat()).unwrap();
@@ -506,4 +507,47 @@ async fn ping_tests_the_routes_to_a_member_or_an_address() {
     assert!(ping.code == Some(1) && ping.stdout[2].contains("another cluster"), "{ping:?}");
     let ping = first.run(&["ping", "stdio://true"]).await;
     assert_eq!((ping.code, ping.stdout.len()), (Some(2), 0), "it starts no program: {ping:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_node_owns_no_key_until_it_is_ready_again() {
+    let (first, second) = pair().await;
+    let owners = first.node.owners(Placement::new("carts").replicas(2).partitions(7));
+    let settle = async |count| {
+        let settled = owners.wait_for(|it| it.members().len() == count);
+        timeout(DEADLINE, settled).await.expect("in time").expect("the node runs")
+    };
+    let ids = |printed: ProcessOutput| -> Vec<NodeId> {
+        printed.stdout.iter().map(|line| line.split(' ').next().unwrap().parse().unwrap()).collect()
+    };
+    let expected = settle(2).await.owners("cart 42").to_vec();
+    assert_eq!(ids(first.run(&["owners", "carts", "cart 42"]).await), expected);
+    let by_rules = ["owners", "carts", "cart 42", "--replicas", "2", "--partitions", "7"];
+    assert_eq!(ids(second.run(&by_rules).await), expected);
+    assert!(second.run(&by_rules[..3]).await.stderr.contains("follows no placement"));
+    assert_eq!(second.run(&["owners", "carts", "a", "--among", "role=none"]).await.code, Some(1));
+
+    assert_eq!(second.run(&["drain"]).await.stdout, ["the node is draining"]);
+    assert!(second.run(&["status"]).await.stdout.contains(&"ready      no, it is draining".into()));
+    settle(1).await;
+    assert_eq!(ids(first.run(&by_rules[..3]).await), [first.node.id()]);
+    assert_eq!(second.run(&["ready"]).await.stdout, ["the node is ready"]);
+    settle(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_prints_the_keys_of_members_as_text() {
+    let (first, second) = pair().await;
+    let edit =
+        |edit: &mut Edit| _ = edit.set("shard/1", "a\n\u{1b}").set("shard/2", [0xff]).set("x", "");
+    second.node.state().update(edit).unwrap();
+    let has_arrived =
+        |view: &View| view.iter().any(|it| it.state().is_some_and(|it| it.len() == 3));
+    timeout(DEADLINE, first.node.state().wait_for(has_arrived)).await.unwrap();
+    let state = first.run(&["state", "--prefix", "shard/"]).await;
+    let expected =
+        ["MEMBER  KEY      VALUE", r"second  shard/1  a\n\u{1b}", "second  shard/2  base64:/w=="];
+    assert_eq!(state.stdout, expected, "{state:?}");
+    assert_eq!(first.run(&["state", "first"]).await.stdout, [""; 0]);
+    assert_eq!(first.run(&["state", "third"]).await.code, Some(1));
 }

@@ -201,3 +201,18 @@ async fn requests_without_a_token_make_room_for_a_health_check() {
 
 const FULL: &str = "full-token-0123456789";
 const READ: &str = "read-token-0123456789";
+
+#[tokio::test]
+async fn the_token_that_only_reads_sees_no_values_and_drains_no_node() {
+    let files = TokenFiles::new();
+    let node = files.builder().start().await.unwrap();
+    node.state().set("key", "value").unwrap();
+    let addr = AdminAddr::Tcp(node.operator().admin_tcp().unwrap().to_string().into());
+    let client = |token| Client::new(addr.clone()).with_token(token).unwrap();
+    for (token, value) in [(FULL, "value"), (READ, "")] {
+        let states = client(token).get_json("/state").await.unwrap();
+        assert_eq!(states[0]["keys"]["key"]["text"], value);
+    }
+    let drained = client(READ).post("/drain", "").await;
+    assert!(matches!(drained, Err(ClientError::Refused { status: 403, .. })), "{drained:?}");
+}
