@@ -44,8 +44,10 @@ impl Caller {
     ///
     /// The handler thereby promises that the call has had no effect. A [service](crate::ServiceClient) repeats
     /// it at another member, even if it is not idempotent, and leaves this one out for a while. If no member
-    /// takes it, the caller gets [`Unavailable`](crate::ErrorKind::Unavailable) with the error as its text. The
-    /// mark has no effect if the handler returns a reply after all.
+    /// takes it, the caller gets [`Unavailable`](crate::ErrorKind::Unavailable) with the error as its text.
+    ///
+    /// Return the error at once. The mark lapses if the handler first waits for something, or returns a reply.
+    /// Until then it applies to any error, so call this only once the call has failed: in `ok_or_else`, not `ok_or`.
     ///
     /// ```
     /// # use bytes::Bytes;

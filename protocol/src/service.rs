@@ -4,6 +4,7 @@ mod pace;
 mod queue;
 pub(crate) mod task;
 mod turns;
+mod unavailable;
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +27,6 @@ use tokio::{sync::watch, time::Instant};
 use self::{pace::Pace, queue::FairQueue, turns::Turns};
 use crate::{
     caller::Caller,
-    error::Cause,
     handlers::{Cancellation, Handlers, Key, Origin, Phase},
     link::ReplyTo,
     metadata::{Metadata, Propagation},
@@ -222,13 +222,6 @@ impl Service {
     /// Returns the metadata of a handler's call, which are empty if it has ended.
     pub(crate) fn metadata(&self, key: Key) -> Metadata {
         self.state.lock().handlers.metadata(key).cloned().unwrap_or_default()
-    }
-
-    /// Notes why the error of a handler will mean that it is unavailable.
-    pub(crate) fn set_unavailable(&self, key: Key, cause: Cause) {
-        if let Some(unavailable) = self.state.lock().handlers.unavailable(key) {
-            *unavailable = Some(cause);
-        }
     }
 
     /// The calls that are queued, that run, or whose replies wait for room.

@@ -107,7 +107,7 @@ impl Service {
         };
         let polled = without_panic(&self.name, || {
             let mut handling = (self.handler)(caller, take(&mut job.body));
-            (handling.as_mut().poll(cx), handling)
+            (self.poll_handler(key, &mut handling, cx), handling)
         });
         let start = replace(now, Instant::now());
         self.turns.on_polled(*now - start);
@@ -123,7 +123,7 @@ impl Service {
     /// Waits for a handler until it is dropped, or until the node ends.
     async fn wait_for(self: Arc<Self>, Waiting { key, job, handling, start }: Waiting) {
         let waiting = async {
-            let mut handling = pin!(self.resume(handling));
+            let mut handling = pin!(self.resume(key, handling));
             if let Ok(reply) =
                 timeout_at(job.deadline.min(start + WATCH_DELAY), &mut handling).await
             {
@@ -138,7 +138,7 @@ impl Service {
     }
 
     /// Polls a handler to its end, each time in its turn.
-    async fn resume(self: &Arc<Self>, mut handling: Boxed<Bytes>) -> Bytes {
+    async fn resume(self: &Arc<Self>, key: Key, mut handling: Boxed<Bytes>) -> Bytes {
         loop {
             if self.turns.are_needed() {
                 self.turns.add_runnable();
@@ -147,7 +147,8 @@ impl Service {
             }
             let poll = |cx: &mut Context<'_>| {
                 let start = Instant::now();
-                let polled = without_panic(&self.name, || handling.as_mut().poll(cx));
+                let polled =
+                    without_panic(&self.name, || self.poll_handler(key, &mut handling, cx));
                 self.turns.on_polled(start.elapsed());
                 polled.unwrap_or_else(|| Poll::Ready(Status::Panicked.encode()))
             };
@@ -182,13 +183,6 @@ impl Service {
             self.on_caller_ended(key, job.from);
         }
         pending().await
-    }
-
-    /// Returns the reply that replaces an error which its handler has marked as unavailable.
-    fn unavailable(&self, key: Key, reply: &[u8], reply_to: &ReplyTo) -> Option<Bytes> {
-        Status::of_reply(reply).filter(|status| *status == Status::Failed)?;
-        let cause = self.state.lock().handlers.unavailable(key)?.take()?;
-        Some(reply_to.unavailable().with_body(cause.as_bytes()))
     }
 
     /// Counts the end of a handler, and sends its reply.

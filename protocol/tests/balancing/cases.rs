@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use rumormill_protocol::{Call, ErrorKind, Hedging, PendingCall, ServiceClient};
+use bytes::Bytes;
+use rumormill_protocol::{Call, Caller, ErrorKind, Hedging, PendingCall, Protocol, ServiceClient};
 use rumormill_transport_mem::Link;
 use tokio::{task::JoinSet, time::Instant};
 
@@ -104,6 +105,27 @@ async fn retries_add_little_if_all_servers_are_unavailable() {
 
     fleet.servers.iter().for_each(|server| server.set_fault(None));
     assert_eq!(work(&fleet, 50, 20 * MS, MS).await.len(), 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_goes_on_after_marking_an_error_is_not_repeated() {
+    async fn insert(waits_first: bool, caller: Caller, _: Bytes) -> Result<Bytes, Bytes> {
+        if waits_first {
+            pause(MS).await;
+        }
+        // The argument is evaluated although there is a database.
+        Some("database").ok_or(caller.unavailable(Bytes::from("no database")))?;
+        pause(MS).await;
+        Err("inserted, but not indexed".into())
+    }
+    let fleet = plain(2).await;
+    for (name, waits_first) in [("insert/1", false), ("insert/2", true)] {
+        for server in &fleet.servers {
+            server.peer.serve(Protocol::bytes(name, waits_first, insert));
+        }
+        let error = fleet.callers[0].service.call_bytes(name, "").await.unwrap_err();
+        assert_eq!((error.kind(), fleet.callers[0].stats(name).retries), (None, 0), "{name}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
