@@ -39,6 +39,7 @@ pub(crate) struct Selection {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Work {
     is_idempotent: bool,
+    is_open: bool,
     pub(crate) hedging: Hedging,
 }
 
@@ -100,13 +101,13 @@ impl Destination {
 }
 
 impl Work {
-    pub(super) const OPEN: Self = Self::of_call(false);
+    pub(super) const OPEN: Self = Self { is_open: true, ..Self::of_call(false) };
     /// The request is sent only after the stream is open, so opening it runs no handler.
     #[cfg(feature = "typed")]
-    pub(super) const OPEN_FOR_ITEMS: Self = Self::of_call(true);
+    pub(super) const OPEN_FOR_ITEMS: Self = Self { is_idempotent: true, ..Self::OPEN };
 
     pub(super) const fn of_call(is_idempotent: bool) -> Self {
-        Self { is_idempotent, hedging: Hedging::Auto }
+        Self { is_idempotent, is_open: false, hedging: Hedging::Auto }
     }
 }
 
@@ -215,7 +216,7 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
     /// A member that has crashed is silent for longer than many calls may take. Its attempt goes on beside
     /// the next one, since it may only be slow.
     async fn next_result(&mut self) -> Result<(F::Output, Outcome), NodeId> {
-        let Work { is_idempotent, hedging } = self.selection.work;
+        let Work { is_idempotent, is_open, hedging } = self.selection.work;
         let last = self.running.last().expect("invariant: an attempt runs").attempt;
         // If a hedge is late, too, the call itself is likely to be slow.
         let factor = 1 << (self.running.len() - 1);
@@ -223,7 +224,10 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             for index in 0..self.running.len() {
                 if let Poll::Ready(result) = self.running[index].future.as_mut().poll(context) {
                     let mut ended = self.running.remove(index);
-                    ended.outcome = Outcome::of(&result, ended.queueing);
+                    ended.outcome = match Outcome::of(&result, ended.queueing) {
+                        Outcome::Replied if is_open => Outcome::Opened,
+                        outcome => outcome,
+                    };
                     return Poll::Ready((result, ended.outcome));
                 }
             }

@@ -3,7 +3,7 @@
 //! The members with the lowest [`Rank`] may get the call, and the better of two random ones does. Those of
 //! the caller's zone are drawn first.
 
-use std::mem;
+use std::{mem, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rumormill_endpoint::RetryBudget;
@@ -189,10 +189,14 @@ impl Balancer {
             Outcome::Abandoned | Outcome::TimedOut if !is_overdue => Outcome::Inconclusive,
             outcome => outcome,
         };
-        if outcome == Outcome::Replied || (outcome == Outcome::Rejected && is_overdue) {
+        if matches!(outcome, Outcome::Opened | Outcome::Replied)
+            || (outcome == Outcome::Rejected && is_overdue)
+        {
             self.latencies.record(time);
         }
         let sample = match outcome {
+            // Its time shows the distance and not the load, so all streams would gather at the nearest member.
+            Outcome::Opened => Some(Sample::Reply(Duration::ZERO)),
             Outcome::Replied => Some(Sample::Reply(time)),
             Outcome::Busy | Outcome::Full | Outcome::Inconclusive | Outcome::Refused => None,
             // A quick error does not count as a quick reply.

@@ -58,7 +58,7 @@ impl Health {
         rng: &mut StdRng,
     ) -> Option<LeftOut> {
         let (rank, retry) = match outcome {
-            Outcome::Rejected | Outcome::Replied => {
+            Outcome::Opened | Outcome::Rejected | Outcome::Replied => {
                 self.failures = 0;
                 // A member that fails most calls still replies to some.
                 if self.rank(now) != Rank::Failing {

@@ -15,6 +15,8 @@ pub(super) enum Outcome {
     Full,
     /// It says nothing about the member.
     Inconclusive,
+    /// A stream was opened.
+    Opened,
     /// The member does not serve this protocol, or not for this caller.
     Refused,
     /// The handler has returned an error, or cannot decode the request. Other requests may fare better.

@@ -191,6 +191,22 @@ async fn a_short_queue_is_preferred_to_a_distant_zone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn streams_do_not_gather_at_the_nearest_server() {
+    let fleet = plain(2).await;
+    let further = Link { latency: 5 * MS, ..Link::default() };
+    fleet.network.set_link("h2", "h3", further);
+    fleet.network.set_link("h3", "h2", further);
+    for server in &fleet.servers {
+        server.peer.serve(Protocol::streams("watch/1", (), async |(), _| ()));
+    }
+    for _ in 0..200 {
+        fleet.callers[0].service.open("watch/1").await.unwrap();
+    }
+    let stats = fleet.servers.iter().map(|server| server.peer.protocols.stats());
+    assert_even(&stats.map(|stats| stats.served["watch/1"].ok as u32).collect::<Vec<_>>());
+}
+
+#[tokio::test(start_paused = true)]
 async fn healthy_slow_calls_run_once_beside_quick_ones() {
     let fleet = plain(5).await;
     let call = |service: &ServiceClient, number| match number % 10 {
