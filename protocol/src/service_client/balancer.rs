@@ -183,12 +183,11 @@ impl Balancer {
         now: Instant,
     ) -> Option<LeftOut> {
         let time = now - attempt.start;
-        let is_overdue = time > self.latencies.limit();
-        let outcome = match outcome {
-            // The caller has not waited for as long as a healthy member may take.
-            Outcome::Abandoned | Outcome::TimedOut if !is_overdue => Outcome::Inconclusive,
-            outcome => outcome,
-        };
+        let has_given_up = matches!(outcome, Outcome::Abandoned | Outcome::TimedOut);
+        let is_overdue =
+            time > if has_given_up { self.latencies.min_wait() } else { self.latencies.limit() };
+        // The caller has not waited for as long as a healthy member may take.
+        let outcome = if has_given_up && !is_overdue { Outcome::Inconclusive } else { outcome };
         if matches!(outcome, Outcome::Opened | Outcome::Replied)
             || (outcome == Outcome::Rejected && is_overdue)
         {

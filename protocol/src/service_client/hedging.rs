@@ -61,6 +61,12 @@ impl Latencies {
         self.high.map_or(UNKNOWN_LIMIT, |high| high * 2 + MARGIN)
     }
 
+    /// Returns how long a caller has to have waited before its timeout counts against the member. Many
+    /// timeouts are shorter than the [`limit`](Self::limit).
+    pub(super) fn min_wait(&self) -> Duration {
+        self.high.map_or(UNKNOWN_LIMIT, |high| high + MARGIN)
+    }
+
     /// Returns the time after which a call is hedged, although its member is not suspected.
     pub(super) fn hedge_delay(&self, timeout: Duration) -> Duration {
         // A slow protocol cannot be told from a stuck member yet, so the hedge waits for as long as it can.
@@ -76,4 +82,4 @@ const MAX_LATENCIES: usize = 32;
 /// The jitter of threads and timers, which quick calls have, too.
 const MARGIN: Duration = Duration::from_millis(10);
 /// When a reply is overdue while there has been none.
-const UNKNOWN_LIMIT: Duration = Duration::from_millis(500);
+pub(super) const UNKNOWN_LIMIT: Duration = Duration::from_millis(500);

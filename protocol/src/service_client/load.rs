@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::outcome::Outcome;
+use super::{hedging::UNKNOWN_LIMIT, outcome::Outcome};
 
 /// What one caller knows of the load of one member.
 #[derive(Debug, Default)]
@@ -19,6 +19,8 @@ pub(super) struct Load {
     generation: u64,
     /// The start of the first attempt since the last reply.
     silent_since: Option<Instant>,
+    /// The time for which callers that gave up early have waited since the last reply.
+    waited: Duration,
     /// Until when the member probably has no free handler.
     full_until: Option<Instant>,
     /// When the member was last picked.
@@ -85,7 +87,13 @@ impl Load {
         match outcome {
             Outcome::Abandoned | Outcome::Failed | Outcome::TimedOut => (),
             Outcome::Inconclusive if self.in_flight > 0 => (),
-            _ => self.silent_since = None,
+            Outcome::Inconclusive => {
+                self.waited += self.silent_since.take().map_or(Duration::ZERO, |since| now - since);
+            }
+            _ => {
+                self.silent_since = None;
+                self.waited = Duration::ZERO;
+            }
         }
         if outcome == Outcome::Full {
             self.full_until = Some(now + self.averages.latency.max(MIN_FULL_TIME));
@@ -131,7 +139,9 @@ impl Load {
 
     /// Whether a reply is overdue, and none has come since.
     pub(super) fn is_silent(&self, moment: Moment) -> bool {
-        self.silent_since.is_some_and(|since| moment.now - since > moment.limit)
+        // One short wait says nothing, but a stuck member must not keep the calls of a caller that makes only those.
+        self.waited > moment.limit.max(UNKNOWN_LIMIT)
+            || self.silent_since.is_some_and(|since| moment.now - since > moment.limit)
     }
 
     pub(super) fn is_full(&self, now: Instant) -> bool {

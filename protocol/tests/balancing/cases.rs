@@ -164,6 +164,19 @@ async fn calls_leave_their_zone_only_while_its_server_is_bad() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_leave_a_stuck_server_of_their_zone_whatever_their_timeout() {
+    // The first timeout is shorter than twice a call, and with the second there has never been a reply.
+    for (time, timeout, earlier_calls) in [(2 * SECOND, 3 * SECOND, 10), (10 * MS, 100 * MS, 0)] {
+        let fleet = Fleet::start(1, &[A, B, C], &[A], [256; 2]).await;
+        work(&fleet, earlier_calls, time, time).await;
+        fleet.servers[0].set_fault(Some(Fault::Stuck));
+        let call = |service: &ServiceClient, _| service.call(Quick::Work(time)).timeout(timeout);
+        let replies = load(&fleet, 60, timeout * 2, call).await.len();
+        assert!(replies >= 45, "{replies} replies with a timeout of {timeout:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn errors_that_all_servers_return_move_few_calls_out_of_their_zone() {
     for one_in in [3, 50] {
         let fleet = Fleet::start(1, &[A, A, B, B, C, C], &[A], [256; 2]).await;
