@@ -35,6 +35,8 @@ pub(super) struct Averages {
     pub(super) samples: u32,
     /// The share of errors, up to [`MAX_ERRORS`].
     pub(super) errors: f64,
+    /// The weight that all samples together have in `errors`. It approaches 1.
+    weight: f64,
 }
 
 /// What one attempt adds to the averages.
@@ -134,7 +136,7 @@ impl Load {
         if other.is_silent(moment) {
             return 1.0;
         }
-        ((1.0 - self.averages.errors) / (1.0 - other.averages.errors)).powi(2).min(1.0)
+        (self.averages.replies() / other.averages.replies()).powi(2).min(1.0)
     }
 
     /// Whether a reply is overdue, and none has come since.
@@ -176,7 +178,8 @@ impl Averages {
             Sample::Error(time) => (1.0, time.filter(|time| *time > self.latency)),
             Sample::Reply(time) => (0.0, Some(time)),
         };
-        self.errors = MAX_ERRORS.min(self.errors + (error - self.errors) / 16.0);
+        self.errors = MAX_ERRORS.min(self.errors + (error - self.errors) * ERROR_GAIN);
+        self.weight += (1.0 - self.weight) * ERROR_GAIN;
         let Some(time) = time.map(|time| time.max(MIN_LATENCY)) else { return };
         self.samples = MAX_SAMPLES.min(self.samples + 1);
         // The first call may have included a dial.
@@ -186,6 +189,13 @@ impl Averages {
             let time = time.min(self.latency * MAX_SAMPLE_FACTOR);
             self.latency = (self.latency * (self.samples - 1) + time) / self.samples;
         }
+    }
+
+    /// The share of replies among the samples. The first ones count fully, since many callers never get more.
+    fn replies(&self) -> f64 {
+        // One assumed reply softens the verdict of a single error.
+        let weight = self.weight + (1.0 - self.weight) * ERROR_GAIN;
+        1.0 - MAX_ERRORS.min(self.errors / weight)
     }
 
     /// The average latency, once there are enough samples.
@@ -206,6 +216,8 @@ const MIN_SAMPLES: u32 = 2;
 const MAX_SAMPLES: u32 = 8;
 /// A sample counts as at most so many times the average, so one slow call keeps a member similar.
 const MAX_SAMPLE_FACTOR: u32 = 4;
+/// The weight of a new sample in the share of errors.
+const ERROR_GAIN: f64 = 1.0 / 16.0;
 /// A member that returns only errors still wins one draw in 16, which shows when it has recovered.
 const MAX_ERRORS: f64 = 0.75;
 /// A member counts as full for the time of a call, and at least for this long.

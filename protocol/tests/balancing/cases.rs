@@ -69,6 +69,15 @@ async fn a_server_that_fails_at_once_gets_less_than_its_share_until_it_recovers(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_server_that_fails_at_once_does_not_attract_callers_with_few_calls() {
+    let fleet = Fleet::start(1, &[None; 2], &[None; 40], [256; 2]).await;
+    fleet.servers[0].set_fault(Some(Fault::Fails));
+    work(&fleet, 40 * 6, MS, SECOND).await;
+    let runs = fleet.take_runs();
+    assert!(runs[0] < runs[1], "{runs:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn errors_that_all_servers_return_change_no_share() {
     let fleet = plain(3).await;
     let job = |number| if number % 3 == 0 { Quick::Missing } else { Quick::Work(50 * MS) };
