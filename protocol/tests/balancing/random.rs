@@ -64,6 +64,8 @@ enum Figure {
 #[derive(Debug)]
 struct Report {
     failed: usize,
+    /// The failed calls that the rules allow to repeat at another member.
+    repeatable: usize,
     /// The latencies of each protocol, in order. A call that has failed counts with its timeout.
     latencies: [Vec<Duration>; 2],
     runs: u32,
@@ -175,13 +177,20 @@ impl Scenario {
             };
             let start = Instant::now();
             let call = call.timeout(timeout);
-            calls.spawn(async move { (is_slow, call.await.ok().map(|_| start.elapsed())) });
+            calls.spawn(async move { (is_slow, call.await.map(|_| start.elapsed())) });
         }
-        let mut report = Report { failed: 0, latencies: Default::default(), runs: 0 };
+        let mut report =
+            Report { failed: 0, repeatable: 0, latencies: Default::default(), runs: 0 };
         for (is_slow, latency) in calls.join_all().await {
             let index = usize::from(is_slow);
-            report.failed += usize::from(latency.is_none());
-            report.latencies[index].push(latency.unwrap_or(self.protocols[index].timeout));
+            let Workload { timeout, is_idempotent, .. } = self.protocols[index];
+            if let Err(error) = &latency {
+                let is_repeatable =
+                    error.kind().is_some_and(|kind| is_idempotent || !kind.may_have_run());
+                report.failed += 1;
+                report.repeatable += usize::from(is_repeatable);
+            }
+            report.latencies[index].push(latency.unwrap_or(timeout));
         }
         report.latencies.iter_mut().for_each(|latencies| latencies.sort());
         report.runs = fleet.take_runs().iter().sum();
@@ -197,9 +206,9 @@ impl Figure {
             Self::FailedCalls => [balanced, random].map(|report| report.failed as f64),
             Self::QuickP99 => [balanced, random].map(|report| p99(&report.latencies[0])),
             Self::SlowP99 => [balanced, random].map(|report| p99(&report.latencies[1])),
-            // No balancer can save a call without running it, so that run is not held against it.
+            // A call that is saved by repeating it takes one more run, which is not held against the balancer.
             Self::Runs => {
-                let saved = random.failed.saturating_sub(balanced.failed);
+                let saved = random.repeatable.saturating_sub(balanced.repeatable);
                 [f64::from(balanced.runs) - saved as f64, f64::from(random.runs)]
             }
         }
