@@ -187,7 +187,7 @@ async fn retries_add_little_to_an_overload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_may_have_run_is_not_repeated_and_its_server_is_left_out() {
+async fn a_call_that_may_have_run_is_not_repeated_and_its_server_is_avoided() {
     let runs = Arc::new(AtomicU32::new(0));
     let panicking = || {
         Protocol::bytes("work/1", runs.clone(), async |runs, _, _| {
@@ -197,8 +197,9 @@ async fn a_call_that_may_have_run_is_not_repeated_and_its_server_is_left_out() {
     };
     let (_cluster, clients) =
         start(2, 1, |number| if number == 0 { panicking() } else { work(1, 0) }).await;
-    assert_eq!(load::<false>(&clients, 80, 10).await.1, 5);
-    assert_eq!(runs.load(Relaxed), 5);
+    let (_, failed) = load::<false>(&clients, 80, 10).await;
+    assert!((1..=5).contains(&failed), "{failed}");
+    assert_eq!(runs.load(Relaxed) as usize, failed);
 }
 
 #[tokio::test(start_paused = true)]

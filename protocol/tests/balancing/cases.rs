@@ -78,6 +78,21 @@ async fn a_server_that_fails_at_once_does_not_attract_callers_with_few_calls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn five_failures_in_a_row_leave_a_server_out() {
+    let fleet = plain(2).await;
+    fleet.servers[0].set_fault(Some(Fault::Panics));
+    let caller = &fleet.callers[0];
+    for _ in 0..1000 {
+        _ = caller.service.call(Quick::Work(MS)).await;
+        if caller.stats(Quick::NAME).left_out > 0 {
+            break;
+        }
+    }
+    assert_eq!(work(&fleet, 200, 2 * MS, MS).await.len(), 200);
+    assert_eq!(fleet.take_runs()[0], 5);
+}
+
+#[tokio::test(start_paused = true)]
 async fn errors_that_all_servers_return_change_no_share() {
     let fleet = plain(3).await;
     let job = |number| if number % 3 == 0 { Quick::Missing } else { Quick::Work(50 * MS) };
@@ -122,8 +137,9 @@ async fn a_handler_that_goes_on_after_marking_an_error_is_not_repeated() {
         if waits_first {
             pause(MS).await;
         }
-        // The argument is evaluated although there is a database.
-        Some("database").ok_or(caller.unavailable(Bytes::from("no database")))?;
+        // The error is marked although there is a database.
+        let missing = caller.unavailable(Bytes::from("no database"));
+        Some("database").ok_or(missing)?;
         pause(MS).await;
         Err("inserted, but not indexed".into())
     }
