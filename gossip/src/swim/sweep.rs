@@ -132,9 +132,15 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
-    /// Sends a ping without updates: each is sent only a few times, and the target has probably failed.
+    /// Sends a ping without queued updates: each is sent only a few times, and the target has probably failed.
+    /// A suspected target still learns of its suspicion.
     fn ping_alone(&mut self, to: NodeId, via: Via, number: u32) {
-        self.push(to, via, encode_body(&Body::Ping { number, via }).freeze());
+        let mut buf = encode_body(&Body::Ping { number, via });
+        if self.config.lifeguard.buddy && self.is_suspected(to) {
+            let accusation = self.accusation(AccusationKind::Suspect, to);
+            buf.extend(accusation.iter().flat_map(encode_accusation));
+        }
+        self.push(to, via, buf.freeze());
     }
 
     /// Suspects the silent members that have signed no new record meanwhile. The witnesses get the
