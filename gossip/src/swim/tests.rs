@@ -11,6 +11,7 @@ mod identity;
 mod incidents;
 mod large;
 mod rumors;
+mod sweeps;
 mod topics;
 mod tree;
 
