@@ -92,10 +92,13 @@ impl<S: Signer + ?Sized> Swim<S> {
             suspected, "many members may have failed; pinging them at once"
         );
         let sweep = Sweep::new(self.sweep_targets(nodes), live, now + self.config.probe_interval);
-        sweep
-            .silent()
-            .into_iter()
-            .for_each(|(number, (node, _))| self.ping_alone(node, Via::Packet, number));
+        // Loss alone should not widen a sweep, since the further members cost a handshake each.
+        let pings = if sweep.may_widen() { 2 } else { 1 };
+        for _ in 0..pings {
+            for (number, (node, _)) in sweep.silent() {
+                self.ping_alone(node, Via::Packet, number);
+            }
+        }
         self.sweeper.current = Some(sweep);
     }
 

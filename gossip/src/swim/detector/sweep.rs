@@ -163,6 +163,10 @@ impl Sweep {
         &self.targets
     }
 
+    pub(crate) fn may_widen(&self) -> bool {
+        self.may_widen
+    }
+
     /// Adds targets after [`RoundOutcome::Widen`].
     pub(crate) fn widen(&mut self, more: BTreeMap<u32, Target>) {
         self.targets.extend(more.values().map(|(node, _)| *node));

@@ -1,6 +1,11 @@
 //! Sweeps find an outage of most members soon, and do no harm without one.
 
+use std::collections::BTreeSet;
+
+use rand::RngExt;
+
 use super::*;
+use crate::swim::detector::neighbors::MAX_NEIGHBORS;
 
 fn started(size: u8, config: Config, seed: u64) -> World {
     let mut world = World::new(size, config, seed);
@@ -47,4 +52,23 @@ fn no_member_fails_if_most_are_silent_for_three_seconds() {
         }
         assert_eq!(failures(&world), 0, "seed {seed}");
     }
+}
+
+#[test]
+fn loss_alone_does_not_widen_a_sweep() {
+    let config = Config { stream_probe: false, suspicion_mult: 100.0, ..probes() };
+    let mut local = TestNode::new(150, config);
+    let mut pinged = BTreeSet::new();
+    for _ in 0..600 {
+        local.pass(SECOND / 10);
+        for (to, _, message) in local.sent() {
+            let Body::Ping { number, .. } = message.body else { continue };
+            pinged.insert(to);
+            // A quarter of the packets is lost each way.
+            if local.rng.random_bool(0.75 * 0.75) {
+                local.receive(to, &Body::Ack { number, digest: local.swim.digest() }, &[]);
+            }
+        }
+    }
+    assert!(pinged.len() <= MAX_NEIGHBORS, "{} members were pinged", pinged.len());
 }
