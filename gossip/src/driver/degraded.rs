@@ -21,7 +21,7 @@ pub(super) struct Degraded {
 }
 
 impl Gossip {
-    /// The live members that lose most of their traffic and want no work, by id. This node may be one of
+    /// The live members that lose most of their traffic or stall often, by id. This node may be one of
     /// them.
     pub fn degraded_members(&self) -> Vec<NodeId> {
         self.degraded.members.borrow().clone()

@@ -17,7 +17,7 @@ pub(crate) enum Condition {
     Steady,
     /// It has to refute suspicions again and again.
     Flapping,
-    /// It loses most of its traffic, and wants no work.
+    /// It loses most of its traffic or stalls often, and wants no work.
     Degraded,
 }
 

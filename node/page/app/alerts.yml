@@ -43,7 +43,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports {{ $value }} members as degraded."
-          description: "They lose most of their traffic, and take no work. `rumormill members` lists them; check their network."
+          description: "They lose most of their traffic or stall again and again, and take no work. `rumormill members` lists them; their logs say which."
 
       # Each restart drops some messages, so a live member has to stay out of reach.
       - alert: RumormillMemberUnreachable

@@ -125,7 +125,7 @@ function partition(views) {
 function degradedMembers(view) {
   const advice = "It takes no work until that has ended. Check its network.";
   return [...(view?.members.values() ?? [])].filter(isDegraded).sort(byName).map((member) => {
-    const text = `${label(member.name, member.node)} is degraded: it loses most of its traffic.`;
+    const text = `${label(member.name, member.node)} is degraded: it loses most of its traffic, or stalls again and again.`;
     return { level: "warn", text, advice, explains: ["RumormillMemberDegraded", "RumormillMemberUnreachable"] };
   });
 }

@@ -94,7 +94,7 @@ test("a degraded member is listed once, by its name", () => {
   alerts.record("rumormill_members_degraded 1\n", TARGET, NOW);
   const views = [view([member(0), member(1, { standing: "suspected", readiness: "degraded" })])];
   const listed = problems({ views, status: null, process: null, topics: [], alerts });
-  assert.deepEqual(listed.map((problem) => problem.text), ["member-1 is degraded: it loses most of its traffic."]);
+  assert.deepEqual(listed.map((problem) => problem.text), ["member-1 is degraded: it loses most of its traffic, or stalls again and again."]);
 });
 
 test("a recent stall or drop of the node is listed with its reason", () => {

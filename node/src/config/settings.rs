@@ -61,7 +61,7 @@ pub struct Settings {
     /// Whether a member whose machine refuses dials is declared failed without the full suspicion, by this
     /// node and about it. The default is true.
     pub crash_detection: bool,
-    /// Whether the node takes no work while it loses most of its traffic; the default is true.
+    /// Whether the node takes no work while it loses most of its traffic or stalls often; the default is true.
     pub degradation: bool,
     /// The origins of web pages that may use the admin API over TCP, with its token, as in
     /// `https://ops.example.com`. The default is none: only the page that the API serves itself.

@@ -24,7 +24,7 @@ pub(super) struct Health {
 }
 
 pub(super) const HEALTH: &[Family<Health>] = families! { |health|
-    /// 1 while this node loses most of its traffic and takes no work, otherwise 0.
+    /// 1 while this node takes no work since it loses most of its traffic or stalls often, otherwise 0.
     Gauge "rumormill_degraded" => health.is_degraded;
     /// Times that members have declared this node failed while it was running (dropped), and that it did not
     /// run for a second or longer (stalled).

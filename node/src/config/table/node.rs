@@ -134,7 +134,7 @@ pub(super) const GOSSIP: &[Key<Draft>] = keys! {
     "gossip.relay", Live Boolean, |c| c.settings.relay,
         "Whether the node relays conns between members that cannot dial each other.";
     "gossip.degradation", Live Boolean, |c| c.settings.degradation,
-        "Whether the node declares itself degraded, and takes no work, while it loses most of its traffic and other members do not.";
+        "Whether the node declares itself degraded, and takes no work, while it loses most of its traffic or stalls often, and other members do not.";
     "gossip.leave_asked", Restart integer(1, 1024), |c| c.gossip.leave_asked,
         "How many members a leaving node asks to confirm.";
 };
