@@ -142,18 +142,12 @@ impl EndpointInner {
         role: ConnRole,
         until: Option<Instant>,
     ) -> Option<(Established, Addr)> {
-        let began = Instant::now();
         let mut race = Race::new();
         let mut waiting = addrs.iter();
         loop {
             match waiting.next() {
                 Some(addr) => race.start(addr, self.attempt(addr, peer, role, until)),
-                None if race.is_empty() => {
-                    if role != ConnRole::Packets && !addrs.is_empty() {
-                        peer.on_streams_failed(began);
-                    }
-                    return None;
-                }
+                None if race.is_empty() => return None,
                 None => (),
             }
             // Conns of other peers are not evicted for more than one attempt.

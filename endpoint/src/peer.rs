@@ -44,7 +44,6 @@ use crate::{
     peer::{
         conns::{ConnRole, Declined, PeerConns},
         lost_replies::LostReplies,
-        only_datagrams::Streams,
         outbox::{Outbox, QueueLimits},
         pause::Pause,
         requests::{RefusedReplies, Requests},
@@ -94,7 +93,7 @@ pub(crate) struct Peer {
     is_wanted: AtomicBool,
     /// The length of the longest message that any known route can carry.
     max_message: AtomicUsize,
-    /// The length of the longest call that the routes which work can carry.
+    /// The length of the longest call that the only conn can carry, if no stream can come.
     max_call: AtomicUsize,
     /// Whether a dial was not requested because too many others were.
     has_missed_dial: AtomicBool,
@@ -125,7 +124,8 @@ struct PeerState {
     /// its counters began anew, frames that were opened before would be opened again.
     former: VecDeque<Arc<Session>>,
     conns: PeerConns,
-    streams: Streams,
+    /// Whether a stream has led to the peer, which may then come again in the same way.
+    has_had_stream: bool,
     /// The features that the peer advertises, and for which of its sessions.
     advertised_features: Option<(u64, Features)>,
     /// All its conns, including those that are closing.

@@ -59,6 +59,8 @@ pub(crate) struct WriteLoop<'a> {
     sequence: Option<Sequence>,
     /// Until when what is too long for datagrams waits for a stream, in each lane.
     stream_deadlines: [Option<Instant>; 3],
+    /// Whether the peer could dial a stream to this node when the conn began.
+    accepts_streams: bool,
     /// Whether the last frame with bulk messages had several.
     has_coalesced: bool,
     /// Ends the wait for something to do.
@@ -82,6 +84,7 @@ impl<'a> WriteLoop<'a> {
             sealing: None,
             sequence: context.sequence.clone(),
             stream_deadlines: [None; 3],
+            accepts_streams: context.endpoint.accepts_streams(),
             has_coalesced: false,
             timer: Box::pin(sleep_until(Instant::now())),
             is_timer_over: true,

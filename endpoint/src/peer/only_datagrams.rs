@@ -1,23 +1,21 @@
-//! Finds out that only datagrams lead to a peer, so that a call which is too long for them fails at once.
+//! Finds out that no stream can lead to a peer, so that a call which is too long for datagrams fails at once.
 //!
-//! Failed routes alone do not show that: after an outage, datagrams work a moment before a stream is dialled
-//! again. So the conn of datagrams has to be older than a failed dial of the streams, and be heard after it.
+//! Failed dials do not show that, since their cause may pass in a moment. So the peer must have no address of a
+//! stream, and this node no listener to which the peer could dial one.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use rumormill_transport_api::Delivery;
-use tokio::time::Instant;
+use rumormill_transport_api::{Delivery, Transport};
 
 use super::{Peer, PeerState, conns::ConnRole};
-use crate::conn::link::Link;
+use crate::{conn::link::Link, endpoint::inner::EndpointInner};
 
-/// What is known of the streams to a peer.
-#[derive(Debug, Default)]
-pub(super) struct Streams {
-    /// A peer that cannot be dialled may dial another stream if it has done so before.
-    has_had_one: bool,
-    /// When the dials of all routes first failed beside the present conn of datagrams.
-    failed_at: Option<Instant>,
+impl EndpointInner {
+    /// Whether a peer could dial a stream to this node.
+    pub(crate) fn accepts_streams(&self) -> bool {
+        let mut transports = self.listeners().into_iter().flat_map(|addr| self.transport(&addr));
+        transports.any(|transport| transport.caps().delivery == Delivery::Stream)
+    }
 }
 
 impl Peer {
@@ -27,34 +25,14 @@ impl Peer {
         self.max_call.load(Relaxed)
     }
 
-    /// Notes that dials of streams, which began at `began`, have failed.
-    pub(crate) fn on_streams_failed(&self, began: Instant) {
-        let mut state = self.lock();
-        let link =
-            state.conns.link(ConnRole::Packets).filter(|link| link.since() <= began).cloned();
-        if let Some(link) = link
-            && state.streams.failed_at.is_none()
-            && !state.routes.may_work(Delivery::Stream)
-        {
-            state.streams.failed_at = Some(Instant::now());
-            drop(state);
-            link.probe();
-        }
-    }
-
-    /// Limits calls to `max_len` if the datagrams of `link` are all that leads to the peer. Returns whether
-    /// that is so.
+    /// Limits calls to `max_len` if the datagrams of `link` are all that this node has to the peer. Returns
+    /// whether that is so.
     pub(crate) fn limit_calls_to(&self, link: &Arc<Link>, max_len: usize) -> bool {
-        let heard = link.health().0;
         let state = self.lock();
         if !state.conns.links().map(Arc::as_ptr).eq([Arc::as_ptr(link)]) {
             return false;
         }
-        let is_limited = if state.routes.has(Delivery::Stream) {
-            state.streams.failed_at.is_some_and(|failed_at| failed_at <= heard)
-        } else {
-            !state.streams.has_had_one
-        };
+        let is_limited = !state.routes.has(Delivery::Stream) && !state.has_had_stream;
         self.max_call.store(if is_limited { max_len } else { usize::MAX }, Relaxed);
         is_limited
     }
@@ -62,8 +40,7 @@ impl Peer {
     /// Lifts the limit after a conn has come or gone.
     pub(super) fn on_conns_changed(&self, state: &mut PeerState) {
         let roles = [ConnRole::UrgentStream, ConnRole::Bulk];
-        state.streams.has_had_one |= roles.into_iter().any(|role| state.conns.link(role).is_some());
-        state.streams.failed_at = None;
+        state.has_had_stream |= roles.into_iter().any(|role| state.conns.link(role).is_some());
         self.max_call.store(usize::MAX, Relaxed);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill_endpoint::{Class, Dropped, RequestFailure, SendError};
+use rumormill_endpoint::{Class, Dropped, SendError};
 use rumormill_transport_conformance::Traffic;
 use rumormill_transport_mem::{Link, Network};
 use tokio::time::Instant;
@@ -99,28 +99,25 @@ async fn a_message_that_only_a_failed_route_carries_is_counted() {
     close_and_check(a, b).await;
 }
 
+/// Only `a` can dial, and no stream has connected the two yet.
 #[tokio::test(start_paused = true)]
-async fn a_request_that_only_a_failed_route_carries_fails_at_once() {
-    for (traffic, first) in [(Traffic::Refused, millis(100)), (Traffic::Blackholed, millis(3500))] {
+async fn a_long_request_waits_out_a_short_outage_of_the_streams() {
+    for traffic in [Traffic::Refused, Traffic::Blackholed] {
         let (a, b) = two(&["udp", "tcp"]).await;
-        for node in [&a, &b] {
-            node.set_traffic("tcp", traffic);
-        }
+        let set_streams = |traffic| [&a, &b].map(|node| node.set_traffic("tcp", traffic));
+        set_streams(traffic);
         a.send(&b, Class::Control, "small");
         b.expect_message(&a, "small").await;
-        for within in [first, millis(1), millis(1)] {
-            let result = a.endpoint.request_with_reason(b.id(), vec![0; MIB], within).await;
-            let failure = result.map(drop).unwrap_err();
-            assert!(
-                matches!(failure, RequestFailure::NotSent(SendError::TooLarge { .. })),
-                "{failure}"
-            );
-        }
-        for node in [&a, &b] {
-            node.set_traffic("tcp", Traffic::Open);
-        }
-        pause(Duration::from_secs(6)).await;
-        a.endpoint.request(b.id(), vec![0; MIB], millis(1000)).await.unwrap();
+        a.request(&b, "by packets").await;
+        let long = async |from: &Node, to: &Node| {
+            from.endpoint.request_with_reason(to.id(), vec![0; MIB], millis(10_000)).await.map(drop)
+        };
+        let heal = async {
+            pause(millis(3500)).await;
+            set_streams(Traffic::Open);
+        };
+        let (there, back, ()) = tokio::join!(long(&a, &b), long(&b, &a), heal);
+        assert_eq!([there, back], [Ok(()); 2], "{traffic:?}");
     }
 }
 

@@ -257,7 +257,7 @@ impl WriteLoop<'_> {
     /// up if none comes. A peer that was paused answers datagrams before a stream is dialled again.
     pub(super) fn watch_too_long(&mut self, now: Instant) {
         let ConnContext { endpoint, peer, session, link, .. } = self.context;
-        if peer.limit_calls_to(link, self.max_message()) {
+        if !self.accepts_streams && peer.limit_calls_to(link, self.max_message()) {
             peer.refuse_long_requests(self.max_message());
         }
         let lanes = self.lanes();
