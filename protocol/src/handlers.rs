@@ -3,7 +3,7 @@
 //! A handler whose caller has gone is an orphan. It goes on, since it may be in the middle of a write. It
 //! counts against the limit only for its own caller, which can therefore neither exceed the limit by giving up
 //! calls, nor keep other members out. That of a stream has no deadline and may never notice, so it counts only
-//! during its grace. Twice the limit bounds all handlers: there, the oldest orphan is dropped.
+//! for a while. Twice the limit bounds all handlers: there, the oldest orphan is dropped.
 
 use std::time::Duration;
 
@@ -102,12 +102,12 @@ impl Handlers {
             && (self.attended + self.orphans < self.share || self.len_of(origin) < self.share)
     }
 
-    /// Like [`has_room_for`](Self::has_room_for), without the orphans whose grace has passed.
+    /// Like [`has_room_for`](Self::has_room_for), without the orphans that have outlasted any likely work.
     pub(crate) fn has_room_for_stream(&self, origin: Origin, now: Instant) -> bool {
         let counts = |entry: &&Entry| match entry.phase {
             _ if entry.origin != origin => false,
             Phase::Attended => true,
-            Phase::Orphaned(since) => now.saturating_duration_since(since) < self.grace,
+            Phase::Orphaned(since) => now.saturating_duration_since(since) < STALE_TIME,
             Phase::Evicted => false,
         };
         self.has_room_for(origin)
@@ -233,3 +233,7 @@ impl Entry {
         self.watchers.iter().for_each(|watchers| _ = watchers.send_replace(phase));
     }
 }
+
+/// How long the orphan of a stream counts for its caller. One that still stores an upload has to hold the next
+/// uploads back, or they would pile up until it is dropped for them.
+const STALE_TIME: Duration = Duration::from_secs(600);

@@ -83,7 +83,7 @@ impl Protocol {
     ///
     /// A handler whose caller has gone counts only for that caller, so it keeps no other member out. Up to
     /// twice as many handlers then run. Beyond that, the one that has been without a caller for longest is
-    /// dropped. That of a stream is not dropped for 10 s, and after those it does not count for its caller either.
+    /// dropped. That of a stream is not dropped for 10 s, and counts for its caller for ten minutes at most.
     pub fn concurrency(mut self, concurrency: usize) -> Self {
         self.concurrency = concurrency.max(1);
         self

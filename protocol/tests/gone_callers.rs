@@ -176,13 +176,30 @@ async fn streams_without_a_peer_keep_no_member_out_for_long() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn streams_that_a_member_has_dropped_do_not_keep_it_out_for_long() {
+async fn streams_that_a_member_has_dropped_do_not_keep_it_out_for_good() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(Protocol::streams("tail/1", (), async |(), _stream| pending().await).concurrency(1));
     for _ in 0..5 {
         half_close(&a, &b).await.unwrap();
         assert_eq!(half_close(&a, &b).await, Err(ErrorKind::Busy));
-        pause(10 * SECOND).await;
+        pause(600 * SECOND).await;
     }
     assert_eq!(counts(&b, "tail/1"), (2, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_uploads_too_fast_gets_busy_and_loses_no_upload() {
+    let (a, b) = pair(&network(), "stream").await;
+    let store = async |(), mut stream: Stream| {
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+        pause(60 * SECOND).await;
+    };
+    b.serve(Protocol::streams("tail/1", (), store).concurrency(4));
+    let mut most = 0;
+    for _ in 0..200 {
+        assert!(matches!(half_close(&a, &b).await, Ok(()) | Err(ErrorKind::Busy)));
+        most = most.max(counts(&b, "tail/1").0);
+        pause(SECOND).await;
+    }
+    assert_eq!((most, counts(&b, "tail/1").1), (3, 0));
 }
