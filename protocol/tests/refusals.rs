@@ -1,11 +1,11 @@
 //! What a call to a service does when a member refuses it.
 
-use std::sync::Arc;
+use std::{panic::resume_unwind, sync::Arc};
 
 use rumormill_protocol::{
-    Candidate, CandidateSender, Denial, ErrorKind, Incoming, Protocols, ServiceClient,
+    Candidate, CandidateSender, Denial, ErrorKind, Incoming, Interceptor, Protocols, ServiceClient,
 };
-use tokio::time::Instant;
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::peer::{MS, Peer, SECOND, echo, network, pause};
 
@@ -58,4 +58,24 @@ async fn a_request_that_an_interceptor_refuses_goes_to_no_other_member() {
     assert_eq!(error.kind(), Some(ErrorKind::Denied));
     let denied = servers.iter().map(|server| server.protocols.stats().served["echo/1"].denied);
     assert_eq!(denied.sum::<u64>(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_interceptor_refuses_or_panics_at_once_attracts_no_calls() {
+    let deny = |_: &Incoming<'_>| Err(Denial::new("the keys of the tokens are missing"));
+    let panic = |_: &Incoming<'_>| resume_unwind(Box::new("a lock is poisoned"));
+    for interceptor in [Arc::new(deny) as Arc<dyn Interceptor>, Arc::new(panic)] {
+        let (caller, mut servers) = start().await;
+        let broken = &mut servers[0];
+        broken.protocols = Protocols::start_with_hooks(&broken.endpoint, None, Some(interceptor));
+        servers.iter().for_each(|server| server.serve(echo("work/1", 50 * MS)));
+        let (service, _sender) = service(&caller, &servers);
+        let mut calls = JoinSet::new();
+        for _ in 0..500 {
+            calls.spawn(service.call_bytes("work/1", "").into_future());
+            pause(5 * MS).await;
+        }
+        let failed = calls.join_all().await.iter().filter(|result| result.is_err()).count();
+        assert!(failed <= 250, "{failed} of 500 calls have failed");
+    }
 }

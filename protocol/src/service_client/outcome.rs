@@ -19,7 +19,8 @@ pub(super) enum Outcome {
     Opened,
     /// The member does not serve this protocol, or not for this caller.
     Refused,
-    /// The handler has returned an error, or cannot decode the request. Other requests may fare better.
+    /// The handler has returned an error or cannot decode the request, or the interceptor has refused that.
+    /// Other requests may fare better.
     Rejected,
     Replied,
     TimedOut,
@@ -35,7 +36,7 @@ impl Outcome {
         };
         match error.kind() {
             ErrorKind::Busy if queueing == Queueing::Refused && !error.is_leaving() => Self::Full,
-            ErrorKind::Denied if error.is_denial() => Self::Inconclusive,
+            ErrorKind::Denied if error.is_denial() => Self::Rejected,
             kind => Self::of_error(kind),
         }
     }
