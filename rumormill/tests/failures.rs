@@ -211,6 +211,8 @@ async fn a_minority_gives_its_keys_up_within_ten_seconds() {
         let time = time_until(|| !owners[..side].iter().any(has_keys)).await;
         eprintln!("{side} of {size} are cut off: {time:?}");
         assert!(time <= 10 * SECOND, "{side} of {size} are cut off: {time:?}");
+        let (_, located) = hosts.node(0).state().locate(&placement, b"key");
+        assert!(located.is_empty(), "`rumormill owners` agrees with the program: {located:?}");
         for _ in 0..8 {
             pass(SECOND).await;
             assert!(!owners[..side].iter().any(has_keys) && has_keys(&owners[side]));

@@ -232,6 +232,15 @@ impl ClusterState {
         self.followed.lock().current(name)
     }
 
+    /// Returns the partition of a key, and the owners that it has once the present members have settled.
+    #[doc(hidden)]
+    pub fn locate(&self, placement: &Placement, key: &[u8]) -> (u32, Vec<NodeId>) {
+        let view = self.view();
+        let own = Observer::Member(self.driver.clone()).node();
+        placement
+            .locate(key, &placement.reached_candidates(&view, &self.driver.reach.borrow(), own))
+    }
+
     /// Returns a client that calls any ready member that matches a selector, and follows their changes.
     /// Clients for the same selector share what they learn of the members, and their retry budget.
     pub fn service(&self, selector: Selector) -> ServiceClient {

@@ -189,11 +189,10 @@ impl Placement {
         self.assign_range(candidates, 0..self.partitions)
     }
 
-    /// Returns the partition of a key and its owners in a view, without computing those of other partitions.
-    #[doc(hidden)]
-    pub fn locate(&self, key: &[u8], view: &View) -> (u32, Vec<NodeId>) {
+    /// Returns the partition of a key and its owners, without computing those of other partitions.
+    pub(crate) fn locate(&self, key: &[u8], candidates: &[Candidate]) -> (u32, Vec<NodeId>) {
         let partition = partition_of(key, self.partitions);
-        (partition, self.assign_range(&self.candidates(view), partition..partition + 1))
+        (partition, self.assign_range(candidates, partition..partition + 1))
     }
 
     fn assign_range(&self, candidates: &[Candidate], partitions: Range<u32>) -> Vec<NodeId> {

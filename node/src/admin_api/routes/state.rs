@@ -79,7 +79,7 @@ pub(super) async fn owners(mut request: Request<'_>) -> Reply {
     let followed = state.followed_ownership(&name).filter(|_| !has_rules);
     let (partition, owners) = match &followed {
         Some(ownership) => (ownership.partition(&key), ownership.owners(&key).to_vec()),
-        None => placement.locate(key.as_bytes(), &view),
+        None => state.locate(&placement, key.as_bytes()),
     };
     let owners = owners.into_iter().map(|owner| named(owner, &view)).collect();
     Ok(json_response(&json::KeyOwners { followed: followed.is_some(), partition, owners }))
