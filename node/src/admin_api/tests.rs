@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Node, NodeBuilder,
-    admin::{AdminAddr, Client, ClientError, response::line, server::AdminServer},
+    admin::{AdminAddr, Client, ClientError, Lines, response::line, server::AdminServer},
     config,
     config::{Admission, Config},
     node::StartError,
@@ -156,6 +156,16 @@ fn member(number: usize) -> MemberInfo {
         standing: MemberStatus::Alive,
         metadata: Some(Bytes::from_static(b"\x1b[2J")),
         version: Version { epoch: 1_700_000_000_000, n: 1 },
+    }
+}
+
+/// Waits for the next line of an event stream. A busy machine can stall a node at any time, so stalls are skipped.
+async fn next_event(lines: &mut Lines) -> Option<Bytes> {
+    loop {
+        let line = lines.next().await?;
+        if event(line.clone())["what"] != "stalled" {
+            return Some(line);
+        }
     }
 }
 
@@ -319,17 +329,17 @@ async fn reload_is_forwarded_to_the_program() {
 async fn event_stream_starts_with_the_node_and_finishes_with_end() {
     let mut fixture = Fixture::with(1).await;
     let mut lines = fixture.client.follow("/events").await.unwrap();
-    let head = event(lines.next().await.unwrap());
+    let head = event(next_event(&mut lines).await.unwrap());
     assert_eq!((&head["event"], &head["cluster"]), (&json!("node"), &json!("admin")));
     assert!(head["at_ms"].is_u64());
     assert_eq!(head["members"].as_array().map(Vec::len), Some(2), "one other, and itself");
     fixture.events.send(Event::Joined(member(0).node)).unwrap();
-    let joined = event(lines.next().await.unwrap());
+    let joined = event(next_event(&mut lines).await.unwrap());
     assert_eq!((&joined["event"], &joined["name"]), (&json!("joined"), &json!("member 0")));
     assert_eq!(joined["addresses"], json!(["tcp://10.0.0.1:7946", "udp://10.0.0.1:7946"]));
     // The next event is about a node that is no member.
     fixture.events.send(Event::Left(member(1).node)).unwrap();
-    let left = event(lines.next().await.unwrap());
+    let left = event(next_event(&mut lines).await.unwrap());
     let fields = ["event", "name", "addresses"].map(|key| left.get(key).cloned());
     assert_eq!(fields, [json!("left"), Value::Null, Value::Null].map(Some));
     fixture.admin.hooks().mirror(&rumormill_endpoint::Message {
@@ -338,12 +348,12 @@ async fn event_stream_starts_with_the_node_and_finishes_with_end() {
         bytes: Bytes::from(vec![b'x'; 100_000]),
         question: Some(1),
     });
-    let message = event(lines.next().await.unwrap());
+    let message = event(next_event(&mut lines).await.unwrap());
     assert_eq!((&message["event"], &message["bytes"]), (&json!("message"), &json!(100_000)));
     assert_eq!(message["payload"]["text"].as_str().map(str::len), Some(64 << 10));
     fixture.admin.stop();
-    assert_eq!(event(lines.next().await.unwrap())["event"], "end");
-    assert_eq!(lines.next().await, None);
+    assert_eq!(event(next_event(&mut lines).await.unwrap())["event"], "end");
+    assert_eq!(next_event(&mut lines).await, None);
     fixture.admin.stopped().await;
 }
 
@@ -351,9 +361,9 @@ async fn event_stream_starts_with_the_node_and_finishes_with_end() {
 async fn changes_of_tags_and_readiness_are_events() {
     let fixture = Fixture::with(1).await;
     let mut lines = fixture.client.follow("/events").await.unwrap();
-    assert_eq!(event(lines.next().await.unwrap())["event"], "node");
+    assert_eq!(event(next_event(&mut lines).await.unwrap())["event"], "node");
     let mut next = async || {
-        let event = event(timeout(DEADLINE, lines.next()).await.unwrap().unwrap());
+        let event = event(timeout(DEADLINE, next_event(&mut lines)).await.unwrap().unwrap());
         json!(["event", "node", "tags", "readiness"].map(|key| &event[key]))
     };
     for node in [&fixture.peers[0], &fixture.node] {
@@ -379,7 +389,8 @@ async fn changes_of_tags_and_readiness_are_events() {
 async fn the_event_of_a_member_that_has_left_has_its_tags() {
     let fixture = Fixture::with(1).await;
     let mut lines = fixture.client.follow("/events").await.unwrap();
-    let mut next = async || event(timeout(DEADLINE, lines.next()).await.unwrap().unwrap());
+    let mut next =
+        async || event(timeout(DEADLINE, next_event(&mut lines)).await.unwrap().unwrap());
     fixture.peers[0].state().set_tag("role", "db").unwrap();
     while next().await["event"] != "state" {}
     fixture.let_leave(0).await;
@@ -412,12 +423,12 @@ async fn history_begins_with_the_last_events_and_their_times() {
     let fixture = Fixture::with(0).await;
     // A stream that has read an event proves that it was recorded.
     let mut all = fixture.client.follow("/events").await.unwrap();
-    assert_eq!(event(all.next().await.unwrap())["event"], "node");
+    assert_eq!(event(next_event(&mut all).await.unwrap())["event"], "node");
     let node = member(0).node;
     let mut times = Vec::new();
     for sent in [Event::Joined(node), Event::Updated(node), Event::Left(node)] {
         fixture.events.send(sent).unwrap();
-        let received = event(all.next().await.unwrap());
+        let received = event(next_event(&mut all).await.unwrap());
         times.push((
             received["event"].clone(),
             received["time"].clone(),
@@ -425,15 +436,15 @@ async fn history_begins_with_the_last_events_and_their_times() {
         ));
     }
     let mut late = fixture.client.follow("/events?history=2").await.unwrap();
-    assert_eq!(event(late.next().await.unwrap())["event"], "node");
+    assert_eq!(event(next_event(&mut late).await.unwrap())["event"], "node");
     fixture.events.send(Event::Returned(node)).unwrap();
     for expected in &times[1..] {
-        let received = event(late.next().await.unwrap());
+        let received = event(next_event(&mut late).await.unwrap());
         let received =
             (received["event"].clone(), received["time"].clone(), received["at_ms"].clone());
         assert_eq!(received, *expected);
     }
-    assert_eq!(event(late.next().await.unwrap())["event"], "returned");
+    assert_eq!(event(next_event(&mut late).await.unwrap())["event"], "returned");
     let (status, text) = fixture.refused("GET", "/events?history=all", "").await;
     assert_eq!((status, &*text), (400, "history is a whole number, such as 100"));
 }
@@ -442,7 +453,7 @@ async fn history_begins_with_the_last_events_and_their_times() {
 async fn a_slow_client_misses_the_oldest_events_and_learns_how_many() {
     let fixture = Fixture::with(0).await;
     let mut lines = fixture.client.follow("/events").await.unwrap();
-    assert_eq!(event(lines.next().await.unwrap())["event"], "node");
+    assert_eq!(event(next_event(&mut lines).await.unwrap())["event"], "node");
     let all = 100_000;
     for _ in 0..all / 50 {
         (0..50).for_each(|_| _ = fixture.events.send(Event::Joined(member(0).node)));
@@ -450,7 +461,7 @@ async fn a_slow_client_misses_the_oldest_events_and_learns_how_many() {
     }
     let (mut received, mut missed) = (0, 0);
     while received + missed < all {
-        let value = event(timeout(DEADLINE, lines.next()).await.unwrap().unwrap());
+        let value = event(timeout(DEADLINE, next_event(&mut lines)).await.unwrap().unwrap());
         match value["event"].as_str().unwrap() {
             "joined" => received += 1,
             "missed" => missed += value["count"].as_u64().unwrap(),

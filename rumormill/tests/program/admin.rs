@@ -222,7 +222,10 @@ async fn events_print_history_with_times() {
     let socket = first.socket.to_str().unwrap().to_owned();
     let lines = spawn_blocking(move || {
         let events = Process::start(&["events", "--history", "9", "--admin", &socket]);
-        [events.line(), events.line()]
+        let head = events.line();
+        // On a busy machine, the node may have stalled before.
+        let mut lines = std::iter::repeat_with(|| events.line());
+        [head, lines.find(|line| !line.contains("Z stalled: ")).expect("endless lines")]
     });
     let lines = lines.await.unwrap();
     let id = second.node.id().to_string();

@@ -13,7 +13,7 @@ use rumormill_gossip::{Event, Gap, MemberStatus, RumorEvent, Version};
 use rumormill_identity::SecretKey;
 use rumormill_transport_api::{Histogram, NodeId, json_line};
 
-use super::{DEADLINE, Fixture, builder, event, member, members_line, reach};
+use super::{DEADLINE, Fixture, builder, event, member, members_line, next_event, reach};
 use crate::{
     Node,
     admin::response::line,
@@ -44,6 +44,8 @@ async fn responses_have_the_released_bytes() {
         unreachable: count_unreachable(&made_up, reach) as u64,
         refusals: vec![node_json::refusal(&refusal().await)],
         join_attempts: join_attempts().iter().map(node_json::join_attempt).collect(),
+        // A busy machine may have stalled the node.
+        incidents: Vec::new(),
         ..node_json::status(node, &with_counts(node.operator().metrics()))
     };
     // The made-up members have low ids, so the node itself is the last one.
@@ -68,28 +70,28 @@ async fn events_have_the_released_bytes() {
     let own = fixture.node.clone();
     own.ready().await;
     let mut stream = fixture.client.follow("/events?max_payload=4").await.unwrap();
-    let mut head = event(stream.next().await.unwrap());
+    let mut head = event(next_event(&mut stream).await.unwrap());
     assert_eq!(head["members"], event(members_line(&own, &[]).into()));
     head["members"] = event(members_line(&own, &[member(0)]).into());
     let mut lines = vec![Bytes::from(json_line(&head))];
     for event in member_events() {
         fixture.events.send(event).unwrap();
-        lines.push(stream.next().await.unwrap());
+        lines.push(next_event(&mut stream).await.unwrap());
     }
     for (bytes, question) in [("café".as_bytes(), None), (b"\xff\0\0\0\0", Some(1))] {
         let via = Arc::new("tcp://10.0.0.1:1".parse().unwrap());
         let message = Message { from: member(0).node, via, bytes: bytes.into(), question };
         fixture.admin.hooks().mirror(&message);
-        lines.push(stream.next().await.unwrap());
+        lines.push(next_event(&mut stream).await.unwrap());
     }
     let other = Node::builder("admin", crate::Admission::Open).listen("tcp://127.0.0.1:0");
     let other = other.start().await.unwrap();
     own.operator().join(&other.addresses()[0]).await.unwrap();
     other.wait_for_members(|members| !members.is_empty()).await;
     other.broadcast("a rumor").await.unwrap();
-    lines.push(stream.next().await.unwrap());
+    lines.push(next_event(&mut stream).await.unwrap());
     fixture.admin.stop();
-    lines.push(stream.next().await.unwrap());
+    lines.push(next_event(&mut stream).await.unwrap());
 
     let mut text = masked(&(String::from_utf8(lines.join(&b'\n')).unwrap() + "\n"));
     text = text.replace(&own.id().to_string(), "OWN").replace(&other.id().to_string(), "OTHER");

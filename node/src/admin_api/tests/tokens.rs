@@ -10,7 +10,7 @@ use tokio::{
     time::{Duration, timeout},
 };
 
-use super::{DEADLINE, event};
+use super::{DEADLINE, event, next_event};
 use crate::{
     Admission, Node, NodeBuilder,
     admin::{
@@ -116,17 +116,25 @@ async fn the_read_token_changes_nothing_and_sees_no_payloads() {
     }
     assert_eq!(reader.get_json("/process").await.unwrap()["read_only"], true);
     assert_eq!(client(&node, FULL).get_json("/process").await.unwrap().get("read_only"), None);
-    for path in ["/leave", "/reload", "/broadcast", "/forget?node=a", "/call?to=a&protocol=b"] {
+    for path in [
+        "/leave",
+        "/reload",
+        "/broadcast",
+        "/forget?node=a",
+        "/call?to=a&protocol=b",
+        "/ping?to=a",
+        "/ready",
+    ] {
         let refused = reader.post(path, "").await.unwrap_err();
         assert!(matches!(refused, ClientError::Refused { status: 403, .. }), "{path}: {refused}");
     }
     for (token, expected) in [(READ, ""), (FULL, "secret")] {
         let mut lines = client(&node, token).follow("/events").await.unwrap();
-        lines.next().await.unwrap();
+        next_event(&mut lines).await.unwrap();
         let (via, bytes) = (Arc::new("tcp://10.0.0.1:1".parse().unwrap()), "secret".into());
         let message = rumormill_endpoint::Message { from: node.id(), via, bytes, question: None };
         node.operator().hooks().unwrap().mirror(&message);
-        let shown = event(lines.next().await.unwrap());
+        let shown = event(next_event(&mut lines).await.unwrap());
         assert_eq!((&shown["payload"]["text"], &shown["bytes"]), (&expected.into(), &6.into()));
     }
 }
@@ -146,14 +154,14 @@ async fn a_replaced_token_ends_its_streams_and_no_others() {
     let mut old = client(&node, FULL).follow("/events").await.unwrap();
     let mut other = client(&node, READ).follow("/events").await.unwrap();
     for lines in [&mut old, &mut other] {
-        assert_eq!(event(lines.next().await.unwrap())["event"], "node");
+        assert_eq!(event(next_event(lines).await.unwrap())["event"], "node");
     }
     files.replace(&node, "token").await;
-    let end = event(timeout(DEADLINE, old.next()).await.unwrap().unwrap());
+    let end = event(timeout(DEADLINE, next_event(&mut old)).await.unwrap().unwrap());
     assert_eq!(end["reason"], "the token was replaced");
-    assert_eq!(old.next().await, None);
+    assert_eq!(next_event(&mut old).await, None);
     node.leave().await;
-    assert_eq!(event(other.next().await.unwrap())["reason"], "the node has left");
+    assert_eq!(event(next_event(&mut other).await.unwrap())["reason"], "the node has left");
 }
 
 #[tokio::test(start_paused = true)]
