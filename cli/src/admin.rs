@@ -276,6 +276,16 @@ fn typed<T: DeserializeOwned>(client: &Client, reply: &Value) -> Result<T> {
     T::deserialize(reply).map_err(|_| ClientError::Foreign { place: client.addr().clone() }.into())
 }
 
+/// Names the version of the node as the cause if it lacks the route of a command.
+fn explain_missing_route(error: ClientError) -> crate::Error {
+    match error {
+        ClientError::Refused { status: 404, text } if text.starts_with("no such path") => {
+            Error::OldNode.into()
+        }
+        error => error.into(),
+    }
+}
+
 /// Encodes the NODE argument of a command for the query of a URL.
 fn percent_encode(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()

@@ -55,10 +55,10 @@ impl FromStr for Target {
 pub(crate) async fn run(args: Args) -> Result<ExitCode> {
     match args.target {
         #[cfg(feature = "admin")]
-        Target::Member(member) => routes::run(&args.admin, &member).await,
+        Target::Member(member) => routes::run(&args.admin, &args.echo, &member).await,
         #[cfg(feature = "admin")]
         Target::Addr(addr) if args.admin.is_given() => {
-            routes::run(&args.admin, &addr.to_string()).await
+            routes::run(&args.admin, &args.echo, &addr.to_string()).await
         }
         Target::Addr(addr) => ping::run(addr, args.echo).await,
     }

@@ -19,6 +19,12 @@ pub(super) enum Error {
     /// The live page has no port.
     #[error("the page cannot be served at port {port} of this machine; choose another --port")]
     Dashboard { port: u16, source: io::Error },
+    /// `ping` has options that a test of routes would ignore.
+    #[error(
+        "a running node tests each route once, with its own key and timeouts; give `ping` no options but --admin, \
+         --token, --config and --json"
+    )]
+    EchoOptions,
     /// A file could not be read.
     #[error("reading {} failed", .path.display())]
     File { path: PathBuf, source: io::Error },
@@ -38,6 +44,9 @@ pub(super) enum Error {
     /// The admin address needs a token.
     #[error("{addr} needs a token; name its file with --token")]
     NoToken { addr: AdminAddr },
+    /// The admin API of the node lacks the route of the command.
+    #[error("the node is too old for this command; upgrade it to version 0.5 or later")]
+    OldNode,
 }
 
 impl CommandError for Error {
@@ -45,6 +54,7 @@ impl CommandError for Error {
         matches!(
             self,
             Self::AdminAddr(_)
+                | Self::EchoOptions
                 | Self::Invitation(_)
                 | Self::LongInput { .. }
                 | Self::NoToken { .. }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use rumormill_node::json::KeyOwners;
 
-use super::{AdminArgs, percent_encode, print_json, typed};
+use super::{AdminArgs, explain_missing_route, percent_encode, print_json, typed};
 use crate::{
     Result,
     output::{self, columns::escape},
@@ -67,7 +67,10 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
     let key = percent_encode(&args.key);
     let rules = args.rules.query();
     let client = args.admin.client()?;
-    let reply = client.get_json(&format!("/owners?placement={placement}&key={key}{rules}")).await?;
+    let reply = client
+        .get_json(&format!("/owners?placement={placement}&key={key}{rules}"))
+        .await
+        .map_err(explain_missing_route)?;
     let found: KeyOwners = typed(&client, &reply)?;
     if args.admin.json {
         print_json(&reply)?;
@@ -78,7 +81,9 @@ pub(super) async fn run(args: Args) -> Result<ExitCode> {
             );
         }
         if found.owners.is_empty() {
-            output::note("the key has no owner, since too few members are ready and match");
+            output::note(
+                "the key has no owner, since too few members match, are ready and can be reached",
+            );
         }
         for owner in &found.owners {
             output::line(escape(format!("{} {}", owner.node, owner.name).trim_end()))?;

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use rumormill_node::json::ReadinessSet;
 
-use super::{AdminArgs, print_json, typed};
+use super::{AdminArgs, explain_missing_route, print_json, typed};
 use crate::{
     Result,
     output::{self, columns::escape},
@@ -24,8 +24,8 @@ pub(crate) struct DrainArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Ends a drain, or the start of a program that has not made its node ready. A node that has found out that it is
-degraded stays so until it recovers, and the exit code is then 1.
+Ends a drain, or the start of a program that has not made its node ready. If the node is not ready for another reason,
+for example since it is degraded or has not joined, this prints the reason and exits with 1.
 
 Example: rumormill ready")]
 pub(crate) struct ReadyArgs {
@@ -35,12 +35,15 @@ pub(crate) struct ReadyArgs {
 
 pub(super) async fn run(admin: &AdminArgs, path: &str) -> Result<ExitCode> {
     let client = admin.client()?;
-    let reply = client.post_json(path, "").await?;
+    let reply = client.post_json(path, "").await.map_err(explain_missing_route)?;
     let set: ReadinessSet = typed(&client, &reply)?;
+    let obstacle = set.not_ready.filter(|_| set.readiness != "draining");
     if admin.json {
         print_json(&reply)?;
+    } else if let Some(reason) = &obstacle {
+        output::line(format_args!("the node is not ready: {}", escape(reason)))?;
     } else {
         output::line(format_args!("the node is {}", escape(&set.readiness)))?;
     }
-    Ok(if set.readiness == "degraded" { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    Ok(if obstacle.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

@@ -4,18 +4,25 @@ use std::{process::ExitCode, time::Duration};
 
 use rumormill_node::json::RouteTest;
 
-use super::{AdminArgs, percent_encode, print_json, typed};
+use super::{AdminArgs, Error, explain_missing_route, percent_encode, print_json, typed};
 use crate::{
     Result,
+    net::ping::EchoArgs,
     output::{
         self,
         columns::{Style, align, escape, wrap},
     },
 };
 
-pub(crate) async fn run(admin: &AdminArgs, to: &str) -> Result<ExitCode> {
+pub(crate) async fn run(admin: &AdminArgs, echo: &EchoArgs, to: &str) -> Result<ExitCode> {
+    if echo.is_given() {
+        return Err(Error::EchoOptions.into());
+    }
     let client = admin.client()?.with_deadline(DEADLINE);
-    let reply = client.post_json(&format!("/ping?to={}", percent_encode(to)), "").await?;
+    let reply = client
+        .post_json(&format!("/ping?to={}", percent_encode(to)), "")
+        .await
+        .map_err(explain_missing_route)?;
     let routes: Vec<RouteTest> = typed(&client, &reply)?;
     if admin.json {
         print_json(&reply)?;

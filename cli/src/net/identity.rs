@@ -9,7 +9,7 @@ use rumormill_transport_api::{self as api, Addr, Credentials};
 use crate::{Result, error::CommandError, output};
 
 /// The identity of this program, for transports that authenticate peers.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, PartialEq, clap::Args)]
 #[command(next_help_heading = "Identity, for transports that authenticate peers")]
 pub(crate) struct Identity {
     /// The file of the key, from `keygen` [default: a new key for this run]

@@ -6,7 +6,7 @@ use rumormill_transport_api::Addr;
 use crate::Result;
 
 /// Nothing to choose from; `identity` stands here where the feature is on.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, PartialEq, clap::Args)]
 pub(crate) struct Identity {}
 
 /// The same as in `identity`.

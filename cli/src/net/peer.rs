@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The options for the conn to a peer.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, PartialEq, clap::Args)]
 pub(crate) struct Peer {
     #[command(flatten)]
     timeout_args: TimeoutArgs,
@@ -31,7 +31,7 @@ pub(crate) struct Peer {
 }
 
 /// How long to wait for a peer.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, PartialEq, clap::Args)]
 pub(crate) struct TimeoutArgs {
     /// Deadlines to dial, read and write: 3s, 5s, 5s; wan: 10s, 15s, 15s; satellite: 20s, 30s, 30s
     #[arg(long, value_name = "PRESET", default_value = "lan", hide_possible_values = true)]
@@ -41,7 +41,7 @@ pub(crate) struct TimeoutArgs {
     wait: Option<Duration>,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum Preset {
     Lan,
     Wan,

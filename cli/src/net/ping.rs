@@ -21,7 +21,7 @@ use crate::{
     signals::Signals,
 };
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, PartialEq, clap::Args)]
 pub(crate) struct EchoArgs {
     /// Send signed requests to a node of this cluster, which `serve --cluster` runs
     #[cfg(feature = "endpoint")]
@@ -38,6 +38,16 @@ pub(crate) struct EchoArgs {
     size: usize,
     #[command(flatten)]
     peer: Peer,
+}
+
+#[cfg(feature = "admin")]
+impl EchoArgs {
+    /// Whether any option differs from its default.
+    pub(crate) fn is_given(&self) -> bool {
+        use clap::{Args, Command, FromArgMatches};
+        let matches = Self::augment_args(Command::new("ping")).get_matches_from(["ping"]);
+        Self::from_arg_matches(&matches).is_ok_and(|defaults| defaults != *self)
+    }
 }
 
 pub(crate) async fn run(peer_addr: PeerAddr, args: EchoArgs) -> Result<ExitCode> {

@@ -73,22 +73,22 @@ impl<F: Fn() -> Vec<MemberInfo>> EventRecorder<F> {
     /// Waits for the next event. What was queued before the end is returned before `None`.
     async fn next(&mut self) -> Option<LoggedKind> {
         tokio::select! {
-                    biased;
-                    event = self.events.recv() => {
-                        let queued = self.events.len();
-                        logged(event, Source::Members, |event| {
-                            let member = self.members.find(&event, queued);
-                            let tags = self.states.tags(&event);
-        LoggedKind::Member { event, member, tags }
-                        })
-                    }
-                    event = self.states.next() => Some(LoggedKind::Status(event.into())),
-                    rumor = self.rumors.recv() => rumor.map(LoggedKind::Rumor),
-                    message = self.messages.recv() => {
-                        logged(message, Source::Messages, LoggedKind::Message)
-                    }
-                    _ = self.shutdown.wait_for(|is_shutdown| *is_shutdown) => None,
-                }
+            biased;
+            event = self.events.recv() => {
+                let queued = self.events.len();
+                logged(event, Source::Members, |event| {
+                    let member = self.members.find(&event, queued);
+                    let tags = self.states.tags(&event);
+                    LoggedKind::Member { event, member, tags }
+                })
+            }
+            event = self.states.next() => Some(LoggedKind::Status(event.into())),
+            rumor = self.rumors.recv() => rumor.map(LoggedKind::Rumor),
+            message = self.messages.recv() => {
+                logged(message, Source::Messages, LoggedKind::Message)
+            }
+            _ = self.shutdown.wait_for(|is_shutdown| *is_shutdown) => None,
+        }
     }
 }
 

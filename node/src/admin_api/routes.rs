@@ -71,7 +71,7 @@ pub(super) fn find(method: &Method, path: &str) -> Result<Handle, HttpError> {
     }
 }
 
-/// Whether a path needs no token, since it reveals only that the process runs and is ready.
+/// Whether a path needs no token, since it reveals only that the process runs, and whether or why not it is ready.
 pub(super) fn is_open(path: &str) -> bool {
     matches!(path, "/healthz" | "/readyz")
 }

@@ -42,4 +42,7 @@ pub struct KeyOwners {
 pub struct ReadinessSet {
     /// `draining` or `ready`, or `degraded` for a node that is ready once it has recovered.
     pub readiness: String,
+    /// Why the node is not ready, as in `/readyz`. The field is missing if it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<String>,
 }

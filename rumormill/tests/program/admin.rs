@@ -554,3 +554,53 @@ async fn state_prints_the_keys_of_members_as_text() {
     assert_eq!(first.run(&["state", "first"]).await.stdout, [""; 0]);
     assert_eq!(first.run(&["state", "third"]).await.code, Some(1));
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn ready_fails_with_the_reason_while_the_node_has_not_joined() {
+    use crate::program::node::daemon::DaemonCommand;
+
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("admin.sock").display().to_string();
+    let nobody = format!("unix://{}/nobody.sock", directory.path().display());
+    let args = ["--cluster", "c", "--open", "--listen", "tcp://127.0.0.1:0", "--join", &nobody];
+    let node = DaemonCommand::new().args(&args).args(&["--admin", &socket]).start();
+    node.address();
+    assert_eq!(run_at(&["drain"], &socket).await.code, Some(0));
+    let ready = run_at(&["ready"], &socket).await;
+    assert_eq!(ready.stdout, ["the node is not ready: it has not joined yet"]);
+    assert_eq!(ready.code, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_test_of_routes_refuses_the_options_that_it_would_ignore() {
+    let (first, second) = pair().await;
+    let id = first.node.id().to_string();
+    let addr = second.node.addresses()[0].to_string();
+    for args in [["second", "-c", "5"], ["second", "-s", "9000"], [&addr, "--expect", &id]] {
+        let ping = first.run(&[&["ping"], &args[..]].concat()).await;
+        assert!(ping.code == Some(2) && ping.stderr.contains("tests each route once"), "{ping:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_the_node_lacks_asks_for_an_upgrade() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("admin.sock").display().to_string();
+    let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+    let body = r#"{"error":"no such path; there are GET /healthz, GET /readyz"}"#;
+    let head = "HTTP/1.1 404 Not Found\r\ncontent-type: application/json";
+    let response = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    for args in [&["drain"][..], &["state"], &["owners", "a", "b"], &["ping", "a"]] {
+        let old_node = async {
+            let (mut conn, _) = listener.accept().await.unwrap();
+            conn.read_u8().await.unwrap();
+            conn.write_all(response.as_bytes()).await.unwrap();
+            conn
+        };
+        let (refused, _conn) = tokio::join!(run_at(args, &socket), old_node);
+        assert!(refused.code == Some(1) && refused.stderr.contains("upgrade"), "{refused:?}");
+    }
+}

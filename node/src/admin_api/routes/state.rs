@@ -29,7 +29,8 @@ pub(super) fn set_readiness(request: &Request<'_>, readiness: Readiness) -> Repl
     if actual == Readiness::Draining && readiness != actual {
         return Err(HttpError::new(StatusCode::CONFLICT, "the node drains because it leaves"));
     }
-    Ok(json_response(&json::ReadinessSet { readiness: actual.to_string() }))
+    let not_ready = node.operator().why_not_ready().map(|reason| reason.to_string());
+    Ok(json_response(&json::ReadinessSet { readiness: actual.to_string(), not_ready }))
 }
 
 /// Returns the keys and values of all live members, or of one.
