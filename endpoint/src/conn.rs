@@ -62,6 +62,7 @@ pub(crate) async fn run_connection(
     lane: Lane,
     established: Established,
 ) {
+    link.sent_frames().share(endpoint.restart_window.clone());
     let node = established.peer.node;
     let remote = link.remote();
     let span = tracing::debug_span!(parent: None, "conn", %node, %remote);

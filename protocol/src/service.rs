@@ -394,7 +394,7 @@ impl State {
         unsent.count += 1;
         unsent.bytes += len + UNSENT_OVERHEAD;
         // The link must not run empty while the next handlers run.
-        // More would stand in the way of new calls, and only a call that has not run can still be refused.
+        // More would delay new calls, and only a call that has not run can still be refused.
         let time = self.pace.handling_time.max(MIN_UNSENT_TIME).as_secs_f64();
         let meanwhile = backlog.map(|backlog| (backlog.bytes_per_second * time) as usize);
         unsent.max_bytes = meanwhile.unwrap_or(UNMEASURED_UNSENT_BYTES).min(MAX_QUEUED_BYTES);

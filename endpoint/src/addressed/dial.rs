@@ -89,7 +89,7 @@ impl AddressDial {
         let mut attempt = 0;
         endpoint.retry_budget.lock().earn();
         loop {
-            // Each attempt queues anew, so dead addresses delay a living one, but never keep it out.
+            // Each attempt queues again, so dead addresses delay a living one, but never keep it out.
             let turn = endpoint.address_dials.acquire().await;
             let queued = endpoint.address_table.lock().position(addr);
             debug!(%addr, attempt, "dialling");

@@ -3,10 +3,14 @@
 mod ack_delay;
 mod base_delay;
 mod capacity;
+mod restart;
+
+use std::sync::Arc;
 
 use tokio::time::{Duration, Instant};
 use tracing::{debug, trace};
 
+pub(crate) use self::restart::RestartWindow;
 use self::{ack_delay::AckDelay, base_delay::BaseDelay, capacity::Capacity};
 use crate::frame::piece::MAX_SHORT_MESSAGE;
 
@@ -36,6 +40,7 @@ pub(crate) struct Pacer {
     /// The latest round trip of a frame with the queue before it.
     latest: Duration,
     capacity: Capacity,
+    restart: Arc<RestartWindow>,
     unacked: usize,
     /// The bytes that were sent since the last frame that the peer acks at once.
     unasked: usize,
@@ -64,6 +69,7 @@ impl Pacer {
             ack_delay: AckDelay::default(),
             latest: Duration::ZERO,
             capacity: Capacity::new(now),
+            restart: Arc::default(),
             unacked: 0,
             unasked: 0,
             last_busy: now,
@@ -75,9 +81,14 @@ impl Pacer {
         self.base.on_sample(time, now);
     }
 
+    /// Lets the conn learn from the other conns of its node, and them from it.
+    pub(crate) fn share(&mut self, restart: Arc<RestartWindow>) {
+        self.restart = restart;
+    }
+
     /// Forgets a window that was not used of late, as in RFC 7661: other conns may share the link by now.
     pub(crate) fn resume(&mut self, now: Instant) {
-        let valid = RESTART_WINDOW.max(MAX_UNUSED_FACTOR * self.recent_flight(now));
+        let valid = self.restart.get(now).max(MAX_UNUSED_FACTOR * self.recent_flight(now));
         // With more in flight, the frames would not have asked for the acks that the smaller window needs.
         if self.window > valid && self.unacked < valid / 2 {
             self.window = valid;
@@ -179,6 +190,11 @@ impl Pacer {
         self.peaks[0] = self.peaks[0].max(rate);
 
         let target = self.base.target();
+        if is_exact && own > target {
+            self.restart.on_queue(flight.unacked, now);
+        } else {
+            self.restart.on_carried(flight.unacked, queued - ack_delay, now);
+        }
         let doubled = self.window.max(2 * flight.unacked + MIN_WINDOW);
         let carried = self.bytes_at_peak(target + self.ack_delay.smoothed()).min(doubled);
         let window = if self.base.shows_no_queue(round_trip) {
@@ -186,6 +202,10 @@ impl Pacer {
         } else if is_exact && own > 2 * target {
             // The peak is from before other conns came.
             carried.min(self.window).min((rate * target.as_secs_f64()) as usize)
+        } else if is_exact && own > target && self.base.has_standing_queue(now) {
+            // This aims below the target, so that all conns on the link see it met.
+            let aim = (target + self.ack_delay.smoothed()) * 4 / 5;
+            carried.min(self.window).min((rate * aim.as_secs_f64()) as usize)
         } else if is_exact && own > target {
             carried
         } else {
@@ -297,7 +317,6 @@ impl Pacer {
 
 /// About that of TCP (RFC 6928).
 const INITIAL_WINDOW: usize = 16 << 10;
-const RESTART_WINDOW: usize = 32 << 10;
 /// By how much a window may exceed what was recently in flight.
 const MAX_UNUSED_FACTOR: usize = 4;
 /// One frame, since many conns may share a slow link.
@@ -364,6 +383,78 @@ mod tests {
             carried += flight.len;
         }
         (carried as f64 / bytes_per_second / 60.0, longest)
+    }
+
+    /// Sends pieces for a minute over conns that share a link, and begin `stagger` after each other. Returns
+    /// the share of the link that they use, and the longest wait before it in the second half.
+    fn share(conns: u32, bytes_per_second: f64, stagger: Duration) -> (f64, Duration) {
+        let round_trip = Duration::from_millis(60);
+        let start = Instant::now();
+        let mut pacers: Vec<_> = (0..conns).map(|_| Pacer::new(start)).collect();
+        pacers.iter_mut().for_each(|pacer| pacer.on_handshake(round_trip, start));
+        let (mut now, mut free_at) = (start, start);
+        let (mut flights, mut carried, mut longest) = (VecDeque::new(), 0, Duration::ZERO);
+        while now - start < Duration::from_secs(60) {
+            for (index, pacer) in pacers.iter_mut().enumerate() {
+                while now >= start + stagger * index as u32 && !pacer.is_full() {
+                    let len = pacer.max_frame();
+                    if now - start > Duration::from_secs(30) {
+                        longest = longest.max(free_at - now);
+                    }
+                    let time = Duration::from_secs_f64(len as f64 / bytes_per_second);
+                    free_at = free_at.max(now) + time;
+                    let flight = pacer.on_sent(len, true, now);
+                    flights.push_back((index, flight, now, free_at + round_trip));
+                }
+            }
+            let (index, flight, sent, acked) = flights.pop_front().expect("a window is full");
+            now = acked;
+            pacers[index].on_removed(flight);
+            pacers[index].on_sample(flight, acked - sent, true, None, now);
+            carried += flight.len;
+        }
+        (carried as f64 / bytes_per_second / 60.0, longest)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn conns_that_share_a_link_keep_its_queue_short() {
+        for bytes_per_second in [16e3, 40e3, 125e3, 1e6] {
+            for (conns, stagger) in [(2, 0), (3, 2500), (6, 0), (6, 1300), (20, 0), (20, 500)] {
+                let (used, wait) = share(conns, bytes_per_second, Duration::from_millis(stagger));
+                let frames = f64::from(conns) * MIN_FRAME as f64 / bytes_per_second;
+                let case = format!("{conns} conns, {bytes_per_second} B/s: {used} {wait:?}");
+                let max = if conns == 2 { 1.0 } else { 3.0 + 2.0 * frames };
+                assert!(used > 0.95 && wait.as_secs_f64() < max, "{case}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_conn_begins_gently_while_another_one_finds_the_link_slow() {
+        let start = Instant::now();
+        let restart = Arc::new(RestartWindow::default());
+        let first_window = |now| {
+            let mut pacer = Pacer::new(now);
+            pacer.share(restart.clone());
+            pacer.resume(now);
+            pacer.window()
+        };
+        let send = |len, millis| {
+            let mut pacer = Pacer::new(start);
+            pacer.share(restart.clone());
+            pacer.on_handshake(Duration::from_millis(10), start);
+            let flight = pacer.on_sent(len, true, start);
+            let round_trip = Duration::from_millis(millis);
+            pacer.on_sample(flight, round_trip, true, None, start + round_trip);
+        };
+        assert_eq!(first_window(start), INITIAL_WINDOW);
+        send(4000, 260);
+        assert_eq!(first_window(start), 2 << 10);
+        // So the slow link is that of a member.
+        send(20_000, 12);
+        assert_eq!(first_window(start), INITIAL_WINDOW);
+        send(4000, 260);
+        assert_eq!(first_window(start), INITIAL_WINDOW);
     }
 
     #[tokio::test(start_paused = true)]

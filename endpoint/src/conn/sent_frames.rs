@@ -17,7 +17,7 @@ use tokio::time::{Duration, Instant};
 use self::{measurement::Measurement, pieces::DatagramPieces};
 use crate::{
     ack::Ack,
-    conn::pacer::{Flight, Pacer},
+    conn::pacer::{Flight, Pacer, RestartWindow},
     frame::{Frame, HEAD, Lane, Payload, Payloads, encoded_payloads::EncodedPayloads, is_plain},
     handshake::message,
     peer::outbox::long::SentPiece,
@@ -360,6 +360,10 @@ impl SentFrames {
 
     pub(crate) fn on_handshake(&mut self, time: Duration, now: Instant) {
         self.pacer.on_handshake(time, now);
+    }
+
+    pub(crate) fn share(&mut self, restart: Arc<RestartWindow>) {
+        self.pacer.share(restart);
     }
 
     pub(crate) fn pacer(&self) -> &Pacer {

@@ -38,6 +38,7 @@ use crate::{
     conn::{
         headroom::{Counts, Headroom},
         limit::ConnLimiter,
+        pacer::RestartWindow,
     },
     dial::retry::RetryBudget,
     endpoint::{
@@ -107,6 +108,7 @@ pub(crate) struct EndpointInner {
     pub(crate) stalled_peers: broadcast::Sender<NodeId>,
     pub(crate) lost_peers: broadcast::Sender<NodeId>,
     pub(crate) gossip_flows: GossipFlows,
+    pub(crate) restart_window: Arc<RestartWindow>,
     /// How long replies in handshakes with any peer have taken of late.
     pub(crate) handshake_round_trip: Mutex<Duration>,
     pub(crate) retry_budget: Mutex<RetryBudget>,
@@ -177,6 +179,7 @@ impl EndpointInner {
             stalled_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             lost_peers: broadcast::Sender::new(MAX_STUCK_PEERS),
             gossip_flows: GossipFlows::default(),
+            restart_window: Arc::default(),
             handshake_round_trip: Mutex::default(),
             retry_budget: Mutex::default(),
             rng: Mutex::new(rng),

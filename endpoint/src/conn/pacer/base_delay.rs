@@ -12,8 +12,18 @@ pub(super) struct BaseDelay {
     shortest: Option<Duration>,
     /// A longer round trip that a smaller window has not shortened, and since when it counts.
     raised: Option<(Duration, Instant)>,
-    /// The most bytes in flight and the longest round trip since the target was last met.
-    excess: Option<(usize, Duration)>,
+    excess: Option<Excess>,
+}
+
+/// The time since the target was last met.
+#[derive(Clone, Copy, Debug)]
+struct Excess {
+    since: Instant,
+    /// The most bytes in flight.
+    most: usize,
+    /// About the shortest round trip, and since when it has not fallen.
+    level: Duration,
+    level_since: Instant,
 }
 
 impl BaseDelay {
@@ -43,8 +53,16 @@ impl BaseDelay {
         }
     }
 
+    /// Whether all acks of a round trip have missed the target, which jitter does not explain.
+    pub(super) fn has_standing_queue(&self, now: Instant) -> bool {
+        self.excess.is_some_and(|excess| now - excess.since >= self.target())
+    }
+
     /// Raises the base if half as many bytes in flight have not shortened the round trip, or if there cannot
     /// be fewer, which `is_least` says.
+    ///
+    /// That needs several round trips. Other conns with such a window back off in that time, and if each
+    /// took the queue of the others for its base, they would lengthen it in turns.
     pub(super) fn judge(
         &mut self,
         unacked: usize,
@@ -52,17 +70,24 @@ impl BaseDelay {
         round_trip: Duration,
         now: Instant,
     ) {
-        let (most, longest) = self.excess.take().unwrap_or_default();
         if round_trip <= self.target() {
+            self.excess = None;
             return;
         }
-        let is_halved = unacked <= most / 2;
-        if is_least || (is_halved && round_trip >= longest * 3 / 4) {
+        let new = Excess { since: now, most: unacked, level: round_trip, level_since: now };
+        let excess = self.excess.get_or_insert(new);
+        excess.most = excess.most.max(unacked);
+        if round_trip < excess.level * 7 / 8 {
+            // The queue is draining.
+            excess.level = round_trip;
+            excess.level_since = now;
+        }
+        let is_steady = now - excess.level_since >= round_trip * STEADY_ROUND_TRIPS;
+        if is_steady && (is_least || unacked <= excess.most / 2) {
             debug!(?round_trip, unacked, "the window of this conn is not the cause of its delay");
             // An earlier time stays, or two conns that delay each other would raise their bases without end.
             self.raised = Some((round_trip, self.raised.map_or(now, |(_, since)| since)));
-        } else if !is_halved {
-            self.excess = Some((most.max(unacked), longest.max(round_trip)));
+            self.excess = None;
         }
     }
 }
@@ -70,6 +95,9 @@ impl BaseDelay {
 /// How long the frames in flight may make another one wait. A long path needs more to stay full.
 const MIN_QUEUE: Duration = Duration::from_millis(100);
 const MAX_QUEUE: Duration = Duration::from_millis(200);
+
+/// For how many round trips a delay has to last without falling, to count as that of other traffic.
+const STEADY_ROUND_TRIPS: u32 = 3;
 
 /// For how many round trips a raised base holds. A full window would hide that the other traffic has ended.
 const RAISED_ROUND_TRIPS: u32 = 64;
