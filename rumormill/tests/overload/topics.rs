@@ -146,3 +146,30 @@ async fn bytes_after_change(before: Path, after: Path) -> f64 {
     net.assert_no_member_was_dropped();
     sent
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_short_message_that_overtakes_a_long_one_causes_no_further_copies() {
+    let [alone, overtaken] = [bytes_of(&[100_000]).await, bytes_of(&[100_000, 9]).await];
+    assert!(overtaken <= 1.2 * alone, "{overtaken} bytes, but {alone} without the short message");
+}
+
+/// Returns what an origin behind 5 Mbit/s sends until twelve members have messages of these lengths.
+async fn bytes_of(lens: &[usize]) -> f64 {
+    let net = Net::start(13, Path::new(5000, 30).with_streams(), |node| node).await;
+    let topics: Vec<_> = net.nodes.iter().map(|node| node.topic("t").unwrap()).collect();
+    let subscribers: Vec<_> = topics.iter().map(|topic| topic.subscribe()).collect();
+    let earlier = net.bytes("out");
+    for len in lens {
+        topics[0].publish(vec![7; *len]).await.unwrap();
+        pause(20 * MS).await;
+    }
+    for mut events in subscribers {
+        for _ in lens {
+            let event = timeout(30 * SECOND, events.recv()).await.unwrap().unwrap();
+            assert!(matches!(event, TopicEvent::Message(_)), "{event:?}");
+        }
+    }
+    // Further copies may still be under way.
+    pause(3 * SECOND).await;
+    net.bytes("out") - earlier
+}

@@ -7,7 +7,12 @@ use std::{
 
 use rumormill_transport_api::NodeId;
 
-use crate::{broadcast::tree::zones::Scope, config::Config, signed::batch::Batch, time::Time};
+use crate::{
+    broadcast::tree::zones::Scope,
+    config::Config,
+    signed::batch::{Batch, BatchId},
+    time::Time,
+};
 
 /// The forwards of this node that wait for an ack.
 #[derive(Debug)]
@@ -129,6 +134,12 @@ impl Forwards {
         }
         self.due.remove(&(unacked.deadline, token));
         self.unacked.remove(&token);
+    }
+
+    /// The forwards of a batch whose ack is not overdue.
+    pub(crate) fn awaited(&self, id: BatchId) -> impl Iterator<Item = &Forward> {
+        let awaited = self.unacked.values().filter(|unacked| unacked.timeouts == 0);
+        awaited.map(|unacked| &unacked.forward).filter(move |forward| forward.batch.id == id)
     }
 
     pub(crate) fn next_due(&self) -> Option<Time> {

@@ -250,7 +250,8 @@ impl<S: Signer + ?Sized> Swim<S> {
             let mut next = self.tree.store.covering(first, to).next().cloned();
             while let Some(batch) = next {
                 let after = BatchId { first: batch.last + 1, ..first };
-                let may_go_on = if under_way.contains(&batch.id) {
+                let may_go_on = if under_way.contains(&batch.id) || self.is_delegated(&batch, peer)
+                {
                     self.may_serve_batches(peer, LOOKUP_COST, now)
                 } else {
                     self.give_out(batch, peer, now, &mut found)

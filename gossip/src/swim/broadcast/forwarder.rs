@@ -192,6 +192,19 @@ impl<S: Signer + ?Sized> Swim<S> {
         }
     }
 
+    /// Whether a long batch is under way to the forwarder that is to pass it on to a member.
+    ///
+    /// Short batches go to all members directly, and so overtake a long one in the tree. All that wait for it
+    /// then request it, and their copies would share the uplink with the forwards.
+    pub(super) fn is_delegated(&self, batch: &Batch, member: NodeId) -> bool {
+        let covers = |&Forward { to, scope, reach, .. }: &Forward| {
+            let rest = Range { after: self.tree.ring.distance(to), reach };
+            self.tree.within(scope, rest).contains(&member)
+                && self.tree.copies.forwarded_at(to, batch.id).is_some()
+        };
+        batch.whole.len() > MAX_RETRANSMITTED && self.tree.forwards.awaited(batch.id).any(covers)
+    }
+
     pub(super) fn is_alive(&self, node: NodeId) -> bool {
         self.table.get(node).is_some_and(|member| member.standing == MemberStatus::Alive)
     }
