@@ -23,6 +23,8 @@ const REGRESSION_SEEDS: &[u64] = &[
     1003,
     // All nodes start at once on a long path, so no second member confirms the watermarks.
     2362,
+    // A joiner on a long path requests a long batch of a second member before the first can have replied.
+    5218,
     // After a clock was set back, the messages of two starts of an origin arrive out of order.
     20_008, 20_061,
     // Over datagrams, a node restarts at another address while a caller has an idle conn to it.

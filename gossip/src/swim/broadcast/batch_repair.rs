@@ -169,8 +169,10 @@ impl<S: Signer + ?Sized> Swim<S> {
         });
 
         let timeout = self.tree.forwards.timeout();
+        // A node that forwards nothing has measured no acks, so that timeout may be shorter than a round trip.
+        let reply_timeout = timeout.max(2 * self.round_trip_to(claim.peer));
         let first = self.tree.missing.note(claim, number, now);
-        let is_due = first.try_request(late_for, timeout, now);
+        let is_due = first.try_request(late_for, reply_timeout, now);
         // What is requested after `max_late` needs time, too. A gap gains nothing while members keep the message.
         let may_be_arriving =
             arriving == Some(Arriving::Pieces) && now.since(first.since) < 3 * max_late;
