@@ -149,13 +149,22 @@ async fn bytes_after_change(before: Path, after: Path) -> f64 {
 
 #[tokio::test(start_paused = true)]
 async fn a_short_message_that_overtakes_a_long_one_causes_no_further_copies() {
-    let [alone, overtaken] = [bytes_of(&[100_000]).await, bytes_of(&[100_000, 9]).await];
+    let alone = bytes_of(Path::new(5000, 30), &[100_000]).await;
+    let overtaken = bytes_of(Path::new(5000, 30), &[100_000, 9]).await;
     assert!(overtaken <= 1.2 * alone, "{overtaken} bytes, but {alone} without the short message");
 }
 
-/// Returns what an origin behind 5 Mbit/s sends until twelve members have messages of these lengths.
-async fn bytes_of(lens: &[usize]) -> f64 {
-    let net = Net::start(13, Path::new(5000, 30).with_streams(), |node| node).await;
+#[tokio::test(start_paused = true)]
+async fn a_forwarder_whose_batch_takes_two_round_trips_is_not_replaced() {
+    // Without a limit of the rate, the batch arrives at a whole number of round trips.
+    let near = bytes_of(Path::new(0, 2), &[40_000]).await;
+    let far = bytes_of(Path::new(0, 100), &[40_000]).await;
+    assert!(far <= 1.2 * near, "{far} bytes, but {near} on a short path");
+}
+
+/// Returns what an origin sends until twelve members have messages of these lengths.
+async fn bytes_of(path: Path, lens: &[usize]) -> f64 {
+    let net = Net::start(13, path.with_streams(), |node| node).await;
     let topics: Vec<_> = net.nodes.iter().map(|node| node.topic("t").unwrap()).collect();
     let subscribers: Vec<_> = topics.iter().map(|topic| topic.subscribe()).collect();
     let earlier = net.bytes("out");

@@ -187,4 +187,4 @@ impl AsRef<[u8]> for Watched {
 /// How long before the last forward another one may lie, for its queue to say something of the uplink.
 const MAX_RECEIVER_AGE: Duration = Duration::from_secs(1);
 /// The length from which the forwards of one batch can fill an uplink, while the conns to other members are idle.
-const MIN_LONG_FORWARD: usize = 16 << 10;
+pub(super) const MIN_LONG_FORWARD: usize = 16 << 10;

@@ -8,7 +8,7 @@ use std::{
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    broadcast::tree::zones::Scope,
+    broadcast::tree::{copies::MIN_LONG_FORWARD, zones::Scope},
     config::Config,
     signed::batch::{Batch, BatchId},
     time::Time,
@@ -48,7 +48,7 @@ struct Unacked {
     sent: Time,
     deadline: Time,
     timeouts: u32,
-    /// Whether it was still under way at its last deadline.
+    /// Whether it was still under way at its last deadline, or may be until the first one.
     was_late: bool,
 }
 
@@ -114,10 +114,10 @@ impl Forwards {
         // Few forwards are acked, so their average may know nothing of this path.
         let deadline = now + self.timeout().max(round_trip.saturating_mul(2).min(self.max_timeout));
         self.due.insert((deadline, self.last_token));
-        self.unacked.insert(
-            self.last_token,
-            Unacked { forward, sent: now, deadline, timeouts: 0, was_late: false },
-        );
+        // A long batch may need a second window, and so arrive just at this deadline.
+        let was_late = !round_trip.is_zero() && forward.batch.whole.len() >= MIN_LONG_FORWARD;
+        let unacked = Unacked { forward, sent: now, deadline, timeouts: 0, was_late };
+        self.unacked.insert(self.last_token, unacked);
         Some(self.last_token)
     }
 
