@@ -25,6 +25,8 @@ const REGRESSION_SEEDS: &[u64] = &[
     2362,
     // A joiner on a long path requests a long batch of a second member before the first can have replied.
     5218,
+    // A long batch takes over 10 s to its forwarder, and a short one overtakes it.
+    1_229_160_290,
     // After a clock was set back, the messages of two starts of an origin arrive out of order.
     20_008, 20_061,
     // Over datagrams, a node restarts at another address while a caller has an idle conn to it.

@@ -252,12 +252,12 @@ impl<S: Signer + ?Sized> Swim<S> {
             let mut next = self.tree.store.covering(first, to).next().cloned();
             while let Some(batch) = next {
                 let after = BatchId { first: batch.last + 1, ..first };
-                let may_go_on = if under_way.contains(&batch.id) || self.is_delegated(&batch, peer)
-                {
-                    self.may_serve_batches(peer, LOOKUP_COST, now)
-                } else {
-                    self.give_out(batch, peer, now, &mut found)
-                };
+                let may_go_on =
+                    if under_way.contains(&batch.id) || self.defer_request(&batch, peer, now) {
+                        self.may_serve_batches(peer, LOOKUP_COST, now)
+                    } else {
+                        self.give_out(batch, peer, now, &mut found)
+                    };
                 if !may_go_on {
                     return found;
                 }
