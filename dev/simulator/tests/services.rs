@@ -28,7 +28,8 @@ const REGRESSION_SEEDS: &[u64] = &[
     // A long batch takes over 10 s to its forwarder, and a short one overtakes it.
     1_229_160_290,
     // After a clock was set back, the messages of two starts of an origin arrive out of order.
-    20_008, 20_061,
+    20_008,
+    20_061,
     // Over datagrams, a node restarts at another address while a caller has an idle conn to it.
     20_171,
     // This seed has failed in a sweep. Neither the violated check nor the cause was recorded.
@@ -36,7 +37,9 @@ const REGRESSION_SEEDS: &[u64] = &[
     // A node that became ready in a minority misses messages of an origin's former start.
     20_361,
     // Clocks are set, and the states or the messages of two starts of a node are confused.
-    30_046, 30_729, 30_825,
+    30_046,
+    30_729,
+    30_825,
     // A member has left and is forgotten, and a node that was suspended brings it back with an older state.
     41_040,
     // A member has been reported as failed, and then a page of a state exchange brings it back.
