@@ -14,7 +14,7 @@ use crate::{
             neighbors::MAX_NEIGHBORS,
             reach::Reach,
             suspicion::Timing,
-            sweep::{MAX_TARGETS, ROUNDS, RoundOutcome, Sweep, Target},
+            sweep::{MAX_TARGETS, RoundOutcome, Sweep, Target},
         },
         message::{Body, encode_accusation, encode_body},
         output::Via,
@@ -28,8 +28,6 @@ const SWEEP_PAUSE: u32 = 5;
 const MAX_WITNESSES: usize = 8;
 /// For how many probe intervals after its join the handshakes of a node may explain silent members.
 const JOIN_INTERVALS: u32 = 5;
-/// The rounds of a sweep that count towards its suspicions: all but the one that a probe takes, too.
-const CREDITED_ROUNDS: u32 = ROUNDS - 1;
 
 impl<S: Signer + ?Sized> Swim<S> {
     /// Ends the round of a sweep if that is due, or begins a sweep if there is a reason.
@@ -165,10 +163,6 @@ impl<S: Signer + ?Sized> Swim<S> {
                 packets.push(encode_body(&Body::Gossip));
             }
             packets.last_mut().into_iter().for_each(|packet| packet.extend_from_slice(&encoded));
-        }
-        let silence = self.config.probe_interval.saturating_mul(CREDITED_ROUNDS);
-        for (_, (node, version)) in sweep.silent() {
-            self.table.credit(node, version, silence);
         }
         // Too few members are left to confirm the suspicions, and the witnesses have done that already.
         if sweep.witnesses().len() < Timing::new(&self.config, self.size()).confirmations() {

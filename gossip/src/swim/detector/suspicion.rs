@@ -22,8 +22,6 @@ pub(crate) struct Suspicion {
     accusers: Vec<NodeId>,
     /// The pauses of this node during the suspicion, by which it lasts longer.
     grace: Duration,
-    /// The silence before the suspicion, by which it ends sooner.
-    credit: Duration,
     /// How often the suspicion was extended.
     postponements: u8,
     is_hastened: bool,
@@ -92,7 +90,6 @@ impl Suspicion {
             timing,
             accusers: vec![by],
             grace: Duration::ZERO,
-            credit: Duration::ZERO,
             postponements: 0,
             is_hastened: false,
             extended: now,
@@ -123,15 +120,9 @@ impl Suspicion {
         self.is_hastened = true;
     }
 
-    /// Counts the time for which the member has been silent already. Half of the shortest timeout remains
-    /// for a refutation.
-    pub(crate) fn credit(&mut self, silence: Duration) {
-        self.credit = silence.min(self.timing.min / 2);
-    }
-
     pub(crate) fn deadline(&self) -> Time {
-        let timeout = self.timing.after(self.accusers.len() - 1).saturating_sub(self.credit);
-        self.extended.max(self.since + timeout.saturating_add(self.grace))
+        let timeout = self.timing.after(self.accusers.len() - 1).saturating_add(self.grace);
+        self.extended.max(self.since + timeout)
     }
 
     /// Lets it last for the shortest timeout after the last progress of a full conn to the member, which has

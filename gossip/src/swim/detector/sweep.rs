@@ -73,7 +73,7 @@ pub(crate) enum RoundOutcome {
 /// The members of one sweep, at most. In a larger cluster, further sweeps find the rest.
 pub(crate) const MAX_TARGETS: usize = 128;
 /// The rounds in which a member has to be silent. Each lasts a probe interval.
-pub(crate) const ROUNDS: u32 = 4;
+const ROUNDS: u32 = 4;
 /// How many targets and helpers in a row have to be silent for a sweep: those of two probes, with
 /// three helpers each.
 const MIN_UNANSWERED: usize = 8;

@@ -350,13 +350,6 @@ impl MemberTable {
         }
     }
 
-    /// [Credits](Suspicion::credit) the suspicion of this version of a member, if there is one.
-    pub(crate) fn credit(&mut self, node: NodeId, version: Version, silence: Duration) {
-        if self.get(node).is_some_and(|member| member.record.version == version) {
-            self.change_suspicion(node, |it| it.credit(silence));
-        }
-    }
-
     fn change_suspicion<T>(
         &mut self,
         node: NodeId,

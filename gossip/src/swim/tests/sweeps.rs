@@ -1,4 +1,4 @@
-//! Sweeps find an outage of most members soon, and do no harm without one.
+//! Sweeps do no harm without an outage.
 
 use std::collections::BTreeSet;
 
@@ -16,30 +16,6 @@ fn started(size: u8, config: Config, seed: u64) -> World {
 fn failures(world: &World) -> usize {
     let events = world.processes.iter().flat_map(|process| &process.events);
     events.filter(|event| matches!(event, Event::Failed { .. })).count()
-}
-
-/// Returns how long the first `survivors` nodes take to drop all others, which go silent.
-fn time_to_drop(size: u8, survivors: usize, seed: u64) -> Duration {
-    let mut world = started(size, Config::lan(), seed);
-    world.processes[survivors..].iter_mut().for_each(|process| process.is_cut_off = true);
-    (survivors..size.into()).for_each(|at| world.stop(at, ProcessState::Ended));
-    let since = world.now;
-    while world.running().any(|process| process.swim.live() >= survivors) {
-        assert!(world.now - since < 60 * SECOND);
-        world.pass(SECOND / 10);
-    }
-    assert_eq!(failures(&world), survivors * (usize::from(size) - survivors));
-    world.now - since
-}
-
-#[test]
-fn survivors_drop_a_silent_majority_within_ten_seconds() {
-    for (size, survivors) in [(5, 2), (10, 2), (10, 3), (16, 4)] {
-        for seed in 0..3 {
-            let time = time_to_drop(size, survivors, seed);
-            assert!(time <= 10 * SECOND, "{survivors} of {size}, seed {seed}: {time:?}");
-        }
-    }
 }
 
 #[test]
