@@ -71,7 +71,7 @@ fn row<K>(key: &Key<K>, default: &str) -> String {
         ReloadEffect::Restart => "restart",
     };
     let path = key.path;
-    let takes = cell(&key.field.takes());
+    let takes = cell(&key.field.takes_beside_default());
     let meaning = cell(key.doc);
     format!("| `{path}` | {takes} | {} | {change} | {meaning} |\n", cell(default))
 }
@@ -108,7 +108,7 @@ const COLUMNS: &str = "
 ";
 const HEAD: &str = r#"# Configuration of a node
 
-Every key, from the table that the program reads by: `rumormill config reference` prints this page.
+This page lists every key. `rumormill config reference` prints it.
 
 - A file in TOML says `probe_interval = "2s"` under `[gossip]`. It is named by `--config FILE`, or by the
   variable `RUMORMILL_CONFIG`. It may be `-` or another pipe, which a running node cannot read again.
@@ -120,12 +120,12 @@ from `d` to `ms`, as in `"1m30s"`; sizes have `KiB`, `MiB`, `GiB`, or `kB`, `MB`
 stands for none, where none is allowed. Keywords may be in upper case. Relative paths begin at the directory
 in which the program is started.
 
-`rumormill config check` tells everything that is wrong, each with its file and line; `config print` tells
+`rumormill config check` reports everything that is wrong, each with its file and line; `config print` shows
 each value and where it comes from; `config default` writes a file to begin with.
 
-A node that reads its configuration again takes over what is *live* here, if nothing else has changed:
-`config check FILE --against OLD` tells beforehand. A default that depends on `node.preset` stands here for
-`lan`, and behind it for the others.
+A reload applies the keys that are marked *live*. If a key that is marked *restart* has changed, too, it applies
+none; `config check FILE --against OLD` shows that beforehand. Where a default depends on `node.preset`, that of
+`lan` comes first, and those of the other presets follow.
 "#;
 const TAIL: &str = r#"
 ## [transports.SCHEME]
@@ -139,12 +139,11 @@ const TAIL: &str = r#"
 const TOPICS: &str = r#"
 ## [[topics]]
 
-A topic is a table of a list: `[[topics]]` in a file, in the configuration of a node whose `broker.listen` is
-set and in that of a broker. Problems name them by number, from 0: `topics[2].policy`; so do variables
-(`RUMORMILL__TOPICS__2__POLICY=block`) and flags (`--set topics[2].policy=block`). A list of names in a variable
-or a flag adds to those of the file: `topics=events,tasks:queue`. A reload adds, removes and changes topics
-by name, whatever their order. The routing of one changes only if a reload removes it, and another one adds it
-again.
+Each `[[topics]]` table is one broker topic, of a broker or of a node whose `broker.listen` is set. Errors,
+variables and flags name a topic by its number, from 0: `topics[2].policy`, `RUMORMILL__TOPICS__2__POLICY=block`,
+`--set topics[2].policy=block`. A list of names in a variable or a flag adds topics to those of the file:
+`topics=events,tasks:queue`. A reload adds, removes and changes topics by name, whatever their order. To change
+the `routing` of a topic, remove it with one reload, and add it again with another.
 
 | key | takes | default | change | meaning |
 |---|---|---|---|---|
@@ -154,9 +153,9 @@ const BROKER: &str = r#"
 # Configuration of a broker
 
 A broker that is no node (`rumormill broker`) has these keys, besides `[[topics]]` and `[transports.SCHEME]` from
-above. Files, variables and flags are the same. `config check`, `config print` and `config default --broker` are
-for brokers, too; they take a file for a broker's if it has `[server]`, `[performance]`, or topics and nothing
-of a node, and any with `--broker`.
+above. Files, variables and flags are the same. `config check`, `config print` and `config default --broker` work
+for brokers, too. They treat a file as a broker's if it has `[server]` or `[performance]`, if it has topics and no
+key of a node, or if you pass `--broker`.
 "#;
 
 #[cfg(test)]

@@ -27,6 +27,10 @@ pub(super) trait Rule: Sync {
     type Value;
     /// Describes the values for humans, to follow "write".
     fn takes(&self) -> String;
+    /// Describes the values for a place that also shows the default, which is the better example.
+    fn takes_beside_default(&self) -> String {
+        self.takes()
+    }
     /// Returns the value, or the valid items of a list. Adds all others to `invalid`.
     fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Self::Value>;
     /// Sets the value of a later source.
@@ -54,15 +58,15 @@ pub(super) struct Field<R: Rule, K> {
 
 /// A [`Field`] of any type, in a `K`.
 pub(super) trait ErasedField<K>: Sync {
-    fn takes(&self) -> String;
+    fn takes_beside_default(&self) -> String;
     /// Sets the value, and returns what of it is invalid.
     fn read(&self, from: &RawValue, into: &mut K) -> Vec<InvalidValue>;
     fn show(&self, draft: &mut K) -> Option<Value>;
 }
 
 impl<R: Rule, K> ErasedField<K> for Field<R, K> {
-    fn takes(&self) -> String {
-        self.rule.takes()
+    fn takes_beside_default(&self) -> String {
+        self.rule.takes_beside_default()
     }
 
     fn read(&self, from: &RawValue, into: &mut K) -> Vec<InvalidValue> {
@@ -136,6 +140,10 @@ impl<R: Rule> Rule for OrKeyword<R> {
 
     fn takes(&self) -> String {
         format!("{}, or \"{}\"", self.1.takes(), self.0)
+    }
+
+    fn takes_beside_default(&self) -> String {
+        format!("{}, or \"{}\"", self.1.takes_beside_default(), self.0)
     }
 
     fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Self::Value> {

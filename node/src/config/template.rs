@@ -61,7 +61,8 @@ fn headline<K: ConfigKind>(section: &str) -> String {
 /// Returns the row of a key, with its explanation.
 pub(super) fn row<K>(key: &Key<K>, draft: &mut K, is_chosen: bool) -> String {
     let live = if key.reload == ReloadEffect::Live { " (live)" } else { "" };
-    let comment = wrapped(&format!("{} Takes {}.{live}", key.doc, key.field.takes()));
+    let takes = key.field.takes_beside_default();
+    let comment = wrapped(&format!("{} Takes {takes}.{live}", key.doc));
     match key.field.show(draft) {
         Some(value) => {
             let prefix = if is_chosen { "" } else { "#" };

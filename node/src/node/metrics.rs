@@ -61,9 +61,9 @@ pub(super) fn node_page(node: &Node) -> String {
 
 const HEAD: &str = r#"# Metrics of a node
 
-What `GET /metrics` of a node's administration answers, in the text format of Prometheus, and `rumormill
-status --metrics` prints; in a program of one's own, `Node::prometheus()`. `rumormill status
---reference` prints this page.
+The admin API serves these metrics at `GET /metrics`, in the text format of Prometheus. `rumormill status --metrics`
+prints them, and a program that embeds a node gets them from `Node::prometheus()`. `rumormill status --reference`
+prints this page.
 
 All begin at zero when the node starts. No label holds the name or id of a peer, so the number of series does not
 depend on how many there are: `class` is control, gossip or bulk; `scheme` is that of a transport of this build;
@@ -74,15 +74,15 @@ which the docs of the crates explain.
 |---|---|---|---|
 "#;
 const PROCESS_HEAD: &str = r#"
-The process has metrics by the names that Prometheus' client libraries use. If the system does not tell a value,
-there is no sample of it: only Linux tells all.
+The metrics of the process have the names that Prometheus' client libraries use. A value that the system does not
+report has no sample; only Linux reports all of them.
 
 | metric | type | labels | meaning |
 |---|---|---|---|
 "#;
 /// The admin server has these tables, and a test compares them. A build without it has the same reference.
 const ADMIN: &str = r#"
-The administration adds what it counts of itself:
+The admin API adds these:
 
 | metric | type | labels | meaning |
 |---|---|---|---|
@@ -97,8 +97,7 @@ The administration adds what it counts of itself:
 #[cfg(feature = "broker")]
 const BROKER_HEAD: &str = r#"
 A broker, and a node that hosts one, have these, too. `topic` is the name of a topic of the configuration, and there
-are no series of others. The page of a broker that is no node has them behind `rumormill_build_info` and what is told
-of the process.
+are no series of others. A broker that is no node also has `rumormill_build_info` and the metrics of the process.
 
 | metric | type | labels | meaning |
 |---|---|---|---|

@@ -55,9 +55,13 @@ impl Rule for DurationRange {
     type Value = Duration;
 
     fn takes(&self) -> String {
+        self.takes_beside_default() + ", as in \"1m30s\""
+    }
+
+    fn takes_beside_default(&self) -> String {
         let min = format_duration(self.min);
         let max = format_duration(self.max);
-        format!("a duration from {min} to {max}, as in \"1m30s\"")
+        format!("a duration from {min} to {max}")
     }
 
     fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<Duration> {
@@ -90,9 +94,13 @@ impl Rule for SizeRange {
     type Value = usize;
 
     fn takes(&self) -> String {
+        self.takes_beside_default() + ", as in \"8MiB\""
+    }
+
+    fn takes_beside_default(&self) -> String {
         let min = Options::format_size(self.min);
         let max = Options::format_size(self.max);
-        format!("a size from {min} to {max}, as in \"8MiB\"")
+        format!("a size from {min} to {max}")
     }
 
     fn read(&self, from: &RawValue, invalid: &mut Vec<InvalidValue>) -> Option<usize> {
