@@ -46,12 +46,12 @@ async fn main() -> Result<(), Error> {
     let secret = Secret::generate();
     let builder = || Node::builder("hits", secret.clone()).preset(Preset::Local);
     let first = server(builder()).listen("tcp://127.0.0.1:0").start().await?;
-    let client = builder().join_all(first.addresses()).start().await?;
-    let counters = counters(&client)?;
+    let caller = builder().join_all(first.addresses()).start().await?;
+    let counters = counters(&caller)?;
 
     counters.call("/", Hit("/".into())).await?;
     println!("{} hits", counters.call("/", Hit("/".into())).await?);
-    client.leave().await;
+    caller.leave().await;
     Ok(())
 }
 
@@ -61,14 +61,14 @@ async fn a_page_moves_when_its_server_crashes() -> Result<(), Error> {
     for name in ["a", "b", "c"] {
         cluster.start_with(name, server).await?;
     }
-    let client = cluster.start("client").await?;
-    let counters = counters(&client)?;
+    let caller = cluster.start("caller").await?;
+    let counters = counters(&caller)?;
     let hit = || counters.call("/", Hit("/".into()));
     let all = counters.wait_for(|owners| owners.members().len() == 3).await.ok_or("left")?;
     assert_eq!(hit().await?, 1);
     assert_eq!(hit().await?, 2);
 
-    let view = client.state().view();
+    let view = caller.state().view();
     let owner = all.owner("/").and_then(|owner| view.get(owner)).ok_or("no owner")?;
     cluster.crash(owner.name()).await;
     counters.wait_for(|owners| owners.owner("/") != Some(owner.id())).await;
