@@ -37,7 +37,7 @@ pub struct ProtocolStats {
     pub busy: u64,
     /// Calls whose handler has said that it is unavailable. Those of callers before version 0.5 count as busy.
     pub unavailable: u64,
-    /// Calls from the own zone that went on to other members, since no handler was free.
+    /// Calls from this node's zone that went on to other members, since no handler was free.
     pub spilled: u64,
     /// Requests of nodes that the protocol does not allow, and those that the interceptor has refused.
     pub denied: u64,

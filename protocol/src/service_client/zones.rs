@@ -21,7 +21,7 @@ pub(crate) enum Queueing {
 #[derive(Debug, Default)]
 pub(super) struct OtherZones {
     averages: Averages,
-    /// The quickest reply of the own zone. It stands in until another zone has replied.
+    /// The quickest reply in the caller's zone. It is the estimate for other zones until one has replied.
     lowest_own: Option<Duration>,
     probed: Option<Moment>,
 }
@@ -37,7 +37,7 @@ impl OtherZones {
         }
     }
 
-    /// Returns whether a call ignores the zones. Only that shows if the own one has been slower from the start.
+    /// Returns whether a call ignores the zones. Only such a call shows that the caller's zone has always been slower.
     pub(super) fn take_probe(&mut self, moment: Moment) -> bool {
         let last = self.probed.get_or_insert(moment);
         let is_due = moment.picks - last.picks > MIN_PROBE_PICKS
@@ -48,7 +48,7 @@ impl OtherZones {
         is_due
     }
 
-    /// Returns how a member of the own zone gets a call, or `None` if it has no precedence.
+    /// Returns how a member of the caller's zone gets a call, or `None` if it has no precedence.
     pub(super) fn yield_to(&self, own: &Load, moment: Moment) -> Option<Queueing> {
         if own.is_full(moment.now) || own.is_silent(moment) || self.are_better_than(&own.averages) {
             return None;

@@ -562,8 +562,8 @@ async fn ready_fails_with_the_reason_while_the_node_has_not_joined() {
 
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("admin.sock").display().to_string();
-    let nobody = format!("unix://{}/nobody.sock", directory.path().display());
-    let args = ["--cluster", "c", "--open", "--listen", "tcp://127.0.0.1:0", "--join", &nobody];
+    let absent = format!("unix://{}/absent.sock", directory.path().display());
+    let args = ["--cluster", "c", "--open", "--listen", "tcp://127.0.0.1:0", "--join", &absent];
     let node = DaemonCommand::new().args(&args).args(&["--admin", &socket]).start();
     node.address();
     assert_eq!(run_at(&["drain"], &socket).await.code, Some(0));
