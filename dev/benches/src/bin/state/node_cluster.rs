@@ -11,8 +11,7 @@ pub(crate) struct NodeCluster(Vec<Node>);
 impl NodeCluster {
     pub(crate) async fn add(&mut self) -> Result<()> {
         let seed = self.0.first().map(Node::addresses).unwrap_or_default();
-        let builder =
-            Node::builder("bench", Admission::Open).join_all(seed);
+        let builder = Node::builder("bench", Admission::Open).join_all(seed);
         let node = builder.listen("udp://127.0.0.1:0").listen("tcp://127.0.0.1:0").start().await?;
         node.state().update(|edit| {
             entries(self.0.len()).for_each(|(key, value)| _ = edit.set(&key, value))
