@@ -14,9 +14,24 @@ pub fn print_line(line: &(impl Display + ?Sized)) -> Outcome {
     Ok(out.flush()?)
 }
 
-/// Formats `12345678` as `12 345 678`.
+/// Prints an empty line and the head of a Markdown table, whose `columns` are separated by `|`.
+pub fn print_head(columns: &str) -> Outcome {
+    print_line(&format!("\n| {columns} |\n{}|", "|---".repeat(columns.split('|').count())))
+}
+
+/// Prints a row of a Markdown table, whose `cells` are separated by `|`.
+pub fn print_row(cells: &str) -> Outcome {
+    print_line(&format!("| {cells} |"))
+}
+
+/// Formats a figure with two decimals, or returns a dash if it is NaN.
+pub fn decimal(figure: f64) -> String {
+    or_none(figure, |figure| format!("{figure:.2}"))
+}
+
+/// Formats `12345678` as `12 345 678`, or returns a dash if it is NaN.
 pub fn grouped(number: f64) -> String {
-    let digits = format!("{number:.0}");
+    let digits = or_none(number, |number| format!("{number:.0}"));
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
         if at > 0 && (digits.len() - at).is_multiple_of(3) {

@@ -1,126 +1,114 @@
 //! Broadcast among whole nodes on the loopback: topics beside a NATS server, and rumors beside libp2p's
 //! gossipsub with signed messages.
 //!
-//! All nodes or clients of a run are in this process, on one runtime with a thread for each core. Nodes use
-//! TCP with encryption. The bytes are those of the loopback interface, so run it in a network namespace of
-//! its own.
-#![expect(clippy::print_stdout, reason = "the figures are the output")]
+//! The nodes or clients run in child processes, on tokio's default runtime. Nodes use TCP with encryption.
+//! The bytes are those of the loopback interface, so run it in a network namespace of its own.
+
+mod load;
+mod options;
+
+mod search;
+mod topics;
+
+mod cluster;
+mod host;
+mod run;
 
 #[cfg(feature = "gossipsub")]
 mod gossipsub;
 mod nats;
 mod ours;
-mod run;
-mod topics;
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 use rumormill_benches::{
-    Outcome, nats_server, process::allow_descriptors, rounds::Rounds, run_program,
+    Outcome, nats_server,
+    process::allow_descriptors,
+    report::{decimal, grouped, print_head, print_line, print_row},
+    rounds::Rounds,
+    run_program,
 };
-use run::{Cluster, Figures, Load, System};
 
-/// Ours, and its peer.
-type Pair = [System; 2];
-
-const USAGE: &str = "broadcast topics
-broadcast [topics] load NODES ORIGINS BYTES PER_SECOND
-broadcast [topics] rate NODES ORIGINS BYTES";
-const RUMORS: Pair = [System::Rumors, System::Gossipsub];
-const TOPICS: Pair = [System::Topics, System::Nats];
-const ROUNDS: usize = 3;
+use crate::{
+    cluster::{Cluster, Figure, P50, P99, PROCESSOR},
+    load::Load,
+    options::{Command, Options, USAGE},
+    search::Search,
+};
 
 fn main() -> ExitCode {
     run_program(|args| {
         allow_descriptors()?;
         match args {
             [first, rest @ ..] if first == nats_server::NATS => nats_server::become_nats(rest),
-            [only] if only == "topics" => topics::print_table(),
-            [first, rest @ ..] if first == "topics" => run_command(TOPICS, rest),
-            _ => run_command(RUMORS, args),
+            [first, rest @ ..] if first == host::HOST => host::run(rest),
+            [first, ..] if first == "--help" || first == "-h" => print_line(&USAGE),
+            _ => measure(&Options::parse(args)?),
         }
     })
 }
 
-fn run_command(pair: Pair, args: &[String]) -> Outcome {
-    let (command, numbers) = args.split_first().ok_or(USAGE)?;
-    let numbers: Result<Vec<usize>, _> = numbers.iter().map(|number| number.parse()).collect();
-    match (&**command, &*numbers.map_err(|_| USAGE)?) {
-        ("load", &[nodes, origins, len, rate]) => {
-            compare(pair, load(nodes, origins, len, rate, 4)?)
-        }
-        ("rate", &[nodes, origins, len]) => compare_rates(pair, load(nodes, origins, len, 250, 2)?),
-        _ => Err(USAGE.into()),
+fn measure(options: &Options) -> Outcome {
+    match options.command {
+        Command::Table => topics::print_tables(options),
+        Command::Load(load) => compare(options, load),
+        Command::Rate(load) => compare_rates(options, load),
     }
-}
-
-fn load(
-    nodes: usize,
-    origins: usize,
-    len: usize,
-    per_second: usize,
-    seconds: u64,
-) -> Outcome<Load> {
-    let is_valid = nodes > 1 && (1..=nodes).contains(&origins) && len >= 8 && per_second > 0;
-    let duration = Duration::from_secs(seconds);
-    Ok(is_valid.then_some(Load { nodes, origins, len, per_second, duration }).ok_or(USAGE)?)
 }
 
 /// Prints the medians of some rounds, in which the systems take turns.
-fn compare(pair: Pair, load: Load) -> Outcome {
+fn compare(options: &Options, load: Load) -> Outcome {
     let mut rounds = Rounds::default();
-    for _ in 0..ROUNDS {
-        for system in pair {
-            rounds.add(system, Cluster::start(system, load)?.measure(load)?);
+    for _ in 0..options.rounds {
+        for &system in &options.systems {
+            let (mut cluster, _) = Cluster::start(system, load, options)?;
+            rounds.add(system, cluster.measure(load)?);
         }
     }
-    let [ours, theirs] = pair.map(|system| format!("{system:?}"));
-    println!("{load:?}\n{:<36}{ours:>11}{theirs:>11}{:>8}", "", "ratio");
-    let row = |name: &str, figure: fn(&Figures) -> f64| {
-        let [ours, theirs] = pair.map(|system| rounds.median(system, figure));
-        println!("{name:<36}{ours:>11.2}{theirs:>11.2}{:>8.3}", ours / theirs);
-    };
-    row("delivered, %", |figures| 100.0 * figures.delivered);
-    row("p50, ms", |figures| figures.p50);
-    row("p99, ms", |figures| figures.p99);
-    row("CPU for each delivery, us", |figures| figures.cpu);
-    row("bytes on the wire / bytes delivered", |figures| figures.wire);
-    row("packets for each delivery", |figures| figures.packets);
+    print_columns(options, &load.to_string())?;
+    let ours = options.systems[0];
+    for (name, figure) in FIGURES {
+        let mut cells = format!("{name} | {}", decimal(rounds.median(ours, figure)));
+        for &peer in &options.systems[1..] {
+            let median = decimal(rounds.median(peer, figure));
+            cells += &format!(" | {median} | {}", decimal(rounds.ratio(ours, peer, figure)));
+        }
+        print_row(&cells)?;
+    }
     Ok(())
 }
 
-fn compare_rates([ours, theirs]: Pair, load: Load) -> Outcome {
-    let our_rate = highest_rate(ours, load)?;
-    let their_rate = highest_rate(theirs, load)?;
-    let ratio = our_rate as f64 / their_rate as f64;
-    println!("{ours:?} {our_rate}, {theirs:?} {their_rate}, ratio {ratio:.2}");
-    Ok(())
+/// Prints the highest rate of each system. They take turns with the steps of their searches.
+fn compare_rates(options: &Options, load: Load) -> Outcome {
+    let mut searches: Vec<Search> = options.systems.iter().map(|_| Search::new(load)).collect();
+    for _ in 0..options.rounds {
+        for (&system, search) in options.systems.iter().zip(&mut searches) {
+            let (cluster, _) = Cluster::start(system, load, options)?;
+            search.run_round(cluster, options)?;
+        }
+    }
+    print_columns(options, &load.publishers())?;
+    let ours = searches[0].highest_rate();
+    let mut cells = format!("{} | {}", search::HIGHEST_RATE, grouped(ours));
+    for theirs in searches[1..].iter().map(Search::highest_rate) {
+        cells += &format!(" | {} | {}", grouped(theirs), decimal(ours / theirs));
+    }
+    print_row(&cells)
 }
 
-/// Returns the highest rate at which all is delivered in time: to a fifth, if the rate of `load` is carried.
-fn highest_rate(system: System, load: Load) -> Outcome<usize> {
-    let is_carried =
-        |per_second| carries(&Cluster::start(system, load)?, system, Load { per_second, ..load });
-    let (mut low, mut high) = (0, load.per_second);
-    while is_carried(high)? {
-        (low, high) = (high, 4 * high);
+fn print_columns(options: &Options, title: &str) -> Outcome {
+    let mut columns = format!("{title} | rumormill");
+    for peer in &options.systems[1..] {
+        columns += &format!(" | {0} | ÷ {0}", peer.name());
     }
-    for _ in 0..3 {
-        let middle = (low.max(1) * high).isqrt();
-        if is_carried(middle)? { low = middle } else { high = middle }
-    }
-    Ok(low)
+    print_head(&columns)
 }
 
-/// Whether a cluster delivers all of a load in time.
-fn carries(cluster: &Cluster, system: System, load: Load) -> Outcome<bool> {
-    let figures = cluster.measure(load)?;
-    eprintln!(
-        "{system:?} at {}: {:.1} % delivered, p50 {:.1} ms, p99 {:.1} ms",
-        load.per_second,
-        100.0 * figures.delivered,
-        figures.p50,
-        figures.p99
-    );
-    Ok(figures.is_carried())
-}
+const FIGURES: [Figure; 6] = [
+    ("delivered, %", |figures| 100.0 * figures.delivered),
+    P50,
+    P99,
+    PROCESSOR,
+    ("bytes on the wire ÷ bytes delivered", |figures| figures.wire),
+    ("packets for a delivery", |figures| figures.packets),
+];

@@ -1,23 +1,25 @@
-//! A cluster of whole nodes. Those with topics have the default settings; for rumors the quota is lifted.
+//! Whole nodes, and their subscriptions to a topic or to rumors.
 
 use std::time::Duration;
 
-use rumormill::{Admission, Node, RumorEvent, TopicEvent};
+use rumormill::{Admission, Node, RumorEvent, Secret, TopicEvent};
 use rumormill_benches::Outcome;
 use tokio::time::timeout;
 
 use crate::run::{Publisher, Recorder};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-const LIFTED_QUOTA: [(&str, &str); 3] = [
+/// The settings of nodes that broadcast rumors.
+pub(crate) const LIFTED_QUOTA: [(&str, &str); 3] = [
     ("gossip.rumors.per_second", "1000000"),
     ("gossip.rumors.burst", "1000000"),
     ("gossip.rumors.bytes_per_second", "1GiB"),
 ];
+/// What a release before 0.5 needs on the loopback. Without it, the first node would relay all conns.
+pub(crate) const DIAL_LOOPBACK: [(&str, &str); 1] = [("reach.loopback", "true")];
 
-/// Starts a node for each recorder, which gets its rumors.
-pub(crate) async fn with_rumors(recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {
-    let nodes = start(recorders.len(), &LIFTED_QUOTA).await?;
+/// Passes the rumors of each node to its recorder.
+pub(crate) fn with_rumors(nodes: &[Node], recorders: &[Recorder]) -> Vec<Publisher> {
     for (node, recorder) in nodes.iter().zip(recorders.iter().cloned()) {
         let mut rumors = node.rumors();
         tokio::spawn(async move {
@@ -28,19 +30,17 @@ pub(crate) async fn with_rumors(recorders: &[Recorder]) -> Outcome<Vec<Publisher
             }
         });
     }
-    Ok(nodes.into_iter().map(Publisher::Rumors).collect())
+    nodes.iter().cloned().map(Publisher::Rumors).collect()
 }
 
-/// Starts a node for each recorder, which gets the topic messages of the other nodes.
-pub(crate) async fn with_topic(recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {
-    let nodes = start(recorders.len(), &[]).await?;
+/// Passes the topic messages that each node gets from the others to its recorder.
+pub(crate) fn with_topic(nodes: &[Node], recorders: &[Recorder]) -> Outcome<Vec<Publisher>> {
     let mut publishers = Vec::new();
-    for (node, recorder) in nodes.into_iter().zip(recorders.iter().cloned()) {
+    for (node, recorder) in nodes.iter().zip(recorders.iter().cloned()) {
         let topic = node.topic("broadcast")?;
         let mut subscription = topic.subscribe();
-        // The task keeps the node running.
+        let own = node.id();
         tokio::spawn(async move {
-            let own = node.id();
             while let Some(event) = subscription.recv().await {
                 if let TopicEvent::Message(message) = event
                     && message.origin != own
@@ -54,20 +54,37 @@ pub(crate) async fn with_topic(recorders: &[Recorder]) -> Outcome<Vec<Publisher>
     Ok(publishers)
 }
 
-/// Starts nodes, and waits until all know each other.
-async fn start(count: usize, settings: &[(&str, &str)]) -> Outcome<Vec<Node>> {
-    let mut nodes: Vec<Node> = Vec::new();
+/// Starts nodes that join `contact`. If that is empty, the first one begins a cluster with a new secret.
+pub(crate) async fn start(
+    count: usize,
+    contact: &str,
+    settings: &[(&str, &str)],
+) -> Outcome<(Vec<Node>, String)> {
+    let (secret, mut first) = match contact.split_once(' ') {
+        Some((secret, addr)) => (secret.parse()?, Some(addr.to_owned())),
+        None => (Secret::generate(), None),
+    };
+    let mut nodes = Vec::new();
     for _ in 0..count {
-        let mut builder = Node::builder("broadcast", Admission::Open)
-            .listen("tcp://127.0.0.1:0")
-            .join_all(nodes.first().map(Node::addresses).unwrap_or_default());
+        let mut builder = Node::builder("broadcast", Admission::secret(secret.clone()))
+            .listen("tcp://127.0.0.1:0");
+        if let Some(first) = &first {
+            builder = builder.join(first.as_str());
+        }
         for (key, value) in settings {
             builder = builder.set(key, value);
         }
-        nodes.push(builder.start().await?);
+        let node = builder.start().await?;
+        first.get_or_insert_with(|| node.addresses()[0].to_string());
+        nodes.push(node);
     }
-    for node in &nodes {
-        timeout(JOIN_TIMEOUT, node.wait_for_members(|members| members.len() + 1 == count)).await?;
+    Ok((nodes, format!("{} {}", secret.reveal(), first.unwrap_or_default())))
+}
+
+/// Waits until each of `nodes` knows the whole cluster.
+pub(crate) async fn wait_for_cluster(nodes: &[Node], size: usize) -> Outcome {
+    for node in nodes {
+        timeout(JOIN_TIMEOUT, node.wait_for_members(|members| members.len() + 1 == size)).await?;
     }
-    Ok(nodes)
+    Ok(())
 }

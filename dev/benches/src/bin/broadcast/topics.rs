@@ -1,87 +1,131 @@
-//! The table of topics beside a NATS server, in Markdown.
+//! The table of topics beside a NATS server.
 //!
-//! The systems take turns, with a new cluster in each round. The highest rate is one bisection, of which
-//! each round takes some steps.
+//! The systems take turns, with new clusters in each round. A cluster carries the loads of fixed rates first,
+//! and then some steps of the search for its highest rate.
 
 use std::time::Duration;
 
-use rumormill_benches::{Outcome, report::grouped, rounds::Rounds};
-
-use crate::{
-    ROUNDS, TOPICS, carries,
-    run::{Cluster, Figures, Load, System},
+use rumormill_benches::{
+    Outcome,
+    report::{decimal, grouped, print_head, print_row},
+    rounds::Rounds,
 };
 
-/// The messages a second between which the highest rate of a system lies.
-struct Search {
-    carried: usize,
-    failed: usize,
+use crate::{
+    cluster::{Cluster, Figure, Figures, P50, P99, PROCESSOR},
+    load::{Load, System},
+    options::{Layout, Options},
+    search::{HIGHEST_RATE, Search},
+};
+
+/// A row of the table, without its figure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Case {
+    /// The first messages of a cluster of 32 nodes.
+    Cold,
+    Warm(Load),
 }
 
-const ALL_OF_32: Load =
-    Load { nodes: 32, origins: 32, len: 256, per_second: 200, duration: Duration::from_secs(2) };
-const ONE_OF_32: Load = Load { origins: 1, duration: Duration::from_secs(1), ..ALL_OF_32 };
-const ALL_OF_8: Load = Load { nodes: 8, origins: 8, per_second: 2000, ..ONE_OF_32 };
-const STEPS_PER_ROUND: usize = 2;
-const STEP_TIME: Duration = Duration::from_millis(1500);
+type Results = Rounds<(System, Case), Figures>;
 
-pub(crate) fn print_table() -> Outcome {
-    let mut all_of_32 = Rounds::default();
-    let mut one_of_32 = Rounds::default();
-    let mut all_of_8 = Rounds::default();
-    let mut searches = TOPICS.map(|_| Search { carried: ALL_OF_32.per_second, failed: 200_000 });
-    for _ in 0..ROUNDS {
-        for (system, search) in TOPICS.into_iter().zip(&mut searches) {
-            all_of_8.add(system, Cluster::start(system, ALL_OF_8)?.measure(ALL_OF_8)?);
-            let cluster = Cluster::start(system, ALL_OF_32)?;
-            one_of_32.add(system, cluster.measure(ONE_OF_32)?);
-            all_of_32.add(system, cluster.measure(ALL_OF_32)?);
-            drop(cluster);
-            for _ in 0..STEPS_PER_ROUND {
-                search.step(system)?;
-            }
+pub(crate) fn print_tables(options: &Options) -> Outcome {
+    let mut results = Results::default();
+    let mut among_32 = PAIR.map(|_| Search::new(ALL_OF_32));
+    let mut among_8 = PAIR.map(|_| Search::new(ONE_OF_8));
+    for _ in 0..options.rounds {
+        // The baseline runs right before ours, and only has the loads that are compared with it.
+        if options.baseline.is_some() {
+            run_loads(System::Baseline, &[ALL_OF_32], options, &mut results)?;
+        }
+        for (system, search) in PAIR.into_iter().zip(&mut among_32) {
+            let cluster = run_loads(system, &[ALL_OF_32, ONE_OF_32], options, &mut results)?;
+            search.run_round(cluster, options)?;
+        }
+        for system in PAIR {
+            run_loads(system, &[ALL_OF_64], options, &mut results)?;
+        }
+        for (system, search) in PAIR.into_iter().zip(&mut among_8) {
+            let cluster = run_loads(system, &[ALL_OF_8], options, &mut results)?;
+            search.run_round(cluster, options)?;
         }
     }
-    println!("| messages of 256 B | rumormill | nats-server | ÷ nats-server |");
-    println!("|---|---|---|---|");
-    let name = "32 nodes publish in turn, 200 a second: p50 in ms";
-    print_row(name, &all_of_32, |figures| figures.p50);
-    print_row("the same: p99 in ms", &all_of_32, |figures| figures.p99);
-    let name = "the same: processor time for a delivery in µs, with the server's";
-    print_row(name, &all_of_32, |figures| figures.cpu);
-    let [ours, theirs] = searches.map(|search| search.carried as f64);
-    let name = "the same: most messages a second with all delivered and p99 under 100 ms";
-    println!("| {name} | {} | {} | {:.2} |", grouped(ours), grouped(theirs), ours / theirs);
-    let name = "8 nodes publish in turn, 2,000 a second: p50 in ms";
-    print_row(name, &all_of_8, |figures| figures.p50);
-    print_row("the same: p99 in ms", &all_of_8, |figures| figures.p99);
-    let name = "one of 32 nodes publishes, 200 a second: p50 in ms";
-    print_row(name, &one_of_32, |figures| figures.p50);
-    let loads = [all_of_32, one_of_32, all_of_8];
-    let mut runs = loads.iter().flat_map(|rounds| TOPICS.map(|system| rounds.samples(system)));
-    if runs.any(|mut samples| samples.any(|figures| figures.delivered < 1.0)) {
-        return Err("not all messages were delivered, so the latencies are too good".into());
+
+    print_rows(options, &results, System::Nats)?;
+    let growth = PAIR.map(|system| {
+        let [large, small] = [ALL_OF_64, ALL_OF_32].map(|load| (system, Case::Warm(load)));
+        decimal(results.ratio(large, small, PROCESSOR.1))
+    });
+    print_row(&format!("64 nodes ÷ 32 nodes | {} | {} | -", PROCESSOR.0, growth.join(" | ")))?;
+    for (load, searches) in [(ALL_OF_32, among_32), (ONE_OF_8, among_8)] {
+        let [ours, theirs] = searches.map(|search| search.highest_rate());
+        let figures = [grouped(ours), grouped(theirs), decimal(ours / theirs)].join(" | ");
+        print_row(&format!("{} | {HIGHEST_RATE} | {figures}", load.publishers()))?;
+    }
+    if options.baseline.is_some() {
+        print_rows(options, &results, System::Baseline)?;
     }
     Ok(())
 }
 
-impl Search {
-    /// Tries one rate on a new cluster, since the backlog of an overloaded one would fail the next rate, too.
-    fn step(&mut self, system: System) -> Outcome {
-        let cluster = &Cluster::start(system, ALL_OF_32)?;
-        let per_second = (self.carried * self.failed).isqrt();
-        if carries(cluster, system, Load { per_second, duration: STEP_TIME, ..ALL_OF_32 })? {
-            self.carried = per_second;
-        } else {
-            self.failed = per_second;
-        }
-        Ok(())
+/// Starts a cluster, and adds the figures of `loads`, which have the same number of nodes.
+fn run_loads(
+    system: System,
+    loads: &[Load],
+    options: &Options,
+    results: &mut Results,
+) -> Outcome<Cluster> {
+    let (mut cluster, cold) = Cluster::start(system, loads[0], options)?;
+    if loads[0] == ALL_OF_32 {
+        results.add((system, Case::Cold), cold);
     }
+    for &load in loads {
+        results.add((system, Case::Warm(load)), cluster.measure(load)?);
+    }
+    Ok(cluster)
 }
 
-/// Prints the medians of both systems, and the median of their ratios in each round.
-fn print_row(name: &str, rounds: &Rounds<System, Figures>, figure: fn(&Figures) -> f64) {
-    let [ours, theirs] = TOPICS.map(|system| rounds.median(system, figure));
-    let ratio = rounds.ratio(System::Topics, System::Nats, figure);
-    println!("| {name} | {ours:.2} | {theirs:.2} | {ratio:.2} |");
+/// Begins a table with the medians of topics and of `peer`, and the medians of their ratios in each round.
+fn print_rows(options: &Options, results: &Results, peer: System) -> Outcome {
+    let title = match options.layout {
+        Layout::OneProcess => "all nodes in one process",
+        Layout::ProcessPerNode => "a process for each node",
+    };
+    print_head(&format!("{title} | figure | rumormill | {0} | ÷ {0}", peer.name()))?;
+    for (case, figures) in ROWS {
+        let pair = [(System::Topics, case), (peer, case)];
+        if results.samples(pair[1]).next().is_none() {
+            continue;
+        }
+        let load = match case {
+            Case::Cold => format!("{}, from cold connections", ALL_OF_32.publishers()),
+            Case::Warm(load) => load.to_string(),
+        };
+        for (name, figure) in figures {
+            let medians = pair.map(|rival| decimal(results.median(rival, figure))).join(" | ");
+            let ratio = decimal(results.ratio(pair[0], pair[1], figure));
+            print_row(&format!("{load} | {name} | {medians} | {ratio}"))?;
+        }
+        let delivered = pair.map(|rival| {
+            results.samples(rival).map(|figures| 100.0 * figures.delivered).fold(100.0, f64::min)
+        });
+        if delivered.iter().any(|percent| *percent < 100.0) {
+            let delivered = delivered.map(decimal).join(" | ");
+            print_row(&format!("{load} | delivered in the worst round, % | {delivered} | -"))?;
+        }
+    }
+    Ok(())
 }
+
+const PAIR: [System; 2] = [System::Topics, System::Nats];
+const ALL_OF_32: Load = Load::ALL_OF_32;
+const ALL_OF_64: Load = Load { nodes: 64, origins: 64, ..ALL_OF_32 };
+const ONE_OF_32: Load = Load { origins: 1, duration: Duration::from_millis(500), ..ALL_OF_32 };
+const ONE_OF_8: Load = Load { nodes: 8, ..ONE_OF_32 };
+const ALL_OF_8: Load = Load { origins: 8, per_second: 2000, ..ONE_OF_8 };
+const ROWS: [(Case, &[Figure]); 5] = [
+    (Case::Warm(ALL_OF_32), &[P50, P99, PROCESSOR]),
+    (Case::Cold, &[P99]),
+    (Case::Warm(ONE_OF_32), &[P50]),
+    (Case::Warm(ALL_OF_8), &[P50, P99]),
+    (Case::Warm(ALL_OF_64), &[P50, P99, PROCESSOR]),
+];
