@@ -110,6 +110,9 @@
 //! The crate `quinn` implements QUIC. It runs tasks for each socket and connection in the runtime
 //! in which the transport is used, and they end with that runtime. A conn does not work in another
 //! runtime.
+//!
+//! A short write that follows a read on its connection is encrypted and sent by the task that writes,
+//! so requests and replies pass fewer tasks. Other writes only queue their bytes, and share packets.
 
 mod dial;
 mod listener;
@@ -122,6 +125,7 @@ mod config;
 mod failure;
 mod full_mtu_hosts;
 mod initial_conns;
+mod runtime;
 mod socket;
 mod sockets;
 mod stateless_reset;

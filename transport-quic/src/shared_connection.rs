@@ -4,7 +4,10 @@ use std::{
     future::Future,
     io,
     pin::pin,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -29,6 +32,8 @@ pub(crate) struct SharedConnection {
     /// The number of conns that were ever dialled on it, without those that had to wait.
     opened: Mutex<u64>,
     silence: Silence,
+    /// Whether one of its streams was read since the last write.
+    has_read: AtomicBool,
 }
 
 /// The streams of a new conn, or why there are none.
@@ -64,6 +69,7 @@ impl SharedConnection {
             proof: OnceLock::new(),
             opened: Mutex::default(),
             silence: Silence::default(),
+            has_read: AtomicBool::new(false),
         }
     }
 
@@ -87,6 +93,16 @@ impl SharedConnection {
             tracing::debug!(%remote, "a connection is silent, so a dial opens another");
         }
         !is_silent
+    }
+
+    pub(crate) fn note_read(&self) {
+        self.has_read.store(true, Relaxed);
+    }
+
+    /// Returns whether this is the first write after a read. That one is probably a reply or the next request,
+    /// for which the peer waits. To send each write at once would cost a packet for each message of a series.
+    pub(crate) fn take_read(&self) -> bool {
+        self.has_read.swap(false, Relaxed)
     }
 
     /// Polls a write to one of its streams.

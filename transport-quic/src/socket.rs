@@ -9,14 +9,14 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use quinn::{Connection, Endpoint, ServerConfig, TokioRuntime};
+use quinn::{Connection, Endpoint, ServerConfig};
 use rumormill_transport_api::request_buffer_size;
 use rumormill_transport_api::{Addr, Result};
 use socket2::{Domain, Protocol, Type};
 
 use crate::{
-    FACTORY, Settings, config, conn_cache::ConnCache, stateless_reset::ResetSecret,
-    udp_socket::UdpSocket,
+    FACTORY, Settings, config, conn_cache::ConnCache, runtime::Runtime,
+    stateless_reset::ResetSecret, udp_socket::UdpSocket,
 };
 
 /// A socket that stays open as long as this value or a connection over it lives.
@@ -40,7 +40,7 @@ impl Socket {
         let local = socket.local_addr()?;
         let config = config::endpoint(settings, resets, local, server.is_some())?;
         let socket = Arc::new(UdpSocket::new(socket, settings.mtu.max(dial_mtu))?);
-        let runtime = Arc::new(TokioRuntime);
+        let runtime = Arc::new(Runtime);
         let endpoint = Endpoint::new_with_abstract_socket(config, server, socket, runtime)?;
         Ok(Self { endpoint, local, conn_cache: ConnCache::default() })
     }

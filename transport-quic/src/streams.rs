@@ -18,13 +18,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::{
     QuicConn, Settings,
     failure::{self, CUT},
+    runtime::turn,
     shared_connection::SharedConnection,
 };
 
 /// The receiving side of a stream. Dropping it tells the peer to stop sending.
 pub struct ByteReader {
     stream: RecvStream,
-    _connection: Arc<SharedConnection>,
+    connection: Arc<SharedConnection>,
 }
 
 /// The sending side of a stream. If it is dropped before its shutdown is done, it resets the
@@ -58,7 +59,7 @@ pub(crate) fn conn(
 
 impl ByteReader {
     pub(crate) fn new(stream: RecvStream, connection: Arc<SharedConnection>) -> Self {
-        Self { stream, _connection: connection }
+        Self { stream, connection }
     }
 }
 
@@ -74,7 +75,9 @@ impl AsyncRead for ByteReader {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.stream.poll_read_buf(cx, into).map_err(failure::of_read)
+        ready!(self.stream.poll_read_buf(cx, into)).map_err(failure::of_read)?;
+        self.connection.note_read();
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -85,7 +88,12 @@ impl AsyncWrite for ByteWriter {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let Self { stream, connection, .. } = &mut *self;
-        connection.poll_write(|| Pin::new(stream).poll_write(cx, bytes).map_err(failure::of_write))
+        let write = || {
+            turn::count_bytes(bytes.len());
+            connection
+                .poll_write(|| Pin::new(stream).poll_write(cx, bytes).map_err(failure::of_write))
+        };
+        if connection.take_read() { turn::run(write) } else { write() }
     }
 
     fn poll_write_vectored(
@@ -93,7 +101,11 @@ impl AsyncWrite for ByteWriter {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        poll_write_each(self, cx, slices)
+        if !self.connection.take_read() {
+            return poll_write_each(self, cx, slices);
+        }
+        // One turn for all slices, so that they share packets.
+        turn::run(|| poll_write_each(self, cx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {

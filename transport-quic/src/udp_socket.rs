@@ -18,6 +18,8 @@ use quinn::{
 use rumormill_transport_api::{LogLimiter, sync::Mutex};
 use tokio::{io::Interest, time::Instant};
 
+use crate::runtime::turn;
+
 pub(crate) struct UdpSocket {
     io: tokio::net::UdpSocket,
     state: UdpSocketState,
@@ -57,6 +59,7 @@ impl AsyncUdpSocket for UdpSocket {
 
     /// Only fails with `WouldBlock`: any other error would end all connections of the socket.
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        turn::count_bytes(transmit.contents.len());
         let send = || self.state.try_send((&self.io).into(), transmit);
         match self.io.try_io(Interest::WRITABLE, send) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
@@ -84,7 +87,10 @@ impl AsyncUdpSocket for UdpSocket {
             ready!(self.io.poll_recv_ready(cx))?;
             let receive = || self.state.recv((&self.io).into(), buffers, meta);
             match self.io.try_io(Interest::READABLE, receive) {
-                Ok(count) => return Poll::Ready(Ok(count)),
+                Ok(count) => {
+                    turn::count_bytes(meta[..count].iter().map(|meta| meta.len).sum());
+                    return Poll::Ready(Ok(count));
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
                 // The system lacks memory, for example. Other tasks run before the next attempt.
                 Err(error) => {

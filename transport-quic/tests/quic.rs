@@ -13,3 +13,4 @@ mod names;
 mod network_faults;
 mod peer_identity;
 mod sharing;
+mod turns;
