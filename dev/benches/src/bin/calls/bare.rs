@@ -10,9 +10,9 @@ use tokio::{
     net::{TcpListener, TcpStream},
     sync::Mutex,
 };
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-use crate::load::{latency, sink, write_all};
+use crate::load::{latency, write_all};
 
 pub(crate) async fn serve_echo() -> Outcome<SocketAddr> {
     serve(|mut stream| async move {
@@ -25,11 +25,14 @@ pub(crate) async fn serve_echo() -> Outcome<SocketAddr> {
     .await
 }
 
-pub(crate) async fn serve_tls() -> Outcome<SocketAddr> {
+/// Does what [`serve`] does, after a handshake of TLS.
+pub(crate) async fn serve_tls<F: Future<Output = Outcome> + Send + 'static>(
+    handle: fn(server::TlsStream<TcpStream>) -> F,
+) -> Outcome<SocketAddr> {
     let acceptor = TlsAcceptor::from(tls()?.server().clone());
     serve(move |stream| {
         let accepting = acceptor.accept(stream);
-        async { sink(accepting.await?).await }
+        async move { handle(accepting.await?).await }
     })
     .await
 }
@@ -47,10 +50,7 @@ pub(crate) async fn round_trip(to: &str, time: Duration) -> Outcome<f64> {
 
 /// Returns the MB a second of a stream.
 pub(crate) async fn tls_stream(to: &str, time: Duration) -> Outcome<f64> {
-    let tls = tls()?;
-    let name = tls.server_name(&Target::new(Addr::new("bench", to)?), to, to.parse()?)?;
-    let connector = TlsConnector::from(tls.client().clone());
-    write_all(connector.connect(name.try_into()?, connect(to).await?).await?, time).await
+    write_all(connect_tls(to).await?, time).await
 }
 
 /// Listens on the loopback, and handles each connection in a task.
@@ -75,6 +75,17 @@ pub(crate) async fn connect(to: &str) -> Outcome<TcpStream> {
     Ok(stream)
 }
 
-fn tls() -> Outcome<Tls> {
+pub(crate) async fn connect_tls(to: &str) -> Outcome<client::TlsStream<TcpStream>> {
+    let tls = tls()?;
+    let connector = TlsConnector::from(tls.client().clone());
+    Ok(connector.connect(server_name(&tls, to)?.try_into()?, connect(to).await?).await?)
+}
+
+pub(crate) fn server_name(tls: &Tls, to: &str) -> Outcome<String> {
+    Ok(tls.server_name(&Target::new(Addr::new("bench", to)?), to, to.parse()?)?)
+}
+
+/// Returns configurations of rustls with a new key.
+pub(crate) fn tls() -> Outcome<Tls> {
     Ok(Tls::new(&credentials(), b"bench", Sessions::Never)?)
 }

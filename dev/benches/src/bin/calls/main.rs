@@ -1,101 +1,63 @@
 //! What programs do with a `Node`, between two processes on tokio's default runtime: calls, single
 //! messages and streams, each beside a peer in interleaved rounds.
-//!
-//! `calls [--quick] [peers] [ROW [RIVAL]]` runs the rows whose names contain `ROW`, and for a profile only
-//! one of their rivals. `peers` prints the table of typed calls over tcp and quic, and of a stream. The
-//! features `tarpc` and `tonic` add those peers.
-#![expect(clippy::print_stdout, reason = "it prints its results")]
+
+mod options;
+mod rivals;
+
+mod baseline;
+mod peers;
+
+mod load;
+mod servers;
 
 mod bare;
+mod bare_quinn;
 #[cfg(feature = "tonic")]
 mod grpc;
-mod load;
 mod ours;
-mod peers;
-mod rivals;
 #[cfg(feature = "tarpc")]
 mod tarpc_peer;
 
-use std::{env, time::Duration};
+use std::process::ExitCode;
 
 use bytes::Bytes;
-use rumormill_benches::{Outcome, options::is_quick, process::Process};
-use tokio::io::{AsyncReadExt, stdin};
+use rumormill_benches::{
+    Outcome,
+    report::{decimal, grouped, print_head, print_line, print_row},
+    run_program,
+};
+use tokio::runtime::Runtime;
 
 use crate::{
     load::{latency, rate},
+    options::{Options, USAGE},
     ours::Client,
-    rivals::{Options, Rival, measure, rival},
+    rivals::{Rival, measure, rival},
+    servers::Servers,
 };
 
-/// The addresses of the servers in the other process.
-struct Servers {
-    tcp: String,
-    quic: String,
-    echo: String,
-    tls: String,
-    #[cfg(feature = "tonic")]
-    grpc: String,
-    #[cfg(feature = "tarpc")]
-    tarpc: String,
-}
-
-#[tokio::main]
-async fn main() -> Outcome {
-    let args: Vec<String> = env::args().skip(1).collect();
-    if args == ["--serve"] {
-        return serve().await;
-    }
-    let (rounds, millis) = if is_quick(&args) { (1, 20) } else { (11, 300) };
-    let mut names = args.into_iter().filter(|arg| arg != "--quick").peekable();
-    let is_peers = names.next_if_eq("peers").is_some();
-    let row = names.next().unwrap_or_default();
-    let options = Options { row, rival: names.next(), rounds, time: Duration::from_millis(millis) };
-    let mut server = Process::start(&["--serve"])?;
-    let servers = Servers::read(&mut server)?;
-    // A service works in tasks. The thread of `main` is none of the workers.
-    if is_peers {
-        tokio::spawn(peers::print_table(options, servers)).await?
-    } else {
-        tokio::spawn(run(options, servers)).await?
-    }
-}
-
-/// Prints the address of each server in a line, and runs them until the standard input ends.
-async fn serve() -> Outcome {
-    let tcp = ours::serve("tcp://127.0.0.1:0").await?;
-    let quic = ours::serve("quic://127.0.0.1:0").await?;
-    println!("{}\n{}", tcp.addresses()[0], quic.addresses()[0]);
-    println!("{}\n{}", bare::serve_echo().await?, bare::serve_tls().await?);
-    #[cfg(feature = "tonic")]
-    println!("{}", grpc::serve()?);
-    #[cfg(feature = "tarpc")]
-    println!("{}", tarpc_peer::serve().await?);
-    stdin().read_to_end(&mut Vec::new()).await?;
-    Ok(())
-}
-
-impl Servers {
-    fn read(server: &mut Process) -> Outcome<Self> {
-        let mut next = || -> Outcome<String> {
-            let line = Some(server.line()?).filter(|line| !line.is_empty());
-            Ok(line.ok_or("the server has not started")?)
+fn main() -> ExitCode {
+    run_program(|args| {
+        let runtime = Runtime::new()?;
+        // A service works in tasks. The thread of `main` is none of the workers.
+        let task = match args {
+            [only] if only == servers::SERVE => runtime.spawn(servers::serve()),
+            [only] if only == baseline::FOLLOW => return baseline::follow(&runtime),
+            [first, ..] if first == "--help" || first == "-h" => return print_line(&USAGE),
+            _ => match Options::parse(args)? {
+                options if options.is_peers => {
+                    runtime.spawn(peers::print_tables(options, Servers::start()?))
+                }
+                options => runtime.spawn(run(options, Servers::start()?)),
+            },
         };
-        Ok(Self {
-            tcp: next()?,
-            quic: next()?,
-            echo: next()?,
-            tls: next()?,
-            #[cfg(feature = "tonic")]
-            grpc: next()?,
-            #[cfg(feature = "tarpc")]
-            tarpc: next()?,
-        })
-    }
+        runtime.block_on(task)?
+    })
 }
 
 async fn run(options: Options, servers: Servers) -> Outcome {
-    let client = &Client::join(&servers.tcp).await?;
+    let client = &Client::join(&servers.tcp, &servers.secret).await?;
+    print_head("figure | way | median | ÷ the first way")?;
     let time = options.time;
     let echo = &servers.echo;
     #[cfg(feature = "tonic")]
@@ -146,7 +108,7 @@ async fn compare(options: &Options, name: &str, rivals: &[Rival<'_>]) -> Outcome
         let median = rounds.median(rival, |figure| *figure);
         let ratio = rounds.ratio(rival, rivals[0].0, |figure| *figure);
         if !median.is_nan() {
-            println!("{name:<29} {rival:<16} {median:>10.0} {ratio:>6.2}");
+            print_row(&format!("{name} | {rival} | {} | {}", grouped(median), decimal(ratio)))?;
         }
     }
     Ok(())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{
-    Admission, Batch, Call, Inbox, Message, Never, Node, NodeId, Protocol, ServiceClient,
+    Admission, Batch, Call, Inbox, Message, Never, Node, NodeId, Protocol, Secret, ServiceClient,
 };
 use rumormill_benches::Outcome;
 use rumormill_transport_quic as _;
@@ -29,8 +29,8 @@ impl Call for Echo {
     type Error = Never;
 }
 
-pub(crate) async fn serve(listen: &str) -> Outcome<Node> {
-    let (node, inbox) = Node::builder("bench", Admission::Open)
+pub(crate) async fn serve(listen: &str, secret: &Secret) -> Outcome<Node> {
+    let (node, inbox) = Node::builder("bench", Admission::secret(secret.clone()))
         .listen(listen)
         .tag("role", "echo")
         .serve(Protocol::calls((), async |(), _, Echo(body)| Ok(body)))
@@ -62,8 +62,9 @@ async fn read_inbox(node: Node, mut inbox: Inbox) -> Outcome {
 }
 
 impl Client {
-    pub(crate) async fn join(addr: &str) -> Outcome<Self> {
-        let node = Node::builder("bench", Admission::Open).join(addr).start().await?;
+    pub(crate) async fn join(addr: &str, secret: &Secret) -> Outcome<Self> {
+        let node =
+            Node::builder("bench", Admission::secret(secret.clone())).join(addr).start().await?;
         let members = timeout(TIMEOUT, node.wait_for_members(|all| !all.is_empty())).await?;
         let service = node.service("role=echo".parse()?);
         Ok(Self { server: members[0].node, service, node })

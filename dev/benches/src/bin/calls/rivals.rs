@@ -1,23 +1,13 @@
 //! The rivals of one row, and the rounds in which they take turns.
 
-use std::time::Duration;
-
 use futures_util::future::BoxFuture;
 use rumormill_benches::{Outcome, rounds::Rounds};
+
+use crate::options::Options;
 
 /// A name, and what measures one round of it.
 pub(crate) type Rival<'a> =
     (&'static str, Box<dyn Fn() -> BoxFuture<'a, Outcome<f64>> + Send + Sync + 'a>);
-
-/// What is measured, and for how long.
-pub(crate) struct Options {
-    /// A part of the names of the rows that run.
-    pub(crate) row: String,
-    /// The only rival that runs, for a profile.
-    pub(crate) rival: Option<String>,
-    pub(crate) rounds: usize,
-    pub(crate) time: Duration,
-}
 
 pub(crate) fn rival<'a, F: Future<Output = Outcome<f64>> + Send + 'a>(
     name: &'static str,

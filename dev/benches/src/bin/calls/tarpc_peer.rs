@@ -1,6 +1,4 @@
-//! Calls with tarpc over TCP, without encryption: bincode, `Bytes`, no delay, and a task for each call.
-
-use std::net::SocketAddr;
+//! Calls with tarpc over TCP, with and without TLS: bincode, `Bytes`, no delay, and a task for each call.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -12,8 +10,7 @@ use tarpc::{
     server::{BaseChannel, Channel},
     tokio_serde::formats::Bincode,
 };
-
-use crate::bare;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 #[derive(Clone)]
 pub(crate) struct Client(EchoClient);
@@ -32,19 +29,17 @@ impl Echo for Server {
     }
 }
 
-pub(crate) async fn serve() -> Outcome<SocketAddr> {
-    bare::serve(async |stream| {
-        let channel = BaseChannel::with_defaults(Transport::from((stream, Bincode::default())));
-        channel.execute(Server.serve()).for_each(async |call| drop(tokio::spawn(call))).await;
-        Ok(())
-    })
-    .await
+/// Serves the calls of one connection.
+pub(crate) async fn serve(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Outcome {
+    let channel = BaseChannel::with_defaults(Transport::from((stream, Bincode::default())));
+    channel.execute(Server.serve()).for_each(async |call| drop(tokio::spawn(call))).await;
+    Ok(())
 }
 
 impl Client {
-    pub(crate) async fn connect(to: &str) -> Outcome<Self> {
-        let transport = Transport::from((bare::connect(to).await?, Bincode::default()));
-        Ok(Self(EchoClient::new(client::Config::default(), transport).spawn()))
+    pub(crate) fn new(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Self {
+        let transport = Transport::from((stream, Bincode::default()));
+        Self(EchoClient::new(client::Config::default(), transport).spawn())
     }
 
     pub(crate) async fn call(self, body: Bytes) -> Outcome<Bytes> {
