@@ -317,7 +317,8 @@ def main() -> None:
     tables = {"rest": rest_table, "kill": kill_table, "silent": silent_table, "half": half_table}
     print("\n\n".join(tables[part](results) for part in PARTS if part in arguments.parts))
     false_failures = sum(cluster.false_failures for cluster in clusters if cluster.system != SERF)
-    print(f"\nReports of a live member as failed, in all clusters of rumormill: {false_failures}.")
+    print("\n| in all clusters of rumormill | times |\n|---|---|")
+    print(f"| a live member was reported as failed | {false_failures} |")
     sys.exit(false_failures > 0 or any(cluster.is_broken for cluster in clusters))
 
 

@@ -32,34 +32,50 @@ struct Options {
 async fn main() -> ExitCode {
     let options = Options::parse();
     let mut exit = ExitCode::SUCCESS;
+    print_head(&options);
     for size in options.sizes.iter().copied().map(usize::from) {
         let is_clean =
             if options.machines { machines(size, &options) } else { nodes(size, &options).await };
         if is_clean != Some(true) {
             let why = if is_clean.is_none() { "they did not all see each other" } else { "faults" };
-            print(&format!("{size} members: failed: {why}"));
+            eprintln!("scale: {size} members: failed: {why}");
             exit = ExitCode::FAILURE;
         }
     }
     exit
 }
 
+fn print_head(options: &Options) {
+    let start = "until all see all, s | at rest: bytes/s of a node | processor, µs/s";
+    let churn = "with churn: bytes/s | processor, µs/s";
+    let columns = match (options.machines, options.churn) {
+        (false, 0) => format!("whole nodes | {start} | handshakes a minute"),
+        (false, _) => format!(
+            "whole nodes | {start} | handshakes a minute | {churn} | most conns | conns turned away | \
+             false suspicions | false failures | gaps | wrong views"
+        ),
+        (true, 0) => format!("state machines | {start} | false failures | all agree"),
+        (true, _) => format!(
+            "state machines | {start} | {churn} | until all have dropped the crashed members, s | \
+             false failures | all agree"
+        ),
+    };
+    print(&format!("| {columns} |\n{}|", "|---".repeat(columns.split('|').count())));
+}
+
 async fn nodes(size: usize, options: &Options) -> Option<bool> {
     let (mut cluster, took) = NodeCluster::start(size, options.seed).await?;
-    print(&format!("{size} whole nodes: all see all after {took:.1?}"));
     let (cost, handshakes) = cluster.rest().await;
-    print(&format!("  at rest: {}, {handshakes:.2} handshakes a minute", describe(cost)));
+    let at_rest = format!("{size} | {:.1} | {} | {handshakes:.2}", took.as_secs_f64(), cells(cost));
     if options.churn == 0 {
+        print(&format!("| {at_rest} |"));
         return Some(true);
     }
     let churn = cluster.churn(options.churn).await;
     print(&format!(
-        "  with churn and rumors: {}, up to {} conns",
-        describe(churn.cost),
-        churn.most_conns
-    ));
-    print(&format!(
-        "  {} conns turned away, {} false suspicions, {} false failures, {} gaps, {} wrong views",
+        "| {at_rest} | {} | {} | {} | {} | {} | {} | {} |",
+        cells(churn.cost),
+        churn.most_conns,
         churn.turned_away,
         churn.false_suspicions,
         churn.false_failures,
@@ -71,20 +87,19 @@ async fn nodes(size: usize, options: &Options) -> Option<bool> {
 
 fn machines(size: usize, options: &Options) -> Option<bool> {
     let (mut cluster, took) = MachineCluster::start(size, options.seed)?;
-    print(&format!("{size} state machines: all see all after {took:.1?}"));
-    print(&format!("  at rest: {}", describe(cluster.rest())));
+    let mut row = format!("{size} | {:.1} | {}", took.as_secs_f64(), cells(cluster.rest()));
     if options.churn > 0 {
-        print(&format!("  with churn: {}", describe(cluster.churn(options.churn))));
+        let cost = cluster.churn(options.churn);
         let took = cluster.converge(Duration::from_secs(120))?;
-        print(&format!("  all have dropped the crashed members {took:?} after the last join"));
+        row += &format!(" | {} | {:.1}", cells(cost), took.as_secs_f64());
     }
     let (failures, agree) = (cluster.false_failures(), cluster.is_converged());
-    print(&format!("  {failures} false failures, all agree: {agree}"));
+    print(&format!("| {row} | {failures} | {agree} |"));
     Some(failures == 0 && agree)
 }
 
-fn describe(Cost { bytes, cpu_us }: Cost) -> String {
-    format!("{bytes:.0} B/s and {cpu_us:.1} µs/s a node")
+fn cells(Cost { bytes, cpu_us }: Cost) -> String {
+    format!("{bytes:.0} | {cpu_us:.1}")
 }
 
 fn print(line: &str) {

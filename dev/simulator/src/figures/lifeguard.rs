@@ -76,7 +76,6 @@ pub(super) fn table(options: &Options) -> TableReport {
     let title = "100 members, some of which pause again and again (alpha 5, beta 6)";
     let mut report = TableReport::new("lifeguard", title);
     let (rows, anomalies) = (rows(), anomalies(options));
-    report.add_text("");
     report.add_text(&format!("{} runs of {} s for each row: 1 to 32 members pause at once for 12 or 33 s and run for 1 or 4 ms in between, again and again (the grid is ours; the paper varies the same three). What arrives meanwhile waits in a socket of 2048, and timers fire before it is read. No probe is repeated over a stream. A paused process refuses no dial, so crash detection has no effect. The first five rows are the paper's: a second opinion and the pause rule, which are ours, are off there. Shorter pauses, or 64 ms and more in between, bring hardly any false positive even to plain SWIM: news go out at once here where there were none before, and not with the next tick, so a refutation is back within some 20 ms.", anomalies.len(), SPAN.as_secs()));
     let all: Vec<RunTotals> = rows
         .iter()
@@ -103,7 +102,7 @@ pub(super) fn large_table(options: &Options) -> TableReport {
     rows.drain(1..5);
     let all: Vec<RunTotals> = rows.iter().map(|row| run(row, size, anomaly)).collect();
     shares(&mut report, &rows, &all);
-    report.begin("", "expected | is |");
+    report.begin("", "expectation | measured |");
     check_default(&mut report, &all);
     report
 }
@@ -112,7 +111,8 @@ pub(super) fn large_table(options: &Options) -> TableReport {
 fn check_default(report: &mut TableReport, all: &[RunTotals]) {
     if let [.., without, with] = all {
         let count = with.false_positives;
-        let cells = format!("as by default: no more FP than without degradation | {count}");
+        let cells =
+            format!("as by default: no more false positives than without degradation | {count}");
         report.check(&cells, count <= without.false_positives);
     }
 }
@@ -162,8 +162,8 @@ fn run(row: &Row, size: usize, anomaly: Anomaly) -> RunTotals {
 }
 
 fn shares(report: &mut TableReport, rows: &[Row], all: &[RunTotals]) {
-    let text = "False positives: failures reported of members that never paused (FP), and those reported by such members (FP-). Messages and sealed bytes of all. In percent of SWIM; the paper's in brackets.";
-    report.begin(text, " | FP | FP- | FP % | FP- % | messages % | bytes %");
+    let text = "False positives: failures reported of members that never paused, and those among them that such healthy members reported. Messages and sealed bytes of all. In percent of SWIM; the paper's in brackets.";
+    report.begin(text, "configuration | false positives | at healthy members | false positives, % | at healthy members, % | messages, % | bytes, %");
     let [false_positives, at_healthy, messages, bytes] = all[0].values();
     for (row, totals) in rows.iter().zip(all) {
         let values = totals.values();
@@ -186,12 +186,12 @@ fn shares(report: &mut TableReport, rows: &[Row], all: &[RunTotals]) {
 }
 
 fn expectations(report: &mut TableReport, min: u64, all: &[RunTotals]) {
-    report.begin("", "expected | is |");
+    report.begin("", "expectation | measured |");
     let count = all[0].false_positives;
-    report.check(&format!("SWIM: at least {min} FP | {count}"), min <= count);
+    report.check(&format!("SWIM: at least {min} false positives | {count}"), min <= count);
     for (name, index) in [("Lifeguard", 4), ("as by default", 6)] {
         let share = 100.0 * all[index].false_positives as f64 / count as f64;
-        let cells = format!("{name}: FP at most 2 % of SWIM's | {share:.2} %");
+        let cells = format!("{name}: false positives at most 2 % of SWIM's | {share:.2} %");
         report.check(&cells, share <= 2.0);
     }
     check_default(report, all);

@@ -1,4 +1,4 @@
-//! Formats a table as text of 80 columns, with the expected values.
+//! Formats a table as Markdown, with the expected values.
 
 use std::fmt::{self, Display};
 
@@ -32,14 +32,18 @@ impl TableReport {
     }
 
     /// Begins new rows: first what they mean, if that is not clear, then the names of their columns.
-    /// In all rows, `|` separates the cells.
+    /// In all rows, `|` separates the cells. A column without a name has the cases if it is the first, and
+    /// otherwise verdicts.
     pub(super) fn begin(&mut self, text: &str, columns: &str) {
         if !text.is_empty() {
-            self.add_text("");
             self.add_text(text);
         }
-        self.parts.push(Part::Rows(Vec::new()));
-        self.row(columns);
+        let name = |(index, name): (usize, &str)| match (index, name.trim()) {
+            (0, "") => "case".into(),
+            (_, "") => "check".into(),
+            (_, name) => name.into(),
+        };
+        self.parts.push(Part::Rows(vec![columns.split('|').enumerate().map(name).collect()]));
     }
 
     /// Adds a row without an expectation.
@@ -64,10 +68,11 @@ impl TableReport {
 
 impl Display for TableReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.parts.iter().try_for_each(|part| match part {
-            Part::Text(text) => wrapped(text).iter().try_for_each(|line| writeln!(f, "{line}")),
-            Part::Rows(rows) => aligned(rows).iter().try_for_each(|line| writeln!(f, "{line}")),
-        })
+        let paragraph = |part: &Part| match part {
+            Part::Text(text) => wrapped(text).join("\n"),
+            Part::Rows(rows) => table(rows).join("\n"),
+        };
+        writeln!(f, "{}", self.parts.iter().map(paragraph).collect::<Vec<_>>().join("\n\n"))
     }
 }
 
@@ -87,23 +92,15 @@ fn wrapped(text: &str) -> Vec<String> {
     lines
 }
 
-/// Aligns the first column to the left, and all others to the right.
-fn aligned(rows: &[Vec<String>]) -> Vec<String> {
+/// Returns the lines of a table, whose first row has the names of the columns.
+fn table(rows: &[Vec<String>]) -> Vec<String> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
-    let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or_default()
-    };
-    let widths: Vec<usize> = (0..columns).map(width).collect();
     let line = |row: &Vec<String>| {
-        let cells =
-            row.iter().zip(&widths).enumerate().map(|(column, (cell, width))| match column {
-                0 => format!("  {cell:<width$}"),
-                _ => format!("  {cell:>width$}"),
-            });
-        cells.collect::<String>().trim_end().to_owned()
+        format!("| {} |{}", row.join(" | "), " - |".repeat(columns - row.len()))
     };
-    rows.iter().map(line).collect()
+    let mut lines: Vec<String> = rows.iter().map(line).collect();
+    lines.insert(1, format!("{}|", "|---".repeat(columns)));
+    lines
 }
 
 #[cfg(test)]
@@ -111,17 +108,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_is_aligned_and_counts_what_is_missed() {
+    fn a_report_is_markdown_and_counts_what_is_missed() {
         let mut report = TableReport::new("heal", &"word ".repeat(20));
         report.begin("", "N | seconds |");
+        report.row("10 | 2");
         report.check("100 | 7", true);
         report.check("1000 | 31", false);
         let text = report.to_string();
         let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(
-            lines[2..],
-            ["  N     seconds", "  100         7      ok", "  1000       31  MISSED"]
-        );
+        let table = [
+            "| N | seconds | check |",
+            "|---|---|---|",
+            "| 10 | 2 | - |",
+            "| 100 | 7 | ok |",
+            "| 1000 | 31 | MISSED |",
+        ];
+        assert_eq!(lines[3..], table);
         assert!(lines.iter().all(|line| line.len() <= WIDTH));
         assert_eq!(report.missed, 1);
     }

@@ -68,8 +68,8 @@ pub(super) fn table(options: &Options) -> TableReport {
     let points: Vec<(f64, f64)> =
         all.iter().map(|(size, figures)| ((*size as f64).log2(), last(figures))).collect();
     let fit = slope(&points);
-    report.begin("", "fit: the last one, periods per doubling | |");
-    report.check(&format!(" | {fit:.2}"), fit <= 1.5);
+    report.begin("", "fit | periods per doubling |");
+    report.check(&format!("the last one | {fit:.2}"), fit <= 1.5);
     report
 }
 

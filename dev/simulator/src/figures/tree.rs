@@ -19,7 +19,7 @@ pub(super) fn table(options: &Options) -> TableReport {
     let size = options.pick(1000, 100);
     let mut report = TableReport::new("tree", &format!("A rumor of 256 bytes among {size}"));
     let text = "A message takes 1 ms on average (lan). Each of 20 members broadcasts once. With loss, one message in ten is lost, those for streams too. After the crash all 20 broadcast at once, before any member has noticed it. Milliseconds until all running members have the rumor, and the copies that the tree has sent for each of them.";
-    report.begin(text, " | median | worst | expected | copies |");
+    report.begin(text, "network | median, ms | worst, ms | allowed, ms | copies for a member |");
     let mut net = Net::settled(1, size, Config::lan());
     net.link.delay = Duration::from_millis(1);
     measure(&mut net, &mut report, "no faults", 20.0);

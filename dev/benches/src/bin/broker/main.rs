@@ -3,7 +3,7 @@
 //!
 //! `cargo run --release --manifest-path dev/benches/Cargo.toml --bin broker -- speed --only 1KiB`
 //!
-//! If nats-server is not installed, its columns say so, and the rest is measured.
+//! If nats-server is not installed, its rows are missing, and the rest is measured.
 
 mod options;
 mod workload;

@@ -1,6 +1,11 @@
 //! Measures the memory that the broker uses for each subscriber.
 
-use rumormill_benches::{Outcome, process::allow_descriptors, report::print_line, usage::Usage};
+use rumormill_benches::{
+    Outcome,
+    process::allow_descriptors,
+    report::{grouped, print_head, print_line, print_row},
+    usage::Usage,
+};
 use tokio::runtime::Builder;
 
 use crate::{options::Options, ours::connect, serve::FANOUT, servers::Servers};
@@ -26,6 +31,9 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
     let each = |from: usize, to: usize| {
         (resident[to] as f64 - resident[from] as f64) / (steps[to] - steps[from]) as f64
     };
+    if !options.is_json {
+        print_head("subscribers | broker's resident MB | bytes for each added subscriber")?;
+    }
     for (at, (&count, &bytes)) in steps.iter().zip(&resident).enumerate() {
         let each = if at == 0 { 0.0 } else { each(at - 1, at) };
         if options.is_json {
@@ -34,10 +42,8 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
                  \"each\":{each:.0}}}"
             ))?
         } else {
-            print_line(&format!(
-                "{count:>5} subscribers   {:>8.1} MB   {each:>7.0} B each",
-                bytes as f64 / 1e6
-            ))?
+            let each = if at == 0 { "-".into() } else { grouped(each) };
+            print_row(&format!("{count} | {:.1} | {each}", bytes as f64 / 1e6))?
         }
     }
     Ok(())

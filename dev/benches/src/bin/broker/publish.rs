@@ -7,7 +7,7 @@ use std::{
 
 use rumormill_benches::{
     Outcome,
-    report::{json, print_line},
+    report::{json, print_head, print_line, print_row},
     statistics::median,
 };
 use rumormill_broker::{ClientConfig, Publisher, SubscriptionEvent};
@@ -23,6 +23,11 @@ use crate::{
 };
 
 pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
+    if !options.is_json {
+        print_head(&format!(
+            "time of `publish`, {RATE} calls a second | linger, ms | median, µs | p99, µs | p99.9, µs"
+        ))?;
+    }
     for (size, linger) in [(64, 0), (64, 2), (1 << 10, 0), (1 << 10, 2)] {
         let config = ClientConfig { linger: Duration::from_millis(linger), ..Default::default() };
         let rounds: Outcome<Vec<[f64; 3]>> =
@@ -38,10 +43,7 @@ pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
                 json(p999)
             ))?
         } else {
-            print_line(&format!(
-                "publish of {size:>4} B at {RATE}/s, linger {linger} ms   p50 {p50:.2} µs   p99 {p99:.2} µs   \
-                 p99.9 {p999:.2} µs"
-            ))?
+            print_row(&format!("{size} B | {linger} | {p50:.2} | {p99:.2} | {p999:.2}"))?
         }
     }
     Ok(())

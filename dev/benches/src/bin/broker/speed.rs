@@ -2,7 +2,7 @@
 
 use rumormill_benches::{
     Outcome,
-    report::{grouped, json, or_none, print_line},
+    report::{decimal, grouped, json, print_head, print_line, print_row},
     rounds::Rounds,
     statistics::geometric_mean,
 };
@@ -18,43 +18,32 @@ use crate::{
 struct Cell {
     workload: Workload,
     rounds: Rounds<Rival, Throughput>,
-    has_nats: bool,
 }
 
 pub(crate) fn measure(servers: &Servers, options: &Options) -> Outcome {
+    let has_relay = options.rivals.iter().any(|rival| rival.bare() == *rival);
     if !options.is_json {
-        print_line(&Cell::head())?;
+        let relay = if has_relay { " | ÷ bare relay" } else { "" };
+        print_head(&format!(
+            "load | server | deliveries/s | ÷ nats-server{relay} | server's processor time for a delivery, ns"
+        ))?;
     }
     let mut all = Vec::new();
     for &workload in &options.workloads {
         let cell = Cell::of(workload, servers, options)?;
         if options.is_json {
-            print_line(&cell.json())?
-        } else if workload.is_plain() {
-            print_line(&cell.line())?
+            print_line(&cell.json())?;
+        } else {
+            for rival in Rival::ALL.into_iter().filter(|rival| cell.has_run(*rival)) {
+                print_row(&cell.row(rival, has_relay))?;
+            }
         }
         all.push(cell);
     }
-    summarise(&all, options)
-}
-
-/// Prints the tables that compare the broker with a bare relay, and its listener for NATS clients with
-/// nats-server.
-fn summarise(all: &[Cell], options: &Options) -> Outcome {
-    print_mean(all, Rival::Tcp, options)?;
     if !options.is_json {
-        print_table(&Cell::bare_head(), all.iter().filter_map(Cell::bare_line))?;
-        print_table(&Cell::nats_head(), all.iter().filter_map(Cell::nats_line))?;
+        print_head("÷ nats-server, over all loads of plain messages | geometric mean | least")?;
     }
-    print_mean(all, Rival::OursNats, options)
-}
-
-fn print_table(head: &str, lines: impl Iterator<Item = String>) -> Outcome {
-    let mut lines = lines.peekable();
-    if lines.peek().is_some() {
-        print_line(&head)?;
-    }
-    lines.try_for_each(|line| print_line(&line))
+    [Rival::OursNats, Rival::Tcp].into_iter().try_for_each(|rival| print_mean(&all, rival, options))
 }
 
 /// Prints the mean and the minimum of the ratios of a rival to nats-server, for plain messages.
@@ -71,8 +60,7 @@ fn print_mean(all: &[Cell], rival: Rival, options: &Options) -> Outcome {
             json(least)
         ));
     }
-    let shown = |figure| or_none(figure, |it| format!("{it:.2}"));
-    print_line(&format!("{name} ÷ nats: geometric mean {}, least {}", shown(mean), shown(least)))
+    print_row(&format!("{} | {} | {}", rival.description(), decimal(mean), decimal(least)))
 }
 
 impl Cell {
@@ -88,99 +76,21 @@ impl Cell {
                 }
             }
         }
-        Ok(Self { workload, rounds, has_nats: servers.nats.is_some() })
+        Ok(Self { workload, rounds })
     }
 
-    fn head() -> String {
-        format!(
-            "{:<18}{:>13}{:>13}{:>7}{:>13}{:>7}   {:>8}{:>8}{:>8}",
-            "deliveries/s", "nats", "tcp", "ratio", "unix", "ratio", "nats ns", "tcp ns", "unix ns"
-        )
-    }
-
-    fn line(&self) -> String {
-        let rate = |rival| match rival {
-            Rival::Nats if !self.has_nats => "not installed".into(),
-            _ => or_none(self.rate(rival), grouped),
-        };
-        let ratio = |rival| or_none(self.ratio(rival, Rival::Nats), |it| format!("{it:.2}"));
-        let cpu = |rival| or_none(self.rounds.median(rival, |it| it.cpu), |it| format!("{it:.0}"));
-        format!(
-            "{:<18}{:>13}{:>13}{:>7}{:>13}{:>7}   {:>8}{:>8}{:>8}",
+    fn row(&self, rival: Rival, has_relay: bool) -> String {
+        let mut cells = vec![
             self.workload.to_string(),
-            rate(Rival::Nats),
-            rate(Rival::Tcp),
-            ratio(Rival::Tcp),
-            rate(Rival::Unix),
-            ratio(Rival::Unix),
-            cpu(Rival::Nats),
-            cpu(Rival::Tcp),
-            cpu(Rival::Unix)
-        )
-    }
-
-    fn nats_head() -> String {
-        format!(
-            "{:<18}{:>13}{:>13}{:>7}   {:>8}{:>8}",
-            "NATS clients", "nats", "ours", "ratio", "nats ns", "ours ns"
-        )
-    }
-
-    /// Returns the line of the table for NATS clients. `None` if they were not measured with our broker.
-    fn nats_line(&self) -> Option<String> {
-        if !self.has_run(Rival::OursNats) {
-            return None;
+            rival.description().into(),
+            grouped(self.rate(rival)),
+            decimal(self.ratio(rival, Rival::Nats)),
+        ];
+        if has_relay {
+            cells.push(decimal(self.ratio(rival, rival.bare())));
         }
-        let cpu = |rival| or_none(self.rounds.median(rival, |it| it.cpu), |it| format!("{it:.0}"));
-        Some(format!(
-            "{:<18}{:>13}{:>13}{:>7}   {:>8}{:>8}",
-            self.workload.to_string(),
-            or_none(self.rate(Rival::Nats), grouped),
-            grouped(self.rate(Rival::OursNats)),
-            or_none(self.ratio(Rival::OursNats, Rival::Nats), |it| format!("{it:.2}")),
-            cpu(Rival::Nats),
-            cpu(Rival::OursNats)
-        ))
-    }
-
-    fn bare_head() -> String {
-        format!(
-            "{:<14}{:>12}{:>12}{:>7}{:>12}{:>7}   {:>12}{:>12}{:>7}{:>12}{:>7}",
-            "deliveries/s",
-            "bare tcp",
-            "broker",
-            "ratio",
-            "batches",
-            "ratio",
-            "bare unix",
-            "broker",
-            "ratio",
-            "batches",
-            "ratio"
-        )
-    }
-
-    /// Returns the line of the table that compares the broker with a bare relay. `None` if neither
-    /// relay was measured.
-    fn bare_line(&self) -> Option<String> {
-        let half = |[bare, single, batches]: [Rival; 3]| {
-            let rate = |rival| or_none(self.rate(rival), grouped);
-            let ratio = |rival| or_none(self.ratio(rival, bare), |it| format!("{it:.2}"));
-            format!(
-                "{:>12}{:>12}{:>7}{:>12}{:>7}",
-                rate(bare),
-                rate(single),
-                ratio(single),
-                rate(batches),
-                ratio(batches)
-            )
-        };
-        if !self.has_run(Rival::BareTcp) && !self.has_run(Rival::BareUnix) {
-            return None;
-        }
-        let tcp = half([Rival::BareTcp, Rival::Tcp, Rival::TcpBatch]);
-        let unix = half([Rival::BareUnix, Rival::Unix, Rival::UnixBatch]);
-        Some(format!("{:<14}{tcp}   {unix}", self.workload.to_string()))
+        cells.push(grouped(self.rounds.median(rival, |throughput| throughput.cpu)));
+        cells.join(" | ")
     }
 
     fn json(&self) -> String {

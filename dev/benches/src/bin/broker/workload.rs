@@ -150,6 +150,20 @@ impl Rival {
             Self::BareUnix => "bare-unix",
         }
     }
+
+    /// Returns its name in a table.
+    pub(crate) fn description(self) -> &'static str {
+        match self {
+            Self::Nats => "nats-server",
+            Self::OursNats => "broker, NATS clients",
+            Self::Tcp => "broker, own clients over tcp",
+            Self::Unix => "broker, own clients over unix",
+            Self::TcpBatch => "broker, batches over tcp",
+            Self::UnixBatch => "broker, batches over unix",
+            Self::BareTcp => "bare relay over tcp",
+            Self::BareUnix => "bare relay over unix",
+        }
+    }
 }
 
 /// The bytes that are published before other tasks run.

@@ -12,7 +12,7 @@ use rumormill_benches::{
     meter::Meter,
     options::is_quick,
     process::{Process, allow_descriptors},
-    report::print_line,
+    report::{grouped, print_head, print_row},
     rounds::Rounds,
     usage::{Usage, cpu_time},
 };
@@ -40,7 +40,7 @@ pub(crate) async fn compare(args: &[String]) -> Outcome {
     let max_conns = max_conns();
     let (small, large): (Vec<_>, Vec<_>) = sizes.into_iter().partition(|conns| *conns <= max_conns);
     if !small.is_empty() {
-        print_line(&HEAD)?;
+        print_head(COLUMNS)?;
     }
     for conns in small {
         compare_with(conns, rounds).await?;
@@ -136,14 +136,14 @@ fn resident_of(process: &Process) -> Outcome<f64> {
 fn print(kind: &'static str, conns: usize, samples: &Rounds<&'static str, Sample>) -> Outcome {
     let of = |figure: fn(&Sample) -> f64| samples.median(kind, figure) / 1000.0;
     let ratio = |figure: fn(&Sample) -> f64| samples.ratio(kind, BARE, figure);
-    print_line(&format!(
-        "{conns:>7} {kind:<17} {:>6.2} µs {:>7.2} µs {:>7.2} µs {:>8.2} {:>8.2} {:>8.0} B",
+    print_row(&format!(
+        "{conns} | {kind} | {:.2} | {:.2} | {:.2} | {:.2} | {:.2} | {}",
         of(Sample::both),
         of(|sample| sample.client),
         of(|sample| sample.server),
         ratio(Sample::both),
         ratio(|sample| sample.server),
-        1000.0 * of(|sample| sample.memory),
+        grouped(samples.median(kind, |sample| sample.memory)),
     ))
 }
 
@@ -153,8 +153,8 @@ impl Sample {
     }
 }
 
-const HEAD: &str =
-    "  conns                  CPU each     client     server   ÷ bare   server     memory";
+const COLUMNS: &str = "connections | server and client | processor time for a round trip, µs | client's part \
+    | server's part | both ÷ bare | server ÷ bare | server's bytes for a connection";
 const BARE: &str = "bare tokio";
 const OURS: &str = "rumormill";
 const ONE_LOOP: &str = "rumormill, 1 loop";

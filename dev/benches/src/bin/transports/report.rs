@@ -1,8 +1,8 @@
-//! The results of all rounds, as text and as JSON.
+//! The results of all rounds, as a table and as JSON.
 
 use rumormill_benches::{
     Outcome,
-    report::{grouped, json, or_none, print_line},
+    report::{self, decimal, grouped, json, print_line},
     rounds::Rounds,
 };
 
@@ -12,45 +12,43 @@ use crate::{
 };
 
 pub(crate) fn print_head() -> Outcome {
-    print_line(&format!(
-        "{:<40} {:>15} {:>12} {:>8} {:>12} {:>7} {:>7}",
-        "case", "messages", "", "", "CPU each", "÷ bare", "÷ ours"
-    ))
+    report::print_head(
+        "case | sender and receiver | result | MB/s | processor time for a message, ns | ÷ bare | ÷ our transport",
+    )
 }
 
 /// Prints a line for each rival that has run.
 pub(crate) fn print(case: Case, rounds: &Rounds<Rival, Sample>, is_json: bool) -> Outcome {
-    let format = if is_json { as_json } else { as_text };
+    let format = if is_json { as_json } else { as_row };
     let mut rivals = case.rivals().filter(|rival| rounds.samples(*rival).next().is_some());
     rivals.try_for_each(|rival| print_line(&format(case, rival, rounds)))
 }
 
-fn as_text(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
+fn as_row(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
     let rate = rounds.median(rival, |sample| sample.rate);
     let lost = match case.transport {
         Transport::Udp => {
-            format!("{:.0}% lost", 100.0 * rounds.median(rival, |sample| sample.lost))
+            format!(", {:.0} % lost", 100.0 * rounds.median(rival, |sample| sample.lost))
         }
         _ => String::new(),
     };
     let figures = match case.work {
         Work::Stream(size) => {
-            format!("{:>12} /s {:>7.0} MB/s {lost:>8}", grouped(rate), rate * size as f64 / 1e6)
+            format!("{} messages/s{lost} | {}", grouped(rate), grouped(rate * size as f64 / 1e6))
         }
-        Work::Handshakes => format!("{:>12} /s {:>12} {:>8}", grouped(rate), "", ""),
-        _ => format!("{:>12.1} µs {:>12} {:>8}", 1e6 / rate, "", ""),
+        Work::Handshakes => format!("{} handshakes/s | -", grouped(rate)),
+        _ => format!("{:.1} µs | -", 1e6 / rate),
     };
     // How many times as fast it is or, where the result is a time, how many times as long it takes.
     let relative = |baseline| {
-        or_none(rounds.ratio(rival, baseline, |sample| sample.rate), |ratio| {
-            format!("{:.2}", if case.work.is_timed() { 1.0 / ratio } else { ratio })
-        })
+        let ratio = rounds.ratio(rival, baseline, |sample| sample.rate);
+        decimal(if case.work.is_timed() { 1.0 / ratio } else { ratio })
     };
-    let name = format!("{case} {}", rival_name(case, rival));
-    let cpu = rounds.median(rival, |sample| sample.cpu);
-    let to_bare = if rival == case.first() { "1".into() } else { relative(case.first()) };
+    let name = rival_name(case, rival);
+    let cpu = grouped(rounds.median(rival, |sample| sample.cpu));
+    let to_bare = relative(case.first());
     let to_ours = if rival.is_endpoint() { relative(Rival::Ours) } else { "-".into() };
-    format!("{name:<40} {figures} {cpu:>9.0} ns {to_bare:>7} {to_ours:>7}")
+    format!("| {case} | {name} | {figures} | {cpu} | {to_bare} | {to_ours} |")
 }
 
 fn as_json(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
@@ -74,7 +72,7 @@ fn as_json(case: Case, rival: Rival, rounds: &Rounds<Rival, Sample>) -> String {
 /// Returns the name of a rival, which depends on the case.
 fn rival_name(case: Case, rival: Rival) -> &'static str {
     match (rival, case.transport, case.work) {
-        (Rival::Ours, ..) => "rumormill",
+        (Rival::Ours, ..) => "rumormill, transport",
         (Rival::Buffered, ..) => "tokio, buffered by hand",
         (Rival::Endpoint, ..) => "rumormill, endpoint",
         (Rival::Signed, ..) => "rumormill, signed",

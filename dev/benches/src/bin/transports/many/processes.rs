@@ -6,7 +6,7 @@ use rumormill_benches::{
     Outcome,
     meter::{Measurement, Meter},
     process::{Process, allow_descriptors},
-    report::print_line,
+    report::{grouped, print_head, print_line, print_row},
     usage::cpu_time,
 };
 
@@ -24,20 +24,21 @@ pub(crate) fn hold(conns: usize, max_conns: usize) -> Outcome {
         loops,
         passes: 1,
     })?;
-    print_line(&format!(
-        "{} conns between {pairs} servers and {pairs} clients: {:.0} B of memory for each at its server, {:.2} µs \
-         of CPU for a message and its reply there, {:.0} round trips a second in all",
-        total.conns, total.memory, total.server, total.rate,
-    ))
+    print_head(
+        "connections | pairs of processes | server's processor time for a round trip, µs | \
+         round trips/s of all | server's bytes for a connection",
+    )?;
+    let [rate, memory] = [total.rate, total.memory].map(grouped);
+    print_row(&format!("{} | {pairs} | {:.2} | {rate} | {memory}", total.conns, total.server))
 }
 
 /// Prints the rate of a server with 1, 2, 4 and so on event loops, up to one for each processor.
 pub(crate) fn scale(processors: usize, conns: usize) -> Outcome {
-    print_line(&format!("round trips a second with as many clients as processors, {processors}:"))?;
+    print_head(&format!("event loops of the server | round trips/s of {processors} clients"))?;
     for loops in (0..).map(|power| 1 << power).take_while(|loops| *loops <= processors) {
         let loops = loops.to_string();
         let setup = Setup { servers: 1, clients: processors, conns, loops: &loops, passes: 20 };
-        print_line(&format!("{loops:>3} event loops {:>10.0}", run(&setup)?.rate))?;
+        print_row(&format!("{loops} | {}", grouped(run(&setup)?.rate)))?;
     }
     Ok(())
 }
