@@ -1,11 +1,10 @@
 """Measures the figures of docs/reference/performance.md, and writes them there and into the README.
 
-    python3 dev/benches/measure.py [WORD...]
-
-The page names the commands: each paragraph `$ COMMAND` is followed by that command's output, which
-this script replaces. With words, it runs only the commands that contain one of them.
+The page names the commands: each paragraph `$ COMMAND` is followed by the tables that it prints, which
+this script replaces. It shows the rest of the output, and notes the date behind the command.
 """
 
+import argparse
 import os
 import platform
 import re
@@ -14,10 +13,9 @@ import shutil
 import subprocess
 import sys
 import tomllib
-from collections.abc import Iterator
 from datetime import date
 from functools import cache
-from itertools import groupby
+from itertools import dropwhile, groupby
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -27,17 +25,22 @@ SUMMARY_HEAD = "| summary | rumormill | peer |"
 KILL = "`kill -9`, until all have dropped it"
 SILENCE = "a silent host, until all have dropped it"
 REST = "a node at rest (÷ serf)"
-MOST = "the same: most messages a second with all delivered and p99 under 100 ms"
+CALLS = "calls/s over tcp"
+LOADS = ["1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB"]
+TOPICS = "all nodes in one process"
+HIGHEST = "all of 32 nodes publish | highest rate, messages a second"
 # A label, the first cell of a table, the row and column of our figure, the peer, and the row and column of its figure.
 SUMMARY = [
-    ("until 10 nodes have dropped a killed one", KILL, ("tcp and udp", 3), "serf: ", ("serf", 3)),
-    ("until they have dropped a silent host", SILENCE, ("tcp and udp", 3), "serf: ", ("serf", 3)),
-    ("bytes/s of an idle node", REST, ("tcp and udp", 2), "serf: ", ("serf", 2)),
-    ("its resident MB", REST, ("tcp and udp", 4), "serf: ", ("serf", 4)),
-    *((load, "load", (load, 1), "", (load, 2)) for load in ("1 caller, 64 B", "64 callers, 64 B", "4 callers, 1 MB")),
-    ("messages/s of a topic, 32 publishing nodes", "messages of 256 B", (MOST, 1), "nats-server: ", (MOST, 2)),
+    ("until 10 nodes have dropped a killed one", KILL, ("tcp and udp", 3), "serf", ("serf", 3)),
+    ("until they have dropped a silent host", SILENCE, ("tcp and udp", 3), "serf", ("serf", 3)),
+    ("bytes/s of an idle node", REST, ("tcp and udp", 2), "serf", ("serf", 2)),
+    ("its resident MB", REST, ("tcp and udp", 4), "serf", ("serf", 4)),
+    *((load, CALLS, (load, 1), "tarpc", (load, 2)) for load in LOADS),
+    ("messages/s of a topic, 32 publishing nodes", TOPICS, (HIGHEST, 2), "nats-server", (HIGHEST, 3)),
 ]
-COMMAND = re.compile(r"`\$ (.+)`")
+COMMAND = re.compile(r"`\$ ([^`]+)`(, measured on .*)?")
+# The programs that can run beside those of another commit.
+WITH_BASELINE = ["broadcast", "calls"]
 SIMULATIONS = ["figures", "scale", "soak"]
 TOOLS = ["cargo", "ip", "nats-server", "nft", "serf"]
 PEER_CRATES = ["tarpc", "tokio", "tokio-rustls", "quinn"]
@@ -66,7 +69,7 @@ def program(name: str) -> list[str | Path]:
         return [sys.executable, "dev/benches/overload.py"]
     if name in SIMULATIONS:
         return [build("-p", "rumormill-simulator", *(f"--bin={it}" for it in SIMULATIONS)) / name]
-    return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", "tarpc") / name]
+    return [build("--manifest-path", "dev/benches/Cargo.toml", "--features", "tarpc", f"--bin={name}") / name]
 
 
 def machine() -> str:
@@ -79,7 +82,7 @@ def machine() -> str:
     incremental = ", incremental" if os.environ.get("CARGO_INCREMENTAL") == "1" else ""
     return "\n".join(
         [
-            f"| measured on | {date.today()} |",
+            "| machine | |",
             "|---|---|",
             f"| processor | {len(os.sched_getaffinity(0))} cores of {model[1] if model else platform.machine()} |",
             f"| system | Linux {version_in(platform.release())}, Rust {version_in(output('rustc', '--version'))} |",
@@ -94,45 +97,48 @@ def version_in(text: str) -> str:
     return version[0] if version else "of an unknown version"
 
 
-def measure(command: str) -> list[str]:
-    """Returns the output of a command as paragraphs: tables as they are, and other text in blocks."""
+def measure(command: str, baseline: Path | None) -> list[str]:
+    """Runs a command, shows its output, and returns its tables, without those that compare with the baseline."""
     name, *arguments = shlex.split(command)
-    print(f"--> {command}", file=sys.stderr, flush=True)
+    if baseline and name in WITH_BASELINE:
+        arguments += ["--baseline", str(baseline.resolve() / name)]
+    print(f"--> {command}", flush=True)
     text = machine() if name == "machine" else output(*program(name), *arguments)
-    paragraphs = []
-    for part in text.split("\n\n"):
-        for is_table, lines in groupby(part.strip("\n").splitlines(), key=lambda line: line.startswith("|")):
-            block = "\n".join(line.rstrip() for line in lines)
-            paragraphs.append(block if is_table else f"```text\n{block}\n```")
-    return paragraphs
+    print(text, flush=True)
+    return [table for table in tables_of(text) if "÷ baseline" not in table]
 
 
-def replace_output(page: str, command: str, paragraphs: list[str]) -> str:
-    before, heading, after = page.partition(f"`$ {command}`")
-    rest = after.strip("\n").split("\n\n")
-    while rest and rest[0].startswith(("|", "```text")):
-        rest.pop(0)
-    return before + "\n\n".join([heading, *paragraphs, *rest]).rstrip("\n") + "\n"
+def tables_of(text: str) -> list[str]:
+    groups = groupby(text.splitlines(), key=lambda line: line.startswith("|"))
+    return ["\n".join(lines) for is_table, lines in groups if is_table]
 
 
-def rows_of(text: str) -> Iterator[tuple[tuple[str, str], str]]:
-    """Yields the rows of all tables, each with the first cell of its table and its own first cell."""
-    for paragraph in text.split("\n\n"):
-        rows = [line for line in paragraph.splitlines() if line.startswith("| ")]
-        for row in rows:
-            yield (rows[0].split("|")[1], row.split("|")[1]), row
+def command_in(paragraph: str) -> str | None:
+    match = COMMAND.fullmatch(paragraph)
+    return match[1] if match else None
+
+
+def replace_output(page: str, command: str, tables: list[str]) -> str:
+    paragraphs = page.rstrip("\n").split("\n\n")
+    start = [command_in(paragraph) for paragraph in paragraphs].index(command)
+    rest = dropwhile(lambda paragraph: paragraph.startswith("|"), paragraphs[start + 1 :])
+    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    heading = f"`$ {command}`, measured on {date.today()} with version {version}:"
+    return "\n\n".join([*paragraphs[:start], heading, *tables, *rest]) + "\n"
 
 
 def summary(page: str) -> str:
     """Returns the table of SUMMARY. Each figure is from the first row of its name, without its ratio."""
-    rows = dict(reversed(list(rows_of(page))))
 
-    def figure(table: str, row: str, column: int) -> str:
-        return rows[f" {table} ", f" {row} "].split("|")[column + 1].split("(")[0].strip()
+    def figure(head: str, name: str, column: int) -> str:
+        table = next(table for table in tables_of(page) if table.startswith(f"| {head} |"))
+        row = next(row for row in table.splitlines() if row.startswith(f"| {name} |"))
+        return row.split("|")[column + 1].split("(")[0].strip()
 
     lines = [SUMMARY_HEAD, "|---|---|---|"]
     for label, table, ours, peer, theirs in SUMMARY:
-        lines.append(f"| {label} | {figure(table, *ours)} | {peer}{figure(table, *theirs)} |")
+        unit = " calls/s" if table == CALLS else ""
+        lines.append(f"| {label} | {figure(table, *ours)}{unit} | {peer}: {figure(table, *theirs)} |")
     return "\n".join(lines)
 
 
@@ -143,20 +149,25 @@ def write_summaries() -> None:
         path.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
 
 
-def main(words: list[str]) -> None:
-    commands = [match[1] for line in PAGE.read_text().splitlines() if (match := COMMAND.fullmatch(line))]
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("words", nargs="*", help="run only the commands that contain one of these")
+    parser.add_argument("--baseline", type=Path, help="a folder with `calls` and `broadcast` of another commit")
+    arguments = parser.parse_args()
+    words = arguments.words
+    commands = [command for line in PAGE.read_text().splitlines() if (command := command_in(line))]
     if unknown := [word for word in words if not any(word in command for command in commands)]:
-        sys.exit(f"no command of {PAGE.name} contains '{unknown[0]}'\n\n{__doc__}")
+        parser.error(f"no command of {PAGE.name} contains '{unknown[0]}'")
     # Debian installs nats-server and nft there.
     os.environ["PATH"] += ":/usr/sbin"
     if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
         sys.exit(f"the benchmarks need {', '.join(missing)}: install what is missing, or add its folder to PATH")
     commands = [command for command in commands if not words or any(word in command for word in words)]
     for command in commands:
-        paragraphs = measure(command)
-        PAGE.write_text(replace_output(PAGE.read_text(), command, paragraphs))
-    write_summaries()
+        tables = measure(command, arguments.baseline)
+        PAGE.write_text(replace_output(PAGE.read_text(), command, tables))
+        write_summaries()
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main()
