@@ -29,6 +29,8 @@ pub struct Flow(u64);
 pub struct FlowStatus {
     /// The bytes of the flow that are not sent yet.
     pub queued: usize,
+    /// The part of them in long messages, which short ones pass.
+    pub queued_long: usize,
     /// The bytes of all flows that are sent and not acked.
     pub in_flight: usize,
     /// The bytes that may be in flight.
@@ -196,16 +198,17 @@ impl Peer {
         let has_progress = sent_frames.next_ack_at().is_none_or(|at| now < at + PROGRESS_TIMEOUT);
         let is_recovering = has_retransmits || sent_frames.is_recovering(lane);
         let pacer = sent_frames.pacer_at(now);
-        let (queued, rivals) = self.outbox.backlog(lane, flow, pacer.window() / 2);
+        let backlog = self.outbox.backlog(lane, flow, pacer.window() / 2);
         let flight_secs =
             pacer.capacity().map_or(0.0, |capacity| pacer.unacked() as f64 / capacity.max(1.0));
         Some(FlowStatus {
-            queued,
+            queued: backlog.bytes,
+            queued_long: backlog.long_bytes,
             in_flight: pacer.unacked(),
             window: pacer.window(),
             max_piece: pacer.max_frame(),
             has_datagrams: role == ConnRole::Packets,
-            capacity: pacer.capacity().map(|capacity| capacity / (1 + rivals) as f64),
+            capacity: pacer.capacity().map(|capacity| capacity / (1 + backlog.rivals) as f64),
             round_trip: pacer.base_delay(),
             queue_delay: Duration::from_secs_f64(flight_secs).saturating_sub(pacer.base_delay()),
             has_progress,

@@ -21,7 +21,7 @@ use crate::{
     },
     features::Features,
     flow::{Flow, FlowStatus},
-    frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload},
+    frame::{Class, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, Payload, REPLY_DROPPED},
     peer::{
         Peer,
         requests::{Attempt, OutcomeReceiver, Progress},
@@ -135,6 +135,15 @@ impl NamedSender {
         let is_withdrawn = |id| self.peer.requests.progress(id).is_none();
         let count = self.peer.outbox.drop_withdrawn(self.flow, is_withdrawn);
         self.peer.counters.dropped(Class::Bulk, Dropped::Displaced, count as u64);
+    }
+
+    /// Stops sending the reply to the request `id`, whose caller has stopped waiting.
+    pub fn withdraw_reply(&self, id: u64) {
+        // The higher ids are reserved, and stand for other payloads.
+        if id < REPLY_DROPPED && self.peer.outbox.withdraw_reply(id) {
+            tracing::debug!(node = %self.peer.node, id, "dropped a reply whose caller has gone");
+            self.peer.counters.dropped(Class::Bulk, Dropped::Displaced, 1);
+        }
     }
 
     /// Whether the [capacity](FlowStatus::capacity) may be known. That takes no lock.

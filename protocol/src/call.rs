@@ -279,6 +279,7 @@ async fn exchange(
     };
     let mut sent = SentRequest { sender, open: sender.open_request(), has_reply: false };
     Span::current().record("call", sent.open.id());
+    let len = request.len();
     let replying = async {
         let request = Outgoing::Request(sent.open.id(), request);
         let queued = dispatcher.tasks.send_queues.send(sender, request, deadline).transpose();
@@ -293,6 +294,9 @@ async fn exchange(
     };
     let reply = reply?;
     sent.has_reply = true;
+    if Status::of_reply(&reply) == Some(Status::Busy) {
+        dispatcher.tasks.send_queues.on_busy(sender, len);
+    }
     Status::decode(reply).ok_or(ErrorKind::InvalidReply)
 }
 

@@ -353,9 +353,12 @@ impl NamedReceiver for Dispatcher {
                     Handler::Calls(service) => service.cancel(from, id),
                     Handler::Streams(..) => false,
                 });
-                if !was_found {
-                    // Its protocol may not be served any more.
-                    self.services().iter().any(|service| service.cancel(from, id));
+                // Its protocol may not be served any more, or its handler may have ended.
+                if !was_found
+                    && !self.services().iter().any(|service| service.cancel(from, id))
+                    && let Ok(Link::Remote(sender)) = self.link(from)
+                {
+                    sender.withdraw_reply(id);
                 }
             }
             Some(Message::Data { stream: id, data }) => match (stream(id), self.link(from)) {

@@ -149,6 +149,20 @@ impl SendQueues {
         Some(Backlog { bytes: backlog.bytes + waiting, has_waiting: waiting > 0, ..backlog })
     }
 
+    /// Notes that the peer has refused a request of this length. If that goes on, its queue here is kept short:
+    /// those behind it would wait for the link, only to be refused as well.
+    pub(crate) fn on_busy(&self, sender: &NamedSender, len: usize) {
+        if self.active.load(Relaxed) == 0 {
+            return;
+        }
+        let queues = &mut self.state.lock().queues;
+        let Some(queue) = queues.get_mut(&Key::new(sender, len)) else { return };
+        let Some((_, first)) = queue.waiting.first_key_value() else { return };
+        let now = Instant::now();
+        queue.overload.on_refused(Forecast::default(), first.deadline - first.arrival, now);
+        queue.refuse_oldest(Backlog::of_outbox(sender, len), now);
+    }
+
     fn admits(&self, key: Key, backlog: Backlog, len: usize, deadline: Instant) -> bool {
         let now = Instant::now();
         let queues = &mut self.state.lock().queues;
@@ -156,7 +170,7 @@ impl SendQueues {
             queues.retain(|_, queue| queue.has_task || !queue.overload.is_over(now));
         }
         let queue = queues.entry(key).or_default();
-        queue.refuse_oldest(backlog, now);
+        queue.refuse_oldest(Some(backlog), now);
         queue.overload.admits(backlog.forecast(queue.bytes, len), deadline - now, now)
     }
 
@@ -226,9 +240,10 @@ impl SendQueue {
 
     /// Refuses the first messages while they are too late. On a slow link their turn is seconds away, and a new
     /// one must not be refused for them.
-    fn refuse_oldest(&mut self, backlog: Backlog, now: Instant) {
+    fn refuse_oldest(&mut self, backlog: Option<Backlog>, now: Instant) {
+        let forecast = |len| backlog.map(|backlog| backlog.forecast(0, len)).unwrap_or_default();
         while let Some((&number, first)) = self.waiting.first_key_value()
-            && !first.is_in_time(&mut self.overload, backlog.forecast(0, first.message.len()), now)
+            && !first.is_in_time(&mut self.overload, forecast(first.message.len()), now)
         {
             self.remove(number);
         }
@@ -314,11 +329,9 @@ impl Drop for Queued {
 impl Backlog {
     fn of_outbox(sender: &NamedSender, len: usize) -> Option<Self> {
         let status = sender.is_saturated().then(|| sender.status())??;
-        // What exceeds a window are long messages, which a short one passes.
-        let max =
-            if len > MAX_SHORT_MESSAGE { usize::MAX } else { status.window + MAX_SHORT_MESSAGE };
+        let passed = if len > MAX_SHORT_MESSAGE { 0 } else { status.queued_long };
         Some(Self {
-            bytes: status.queued.min(max),
+            bytes: status.queued - passed,
             round_trip: status.round_trip,
             transit: status.queue_delay,
             has_waiting: false,

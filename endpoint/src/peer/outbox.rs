@@ -68,6 +68,16 @@ pub(crate) enum Passing {
     All,
 }
 
+/// What a flow has not sent yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backlog {
+    pub(crate) bytes: usize,
+    /// The part of them in long messages.
+    pub(crate) long_bytes: usize,
+    /// The other flows with which it shares the conn.
+    pub(crate) rivals: usize,
+}
+
 /// The ends of all queues at one moment.
 #[derive(Debug)]
 pub(crate) struct QueuePositions([u64; 4]);
@@ -259,12 +269,15 @@ impl Outbox {
         Ok(is_relaxed && queue.admits(flow, Class::Bulk, len, self.limits))
     }
 
-    /// Returns the unsent bytes of a flow, and how many other flows have at least `min_cost` queued.
-    pub(crate) fn backlog(&self, lane: Lane, flow: Flow, min_cost: usize) -> (usize, usize) {
+    /// Returns what a flow has queued. Its rivals have at least `min_cost` queued.
+    pub(crate) fn backlog(&self, lane: Lane, flow: Flow, min_cost: usize) -> Backlog {
         let queue = &self.lock()[queues_of(lane)[0]];
         let (count, cost) = queue.size_of(flow);
-        let bytes = cost - count * (OVERHEAD - PAYLOAD_HEAD);
-        (bytes + queue.unsent_long(flow), queue.rivals_of(flow, min_cost))
+        Backlog {
+            bytes: cost - count * (OVERHEAD - PAYLOAD_HEAD) + queue.unsent_long(flow),
+            long_bytes: queue.unsent_beyond(flow, MAX_SHORT_MESSAGE),
+            rivals: queue.rivals_of(flow, min_cost),
+        }
     }
 
     /// Removes the withdrawn requests with which a flow of bulk messages begins. Returns their number.
@@ -603,7 +616,7 @@ mod tests {
             outbox.push(Lane::Bulk, payload).unwrap();
         }
         assert_eq!(outbox.drop_withdrawn(Flow::DEFAULT, |id| id != 13), 2);
-        assert_eq!(outbox.backlog(Lane::Bulk, Flow::DEFAULT, 0).0, 2 * (PAYLOAD_HEAD + 100));
+        assert_eq!(outbox.backlog(Lane::Bulk, Flow::DEFAULT, 0).bytes, 2 * (PAYLOAD_HEAD + 100));
     }
 
     #[test]

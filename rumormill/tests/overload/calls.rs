@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use rumormill::{Node, Protocol, protocol::ErrorKind, testing::Link};
+use rumormill::{Node, NodeBuilder, Protocol, protocol::ErrorKind, testing::Link};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
@@ -34,6 +34,10 @@ fn protocol(name: &str, work: Work) -> Protocol {
         Ok(vec![0; work.reply].into())
     };
     Protocol::bytes(name, work, handler).concurrency(CONCURRENCY)
+}
+
+fn echo() -> Protocol {
+    Protocol::bytes("echo/1", (), async |(), _, request| Ok(request))
 }
 
 /// Offers a multiple of the capacity for 36 s, of which the last 21 count, and then half of the capacity.
@@ -147,6 +151,61 @@ async fn a_small_call_passes_the_backlog_of_another_protocol() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_short_call_is_not_refused_for_a_long_one_that_it_passes() {
+    let net = Net::start(2, Path::new(256, 30), |node| node.serve(echo())).await;
+    let call = |len| net.nodes[1].call_bytes(net.nodes[0].id(), "echo/1", vec![0; len]);
+    let long = tokio::spawn(call(300_000).timeout(60 * SECOND).into_future());
+    // First the long request is under way, and then its reply.
+    for _ in 0..14 {
+        pause(SECOND).await;
+        call(10).timeout(SECOND).await.unwrap();
+    }
+    long.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rest_of_an_expired_call_is_not_sent() {
+    for (path, len) in
+        [(Path::new(1000, 30), 900_000), (Path::new(128, 30).with_datagrams(), 60_000)]
+    {
+        for (direction, work) in [
+            ("in", Work { request: len, ..Work::default() }),
+            ("out", Work { reply: len, ..Work::default() }),
+        ] {
+            let serve = |node: NodeBuilder| node.serve(protocol("work/1", work)).serve(echo());
+            let net = Net::start(2, path, serve).await;
+            let server = net.nodes[0].id();
+            let before = net.bytes(direction);
+            let call = net.nodes[1].call_bytes(server, "work/1", vec![0; work.request]);
+            assert_eq!(call.timeout(SECOND).await.unwrap_err().kind(), Some(ErrorKind::Timeout));
+            pause(10 * SECOND).await;
+            let sent = net.bytes(direction) - before;
+            assert!(sent < 2.5 * path.bytes_per_second(), "{path:?} {work:?}: {sent} bytes");
+
+            let request: Vec<u8> = (0..len).map(|index| (index % 251) as u8).collect();
+            let reply = net.nodes[1].call_bytes(server, "echo/1", &request).timeout(60 * SECOND);
+            assert!(reply.await.unwrap() == request);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_do_not_pile_up_for_a_member_that_refuses_them() {
+    let work = Work { request: 1000, time: 3 * SECOND, reply: 0 };
+    let net = Net::start(2, Path::new(400, 30), |node| node.serve(protocol("work/1", work))).await;
+    let mut calls = JoinSet::new();
+    // The link carries about 45 calls a second, and the handlers 10. So the queue for the link grows slowly.
+    for number in 0..1500 {
+        let call = net.nodes[1].call_bytes(net.nodes[0].id(), "work/1", vec![0; work.request]);
+        let began = Instant::now();
+        calls.spawn(async move { (call.await.is_err() && number >= 900).then(|| began.elapsed()) });
+        pause(18 * MS).await;
+    }
+    let longest = calls.join_all().await.into_iter().flatten().max().unwrap();
+    assert!(longest < 2 * SECOND, "a refusal has taken {longest:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn timeouts_shorter_than_the_window_keep_the_link_useful() {
     for work in [Work { request: 4000, ..Work::default() }, Work { reply: 4000, ..Work::default() }]
     {
@@ -223,7 +282,6 @@ async fn a_stall_of_the_handlers_refuses_no_queued_call() {
 #[tokio::test(start_paused = true)]
 async fn long_calls_over_datagrams_pass_a_slow_link_that_loses_and_reorders() {
     let path = Path::new(1000, 30).with_datagrams();
-    let echo = || Protocol::bytes("echo/1", (), async |(), _, request| Ok(request));
     let net = Net::start(3, path, |node| node.serve(echo())).await;
     let link =
         Link { latency: 15 * MS, loss: 0.03, duplicate: 0.05, reorder: 0.1, ..Link::default() };

@@ -5,12 +5,13 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use tokio::time::{Duration, Instant};
 
 use super::{Outbox, Passing, Queue, QueueLimits, queues_of};
 use crate::{
     flow::Flow,
-    frame::{Lane, Payload, piece::PieceOf},
+    frame::{Kind, Lane, NAMED_REQUEST, Payload, piece::PieceOf},
     inbox::reassembly::STALL_TIMEOUT,
 };
 
@@ -104,7 +105,7 @@ pub(crate) struct GivenUp {
 
 impl Outbox {
     /// Decides what to send next in a lane that has long messages. `new_id` returns ever higher
-    /// numbers. `claim` is asked before the first piece of a request leaves, and may refuse it.
+    /// numbers. `claim` is asked before a piece of a request leaves, and may refuse it.
     pub(crate) fn next_turn(
         &self,
         lane: Lane,
@@ -187,6 +188,26 @@ impl Outbox {
         taken
     }
 
+    /// Removes the reply to the request `id`, unless it is short or its last piece has left. Returns whether it
+    /// was there. The peer discards its earlier pieces when the next long message begins.
+    pub(crate) fn withdraw_reply(&self, id: u64) -> bool {
+        let mut queues = self.lock();
+        let queue = &mut queues[queues_of(Lane::Bulk)[0]];
+        let is_it = |payload: &Payload| payload.kind == Kind::Reply(id);
+        let in_pieces = queue.long.as_mut().and_then(|long| {
+            let is_unsent = |message: &LongMessage| message.ends_sent == 0;
+            long.remove(long.messages.iter().position(|it| is_it(&it.payload) && is_unsent(it))?)
+        });
+        queue.long.take_if(|long| long.messages.is_empty());
+        let was_found = in_pieces.is_some() || queue.remove_single(is_it);
+        drop(queues);
+        if was_found {
+            self.on_taken(Lane::Bulk);
+            self.wake(Lane::Bulk);
+        }
+        was_found
+    }
+
     /// Removes and returns the long messages of a lane, from the first one beyond `max_len` on.
     pub(crate) fn take_long(&self, lane: Lane, max_len: usize) -> GivenUp {
         let mut queues = self.lock();
@@ -205,6 +226,13 @@ impl Queue {
     /// Returns the bytes of a flow's long messages that are not sent yet.
     pub(super) fn unsent_long(&self, flow: Flow) -> usize {
         self.long_of(flow).map(|message| message.total - message.sent).sum()
+    }
+
+    /// Returns the unsent bytes of a flow's messages beyond `max_len`.
+    pub(super) fn unsent_beyond(&self, flow: Flow, max_len: usize) -> usize {
+        let in_pieces = self.long_of(flow).filter(|message| message.payload.bytes.len() > max_len);
+        let waiting = self.singles_of(flow).map(Bytes::len).filter(|len| *len > max_len);
+        in_pieces.map(|message| message.total - message.sent).chain(waiting).sum()
     }
 
     /// Whether the next message may be sent before the long ones are acked.
@@ -436,15 +464,22 @@ impl LongMessages {
         }
     }
 
-    /// Removes the message whose piece is next, if that is the first one of a request that `claim` refuses.
+    /// Removes the message whose piece is next, if that is a request that `claim` refuses.
     fn take_withdrawn(&mut self, claim: &dyn Fn(u64) -> bool) -> Option<Payload> {
         let index = self.messages.iter().position(|message| message.sent < message.total)?;
-        let LongMessage { payload, has_begun, .. } = &self.messages[index];
-        if *has_begun || payload.kind.request_id(&payload.bytes).is_none_or(claim) {
+        let LongMessage { payload, has_begun, ends_sent, .. } = &self.messages[index];
+        // A call without its caller is of no use. Other requests may still be wanted for their effect.
+        let may_stop =
+            !has_begun || (payload.kind == Kind::Reply(NAMED_REQUEST) && *ends_sent == 0);
+        if !may_stop || payload.kind.request_id(&payload.bytes).is_none_or(claim) {
             return None;
         }
+        self.remove(index)
+    }
+
+    fn remove(&mut self, index: usize) -> Option<Payload> {
         let message = self.messages.remove(index)?;
-        self.unsent -= message.total;
+        self.unsent -= message.total - message.sent;
         Some(message.payload)
     }
 

@@ -96,6 +96,21 @@ impl Queue {
         self.index_of(flow).map_or((0, 0), |index| (self.flows[index].len, self.flows[index].cost))
     }
 
+    /// Returns the messages of a flow that were not copied.
+    pub(super) fn singles_of(&self, flow: Flow) -> impl Iterator<Item = &Bytes> {
+        let waiting = self.index_of(flow).into_iter().flat_map(|index| &self.flows[index].waiting);
+        waiting.filter_map(|entry| entry.queued.single())
+    }
+
+    /// Removes a message that matches and was not copied. Returns whether there was one.
+    pub(super) fn remove_single(&mut self, is_match: impl Fn(&Payload) -> bool) -> bool {
+        let is_it = |entry: &Entry| matches!(&entry.queued, Queued::Single(it) if is_match(it));
+        let found = self.flows.iter_mut().enumerate().find_map(|(index, flow)| {
+            Some((index, flow.waiting.remove(flow.waiting.iter().position(is_it)?)?))
+        });
+        found.map(|(index, entry)| self.remove(index, 1, entry.queued.cost())).is_some()
+    }
+
     /// Returns how many other flows have at least this much queued.
     pub(super) fn rivals_of(&self, flow: Flow, min_cost: usize) -> usize {
         self.flows.iter().filter(|other| other.flow != flow && other.cost >= min_cost).count()
