@@ -27,6 +27,8 @@ const REGRESSION_SEEDS: &[u64] = &[
     5218,
     // A long batch takes over 10 s to its forwarder, and a short one overtakes it.
     1_229_160_290,
+    // A node joins through a member that has just restarted, and has not joined again.
+    1_229_012,
     // After a clock was set back, the messages of two starts of an origin arrive out of order.
     20_008,
     20_061,

@@ -80,6 +80,10 @@ pub(crate) enum Delivery {
     Uncertain(Option<NodeId>, GapReason),
     /// The messages from before the join are left out. That is a gap if the node was ready before.
     Skipped,
+    /// The join is over.
+    Joined,
+    /// The messages of a start that had ended by then are left out. That is a gap if the node was ready before.
+    SkippedStart(NodeId),
 }
 
 /// What the table of members says of an origin.
@@ -381,6 +385,7 @@ impl Topics {
         let promised = self.baseline.promised(short_id(node), epoch);
         let mut start = Start::new(node, epoch, promised, now);
         start.announces_end = standing.announces_end;
+        start.is_before_join = self.baseline.has_ended(short_id(node), epoch);
         start.is_doubted = self.baseline.is_doubted(short_id(node), epoch);
         start
     }
@@ -633,6 +638,7 @@ impl Topics {
     /// Ends the request for watermarks.
     pub(crate) fn finish_baseline(&mut self) {
         self.baseline.finish();
+        self.sink.emit(Delivery::Joined);
         if self.baseline.watermarks().any(|it| it.by != short_id(self.own)) {
             self.sink.emit(Delivery::Skipped);
         }

@@ -43,6 +43,8 @@ pub(super) struct TopicHub {
     watermarks_changed: Notify,
     /// Whether the program was told that it gets each message or a gap from now on.
     pub(super) is_promised: AtomicBool,
+    /// Whether that was so before the node had joined.
+    was_promised_early: AtomicBool,
     /// Whether the leave has ended before members confirmed all messages of this node.
     pub(super) has_undelivered: AtomicBool,
 }
@@ -66,6 +68,7 @@ impl TopicHub {
             awaits_watermarks: AtomicBool::new(false),
             watermarks_changed: Notify::new(),
             is_promised: AtomicBool::new(false),
+            was_promised_early: AtomicBool::new(false),
             has_undelivered: AtomicBool::new(false),
         }
     }
@@ -99,7 +102,13 @@ impl TopicHub {
             Delivery::Skipped if self.is_promised.load(Relaxed) => {
                 (uncertain_gap(None), GapReason::LateJoin)
             }
-            Delivery::Skipped => return,
+            Delivery::SkippedStart(origin) if self.was_promised_early.load(Relaxed) => {
+                (uncertain_gap(Some(origin)), GapReason::LateStart)
+            }
+            Delivery::Skipped | Delivery::SkippedStart(_) => return,
+            Delivery::Joined => {
+                return self.was_promised_early.store(self.is_promised.load(Relaxed), Relaxed);
+            }
         };
         // A node that only forwards has missed nothing that its program wants.
         if subscribers.channels.values().any(|sender| Arc::strong_count(&sender.0) > 1) {

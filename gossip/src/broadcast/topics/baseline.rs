@@ -29,6 +29,8 @@ pub(crate) struct Baseline {
     watermarks: Positions,
     /// The origins whose watermark may be too high.
     doubted: BTreeSet<ShortId>,
+    /// The epochs of the members at the join. One that has just restarted has no watermark of its former start.
+    epochs: BTreeMap<ShortId, u64>,
     request: Option<Request>,
     capacity: usize,
 }
@@ -64,7 +66,13 @@ impl Baseline {
     /// Creates the baseline of a node that starts a cluster: all messages are owed. At most `capacity`
     /// watermarks of a member are stored; other origins count as new.
     pub(super) fn new(capacity: usize) -> Self {
-        Self { watermarks: Positions::new(), doubted: BTreeSet::new(), request: None, capacity }
+        Self {
+            watermarks: Positions::new(),
+            doubted: BTreeSet::new(),
+            epochs: BTreeMap::new(),
+            request: None,
+            capacity,
+        }
     }
 
     /// The entry by which a member says that it is joining, too.
@@ -166,6 +174,16 @@ impl Baseline {
         let origins = replies.iter().flat_map(|reply| reply.keys());
         self.watermarks = origins.filter_map(agreed).chain(self.stated_by_origins()).collect();
         self.request = None;
+    }
+
+    /// Notes the epochs of the members at the join.
+    pub(crate) fn set_epochs(&mut self, epochs: impl IntoIterator<Item = (ShortId, u64)>) {
+        self.epochs = epochs.into_iter().take(self.capacity).collect();
+    }
+
+    /// Whether a start is known to have ended before the join.
+    pub(super) fn has_ended(&self, by: ShortId, epoch: u64) -> bool {
+        self.epochs.get(&by).is_some_and(|current| epoch < *current)
     }
 
     /// Keeps a watermark that may be too high.

@@ -99,7 +99,11 @@ impl Origin {
         }
         if start.epoch < self.front {
             start.phase = Phase::Abandoned;
-            sink.emit(Delivery::Uncertain(Some(self.node), GapReason::LateStart));
+            sink.emit(if start.is_before_join {
+                Delivery::SkippedStart(self.node)
+            } else {
+                Delivery::Uncertain(Some(self.node), GapReason::LateStart)
+            });
         }
         self.place(start);
     }

@@ -32,6 +32,8 @@ pub(super) struct Start {
     pub(super) announces_end: bool,
     /// Whether members were asked what they have of it, since it has ended.
     pub(super) is_inquired: bool,
+    /// Whether it had ended when this node joined.
+    pub(super) is_before_join: bool,
     /// The highest number that was delivered or given up.
     pub(super) settled: u64,
     /// Until a message is delivered, those below this number are not owed.
@@ -94,6 +96,7 @@ impl Start {
             phase: Phase::Running,
             announces_end: true,
             is_inquired: false,
+            is_before_join: false,
             settled: 0,
             promised,
             is_doubted: false,

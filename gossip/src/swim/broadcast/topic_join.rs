@@ -179,6 +179,9 @@ impl<S: Signer + ?Sized> Swim<S> {
         if !unconfirmed.is_empty() {
             debug!("no second member has confirmed the watermarks of topics");
         }
+        let records = self.table.iter().map(|member| &member.record);
+        let epochs = records.map(|record| (short_id(record.node), record.version.epoch));
+        self.tree.topics.baseline.set_epochs(epochs);
         self.tree.topics.finish_baseline();
         for Watermark { by, epoch, .. } in unconfirmed {
             if self.origins(by).iter().any(|(_, current)| *current == epoch) {
