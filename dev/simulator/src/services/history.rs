@@ -62,6 +62,8 @@ pub(super) struct Load {
 pub(super) struct Traffic {
     pub(super) sent: u64,
     pub(super) received: u64,
+    /// The padding of the topic messages that its subscribers have got.
+    pub(super) delivered: u64,
 }
 
 /// The short call that follows a flood.
@@ -86,6 +88,8 @@ pub(super) struct Lifetime {
     /// For each topic, when its messages were published.
     pub(super) published: [Vec<Duration>; TOPICS.len()],
     pub(super) received: [Vec<(Duration, Received)>; TOPICS.len()],
+    /// The bytes of padding in those messages.
+    pub(super) received_padding: u64,
     /// The digests of the versions of its state.
     pub(super) states: Vec<Digest>,
     pub(super) changes: Vec<Change>,

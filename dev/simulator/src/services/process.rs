@@ -104,6 +104,7 @@ impl Process {
         Traffic {
             sent: transports.iter().map(|transport| transport.bytes_out).sum(),
             received: transports.iter().map(|transport| transport.bytes_in).sum(),
+            delivered: self.workload.recorder.with(|lifetime| lifetime.received_padding),
         }
     }
 

@@ -34,14 +34,21 @@ pub(super) fn load_drops_no_member(history: &History) -> Verdict {
 }
 
 /// This holds for the cluster, and for each slow node, whose waste a large cluster would hide.
+///
+/// The two runs have to do the same work. But a slow link holds `publish` up, so a message may fall before a join
+/// in one run and after it in the other, or after the end of the work. Whichever run has delivered more is
+/// therefore credited with one copy of the difference.
 pub(super) fn slow_links_cost_no_more(history: &History) -> Verdict {
     let Some(load) = history.load.as_ref().filter(|load| load.is_reliable) else { return Ok(()) };
     let all: Vec<_> = history.traffic.keys().copied().collect();
     load.bandwidths.keys().map(|node| vec![*node]).chain([all]).try_for_each(|nodes| {
-        let [slow, quick]: [u64; 2] = [&history.traffic, &load.quick_traffic].map(|traffic| {
-            let of_nodes = nodes.iter().filter_map(|node| traffic.get(node));
-            of_nodes.map(|traffic| traffic.sent + traffic.received).sum()
-        });
+        let sums = |count: fn(&Traffic) -> u64| -> [u64; 2] {
+            [&history.traffic, &load.quick_traffic]
+                .map(|traffic| nodes.iter().filter_map(|node| traffic.get(node)).map(count).sum())
+        };
+        let [slow, quick] = sums(|traffic| traffic.sent + traffic.received);
+        let [slow_work, quick_work] = sums(|traffic| traffic.delivered);
+        let slow = (slow + quick_work).saturating_sub(slow_work);
         ensure(slow as f64 <= quick as f64 * MAX_BYTES_RATIO, history.observed_at, || {
             format!("the nodes {nodes:?} send and receive {slow} bytes, but {quick} on quick links")
         })
@@ -60,7 +67,7 @@ pub(super) fn cluster_recovers(history: &History) -> Verdict {
     let Some(load) = &history.load else { return Ok(()) };
     let seconds = |bytes: u64, rate: Option<NonZeroU64>| rate.map_or(0, |rate| bytes / rate);
     let needed = load.bandwidths.iter().filter_map(|(node, bandwidth)| {
-        let Traffic { sent, received } = *load.quick_traffic.get(node)?;
+        let Traffic { sent, received, .. } = *load.quick_traffic.get(node)?;
         Some(seconds(sent, bandwidth.up).max(seconds(received, bandwidth.down)))
     });
     let deadline = load.quick_calm_at + Duration::from_secs(needed.sum()) + CATCH_UP_TIME;

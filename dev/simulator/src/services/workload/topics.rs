@@ -22,6 +22,13 @@ struct Note {
     padding: String,
 }
 
+/// A message that has arrived as it was published.
+struct Intact {
+    start: u16,
+    number: u64,
+    padding: usize,
+}
+
 pub(super) async fn publish(workload: &Workload, topic: usize, padding: usize) {
     let recorder = &workload.recorder;
     let number = recorder.with(|lifetime| lifetime.published[topic].len()) as u64;
@@ -54,21 +61,24 @@ fn typed(workload: &Workload) -> TypedTopic<Note> {
     workload.topics[TYPED].clone().typed().codec(Codec::MessagePack)
 }
 
-/// Records what a subscription yields. `read` returns the start and the number of a message that is intact.
+/// Records what a subscription yields. `read` returns `None` for a message that is not intact.
 async fn record<T>(
     recorder: Recorder,
     topic: usize,
     mut subscription: Subscription<T>,
-    read: fn(T) -> Option<(u16, u64)>,
+    read: fn(T) -> Option<Intact>,
 ) {
     let run = &recorder.run;
     while let Some(event) = subscription.recv().await {
         let received = match event {
             TopicEvent::Message(message) => match read(message.value) {
-                Some((start, number)) => Received::Message {
-                    origin: ProcessId { node_index: run.index(message.origin), start },
-                    number: number as usize,
-                },
+                Some(Intact { start, number, padding }) => {
+                    recorder.with(|lifetime| lifetime.received_padding += padding as u64);
+                    Received::Message {
+                        origin: ProcessId { node_index: run.index(message.origin), start },
+                        number: number as usize,
+                    }
+                }
                 None => Received::Garbled,
             },
             TopicEvent::Gap(gap) if gap.cause == GapCause::Undecodable => Received::Garbled,
@@ -81,14 +91,17 @@ async fn record<T>(
     }
 }
 
-fn read_bytes(mut bytes: Bytes) -> Option<(u16, u64)> {
+fn read_bytes(mut bytes: Bytes) -> Option<Intact> {
     let start = bytes.try_get_u16().ok()?;
     let number = bytes.try_get_u64().ok()?;
-    (bytes == pattern(number, bytes.len())).then_some((start, number))
+    let padding = bytes.len();
+    (bytes == pattern(number, padding)).then_some(Intact { start, number, padding })
 }
 
-fn read_note(note: Note) -> Option<(u16, u64)> {
-    (note.padding == "x".repeat(note.padding.len())).then_some((note.start, note.number))
+fn read_note(note: Note) -> Option<Intact> {
+    let padding = note.padding.len();
+    let intact = Intact { start: note.start, number: note.number, padding };
+    (note.padding == "x".repeat(padding)).then_some(intact)
 }
 
 /// Whether a gap says how many messages it stands for.
